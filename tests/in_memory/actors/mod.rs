@@ -4,6 +4,7 @@ pub mod existing;
 mod mailboxes;
 mod metrics;
 mod neighbours;
+mod pools;
 mod replacing;
 mod reports;
 mod restarts;

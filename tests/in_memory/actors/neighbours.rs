@@ -116,6 +116,41 @@ responds!(POLLED, ResponseActFuture, std::convert::identity);
 responds!(SPAWNED, ActorResponse, ActorResponse::r#async);
 responds!(ATOMIC, AtomicResponse, AtomicResponse::new);
 
+/// Answers each call with an error, and stops.
+struct FailsAndStops;
+
+impl Actor for FailsAndStops {
+    type Context = Context<Self>;
+}
+
+impl Receiver for FailsAndStops {}
+
+impl Handler<Attach<Self>> for FailsAndStops {
+    type Result = ();
+
+    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
+        attach.to(ctx);
+    }
+}
+
+impl Handler<Record> for FailsAndStops {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Record, ctx: &mut Context<Self>) -> HandlerResult {
+        ctx.stop();
+        Err("the order is invalid".into())
+    }
+}
+
+impl Handler<RecordBatch> for FailsAndStops {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: RecordBatch, ctx: &mut Context<Self>) -> HandlerResult {
+        ctx.stop();
+        Err("the order is invalid".into())
+    }
+}
+
 /// A member whose four streams share a supervised actor, which is replaced soon after a panic.
 struct Service<A: Actor> {
     member: ConsumerHandle,
@@ -235,6 +270,53 @@ fn an_attached_actor_that_keeps_stopping_outside_its_calls_blames_no_record() {
 }
 
 #[test]
+fn an_attached_actor_that_stops_every_few_seconds_keeps_its_pace() {
+    in_each([group_for(Way::Attached), Group::Share], async |cluster| {
+        produce_batch(cluster, &["a"; 40]);
+        let ledger = Ledger::<POLLED>::default();
+        let service = Service::start(cluster, Existing::new(Way::Attached), 0, &ledger).await;
+        ledger.done.next().await;
+
+        // Each of its lives has time for three calls.
+        for _ in 0..12 {
+            sleep(millis(3_700)).await;
+            service.actor.borrow().do_send(End);
+        }
+
+        assert!(ledger.done.count() >= 34, "{} records", ledger.done.count());
+        assert_eq!(given_up(cluster), [0; 0]);
+    });
+}
+
+#[test]
+fn a_record_that_ends_an_attached_actor_outside_its_call_is_reported_and_holds_up_no_other() {
+    for streams in [1, 4] {
+        in_each([group_for(Way::Attached), Group::Share], async |cluster| {
+            produce_each(cluster, ["stop later", "a", "b", "c"]);
+            cluster.create_topic(DEAD, 1);
+
+            let ledger = Ledger::<POLLED>::default();
+            let done = ledger.done.clone();
+            let topic = topic().streams(streams).on_failure(dead_letter_after(0));
+            let member = start(cluster, &[], topic.attach_to(Supervisor::start(|_| ledger))).await;
+
+            sleep(secs(15)).await;
+            assert_eq!(done.count(), 3, "with {streams} streams");
+
+            sleep(secs(55)).await;
+            assert_eq!(given_up(cluster), [0; 0]);
+
+            let health = format!("{:?}", member.health().await);
+            assert_mentions(&health, &["orders-0 is still retrying offset 0", "outside that call"]);
+            assert!(!health.contains("orders-0 has failed to start"), "{health}");
+
+            member.skip("orders", 0, 0).await.unwrap();
+            group(cluster).until_handled("orders").await;
+        });
+    }
+}
+
+#[test]
 fn one_retry_outlasts_a_cancellation_and_one_unrelated_stop() {
     run(async |cluster| {
         produce(cluster, &["a"]);
@@ -248,6 +330,102 @@ fn one_retry_outlasts_a_cancellation_and_one_unrelated_stop() {
 
         assert_eq!(ledger.done.next().await, "a");
     });
+}
+
+/// Each way in which an actor has many calls that Troupe cannot see.
+fn wide_windows(ledger: &Ledger<SPAWNED>) -> [Subscribed; 2] {
+    let topic = || topic().on_failure(dead_letter_after(0)).in_flight(InFlight::window(100));
+    let ledger = ledger.clone();
+    let make = move || ledger.clone();
+    let supervised = Supervisor::start({
+        let ledger = make();
+        |_| ledger
+    });
+
+    [topic().send_to(supervised.recipient()), topic().handle(make)]
+}
+
+#[test]
+fn one_restart_does_not_make_a_wide_window_run_one_by_one() {
+    run_timed(async |cluster| {
+        produce_batch(cluster, &["a"; 100]);
+        let ledger = Ledger::<POLLED>::default();
+        let (seen, done) = (ledger.seen.clone(), ledger.done.clone());
+        let actor = Supervisor::start(|_| ledger);
+        let subscribed = topic().in_flight(InFlight::window(100)).send_to(actor.clone().recipient());
+        let _member = start(cluster, &[], subscribed).await;
+
+        seen.reaches(100).await;
+        actor.do_send(End);
+        sleep(secs(2)).await;
+        assert_eq!(done.count(), 100);
+    });
+}
+
+#[test]
+fn a_supervised_actor_that_stops_every_few_seconds_stays_concurrent_and_loses_no_record() {
+    run_timed(async |cluster| {
+        cluster.create_topic("orders", 4);
+        for partition in 0..4 {
+            cluster.brokers().append(&orders(partition), &["a"; 50]);
+        }
+        let ledger = Ledger::<POLLED>::default();
+        let service = Service::start(cluster, Existing::new(Way::Mailbox), 0, &ledger).await;
+        ledger.done.next().await;
+
+        // Each of its lives has time for two calls of each stream.
+        for _ in 0..10 {
+            sleep(millis(2_700)).await;
+            service.actor.borrow().do_send(End);
+        }
+
+        assert_eq!(given_up(cluster), [0; 0]);
+        assert!(ledger.done.count() >= 80, "{} records", ledger.done.count());
+    });
+}
+
+#[test]
+fn a_record_that_fails_and_stops_its_actor_uses_up_its_retries_although_each_replacement_is_late() {
+    for existing in Existing::all() {
+        let kinds = [group_for(existing.way), Group::Share];
+
+        in_each(kinds.into_iter().filter(|kind| existing.way.works_in(*kind)), async |cluster| {
+            produce(cluster, &["bad"]);
+            cluster.create_topic(DEAD, 1);
+
+            let mut actor = FailsAndStops.start();
+            let topic = topic().on_failure(dead_letter_after(2));
+            let member = start(cluster, &[], existing.subscribe(topic, &actor)).await;
+
+            for _ in 0..4 {
+                sleep(secs(10)).await;
+                if !actor.connected() {
+                    actor = FailsAndStops.start();
+                    existing.replace(&member, &actor).await.unwrap();
+                }
+            }
+            assert_eq!(given_up(cluster), [0]);
+        });
+    }
+}
+
+#[test]
+fn the_cause_among_a_hundred_suspects_is_found_in_a_third_of_their_time() {
+    for index in 0..2 {
+        run_timed(async |cluster| {
+            let mut values = ["a"; 100];
+            values[60] = "stop";
+            produce_batch(cluster, &values);
+            cluster.create_topic(DEAD, 1);
+
+            let ledger = Ledger::<SPAWNED>::default();
+            let subscribed = wide_windows(&ledger).into_iter().nth(index).unwrap();
+            let _member = start(cluster, &[QUICK_COMMIT], subscribed).await;
+
+            sleep(secs(33)).await;
+            assert_eq!((committed(cluster, 0), letters(cluster)), (Some(100), vec![60]), "way {index}");
+        });
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::thread;
 use super::existing::{Existing, Receiver};
 use crate::harness::*;
 
-fn run_on_real_clock(kind: Group, test: impl AsyncFnOnce(&TestCluster)) {
+pub(super) fn run_on_real_clock(kind: Group, test: impl AsyncFnOnce(&TestCluster)) {
     System::new().block_on(async {
         test(&cluster_in(kind, 1).topic("orders", 1).topic(DEAD, 1)).await;
         System::current().stop();
@@ -66,6 +66,45 @@ impl Handler<RecordBatch> for Blocking {
 
     fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
         batch.records().try_for_each(|record| self.work(&record))
+    }
+}
+
+/// Like [`Blocking`], but the call of the record `awaits` waits for five timers in turn.
+struct Awaiting {
+    blocking: Blocking,
+    /// How many other calls were made during each of those waits.
+    gaps: Recorder<usize>,
+}
+
+impl Actor for Awaiting {
+    type Context = Context<Self>;
+}
+
+impl Handler<Attach<Self>> for Awaiting {
+    type Result = ();
+
+    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
+        attach.to(ctx);
+    }
+}
+
+impl Handler<Record> for Awaiting {
+    type Result = ResponseFuture<HandlerResult>;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
+        if record.text() != "awaits" {
+            return Box::pin(std::future::ready(self.blocking.work(&record)));
+        }
+
+        let (calls, gaps) = (Arc::clone(&self.blocking.calls), self.gaps.clone());
+        Box::pin(async move {
+            for _ in 0..5 {
+                let before = calls.load(SeqCst);
+                sleep(millis(2)).await;
+                gaps.push(calls.load(SeqCst) - before);
+            }
+            Ok(())
+        })
     }
 }
 
@@ -150,6 +189,36 @@ fn all_streams_of_all_actors_on_a_thread_get_turns() {
         assert!(gaps.all().into_iter().max().unwrap() <= 100);
         member.shutdown().await;
     });
+}
+
+#[test]
+fn a_call_that_awaits_does_not_wait_for_the_turns_of_all_other_streams() {
+    /// Three turns.
+    const MOST_CALLS: usize = 60;
+
+    for kind in [group_for(Way::Attached), Group::Share] {
+        run_on_real_clock(kind, async |cluster| {
+            cluster.create_topic("backlog", 8);
+            for partition in 0..8 {
+                cluster.brokers().append(&TopicPartition::new("backlog", partition), &["x"; 1_000]);
+            }
+
+            let (blocking, gaps) = (Blocking::default(), Recorder::default());
+            let actor = Awaiting { blocking: blocking.clone(), gaps: gaps.clone() };
+            let actor = Awaiting::start_in_arbiter(&Arbiter::new().handle(), |_| actor);
+            let builder = builder(cluster, "a", &[])
+                .subscription(Subscription::topic("backlog").streams(8).attach_to(actor.clone()))
+                .subscription(topic().attach_to(actor));
+            let member = builder.start().await.unwrap();
+
+            until_promptly("all streams are busy", || blocking.calls.load(SeqCst) > 200).await;
+            produce(cluster, &["awaits"]);
+            gaps.reaches(5).await;
+
+            assert!(gaps.all().iter().all(|calls| *calls <= MOST_CALLS), "{:?} in {kind:?}", gaps.all());
+            member.shutdown().await;
+        });
+    }
 }
 
 #[test]

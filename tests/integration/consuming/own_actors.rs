@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::thread;
 
 use actix::prelude::*;
-use kafka_troupe::{Attach, FailurePolicy, HandlerResult, ReplaceError, Subscription, Then};
+use kafka_troupe::{Attach, FailurePolicy, HandlerResult, RecordBatch, ReplaceError, Subscription, Then};
 
 use crate::support::*;
 
@@ -40,6 +40,39 @@ impl Handler<Record> for Busy {
         self.calls += 1;
         Ok(())
     }
+}
+
+/// Actix sends such a reply only once the mailbox is empty.
+impl Handler<RecordBatch> for Busy {
+    type Result = ResponseActFuture<Self, HandlerResult>;
+
+    fn handle(&mut self, batch: RecordBatch, ctx: &mut Context<Self>) -> Self::Result {
+        let result = batch.records().try_for_each(|record| Handler::<Record>::handle(self, record, ctx));
+        Box::pin(fut::ready(result))
+    }
+}
+
+#[test]
+fn the_timers_of_an_actor_wait_for_one_round_of_its_batches() {
+    const BATCH: usize = 30;
+    const ROUND: usize = 8 * BATCH;
+    const RECORDS: usize = 5 * ROUND;
+
+    let group = Group::shared(V3_9_1, "busy-batches", 8).with_records(RECORDS as u64);
+    let busy = Busy::default();
+    let ticks = Arc::clone(&busy.ticks);
+
+    let arbiter = async { Arbiter::new() }.wait();
+    let actor = Busy::start_in_arbiter(&arbiter.handle(), |_| busy);
+    let subscribed = Subscription::topic("busy-batches").streams(8).send_batches_to(BATCH, actor.recipient());
+    let member = group.builder("m", &[]).subscription(subscribed).started();
+
+    until("a tick follows the last call", || ticks.lock().unwrap().last() >= Some(&RECORDS));
+    let longest = ticks.lock().unwrap().windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+    assert!(longest <= 2 * ROUND - BATCH, "{longest} calls in a row");
+
+    assert!(member.leave().is_complete());
+    arbiter.stop();
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl Handling {
     pub(crate) fn for_stream(&self, config: &ConsumerConfig, meter: &Meter) -> Self {
         // With `send_to`, the handler is a closure, which asks the actor's isolation itself.
         let isolation = match &self.target {
-            Some(target) if matches!(self.mode, Mode::Attached) => Arc::clone(&target.shared().isolation),
+            Some(target) if self.is_attached() => Arc::clone(&target.shared().isolation),
             _ => Arc::default(),
         };
 
@@ -79,10 +79,15 @@ impl Handling {
         }
     }
 
+    /// Whether the handler is an actor of `attach_to`.
+    fn is_attached(&self) -> bool {
+        matches!(self.mode, Mode::Attached)
+    }
+
     /// The actor of `send_to` or `send_batches_to`.
     pub(crate) fn mailed_actor(&self) -> Option<&Arc<SharedActor>> {
         let target = self.target.as_ref()?;
-        (!matches!(self.mode, Mode::Attached)).then(|| target.shared())
+        (!self.is_attached()).then(|| target.shared())
     }
 
     /// What else may have ended the handler during a call. `is_only_call` means that the driver has no other, and has run

@@ -88,11 +88,13 @@ pub(crate) use queue::partition_actors::Claimed;
 use queue::partition_actors::PartitionActorEntry;
 use queue::queues::Queues;
 pub use queue::streams::{StreamHandle, Streams};
+pub(crate) use shared_actor::SharedActor;
+#[cfg(feature = "share")]
+pub(crate) use shared_actor::blame::INTERRUPTED;
 pub(crate) use shared_actor::blame::{Blame, CallView, EndSeen, OtherCauses};
 pub(crate) use shared_actor::isolation::{Admission, AdmittedCall};
-pub(crate) use shared_actor::suspects::{Called, CalledRecord};
-pub(crate) use shared_actor::target::{AnyTarget, Current, Mailbox, Target};
-pub(crate) use shared_actor::{MailboxId, SharedActor};
+pub(crate) use shared_actor::suspects::{Called, Survival};
+pub(crate) use shared_actor::target::{AnyTarget, Current, Damage, Mailbox, Target};
 pub use telemetry::meter::HandlerStatus;
 pub(crate) use telemetry::report::StreamReport;
 pub use telemetry::report::StreamStatus;

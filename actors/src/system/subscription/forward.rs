@@ -14,8 +14,8 @@ use kafka_troupe_proto::{Decision, FailurePolicy};
 
 use super::mailing::{Mailer, Reply, Sender};
 use crate::actors::stream_queue::{
-    Admission, AdmittedCall, AnyTarget as _, Blame, CallView, Called, CalledRecord, EndSeen, Handling,
-    OtherCauses, Postponed, SharedActor, Target,
+    Admission, AdmittedCall, AnyTarget as _, Blame, CallView, Called, EndSeen, Handling, OtherCauses,
+    Postponed, SharedActor, Survival, Target,
 };
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::data::record::{Detached, HandlerError, HandlerResult};
@@ -41,24 +41,36 @@ pub(super) fn to<M: Forwarded>(
     let mailer = Mailer::new(target);
 
     async move |message: M| {
-        let call = judge.admit(message.first_record()).await?;
+        let record = message.first_record();
+
+        // The streams of other groups wait between two turns, which keeps the order of a window.
+        if record.is_locked() && judge.actor.probe.is_overdue() {
+            Box::pin(judge.actor.let_thread_run()).await;
+            return Err(Postponed.into());
+        }
+
+        let call = match judge.actor.isolation.admit(record) {
+            Admission::Now(call) => call,
+            Admission::Later(waiting) => Box::pin(waiting.admitted(Vec::new())).await?,
+        };
 
         let sender = mailer.sender();
         let call = judge.check_earlier_ends(call, &sender)?;
 
-        match judge.actor.probe.watch(mailer.send(&sender, message)).await {
+        let is_alone = call.is_alone();
+        match judge.actor.probe.watch(mailer.send(&sender, message), is_alone).await {
             Reply::Answered(result) => {
                 call.answered();
                 mailer.reuse(sender);
                 result
             }
             Reply::NotSent => Err(Detached::default().into()),
-            Reply::Unanswered => Err(judge.unanswered(call, &sender)),
+            Reply::Unanswered => Err(Box::pin(judge.unanswered(call, &sender)).await),
         }
     }
 }
 
-/// Decides when a record is sent, and what a missing reply means for it.
+/// Decides what a missing reply means for its record.
 struct Judge {
     actor: Arc<SharedActor>,
     policy: FailurePolicy,
@@ -66,20 +78,6 @@ struct Judge {
 }
 
 impl Judge {
-    /// Waits until the record may be sent.
-    async fn admit(&self, record: CalledRecord) -> Result<AdmittedCall, Postponed> {
-        // The streams of other groups wait between two turns, which keeps the order of a window.
-        if record.is_locked() && self.actor.probe.is_overdue() {
-            Box::pin(self.actor.let_thread_run()).await;
-            return Err(Postponed);
-        }
-
-        match self.actor.isolation.admit(record) {
-            Admission::Now(call) => Ok(call),
-            Admission::Later(waiting) => Box::pin(waiting.admitted(Vec::new())).await,
-        }
-    }
-
     /// Fails a call without sending its record, if the record's earlier ends require that.
     ///
     /// While the mailbox stays open, the driver counts the attempts. With `retry(2)`, a record ends a pool's first thread
@@ -87,6 +85,7 @@ impl Judge {
     /// three threads instead of four. One end alone would not show that, because an actor may also stop by itself.
     ///
     /// A closed mailbox stops the stream, whose driver forgets its count. So the ends of replaced actors are counted here.
+    #[inline]
     fn check_earlier_ends<M: Forwarded>(
         &self,
         call: AdmittedCall,
@@ -117,20 +116,26 @@ impl Judge {
     }
 
     /// Counts a message that the actor has dropped without a reply, and returns the error of its call.
-    #[cold]
-    fn unanswered<M: Forwarded>(&self, call: AdmittedCall, sender: &Sender<M>) -> HandlerError {
-        let mailbox = sender.mailbox_id();
+    async fn unanswered<M: Forwarded>(&self, call: AdmittedCall, sender: &Sender<M>) -> HandlerError {
+        let view = call.view_or(CallView::Hidden);
+        let was_damaged = sender.damage().add();
+        self.actor.meter.unanswered.add(1);
+
+        // The call still counts as running, so no suspect begins meanwhile.
+        if sender.is_connected() {
+            self.actor.probe.let_end_finish(call.is_alone()).await;
+        }
         let is_connected = sender.is_connected();
 
         // A mailbox closes some time after its actor's panic. Suppose that record 5 has panicked, and 6 is sent alone in
         // that time. The actor has never seen 6, which must not be blamed for the same end.
-        let may_be_earlier_end = !is_connected && self.actor.is_damaged(mailbox);
-        let view = if may_be_earlier_end { CallView::Hidden } else { call.view_or(CallView::Hidden) };
+        let may_be_earlier_end = !is_connected && was_damaged;
+        let view = if may_be_earlier_end { CallView::Hidden } else { view };
         let blame = Blame::of(view, EndSeen::Nowhere, OtherCauses::Application);
         let is_caused_by_call = blame == Blame::Cause;
 
-        self.actor.note_unanswered(mailbox);
-        call.unanswered(blame, sender.generation);
+        let survival = if is_connected { Survival::Restarted } else { Survival::Closed };
+        call.unanswered(blame, survival, sender.generation);
 
         if !is_connected {
             return Detached { is_caused_by_call }.into();

@@ -10,7 +10,7 @@ use actix::{Message, Recipient};
 
 use super::relaying::{Relaying, Unsent};
 use crate::actors::stream_queue::outbound::{self, Destination};
-use crate::actors::stream_queue::{Current, MailboxId, Target};
+use crate::actors::stream_queue::{Current, Damage, Target};
 use crate::base::sync::lock;
 use crate::data::record::HandlerResult;
 
@@ -50,6 +50,7 @@ pub(super) struct Exchange<M: Answered> {
     /// A clone of its own, because a full mailbox parks each clone separately.
     mailbox: Recipient<M>,
     generation: u64,
+    damage: Damage,
     stage: Stage<M>,
     request: Pin<Box<Option<RecipientRequest<M>>>>,
 }
@@ -80,8 +81,8 @@ impl<M: Answered> Mailer<M> {
             }
         }
 
-        let Current { mailbox, generation } = self.target.current();
-        let exchange = Exchange { mailbox, generation, stage: Stage::Idle, request: Box::pin(None) };
+        let Current { mailbox, generation, damage } = self.target.current();
+        let exchange = Exchange { mailbox, generation, damage, stage: Stage::Idle, request: Box::pin(None) };
         Sender { generation, exchange: Arc::new(Mutex::new(exchange)) }
     }
 
@@ -120,8 +121,8 @@ impl<M: Answered> Sender<M> {
         lock(&self.exchange).mailbox.connected()
     }
 
-    pub(super) fn mailbox_id(&self) -> MailboxId {
-        MailboxId::of(&lock(&self.exchange).mailbox)
+    pub(super) fn damage(&self) -> Damage {
+        lock(&self.exchange).damage.clone()
     }
 }
 

@@ -128,6 +128,12 @@ fn the_end_that_makes_a_record_one_of_several_suspects_uses_up_no_retry() {
     check(COMBINATION_SEEDS + ALL_CHOICES + 30_292);
 }
 
+/// The record's call fails and stops the actor of `send_to`, whose stream then waits for a replacement.
+#[test]
+fn the_failures_of_a_record_outlast_the_wait_for_a_new_actor() {
+    check(COMBINATION_SEEDS + ALL_CHOICES + 32_273);
+}
+
 #[test]
 fn an_end_outside_any_call_of_an_attached_actor_blames_no_record() {
     let line = "v1 seed=1 members=1 inputs= own:actor-end/at/700/1 own:actor-end/at/1400/2 \

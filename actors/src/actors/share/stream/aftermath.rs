@@ -23,7 +23,9 @@ use tokio::time::{sleep, timeout};
 use super::{HandlerInstance, Stream};
 use crate::actors::share::backlog::{Backlog, Job, JobState, Work};
 use crate::actors::share::{Phase, StalledRecord, Stop};
-use crate::actors::stream_queue::{Advice, Cause, Ending, PARTITION_STOPPED, PassedOver, Postponed};
+use crate::actors::stream_queue::{
+    Advice, Cause, Ending, INTERRUPTED, PARTITION_STOPPED, PassedOver, Postponed,
+};
 use crate::base::clock;
 use crate::base::failure_log::log_failure;
 use crate::base::tasks;
@@ -195,6 +197,20 @@ impl FollowUp {
         let why = "the handler ended while it had this and other records".to_owned();
         let no_stop = None;
         self.report(why, self.attempts(), no_stop);
+    }
+
+    /// Retries a record as after a transient error, because its actor keeps ending outside its call.
+    pub(super) fn interrupted_again(mut self) {
+        if self.is_abandoned() {
+            return self.continue_with(Step::Finish(Ack::Release));
+        }
+
+        let history = self.job.history.get_or_insert_default();
+        history.marks.add_transient(history.failures.saturating_add(1));
+        self.why = INTERRUPTED.to_owned();
+
+        let step = self.apply_policy(None);
+        self.continue_with(step);
     }
 
     /// Skips the record, or sends its letter to `letter_topic`. Stops the partition instead, if that would exceed the
@@ -377,10 +393,15 @@ impl FollowUp {
             let is_stop_lifted =
                 self.stop.is_some() && member.backlog.state_of(&self.job) == JobState::Runnable;
             if is_stop_lifted {
-                // The record gets all its retries anew. If it has stopped after 4 failures, its fifth counts as the
-                // first.
-                if let Some(history) = &mut self.job.history {
-                    history.marks.excuse(history.failures);
+                match &mut self.job.history {
+                    // Only the call that has found no actor is void.
+                    Some(history) if matches!(self.stop, Some(Stop::ActorEnded)) => {
+                        history.marks.add_transient(history.failures);
+                    }
+                    // The record gets all its retries anew. If it has stopped after 4 failures, its fifth counts as
+                    // the first.
+                    Some(history) => history.marks.excuse(history.failures),
+                    None => {}
                 }
                 return Err(Interruption::StopLifted);
             }

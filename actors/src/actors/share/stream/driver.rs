@@ -362,6 +362,33 @@ impl RecordDriver for Driver {
         }
         Poll::Pending
     }
+
+    fn continue_calls(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) {
+        if self.pending.calls() == 0 {
+            return;
+        }
+
+        self.pending.register(task.waker());
+        self.buffer.handler.stream.calls.set_busy(self.pending.timer.now(), self.pending.calls());
+
+        // A call that keeps waking itself must not keep the thread.
+        for _ in 0..self.pending.calls() {
+            let Some(polled) = self.pending.poll_next(callee) else { break };
+            if let Poll::Ready((job, PendingOutcome::Answer(result))) = polled {
+                self.buffer.answered(&mut Some(job), result);
+            }
+
+            if self.pending.is_held_up(callee) {
+                break;
+            }
+        }
+
+        self.buffer.flush();
+        self.pending.timer.interrupt();
+        if !callee.is_waiting() {
+            self.buffer.handler.stream.calls.set_busy(NOT_BUSY, self.pending.calls());
+        }
+    }
 }
 
 /// Decides on the records whose calls end with the handler.
@@ -374,17 +401,22 @@ impl Drop for Driver {
         let current = self.current.take().map(|job| Cancelled { records: job, blame: Blame::Cause });
         let calls = Vec::from_iter(current.into_iter().chain(self.pending.cancel()));
 
-        let has_cause = calls.iter().any(|call| call.blame == Blame::Cause);
-        self.buffer.handler.is_ended_by_record = has_cause || Ending::current().is_of_other_stream();
+        self.buffer.handler.is_ended_by_record = Ending::current().is_of_other_stream();
 
         for Cancelled { records: job, blame } in calls {
-            self.buffer.handler.stream.handling.isolation.note_cancelled(&job.record.first_record(), blame);
+            let isolation = &self.buffer.handler.stream.handling.isolation;
+            let blame = isolation.note_cancelled(&job.record.first_record(), blame);
+
+            // A record that is interrupted again has a backoff, like one that is the cause.
+            let has_backoff = matches!(blame, Blame::Cause | Blame::Interrupted | Blame::InterruptedAgain);
+            self.buffer.handler.is_ended_by_record |= has_backoff;
 
             let follow_up = FollowUp::new(&self.buffer.handler, job);
             match blame {
                 Blame::Cause => follow_up.failed(None),
                 Blame::Suspect | Blame::IndirectSuspect => follow_up.interrupted(),
-                Blame::NotCause => drop(follow_up),
+                Blame::InterruptedAgain => follow_up.interrupted_again(),
+                Blame::Interrupted | Blame::NotCause => drop(follow_up),
             }
         }
 

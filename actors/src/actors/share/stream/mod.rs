@@ -244,6 +244,8 @@ impl Handler<HandlerGone> for ShareStream {
         drop(reported);
 
         let delay = if is_ended_by_record {
+            stream.report.lock().endings.ended_by_record();
+
             // The failure policy supplies the backoff.
             Duration::ZERO
         } else {

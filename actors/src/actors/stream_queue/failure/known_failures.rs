@@ -45,6 +45,8 @@ pub(crate) struct FailedWith {
     pub(crate) last: Option<LastFailure>,
     /// The wait for the next attempt, if the record was one of several in flight.
     pub(crate) backoff: Option<Backoff>,
+    /// The only attempt was interrupted, which a replacement of the actor makes void.
+    pub(crate) is_first_interruption: bool,
 }
 
 /// The wait between two attempts at a record.
@@ -81,6 +83,7 @@ impl FailedWith {
             ending: Ending::Unknown,
             last: None,
             backoff: None,
+            is_first_interruption: false,
         }
     }
 
@@ -99,6 +102,14 @@ impl FailedWith {
     /// Whether all that is known of the last attempt is that the handler has ended during it.
     pub(crate) fn is_unexplained(&self) -> bool {
         self.ended_handler && self.last.is_none() && self.ending.panic().is_none()
+    }
+
+    /// Lets the last attempt use up no retry, because the actor has ended outside its call, for the reason `why`.
+    pub(crate) fn interrupted(mut self, why: &str) -> Self {
+        self.marks.add_transient(self.failures);
+
+        let last = Some(LastFailure { why: why.to_owned(), at: Instant::now() });
+        Self { last, ..self }
     }
 
     /// Adds this failure to `before`, if both have the same claim and offset.
@@ -215,12 +226,18 @@ impl KnownFailures {
     /// Removes and returns the failure of one record.
     #[inline]
     pub(crate) fn take_at(&mut self, claim: &Arc<OwnedPartition>, offset: i64) -> Option<FailedWith> {
-        if self.0.is_empty() {
-            return None;
-        }
+        if self.0.is_empty() { None } else { self.remove(claim, offset) }
+    }
 
+    #[cold]
+    fn remove(&mut self, claim: &Arc<OwnedPartition>, offset: i64) -> Option<FailedWith> {
         let known = self.0.remove(&RecordKey::new(claim, offset))?;
         known.is_of(claim).then_some(known)
+    }
+
+    /// Removes the failures of a partition that only show that the application has stopped its actor during a call.
+    pub(crate) fn forget_first_interruptions(&mut self, claim: &OwnedPartition) {
+        self.0.retain(|key, failed| key.partition != claim.topic_partition || !failed.is_first_interruption);
     }
 
     /// Removes all failures of a partition.

@@ -228,13 +228,18 @@ impl Marks {
         self.is_permanent = kind == Some(ErrorKind::Permanent);
 
         if kind == Some(ErrorKind::Transient) {
-            self.excused = self.excused.saturating_add(1);
-            self.last = Some(MarkedAttempt::Transient(attempt));
+            self.add_transient(attempt);
         } else {
             // A handler may also return the decode error of an unrelated record.
             let is_undecodable = error.undecodable_offset(partition) == Some(offset);
             self.last = is_undecodable.then_some(MarkedAttempt::Undecodable(attempt));
         }
+    }
+
+    /// Lets the attempt with this number use up no retry, and be retried after a backoff.
+    pub(crate) fn add_transient(&mut self, attempt: u32) {
+        self.excused = self.excused.saturating_add(1);
+        self.last = Some(MarkedAttempt::Transient(attempt));
     }
 
     /// Whether [`decide`](Self::decide) would retry the record, whose last error is already added.

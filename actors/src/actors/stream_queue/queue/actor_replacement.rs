@@ -18,6 +18,7 @@ impl StreamQueue {
     /// Halts a partition of a stream that has lost its actor.
     pub(crate) fn wait_for_actor(&mut self, claim: &OwnedPartition) {
         halt_for_ended_actor(claim, &why_stopped(&self.last_ending));
+        self.known.forget_first_interruptions(claim);
         self.drop_stale();
     }
 

@@ -57,7 +57,9 @@ impl StreamQueue {
         self.report.lock().status.handler_restarts += 1;
 
         let blamed = self.known.blames(&failed);
-        if blamed.is_none() && !is_explained {
+        if blamed.is_some() {
+            self.report.lock().endings.ended_by_record();
+        } else if !is_explained {
             let delivered = self.delivered();
             self.report.lock().endings.ended(delivered, &self.last_ending);
         }

@@ -80,7 +80,7 @@ pub(crate) enum CallView {
     /// Actix polls the call, as with `send_to`, `ActorResponse` or `AtomicResponse`.
     Hidden,
     /// The call's record is a suspect of an earlier end, and the actor has had no other call since this one began.
-    Alone,
+    Alone { is_polled: bool },
 }
 
 /// What else may have ended the actor.
@@ -103,16 +103,32 @@ pub(crate) enum Blame {
     /// The end has happened outside the call, which may still have led to it, for example by `ctx.spawn`. The record
     /// becomes a suspect only if that keeps happening, so that an actor that reconnects by stopping stays concurrent.
     IndirectSuspect,
+    /// An attached actor has ended outside all its calls. That never uses up a retry, because the application's messages
+    /// may have caused it. The record waits as after a transient error, so that other partitions go on. It runs alone
+    /// if that keeps happening.
+    Interrupted,
+    /// Such an end has cancelled a call of this record before, so the record waits even for a replacement of the actor.
+    InterruptedAgain,
     NotCause,
 }
+
+/// The reason that the log and the status give for a call that is [interrupted](Blame::Interrupted).
+pub(crate) const INTERRUPTED: &str = "the actor has ended while this record's call was pending, but outside that call, \
+     which uses up no retry; if the record is the cause, do its work inside the response";
 
 impl Blame {
     pub(crate) fn of(call: CallView, end: EndSeen, other_causes: OtherCauses) -> Self {
         match (call, end, other_causes) {
             (CallView::NotBegun, ..) | (_, EndSeen::InAnotherCall, _) => Self::NotCause,
             (_, EndSeen::InThisCall, _) => Self::Cause,
-            (CallView::Polled, EndSeen::Nowhere, OtherCauses::Application) => Self::NotCause,
-            (CallView::Alone, EndSeen::Nowhere, _) | (_, EndSeen::Nowhere, OtherCauses::None) => Self::Cause,
+            (
+                CallView::Polled | CallView::Alone { is_polled: true },
+                EndSeen::Nowhere,
+                OtherCauses::Application,
+            ) => Self::Interrupted,
+            (CallView::Alone { .. }, EndSeen::Nowhere, _) | (_, EndSeen::Nowhere, OtherCauses::None) => {
+                Self::Cause
+            }
             (CallView::Hidden, EndSeen::Nowhere, _) => Self::Suspect,
             (CallView::Polled, EndSeen::Nowhere, OtherCauses::Calls) => Self::IndirectSuspect,
         }

@@ -1,7 +1,8 @@
 //! Lets each suspect of an actor's end run alone, so that the next end shows whether it is the cause.
 //!
 //! Suppose that an actor has the records 5, 6 and 7, and ends where Troupe cannot see. Its successor receives 5, which
-//! succeeds and is cleared. It then has only 6 when it ends, so that end counts against 6.
+//! succeeds and is cleared. It then has only 6 when it ends, so that end counts against 6. Before that, the suspects of a first
+//! end may get a call as usual, and many suspects are [narrowed down](Suspects::divide).
 //!
 //! No call waits for one that is *stuck*: one that has run for `troupe.handler.stuck.ms`. Neither does it wait for a
 //! suspect that has been skipped or revoked.
@@ -19,7 +20,7 @@ use tokio::task::unconstrained;
 use tokio::time::{sleep, timeout};
 
 use super::blame::{Blame, CallView};
-use super::suspects::{CalledRecord, Suspects, Suspicion};
+use super::suspects::{CalledRecord, Survival, Suspects, Suspicion};
 use crate::actors::stream_queue::errors::cause::Postponed;
 use crate::base::clock::{self, Tick};
 use crate::base::sync::lock;
@@ -28,6 +29,8 @@ use crate::base::sync::lock;
 const DEFAULT_STUCK: Duration = Duration::from_secs(30);
 /// How often a waiting call looks for a skip, a revocation or a stuck call.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a call waits before the log explains that.
+const NOTABLE_WAIT: Duration = Duration::from_secs(5);
 
 /// Admits the calls of one actor and its successors, from any number of streams.
 #[derive(Default)]
@@ -54,7 +57,7 @@ struct State {
     suspects: Suspects,
     /// When each running call began.
     running: Slab<Tick>,
-    /// The latest call, if it is that of a suspect and still runs.
+    /// The latest call, if it is that of a suspect that must run alone, and still runs.
     running_suspect: Option<RunningSuspect>,
     waiting_calls: usize,
     /// How many of the waiting calls are those of suspects. No new call overtakes them.
@@ -63,6 +66,8 @@ struct State {
     unanswered: u64,
     stuck_after: Option<Duration>,
     next_review: Tick,
+    /// The log has explained the waits for the current suspects.
+    has_warned: bool,
 }
 
 struct RunningSuspect {
@@ -82,8 +87,10 @@ impl State {
         clock::tick().since(began) >= self.stuck_after()
     }
 
-    fn has_running_calls(&self) -> bool {
-        self.running.iter().any(|(_, &began)| !self.is_stuck(began))
+    /// Whether at least this many calls are running, and are not stuck.
+    fn has_running_calls(&self, count: usize) -> bool {
+        let running = self.running.iter().filter(|&(_, &began)| !self.is_stuck(began));
+        running.take(count).count() == count
     }
 
     /// Counts a record's call as running and returns its slot, unless it must wait for other calls.
@@ -96,13 +103,30 @@ impl State {
             return None;
         }
 
-        let Some(&mut suspicion) = self.suspects.get(record) else {
-            self.running_suspect = None;
-            return Some(self.running.insert(clock::tick()));
-        };
+        match self.suspects.get(record) {
+            Some(&mut suspicion) => self.try_begin_suspect(record, suspicion),
+            None => Some(self.begin_beside_others()),
+        }
+    }
 
-        if self.has_running_calls() {
+    #[inline]
+    fn begin_beside_others(&mut self) -> usize {
+        self.running_suspect = None;
+        self.running.insert(clock::tick())
+    }
+
+    #[cold]
+    fn try_begin_suspect(&mut self, record: &CalledRecord, suspicion: Suspicion) -> Option<usize> {
+        if self.has_running_calls(suspicion.most_calls.unwrap_or(1)) {
             return None;
+        }
+
+        let Some(most_calls) = suspicion.most_calls else {
+            self.suspects.divide();
+            return self.try_begin(record);
+        };
+        if most_calls > 1 {
+            return Some(self.begin_beside_others());
         }
 
         // A stuck call that has survived the last end runs outside the actor, for example in another thread of a pool.
@@ -139,7 +163,7 @@ impl Isolation {
 
     /// Whether an admitted call is running, and is not stuck.
     pub(super) fn has_running_calls(&self) -> bool {
-        lock(&self.state).has_running_calls()
+        lock(&self.state).has_running_calls(1)
     }
 
     /// Whether calls must be [admitted](Self::admit). A driver in an actor's context skips that otherwise, because none of
@@ -161,21 +185,53 @@ impl Isolation {
 
         let is_active = state.waiting_calls > 0 || !state.suspects.is_empty();
         self.is_active.store(is_active, Relaxed);
+        state.has_warned &= is_active;
         is_active
     }
 
-    /// Notes that an end has cancelled a record's call in the actor's context. Its driver counts a cause itself.
-    pub(crate) fn note_cancelled(&self, record: &CalledRecord, blame: Blame) {
-        if matches!(blame, Blame::Suspect | Blame::IndirectSuspect) {
-            self.note_end(&mut lock(&self.state), record, blame);
+    /// Logs why calls wait, once for as long as there are suspects.
+    fn explain_wait(&self) {
+        let mut state = lock(&self.state);
+        let has_warned = std::mem::replace(&mut state.has_warned, true);
+        let limit = state.stuck_after();
+        drop(state);
+
+        if !has_warned {
+            tracing::warn!(
+                ?limit,
+                why = "troupe.handler.stuck.ms",
+                "the streams of an actor wait, because each record that may have ended it runs alone, \
+                 after the calls that are still running"
+            );
         }
     }
 
-    fn note_end<'a>(&self, state: &'a mut State, record: &CalledRecord, blame: Blame) -> &'a mut Suspicion {
+    /// Notes that an end has cancelled a record's call in the actor's context. Its driver counts a cause itself.
+    ///
+    /// Returns `blame`, or [`Blame::InterruptedAgain`] if that applies.
+    pub(crate) fn note_cancelled(&self, record: &CalledRecord, blame: Blame) -> Blame {
+        if matches!(blame, Blame::Cause | Blame::NotCause) {
+            return blame;
+        }
+
+        let mut state = lock(&self.state);
+        let is_known = state.suspects.contains(record);
+        self.note_end(&mut state, record, blame, Survival::Restarted);
+
+        if is_known && blame == Blame::Interrupted { Blame::InterruptedAgain } else { blame }
+    }
+
+    fn note_end<'a>(
+        &self,
+        state: &'a mut State,
+        record: &CalledRecord,
+        blame: Blame,
+        survival: Survival,
+    ) -> &'a mut Suspicion {
         self.is_active.store(true, Relaxed);
 
         let patience = state.stuck_after();
-        state.suspects.note_end(record, blame, patience)
+        state.suspects.note_end(record, blame, survival, patience)
     }
 
     /// Lets a record's call begin, or puts it in line.
@@ -215,12 +271,17 @@ impl WaitingCall {
     pub(crate) async fn admitted(self, other_records: Vec<CalledRecord>) -> Result<AdmittedCall, Postponed> {
         let records = || other_records.iter().chain([&self.record]);
         let mut next_in_line = pin!(self.pass_line());
+        let began = clock::tick();
 
         loop {
             match timeout(REVIEW_INTERVAL, &mut next_in_line).await {
                 Ok(call) if records().all(CalledRecord::may_begin) => return Ok(call),
                 Err(_elapsed) if records().all(CalledRecord::is_deliverable) => {}
                 _ => return Err(Postponed),
+            }
+
+            if clock::tick().since(began) >= NOTABLE_WAIT {
+                self.isolation.explain_wait();
             }
         }
     }
@@ -301,10 +362,18 @@ impl AdmittedCall {
         suspicion.unanswered_before.take().is_some_and(|before| unanswered - before == own_ends)
     }
 
+    /// Whether an end during this call would count against its record.
+    #[inline]
+    pub(crate) fn is_alone(&self) -> bool {
+        self.isolation.is_active() && self.view_or(CallView::Hidden) != CallView::Hidden
+    }
+
     /// Returns [`CallView::Alone`] if that applies, and `otherwise` if not.
     pub(crate) fn view_or(&self, otherwise: CallView) -> CallView {
         match &lock(&self.isolation.state).running_suspect {
-            Some(suspect) if suspect.slot == self.slot && suspect.is_alone => CallView::Alone,
+            Some(suspect) if suspect.slot == self.slot && suspect.is_alone => {
+                CallView::Alone { is_polled: otherwise == CallView::Polled }
+            }
             _ => otherwise,
         }
     }
@@ -316,12 +385,12 @@ impl AdmittedCall {
     }
 
     /// Ends a call whose message the actor of this generation has dropped without a reply.
-    pub(crate) fn unanswered(self, blame: Blame, generation: u64) {
+    pub(crate) fn unanswered(self, blame: Blame, survival: Survival, generation: u64) {
         let mut state = lock(&self.isolation.state);
         let is_first_end = !state.suspects.contains(&self.record);
         state.unanswered += 1;
 
-        let suspicion = self.isolation.note_end(&mut state, &self.record, blame);
+        let suspicion = self.isolation.note_end(&mut state, &self.record, blame, survival);
         suspicion.generation = generation;
         if is_first_end {
             suspicion.unanswered_before = Some(self.unanswered_before);

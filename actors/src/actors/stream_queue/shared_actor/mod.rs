@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `target` | The current actor of a subscription, and its replacement |
 //! | `life` | Where an attached actor has ended, for all its streams |
-//! | `thread_turns`, `thread_probe` | When the actor's thread runs its timers, with `attach_to` and with `send_to` |
+//! | `thread_turns` | When the thread of an attached actor runs its timers |
+//! | `thread_probe` | The same with `send_to`, and when that thread has finished an actor's end |
 //! | `blame` | Which call has caused an actor's end |
 //! | `suspects`, `isolation` | The records that must run alone, because Troupe has not seen that cause |
 
@@ -17,13 +18,12 @@ mod thread_probe;
 pub(super) mod thread_turns;
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use crate::base::actor_meter::SharedMeter;
-use crate::base::sync::lock;
 use isolation::Isolation;
 use thread_probe::ThreadProbe;
 
@@ -48,27 +48,9 @@ pub(crate) struct SharedActor {
     pub(crate) isolation: Arc<Isolation>,
     pub(crate) meter: Arc<SharedMeter>,
     pub(crate) probe: Arc<ThreadProbe>,
-    /// The last mailbox that has dropped a message without a reply. If it is a pool's, the pool may have lost a thread.
-    damaged: Mutex<Option<MailboxId>>,
 }
 
 impl SharedActor {
-    /// Counts a message that the actor has dropped without a reply. The application may then replace that actor.
-    pub(crate) fn note_unanswered(&self, mailbox: MailboxId) {
-        *lock(&self.damaged) = Some(mailbox);
-        self.meter.unanswered.add(1);
-    }
-
-    /// Whether this mailbox has dropped a message without a reply.
-    pub(crate) fn is_damaged(&self, mailbox: MailboxId) -> bool {
-        *lock(&self.damaged) == Some(mailbox)
-    }
-
-    /// Notes a replacement, which may have the id of a mailbox that no longer exists.
-    fn note_new(&self, mailbox: MailboxId) {
-        lock(&self.damaged).take_if(|damaged| *damaged == mailbox);
-    }
-
     /// Waits while Troupe's messages keep the actor's thread from its other tasks. The caller sends nothing meanwhile.
     pub(crate) async fn let_thread_run(&self) {
         while self.probe.is_overdue() {

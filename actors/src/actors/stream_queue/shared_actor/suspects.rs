@@ -12,6 +12,14 @@ use crate::data::record::locked::Lock;
 use crate::data::record::{Gathered, Record};
 use crate::data::registry::{Gate, OwnedPartition, Round};
 
+/// Up to this many suspects of one end each run alone. More are first divided into this many groups.
+const FEW: usize = 8;
+/// After this many interruptions, a record runs alone. Records that are interrupted together have equal backoffs, so the
+/// one that causes the ends would otherwise cancel the others each time.
+const INTERRUPTIONS_UNTIL_ALONE: u32 = 3;
+/// Calls that are cancelled within this time of each other have met the same end.
+const SAME_END: Duration = Duration::from_millis(100);
+
 /// A record or a batch, as the message of a call.
 pub(crate) trait Called {
     /// The record that stands for the call.
@@ -140,6 +148,8 @@ impl CalledRecord {
 /// What is known against one record.
 #[derive(Clone, Copy)]
 pub(crate) struct Suspicion {
+    /// How often an actor has ended during the record's call.
+    ends: u32,
     /// How often an actor has ended while it had only this record.
     pub(crate) ends_alone: u32,
     /// With `send_to`, the generation of the actor that has ended last.
@@ -149,7 +159,10 @@ pub(crate) struct Suspicion {
     pub(super) unanswered_before: Option<u64>,
     first_end: Tick,
     pub(super) last_end: Tick,
-    must_run_alone: bool,
+    /// The record's call needs an admission.
+    is_restricted: bool,
+    /// How many calls may run once the record's has begun. `None` from an end until [`Suspects::divide`].
+    pub(super) most_calls: Option<usize>,
     /// The record's last call was stuck, so other suspects go first.
     pub(super) was_stuck: bool,
 }
@@ -161,11 +174,26 @@ struct Suspect {
 
 /// The suspects of one actor and its successors.
 #[derive(Default)]
-pub(super) struct Suspects(BTreeMap<RecordKey, Suspect>);
+pub(super) struct Suspects {
+    records: BTreeMap<RecordKey, Suspect>,
+    /// When the last call was cancelled.
+    last_cancelled: Tick,
+    /// How many calls that end has cancelled so far.
+    cancelled_calls: usize,
+}
+
+/// What has become of an actor after an end.
+#[derive(Clone, Copy)]
+pub(crate) enum Survival {
+    /// It runs on, or is restarted by its supervisor or by Troupe.
+    Restarted,
+    /// Its mailbox has closed, so each further end costs the application a replacement.
+    Closed,
+}
 
 impl Suspects {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.records.is_empty()
     }
 
     /// Notes an end during a record's call. An indirect suspect runs alone once such ends have gone on for `patience`.
@@ -173,58 +201,108 @@ impl Suspects {
         &mut self,
         record: &CalledRecord,
         blame: Blame,
+        survival: Survival,
         patience: Duration,
     ) -> &mut Suspicion {
         let now = clock::tick();
+        let spares_first_ends = self.count_cancelled(now, survival);
+
         let suspicion = Suspicion {
+            ends: 0,
             ends_alone: 0,
             generation: 0,
             unanswered_before: None,
             first_end: now,
             last_end: now,
-            must_run_alone: false,
+            is_restricted: false,
+            most_calls: None,
             was_stuck: false,
         };
         let suspect =
-            self.0.entry(record.key()).or_insert_with(|| Suspect { record: record.clone(), suspicion });
+            self.records.entry(record.key()).or_insert_with(|| Suspect { record: record.clone(), suspicion });
 
         let suspicion = &mut suspect.suspicion;
         suspicion.last_end = now;
+        suspicion.most_calls = None;
+        suspicion.ends = suspicion.ends.saturating_add(1);
         suspicion.ends_alone += u32::from(blame == Blame::Cause);
-        suspicion.must_run_alone |=
-            blame != Blame::IndirectSuspect || now.since(suspicion.first_end) >= patience;
+
+        let needs_isolation = match blame {
+            Blame::IndirectSuspect => now.since(suspicion.first_end) >= patience,
+            Blame::Interrupted | Blame::InterruptedAgain => suspicion.ends >= INTERRUPTIONS_UNTIL_ALONE,
+            Blame::Cause | Blame::Suspect => true,
+            Blame::NotCause => false,
+        };
+        let is_spared = spares_first_ends && suspicion.ends == 1;
+        suspicion.is_restricted = needs_isolation && !is_spared;
         suspicion
     }
 
-    pub(super) fn contains(&self, record: &CalledRecord) -> bool {
-        self.0.contains_key(&record.key())
+    /// Counts a cancelled call. Returns whether its end has cancelled so many that they first run again as usual.
+    ///
+    /// Suppose that an actor stops every 3 s to reconnect, with eight calls of a second each. One by one they would last
+    /// until the next stops, and each of those would count against a good record.
+    fn count_cancelled(&mut self, now: Tick, survival: Survival) -> bool {
+        let is_same_end = now.since(self.last_cancelled) < SAME_END;
+        self.cancelled_calls = if is_same_end { self.cancelled_calls + 1 } else { 1 };
+        self.last_cancelled = now;
+
+        let most_restricted = match survival {
+            Survival::Restarted => 1,
+            Survival::Closed => FEW,
+        };
+        if self.cancelled_calls == most_restricted + 1 {
+            for Suspect { suspicion, .. } in self.records.values_mut() {
+                suspicion.is_restricted &= suspicion.ends > 1 || suspicion.most_calls.is_some();
+            }
+        }
+
+        self.cancelled_calls > most_restricted
     }
 
-    /// What is known against a record, if it must run alone.
+    /// Decides how the suspects of the last end run, once all its calls are known.
+    ///
+    /// Suppose that a second end cancels 256 calls of a second each, which would take four minutes one by one. They run
+    /// 32 at a time, the suspects of a third end 4 at a time, and only those of a fourth alone.
+    pub(super) fn divide(&mut self) {
+        let undecided = self.all().filter(|suspicion| suspicion.most_calls.is_none()).count();
+
+        for Suspect { suspicion, .. } in self.records.values_mut() {
+            if suspicion.is_restricted {
+                suspicion.most_calls.get_or_insert(undecided.div_ceil(FEW));
+            }
+        }
+    }
+
+    pub(super) fn contains(&self, record: &CalledRecord) -> bool {
+        self.records.contains_key(&record.key())
+    }
+
+    /// What is known against a record, if it must run alone or in a small group.
     #[inline]
     pub(super) fn get(&mut self, record: &CalledRecord) -> Option<&mut Suspicion> {
-        if self.0.is_empty() {
+        if self.records.is_empty() {
             return None;
         }
 
-        let suspicion = &mut self.0.get_mut(&record.key())?.suspicion;
-        suspicion.must_run_alone.then_some(suspicion)
+        let suspicion = &mut self.records.get_mut(&record.key())?.suspicion;
+        suspicion.is_restricted.then_some(suspicion)
     }
 
-    /// What is known against each record that must run alone.
+    /// What is known against each record that must run alone or in a small group.
     pub(super) fn all(&self) -> impl Iterator<Item = &Suspicion> {
-        self.0.values().map(|suspect| &suspect.suspicion).filter(|suspicion| suspicion.must_run_alone)
+        self.records.values().map(|suspect| &suspect.suspicion).filter(|suspicion| suspicion.is_restricted)
     }
 
     #[inline]
     pub(super) fn clear(&mut self, record: &CalledRecord) {
-        if !self.0.is_empty() {
-            self.0.remove(&record.key());
+        if !self.records.is_empty() {
+            self.records.remove(&record.key());
         }
     }
 
     /// Forgets the records that this member will not deliver again.
     pub(super) fn forget_finished(&mut self) {
-        self.0.retain(|_, suspect| suspect.record.is_unfinished());
+        self.records.retain(|_, suspect| suspect.record.is_unfinished());
     }
 }

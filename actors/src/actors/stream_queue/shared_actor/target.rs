@@ -4,6 +4,7 @@ use std::any::{Any, type_name};
 use std::fmt;
 use std::hash::Hash;
 use std::panic::RefUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, Weak};
 
 use actix::{Actor, Addr, Message, Recipient};
@@ -51,14 +52,34 @@ pub(crate) struct Current<T> {
     pub(crate) mailbox: T,
     /// How many actors it has replaced.
     pub(crate) generation: u64,
+    pub(crate) damage: Damage,
+}
+
+/// Whether one actor has dropped a message without a reply. If it is a pool, it may have lost a thread. All
+/// subscriptions of that actor share this.
+#[derive(Clone, Default)]
+pub(crate) struct Damage(Arc<AtomicBool>);
+
+impl Damage {
+    /// Notes a message without a reply, and returns whether there has been an earlier one.
+    pub(crate) fn add(&self) -> bool {
+        self.0.swap(true, SeqCst)
+    }
+
+    fn exists(&self) -> bool {
+        self.0.load(SeqCst)
+    }
 }
 
 impl<T: Mailbox> Target<T> {
     pub(crate) fn new(mailbox: T) -> Arc<Self> {
         let mut targets = lock(&TARGETS);
-        let shared = shared_actor_of(&mut targets, MailboxId::of(&mailbox));
+        let known = target_with(&mut targets, MailboxId::of(&mailbox));
+        let shared = known.as_ref().map(|known| Arc::clone(known.shared())).unwrap_or_default();
+        let damage = known.map(|known| known.damage()).unwrap_or_default();
 
-        let target = Arc::new(Self { current: Mutex::new(Current { mailbox, generation: 0 }), shared });
+        let target =
+            Arc::new(Self { current: Mutex::new(Current { mailbox, generation: 0, damage }), shared });
         targets.push(Arc::downgrade(&target) as _);
         target
     }
@@ -75,24 +96,27 @@ impl<T: Mailbox> Target<T> {
     /// Makes `mailbox` the current one. Returns `false` instead if the current actor is still running, unless it has
     /// dropped a record without a reply.
     pub(crate) fn replace_ended(&self, mailbox: &T) -> bool {
+        // While this is locked, no other subscription can take the same new actor unnoticed.
+        let mut targets = lock(&TARGETS);
+        let known = target_with(&mut targets, MailboxId::of(mailbox));
+        let damage = known.map(|known| known.damage()).unwrap_or_default();
+
         let mut current = lock(&self.current);
-        let is_damaged = T::CARRIES_RECORDS && self.shared.is_damaged(MailboxId::of(&current.mailbox));
+        let is_damaged = T::CARRIES_RECORDS && current.damage.exists();
         if current.mailbox.is_open() && !is_damaged {
             return false;
         }
 
-        self.shared.note_new(MailboxId::of(mailbox));
-        *current = Current { mailbox: mailbox.clone(), generation: current.generation + 1 };
+        *current = Current { mailbox: mailbox.clone(), generation: current.generation + 1, damage };
         true
     }
 }
 
-/// The state that the targets with this actor share. It is new if there is no such target.
-fn shared_actor_of(targets: &mut Vec<Weak<dyn AnyTarget>>, mailbox: MailboxId) -> Arc<SharedActor> {
+/// One of the targets whose current actor has this mailbox.
+fn target_with(targets: &mut Vec<Weak<dyn AnyTarget>>, mailbox: MailboxId) -> Option<Arc<dyn AnyTarget>> {
     targets.retain(|target| target.strong_count() > 0);
 
-    let known = targets.iter().filter_map(Weak::upgrade).find(|target| target.mailbox_id() == mailbox);
-    known.map(|target| Arc::clone(target.shared())).unwrap_or_default()
+    targets.iter().filter_map(Weak::upgrade).find(|target| target.mailbox_id() == mailbox)
 }
 
 /// A [`Target`] of any type.
@@ -102,6 +126,9 @@ pub(crate) trait AnyTarget: Any + Send + Sync + RefUnwindSafe {
 
     /// Identifies the current actor.
     fn mailbox_id(&self) -> MailboxId;
+
+    /// The damage of the current actor.
+    fn damage(&self) -> Damage;
 
     /// What all streams of the actor share, also those of other subscriptions.
     fn shared(&self) -> &Arc<SharedActor>;
@@ -117,6 +144,10 @@ impl<T: Mailbox> AnyTarget for Target<T> {
 
     fn mailbox_id(&self) -> MailboxId {
         MailboxId::of(&lock(&self.current).mailbox)
+    }
+
+    fn damage(&self) -> Damage {
+        lock(&self.current).damage.clone()
     }
 
     fn shared(&self) -> &Arc<SharedActor> {

@@ -3,7 +3,10 @@
 //! Actix serves a mailbox until it is empty. Suppose that an actor works for 5 ms on each record, and that two streams
 //! have a backlog. Each sends its next record during the other's call, so the thread does nothing else. An actor that only
 //! awaits looks the same from outside. So a *probe* tells them apart: a task on the thread from which a reply has come.
+//!
+//! That thread also shows when an actor's end is over, and its mailbox is open only if it has survived.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -13,6 +16,7 @@ use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::yield_now;
+use tokio::time::{sleep, timeout};
 
 use crate::base::clock::{self, Tick};
 use crate::base::sync::lock;
@@ -20,6 +24,17 @@ use crate::base::tasks;
 
 /// The time between two probes, and the time after which one that has not run is overdue.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// The least time for a pool's thread to unwind, after it has dropped the message at which it has panicked.
+const UNWINDING: Duration = Duration::from_millis(100);
+/// The time for an end whose thread is not known, which may include a panic hook.
+const UNSEEN_END: Duration = Duration::from_secs(1);
+/// The longest wait for the thread on which a message was dropped.
+const SLOWEST_END: Duration = Duration::from_secs(10);
+
+thread_local! {
+    /// A clone of [`State::unwinding`] for each actor whose message this thread has dropped in a panic.
+    static UNWINDING_FOR: RefCell<Vec<Arc<()>>> = const { RefCell::new(Vec::new()) };
+}
 
 /// The probes of one actor's thread.
 #[derive(Default)]
@@ -29,21 +44,40 @@ pub(crate) struct ThreadProbe(Mutex<State>);
 struct State {
     /// When the next call is to lead to a probe.
     next_due: Tick,
-    /// When the oldest probe was spawned that has not run yet.
+    /// When the message was sent whose reply has spawned the oldest probe that has not run yet. A reply that has taken
+    /// long may have kept the thread all that time.
     spawned: Option<Tick>,
+    last_thread: ReplyThread,
+    /// Each thread of a pool that is known to have panicked holds a clone, until it has ended.
+    unwinding: Arc<()>,
+}
+
+/// The thread that has answered or dropped a message.
+#[derive(Clone, Default)]
+enum ReplyThread {
+    /// The message was finished before its caller began to wait.
+    #[default]
+    Unseen,
+    /// A thread without a runtime, as those of a `SyncArbiter`.
+    Pool,
+    Runtime(Handle),
 }
 
 impl ThreadProbe {
-    /// Waits for the reply to a message. From time to time, that reply spawns a probe.
-    pub(crate) async fn watch<T>(self: &Arc<Self>, reply: impl Future<Output = T>) -> T {
+    /// Waits for the reply to a message. That reply spawns a probe from time to time, and always if the call is alone.
+    pub(crate) async fn watch<T>(self: &Arc<Self>, reply: impl Future<Output = T>, is_alone: bool) -> T {
         let mut reply = pin!(reply);
-        if !self.take_due() {
+        if is_alone {
+            lock(&self.0).last_thread = ReplyThread::Unseen;
+        } else if !self.take_due() {
             return reply.await;
         }
 
+        let sent = clock::tick();
         let caller_thread = thread::current().id();
         poll_fn(|task| {
-            let waker = ReplyWaker { probe: Arc::clone(self), caller: task.waker().clone(), caller_thread };
+            let waker =
+                ReplyWaker { probe: Arc::clone(self), caller: task.waker().clone(), caller_thread, sent };
             reply.as_mut().poll(&mut Task::from_waker(&Arc::new(waker).into()))
         })
         .await
@@ -53,11 +87,51 @@ impl ThreadProbe {
         let now = clock::tick();
         let mut state = lock(&self.0);
 
+        // Each reply of a pool may be the last of its thread.
+        if !matches!(state.last_thread, ReplyThread::Runtime(_)) && !clock::is_paused() {
+            return true;
+        }
+
         let is_due = now >= state.next_due && state.spawned.is_none();
         if is_due {
             state.next_due = now + INTERVAL;
         }
         is_due
+    }
+
+    /// Waits until the end that has dropped a message is over. `is_alone` means that a record's retry is at stake.
+    ///
+    /// Suppose that record 5 ends the last thread of a pool, and the suspect 6 is sent next. While that thread unwinds, it
+    /// still discards 6. Afterwards, actix drops 6, panics, and only then closes the mailbox. Either way, 6 seems to have
+    /// ended a thread of a pool that runs on.
+    pub(crate) async fn let_end_finish(&self, is_alone: bool) {
+        // On the testkit's clock, the actor has ended on the caller's own thread.
+        if clock::is_paused() {
+            return;
+        }
+
+        let last_thread = lock(&self.0).last_thread.clone();
+        match last_thread {
+            ReplyThread::Unseen if is_alone => sleep(UNSEEN_END).await,
+            ReplyThread::Unseen | ReplyThread::Pool => {
+                let _ = timeout(SLOWEST_END, self.let_threads_end()).await;
+            }
+            ReplyThread::Runtime(runtime) => {
+                // This task follows the poll in which the message was dropped.
+                let _ = timeout(SLOWEST_END, tasks::spawn_on(&runtime, async {})).await;
+            }
+        }
+    }
+
+    /// Waits for the threads of a pool that have panicked. An actor's `Drop` may take long, for example to flush a file.
+    async fn let_threads_end(&self) {
+        loop {
+            sleep(UNWINDING).await;
+
+            if Arc::strong_count(&lock(&self.0).unwinding) == 1 {
+                return;
+            }
+        }
     }
 
     /// Whether the actor's thread has not come to a probe in time.
@@ -70,13 +144,22 @@ impl ThreadProbe {
     }
 
     /// Spawns a probe on this thread. A pool's thread has no runtime, and so has nothing else to run.
-    fn spawn_here(self: &Arc<Self>) {
-        let Ok(runtime) = Handle::try_current() else { return };
+    fn spawn_here(self: &Arc<Self>, sent: Tick) {
+        let runtime = Handle::try_current().ok();
+        lock(&self.0).last_thread = runtime.clone().map_or(ReplyThread::Pool, ReplyThread::Runtime);
+
+        let Some(runtime) = runtime else {
+            if thread::panicking() {
+                let unwinding = Arc::clone(&lock(&self.0).unwinding);
+                let _ = UNWINDING_FOR.try_with(|actors| actors.borrow_mut().push(unwinding));
+            }
+            return;
+        };
         if runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
             return;
         }
 
-        lock(&self.0).spawned.get_or_insert_with(clock::tick);
+        lock(&self.0).spawned.get_or_insert(sent);
 
         let probe = Arc::clone(self);
         tasks::spawn_on(&runtime, async move {
@@ -92,12 +175,13 @@ struct ReplyWaker {
     probe: Arc<ThreadProbe>,
     caller: Waker,
     caller_thread: ThreadId,
+    sent: Tick,
 }
 
 impl Wake for ReplyWaker {
     fn wake(self: Arc<Self>) {
         if thread::current().id() != self.caller_thread {
-            self.probe.spawn_here();
+            self.probe.spawn_here(self.sent);
         }
         self.caller.wake_by_ref();
     }

@@ -86,6 +86,11 @@ impl Endings {
         last.awaits_actor = self.has_lost_actor;
     }
 
+    /// Notes that the handler ended because of a record, whose retries are reported instead.
+    pub(crate) fn ended_by_record(&mut self) {
+        self.last = None;
+    }
+
     /// Forgets the endings of an actor that the application has replaced.
     pub(crate) fn actor_replaced(&mut self) {
         self.cause = None;

@@ -26,7 +26,7 @@ use crate::actors::stream_queue::shared_actor::suspects::Called as _;
 use crate::actors::stream_queue::turns::gate_guard::FENCED_RETRY;
 use crate::actors::stream_queue::turns::output_room::{lacks_room, room_for_output};
 use crate::actors::stream_queue::turns::turn::{OwnTurns, TURN};
-use crate::data::record::{HandlerError, HandlerResult};
+use crate::data::record::{Detached, HandlerError, HandlerResult};
 use crate::data::registry::Gate;
 use taken::Taken;
 use windows::Windows;
@@ -274,7 +274,8 @@ impl ConcurrentDriver {
 
         // An open gate counts the record as running, so each branch without a call reports it as answered.
         let awaited = match self.intake.claims.open(extent, OnDrain::Drop) {
-            Gate::Halted | Gate::Closed => return self.retire(&taken),
+            Gate::Halted => return self.retire_unfinished(&taken),
+            Gate::Closed => return self.retire(&taken),
             Gate::Fenced => Awaited::after(FENCED_RETRY, taken.claim(), round),
             Gate::Open if taken.attempts.ended_handler => {
                 self.intake.claims.answered(extent);
@@ -352,6 +353,11 @@ impl ConcurrentDriver {
 
         match self.intake.failed(&taken.record, taken.extent(), &mut taken.attempts, error) {
             Some(awaited) => self.pending.wait(taken, awaited),
+            None if error.is_some_and(HandlerError::is::<Detached>) => {
+                // A call that has found no actor is no attempt.
+                taken.attempts.failures = taken.attempts.failures.saturating_sub(1);
+                self.retire_unfinished(&taken);
+            }
             None => self.retire(&taken),
         }
     }
@@ -361,6 +367,20 @@ impl ConcurrentDriver {
     fn retire(&mut self, taken: &Taken) {
         self.intake.forget(taken.extent());
         self.windows.finish(taken);
+    }
+
+    /// Drops a record that will be fetched again, and keeps its failures if the stream waits for a new actor. Otherwise a
+    /// record whose call fails and stops the actor would never use up its retries.
+    #[cold]
+    fn retire_unfinished(&mut self, taken: &Taken) {
+        let claim = taken.claim();
+
+        if taken.attempts.failures > 0 && claim.credit.has_lost_actor() {
+            let has_ended_handler = false;
+            let failed = taken.attempts.for_next_instance(claim, taken.record.offset(), has_ended_handler);
+            self.intake.known_failures.note(failed);
+        }
+        self.retire(taken);
     }
 
     /// Ends this poll, and reviews the windows once per turn's length.

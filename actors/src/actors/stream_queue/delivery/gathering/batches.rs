@@ -425,7 +425,7 @@ impl Batches {
             let is_fatal = match blame {
                 Blame::Cause => true,
                 Blame::Suspect | Blame::IndirectSuspect => count > 1,
-                Blame::NotCause => false,
+                Blame::Interrupted | Blame::InterruptedAgain | Blame::NotCause => false,
             };
             let fatal_batch = is_fatal.then_some(count);
             failed.extend(runs.iter().flat_map(|queued| queued.for_next_instance(fatal_batch)));

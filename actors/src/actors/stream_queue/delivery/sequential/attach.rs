@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::task::{Context as Task, Poll, ready};
+use std::task::{Context as Task, Poll};
 
 use actix::prelude::*;
 
@@ -115,10 +115,21 @@ impl RecordDriver for Attached {
         if !self.life.continues() {
             return Poll::Pending;
         }
-        ready!(self.turns.poll(task));
+
+        // Only new records need a turn. With eight busy streams, each `await` of a call would otherwise take a round of
+        // 0.8 s, while the call's timeout runs.
+        let has_turn = self.turns.poll(task).is_ready();
+        let drive = || {
+            if has_turn {
+                return driver.poll(callee, task);
+            }
+
+            driver.continue_calls(callee, task);
+            Poll::Pending
+        };
 
         let note_panic = |message: String| self.life.note_end(Ending::Panic(message.into()));
-        let polled = witnessed(|| driver.poll(callee, task), note_panic);
+        let polled = witnessed(drive, note_panic);
 
         if callee.is_stopping() {
             self.life.note_end(Ending::Stop);
@@ -202,13 +213,16 @@ mod until_killed {
         let Some(process) = MemoryProcess::current() else { return new_driver };
 
         Box::new(move || {
-            let killed = async move { process.killed().await }.boxed_local();
-            Box::new(UntilKilled { driver: new_driver(), killed })
+            let watched = process.clone();
+            let killed = async move { watched.killed().await }.boxed_local();
+
+            Box::new(UntilKilled { driver: new_driver(), process, killed })
         })
     }
 
     struct UntilKilled {
         driver: Box<dyn RecordDriver>,
+        process: MemoryProcess,
         killed: LocalBoxFuture<'static, ()>,
     }
 
@@ -219,6 +233,12 @@ mod until_killed {
             }
 
             self.driver.poll(callee, task)
+        }
+
+        fn continue_calls(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) {
+            if !self.process.is_killed() {
+                self.driver.continue_calls(callee, task);
+            }
         }
     }
 }

@@ -494,6 +494,13 @@ impl RecordDriver for Driver {
     fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
         Self::poll(self, callee, task)
     }
+
+    fn continue_calls(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) {
+        if self.is_handling() {
+            let _ = self.poll_call(callee, task);
+            let _ = self.rest(task);
+        }
+    }
 }
 
 impl Drop for Driver {

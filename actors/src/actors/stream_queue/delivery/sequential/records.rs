@@ -25,6 +25,10 @@ pub(crate) trait RecordCallee: ChunkCallee {
 pub(crate) trait RecordDriver {
     /// Delivers records until the driver has to wait. Ready when the stream has ended.
     fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()>;
+
+    /// Continues the calls that have begun, and begins no other. Only the drivers of an attached actor need this, while
+    /// they wait for their turn on its thread.
+    fn continue_calls(&mut self, _callee: &mut dyn RecordCallee, _task: &mut Task<'_>) {}
 }
 
 /// Starts instances of a handler of single records, each with a driver of the caller's choice.

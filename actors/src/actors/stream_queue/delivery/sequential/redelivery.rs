@@ -13,7 +13,7 @@ use crate::actors::stream_queue::errors::cause::{Cause, Postponed};
 use crate::actors::stream_queue::failure::known_failures::{FailedWith, LastFailure};
 use crate::actors::stream_queue::failure::not_ready::AwaitDecoder;
 use crate::actors::stream_queue::failure::policy::FailureOutcome;
-use crate::actors::stream_queue::shared_actor::blame::{Blame, CallView, EndSeen};
+use crate::actors::stream_queue::shared_actor::blame::{Blame, CallView, EndSeen, INTERRUPTED};
 use crate::actors::stream_queue::shared_actor::suspects::CalledRecord;
 use crate::base::failure_log::log_failure;
 use crate::base::log_target;
@@ -91,6 +91,12 @@ impl Driver {
             self.resume_at(offset);
             self.end_turn();
             return;
+        }
+
+        // The earlier failures must outlast the wait for a new actor. Otherwise a record whose call fails and stops the
+        // actor would never use up its retries.
+        if error.is::<Detached>() {
+            self.set_failure_aside();
         }
 
         // `after` adds the earlier failures at the same offset to this one.
@@ -266,13 +272,18 @@ impl Driver {
         let earlier = self.failing.as_ref().filter(|failing| failing.is_of(reader.claim()));
         let Some(held) = reader.offsets_held() else { return earlier.cloned() };
 
-        if blame != Blame::Cause {
-            self.handling.isolation.note_cancelled(&CalledRecord::at(reader.claim(), held.start), blame);
-            return earlier.cloned();
-        }
-
+        let record = CalledRecord::at(reader.claim(), held.start);
         let claim = Arc::clone(reader.claim());
-        let failed = FailedWith::new(claim, held.start, held.end, reader.records_held());
-        Some(failed.after(earlier))
+        let failed = FailedWith::new(claim, held.start, held.end, reader.records_held()).after(earlier);
+
+        match self.handling.isolation.note_cancelled(&record, blame) {
+            Blame::Cause => Some(failed),
+            Blame::Interrupted => {
+                let is_first_interruption = failed.failures == 1;
+                Some(FailedWith { is_first_interruption, ..failed.interrupted(INTERRUPTED) })
+            }
+            Blame::InterruptedAgain => Some(failed.interrupted(INTERRUPTED)),
+            Blame::Suspect | Blame::IndirectSuspect | Blame::NotCause => earlier.cloned(),
+        }
     }
 }
