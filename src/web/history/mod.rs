@@ -153,10 +153,23 @@ impl History {
         }
 
         let (sender, mailbox) = dev::channel::channel(0);
-        let run = move || System::new().block_on(Context::with_receiver(mailbox).into_future(self));
+        let run = move || System::new().block_on(self.run_until_dropped(Context::with_receiver(mailbox)));
         let thread = std::thread::Builder::new().name("troupe-history".to_owned()).spawn(run);
         thread.expect("the dashboard's thread cannot be started");
         Addr::new(sender)
+    }
+
+    /// Runs the actor until the last `Dashboard` is dropped. That wakes it, so its thread need not wait for a tick.
+    async fn run_until_dropped(self, ctx: Context<Self>) {
+        let mut actor = ctx.into_future(self);
+
+        std::future::poll_fn(|task| {
+            if !actor.ctx().connected() {
+                actor.ctx().stop();
+            }
+            std::pin::Pin::new(&mut actor).poll(task)
+        })
+        .await;
     }
 
     /// Samples all running systems.
