@@ -73,7 +73,8 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     places.close().await;
     let (mut groups, mut absent, mut outcome) = (Vec::new(), Vec::new(), Ok(Answer::Yes));
     for (name, found) in names.iter().zip(described) {
-        if found.groups.is_empty() && found.failures.is_empty() {
+        // A group that was listed may have been deleted since, which is no fault of the command.
+        if found.groups.is_empty() && found.failures.is_empty() && !args.all_groups {
             say!("{}", AdminError::NoSuchGroup { group: name.clone() });
             absent.push(name);
             outcome = outcome.and(Ok(Answer::No));
