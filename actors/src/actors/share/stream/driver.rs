@@ -407,7 +407,7 @@ impl Drop for Driver {
             let isolation = &self.buffer.handler.stream.handling.isolation;
             let blame = isolation.note_cancelled(&job.record.first_record(), blame);
 
-            // A record that is interrupted again has a backoff, like one that is the cause.
+            // Such a record has a backoff now or after its next interruption, so the stream needs no delay.
             let has_backoff = matches!(blame, Blame::Cause | Blame::Interrupted | Blame::InterruptedAgain);
             self.buffer.handler.is_ended_by_record |= has_backoff;
 

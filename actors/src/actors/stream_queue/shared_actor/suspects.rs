@@ -159,7 +159,7 @@ pub(crate) struct Suspicion {
     pub(super) unanswered_before: Option<u64>,
     first_end: Tick,
     pub(super) last_end: Tick,
-    /// The record's call needs an admission.
+    /// The record must run alone or in a small group.
     is_restricted: bool,
     /// How many calls may run once the record's has begun. `None` from an end until [`Suspects::divide`].
     pub(super) most_calls: Option<usize>,
@@ -241,7 +241,7 @@ impl Suspects {
     /// Counts a cancelled call. Returns whether its end has cancelled so many that they first run again as usual.
     ///
     /// Suppose that an actor stops every 3 s to reconnect, with eight calls of a second each. One by one they would last
-    /// until the next stops, and each of those would count against a good record.
+    /// take 8 s, and each stop in that time would count against a good record.
     fn count_cancelled(&mut self, now: Tick, survival: Survival) -> bool {
         let is_same_end = now.since(self.last_cancelled) < SAME_END;
         self.cancelled_calls = if is_same_end { self.cancelled_calls + 1 } else { 1 };

@@ -4,7 +4,7 @@
 //! have a backlog. Each sends its next record during the other's call, so the thread does nothing else. An actor that only
 //! awaits looks the same from outside. So a *probe* tells them apart: a task on the thread from which a reply has come.
 //!
-//! That thread also shows when an actor's end is over, and its mailbox is open only if it has survived.
+//! That thread also shows when an actor's end is over. Only then does an open mailbox prove that the actor has survived.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -143,7 +143,7 @@ impl ThreadProbe {
         lock(&self.0).spawned = None;
     }
 
-    /// Spawns a probe on this thread. A pool's thread has no runtime, and so has nothing else to run.
+    /// Notes this thread, and spawns a probe on it. A pool's thread has no runtime, and so has nothing else to run.
     fn spawn_here(self: &Arc<Self>, sent: Tick) {
         let runtime = Handle::try_current().ok();
         lock(&self.0).last_thread = runtime.clone().map_or(ReplyThread::Pool, ReplyThread::Runtime);
