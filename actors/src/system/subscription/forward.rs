@@ -7,6 +7,7 @@
 //! Suppose that an actor has the records 5, 6 and 7 in its mailbox, and panics at 5. None of them gets a reply, and none
 //! is blamed yet. The next actor has only 5 when it panics, so that end counts against 5.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use actix::prelude::*;
@@ -57,8 +58,14 @@ pub(super) fn to<M: Forwarded>(
         let sender = mailer.sender();
         let call = judge.check_earlier_ends(call, &sender)?;
 
-        let is_alone = call.is_alone();
-        match judge.actor.probe.watch(mailer.send(&sender, message), is_alone).await {
+        // Pinned here, the message is in this future only once. Each call allocates the future, and glibc's malloc takes a
+        // much slower path from 1 KB on.
+        let reply = {
+            let sending = pin!(mailer.send(&sender, message));
+            judge.actor.probe.watch(sending, call.is_alone()).await
+        };
+
+        match reply {
             Reply::Answered(result) => {
                 call.answered();
                 mailer.reuse(sender);

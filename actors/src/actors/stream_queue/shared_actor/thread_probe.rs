@@ -8,7 +8,7 @@
 
 use std::cell::RefCell;
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context as Task, Wake, Waker};
 use std::thread::{self, ThreadId};
@@ -65,22 +65,25 @@ enum ReplyThread {
 
 impl ThreadProbe {
     /// Waits for the reply to a message. That reply spawns a probe from time to time, and always if the call is alone.
-    pub(crate) async fn watch<T>(self: &Arc<Self>, reply: impl Future<Output = T>, is_alone: bool) -> T {
-        let mut reply = pin!(reply);
+    pub(crate) fn watch<F: Future>(
+        self: &Arc<Self>,
+        mut reply: Pin<&mut F>,
+        is_alone: bool,
+    ) -> impl Future<Output = F::Output> {
         if is_alone {
             lock(&self.0).last_thread = ReplyThread::Unseen;
-        } else if !self.take_due() {
-            return reply.await;
         }
+        let is_probed = is_alone || self.take_due();
+        let sent = is_probed.then(clock::tick);
 
-        let sent = clock::tick();
-        let caller_thread = thread::current().id();
-        poll_fn(|task| {
-            let waker =
-                ReplyWaker { probe: Arc::clone(self), caller: task.waker().clone(), caller_thread, sent };
+        poll_fn(move |task| {
+            let Some(sent) = sent else { return reply.as_mut().poll(task) };
+
+            let caller = task.waker().clone();
+            let caller_thread = thread::current().id();
+            let waker = ReplyWaker { probe: Arc::clone(self), caller, caller_thread, sent };
             reply.as_mut().poll(&mut Task::from_waker(&Arc::new(waker).into()))
         })
-        .await
     }
 
     fn take_due(&self) -> bool {
