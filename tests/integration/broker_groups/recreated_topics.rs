@@ -1,7 +1,5 @@
 //! A topic is recreated under a running member, whose fetches carry the id of the deleted topic.
 
-use kafka_troupe::TopicPartition;
-
 use super::*;
 
 on_versions!([V3_9_1], long [V4_1_1]: a_classic_member_does_not_read_the_new_topic_at_its_old_offset);
@@ -27,13 +25,13 @@ fn recreate_under_a_member(group: Group<'_>) {
     let member = group.start("m1", 1, &["metadata.max.age.ms=600000"]);
     group.wait_for_ends(Group::in_kafka);
 
-    // The pause hides the time in which the topic is missing or still short.
-    let partition = TopicPartition::new(&*group.topic, 0);
-    member.pause([partition.clone()]).wait().unwrap();
+    // The pause hides the time in which the topic is missing or still short. It is that of the whole topic, because a
+    // heartbeat may revoke the partition meanwhile.
+    member.pause_topic(&*group.topic).wait().unwrap();
     group.cluster.delete_topic(&group.topic).unwrap();
     group.cluster.create_topic(&group.topic, 1, 1).unwrap();
     group.produce(200);
-    member.resume([partition]).wait().unwrap();
+    member.resume_topic(&*group.topic).wait().unwrap();
 
     until("more records", || group.history().offsets(0).len() > 100);
     assert_eq!(group.history().offsets(0)[100], 0, "the first offset of the new topic");

@@ -75,8 +75,13 @@ impl Example {
         self.lines()
     }
 
-    pub fn signal(&self, signal: Signal) {
-        self.0.signal(signal).unwrap();
+    /// Suspends the example. Its threads run on for a moment after SIGSTOP, so this waits until all have stopped.
+    pub fn pause(&self) {
+        self.0.pause().unwrap();
+    }
+
+    pub fn resume(&self) {
+        self.0.resume().unwrap();
     }
 
     /// Kills the example with SIGKILL.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tempfile::TempDir;
-use troupe_cluster::{ProduceRecord, Signal, until};
+use troupe_cluster::{ProduceRecord, until};
 use troupe_http::{Exchange, Request, Response, get};
 
 use crate::examples::process::{Example, cluster};
@@ -73,12 +73,12 @@ fn totals_stay_exact(topic: &'static str, coordination: &[(&str, &str)]) {
     assert!(get(&a.1, "/troupe/metrics").body.contains(topic));
 
     // the questions wait in the sockets, and are the first thing that the former owner sees
-    a.0.signal(Signal::STOP);
+    a.0.pause();
     let ask = |customer| Request::new("GET", &a.1, &format!("/totals/{customer}")).send();
     let waiting: Vec<Exchange> = ledger.totals.keys().map(ask).collect();
     ledger.transfer();
     ledger.served_by(&[&b]);
-    a.0.signal(Signal::CONT);
+    a.0.resume();
     for (exchange, expected) in waiting.into_iter().zip(ledger.totals.values()) {
         let response = exchange.response();
         assert!(

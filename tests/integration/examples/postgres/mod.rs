@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 
-use troupe_cluster::{Client, Signal};
+use troupe_cluster::Client;
 use troupe_http::{Request, get};
 
 use crate::support::*;
@@ -81,10 +81,10 @@ fn the_service_stays_exact_through_every_fault_and_fails_no_request(version: Kaf
     // the process stops inside a transaction, and so holds the locks of its offsets
     setting.with_lock("invoices", || {
         setting.wait_for_blocked(4);
-        suspended.process.signal(Signal::STOP);
+        suspended.process.pause();
     });
     setting.wait_for_owners(1);
-    suspended.process.signal(Signal::CONT);
+    suspended.process.resume();
     setting.wait_for_owners(2);
 
     let crashed = Instant::now();
