@@ -7,10 +7,10 @@
 //! | To a handler | [`Record`](crate::Record), [`RecordBatch`](crate::RecordBatch), [`Gathered`](crate::Gathered), [`Flush`](crate::Flush), [`Attach`](crate::Attach) | Closures, such as [`Subscription::handle_async`](crate::Subscription::handle_async) |
 //!
 //! An [`Ask`] sends a message of your own to the actor of one partition. The guides to [actors](crate::guide::actors) and
-//! [state](crate::guide::state) have examples.
+//! [state](crate::guide::state) have examples. An actor with a buffer of its own commits through [`BufferOffsets`].
 
 pub use kafka_troupe_actors::consumer_system::{
-    Ask, Commit, Group, Pause, PauseTopic, Resume, ResumeTopic, Seek, Shutdown,
+    Ask, BufferOffsets, Commit, Group, Pause, PauseTopic, Resume, ResumeTopic, Seek, Shutdown,
 };
 pub use kafka_troupe_actors::rebalance_listener::{
     BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason, StartOffsets,

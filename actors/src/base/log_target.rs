@@ -14,6 +14,8 @@ pub(crate) const FAILING: &str = "kafka_troupe_actors::actors::stream_queue::fai
 pub(crate) const HOSTED: &str = "kafka_troupe_actors::actors::stream_queue::delivery::sequential::hosted";
 pub(crate) const PARTITION_ACTORS: &str =
     "kafka_troupe_actors::actors::stream_queue::delivery::partition_actors";
+pub(crate) const PARTITION_ACTOR_LOADING: &str =
+    "kafka_troupe_actors::actors::stream_queue::delivery::partition_actors::loading";
 pub(crate) const SEQUENTIAL_FAILED: &str =
     "kafka_troupe_actors::actors::stream_queue::delivery::sequential::failed";
 #[cfg(feature = "state")]

@@ -74,6 +74,9 @@ impl Section {
     }
 }
 
+/// `claim.emit` makes a total even of one record's own result.
+const OWN_RESULT: &str = "if this is the result of one record, write it with output.emit(&record, ..), so that rejected_output applies";
+
 impl Fault {
     /// What an operator can do about this kind of fault. `None` if that depends on the [`cause`](Self::cause), which then
     /// names the remedy if one is known.
@@ -92,7 +95,7 @@ impl Fault {
 
         let advice = match self.kind {
             RecordFailed | RecordRetried | OutputRejected | LetterRejected => return advice_at(skip_advice),
-            TotalRejected => return advice_at(discard_advice),
+            TotalRejected => return Some(format!("{OWN_RESULT}; otherwise {}", advice_at(discard_advice)?)),
             StreamStopped => "to continue, resume the partition",
             HandlerStuck | FlushStuck => "find what the call waits for, or set a timeout on the subscription",
             FactoryStuck => "find what the factory waits for",

@@ -2,7 +2,7 @@
 //!
 //! Troupe writes this node for groups that get metadata from brokers (`bootstrap.servers`). It lists one topic id per
 //! line, the current one first. A cluster never reuses an id, so a member that sees one of the later ids has stale
-//! metadata. Topics of another cluster are detected beforehand, by the [`cluster_id`](super::cluster_id).
+//! metadata, unless the member that recorded the first had. Topics of another cluster are detected beforehand, by the [`cluster_id`](super::cluster_id).
 //!
 //! When the topic is recreated, its new id is prepended, and offsets committed before that transaction belong to a
 //! deleted topic. Creating the node does not invalidate older offsets, because members that do not record ids may have
@@ -48,7 +48,16 @@ impl TopicIds {
     /// Returns the ids to store after the topic is recreated with `id`.
     #[must_use]
     pub fn succeeded_by(&self, id: [u8; 16]) -> Self {
-        Self([text(id)].into_iter().chain(self.0.iter().take(KEPT).cloned()).collect())
+        let id = text(id);
+        let earlier = self.0.iter().filter(|known| **known != id).take(KEPT).cloned();
+
+        Self(std::iter::once(id.clone()).chain(earlier).collect())
+    }
+
+    /// Whether `id` is the one that the current id has superseded.
+    #[doc(hidden)]
+    pub fn is_previous(&self, id: [u8; 16]) -> bool {
+        self.0.get(1) == Some(&text(id))
     }
 }
 

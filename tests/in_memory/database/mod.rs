@@ -1,5 +1,9 @@
 //! An application that stores offsets itself never passes a letter that a crash can still lose.
 
+mod buffers;
+mod output;
+mod warnings;
+
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 

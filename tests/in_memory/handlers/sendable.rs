@@ -121,6 +121,7 @@ mod calls {
             KafkaAdmin::of_client(config);
             any::<KafkaAdmin>().verified();
             admin.topics();
+            admin.is_compacted("orders");
             admin.topics_including(["orders"]);
             admin.check_access(["orders"]);
             admin.topic_metadata();

@@ -32,6 +32,11 @@ impl Log {
         self.lines().filter(|it| it.contains("WARN") || it.contains("ERROR")).collect()
     }
 
+    /// The number of warnings that contain `text`.
+    pub fn count(&self, text: &str) -> usize {
+        self.warnings().iter().filter(|line| line.contains(text)).count()
+    }
+
     pub fn lines(&self) -> impl Iterator<Item = String> {
         let bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect::<Vec<_>>().into_iter()

@@ -230,7 +230,7 @@ fn a_rejected_total_costs_no_input_and_is_stored_when_its_topic_accepts_it() {
             assert_eq!((letters(cluster), committed(cluster, 0)), (vec![], Some(0)), "{recipe:?}");
             let reasons = fault_with(&member, "a total of its records").await;
             assert_eq!(member.status().await.unwrap().faults[0].kind, FaultKind::TotalRejected);
-            assert_mentions(&reasons, &[OUT, "max.message.bytes"]);
+            assert_mentions(&reasons, &[OUT, "max.message.bytes", "output.emit(&record, ..)"]);
             assert!(!reasons.contains("skip("), "{reasons}");
 
             cluster.brokers().set_max_message_bytes(OUT, usize::MAX);

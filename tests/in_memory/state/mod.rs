@@ -365,3 +365,18 @@ fn invalid_settings_name_their_fix() {
         }
     });
 }
+
+/// The default reset would go to the end, past the records from the actor's offset on.
+#[test]
+fn with_transactions_a_deleted_committed_offset_does_not_skip_past_the_start_offset() {
+    on_brokers(async |cluster| {
+        let store = Store::default();
+        store.save(0, (8, 8));
+        produce(cluster, &["x"; 10]);
+        group(cluster).commit("orders", 0, 2);
+        cluster.brokers().delete_before(&orders(0), 7);
+
+        let _member = start(cluster, &[EXACTLY_ONCE, LARGEST], store.subscribe(topic())).await;
+        assert_eq!(store.handled.take(3).await, [(0, 7), (0, 8), (0, 9)]);
+    });
+}

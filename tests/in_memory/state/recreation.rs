@@ -98,3 +98,27 @@ fn a_start_offset_that_waits_for_a_commit_does_not_outlast_a_recreation() {
         assert_reads_the_new_log(&store).await;
     });
 }
+
+/// The second member has seen the recreation, but the first has stored and committed records of the new log since.
+#[test]
+fn a_later_owner_trusts_the_start_offset_once_the_new_log_has_progress() {
+    in_each(owning_groups().filter(|kind| *kind != Group::None), async |cluster| {
+        let store = Store::default();
+        produce_batch(cluster, &["x"; 5]);
+        let a = join(cluster, "a", store.subscribe(topic())).await;
+        let b = join(cluster, "b", store.subscribe(topic())).await;
+        settled(cluster, 2).await;
+        recreate(cluster, GAPS[1]).await;
+        assert_reads_the_new_log(&store).await;
+        sleep(secs(600)).await;
+
+        // The owner dies between a flush and its commit.
+        let owner = if status(&a).await.partitions.is_empty() { &b } else { &a };
+        cluster.kill(owner).await;
+        produce_batch(cluster, &["x"; 3]);
+        store.save(0, (10, 10));
+
+        sleep(secs(70)).await;
+        assert_eq!(store.handled.unread(), [(0, 10)]);
+    });
+}

@@ -1,13 +1,15 @@
 //! Single faults of ZooKeeper groups and of brokers before Kafka 0.11.
 
+use kafka_troupe::ConsumerConfig;
 use kafka_troupe::actors::consumer_system::actions::Action as Operation;
-use kafka_troupe::{ConsumerConfig, StartError};
 
 use crate::harness::*;
 use crate::zookeeper_groups::features::{KAFKA_0_8_2, cluster_of};
 
 const SMALL_FETCHES: [Property; 2] =
     [("fetch.message.max.bytes", "1024"), ("troupe.fetch.message.max.bytes.limit", "2048")];
+
+const NO_HEADERS: &str = "the broker has no record headers";
 
 fn on_0_8_2(test: impl AsyncFnOnce(&TestCluster)) {
     run_on(|| cluster_of(KAFKA_0_8_2), test);
@@ -19,31 +21,39 @@ fn with_retry_topic() -> Subscribed {
 }
 
 #[test]
-fn a_member_that_needs_headers_is_refused_before_it_registers() {
+fn a_member_that_may_need_headers_starts_and_warns() {
     on_0_8_2(async |cluster| {
-        let (registrations, sink) = Recorder::pair();
-        cluster.zookeeper().observe(move |path, _| sink.push(path.to_owned()));
+        let (log, _guard) = Log::begin();
+        cluster.create_topic("later", 1);
+        let member = start(cluster, &[], with_retry_topic()).await;
 
-        let refused = builder(cluster, "a", &[]).subscription(with_retry_topic()).start().await.unwrap_err();
-        assert!(matches!(refused, StartError::Subscription(_)), "{refused:?}");
+        assert_eq!(log.count(NO_HEADERS), 1);
         assert_mentions(
-            &refused.to_string(),
-            &["topic orders", "remove the retry topics", "0.11", "broker 0"],
+            &log.warnings().join("\n"),
+            &["topic orders", "remove the retry topics", "0.11", "broker=0"],
         );
-        assert!(!registrations.all().iter().any(|path| path.starts_with("/consumers/g/ids/")));
+
+        produce(cluster, &["good", "good"]);
+        group(cluster).until_handled("orders").await;
+
+        produce(cluster, &["bad", "good"]);
+        assert_mentions(&fault_with(&member, "headers").await, &["orders-0", "offset 2"]);
+        assert_eq!(shut_down(cluster, &member).await, Some(2));
     });
 }
 
 #[test]
-fn one_old_broker_does_not_refuse_a_member_during_an_upgrade() {
+fn one_old_broker_causes_no_warning_during_an_upgrade() {
     run_on(
         || TestCluster::with_brokers(2),
         async |cluster| {
+            let (log, _guard) = Log::begin();
             for (old, new) in [(0, 1), (1, 0)] {
                 cluster.brokers().set_generation(old, Generation::Kafka0_10);
                 cluster.brokers().set_generation(new, Generation::Latest);
                 start(cluster, &[], with_retry_topic()).await.shutdown().await;
             }
+            assert_eq!(log.count(NO_HEADERS), 0);
         },
     );
 }
@@ -53,10 +63,7 @@ fn an_operator_can_dead_letter_a_record_whose_retry_an_old_broker_cannot_store()
     on_0_8_2(async |cluster| {
         cluster.create_topic("later", 1);
         cluster.create_topic("dead", 1);
-        // the start cannot learn the version of a broker that is down
-        cluster.stop_broker(0);
         let member = start(cluster, &[], with_retry_topic()).await;
-        cluster.start_broker(0);
         produce(cluster, &["bad", "good"]);
         sleep(secs(30)).await;
 

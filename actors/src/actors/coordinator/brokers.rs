@@ -52,7 +52,11 @@ pub(super) struct BrokerGroup {
 
 /// Topics and brokers come from Metadata responses, and only this member remembers the topic ids.
 pub(super) fn source(parts: &CoordinatorParts) -> TopicSource {
-    TopicSource::Metadata { ids: TopicIdStore::Memory(Arc::default()), metadata: parts.metadata.clone() }
+    TopicSource::Metadata {
+        ids: TopicIdStore::Memory(Arc::default()),
+        metadata: parts.metadata.clone(),
+        client: Arc::new(parts.client.clone()),
+    }
 }
 
 /// The machine's number for a session. In a broker group it is the number that the lease uses, and no ZooKeeper id.
@@ -115,7 +119,7 @@ pub(super) fn first_read(core: &Core) -> impl Future<Output = Result<GroupRead, 
             security::check(&parts, &source, has_metadata).await?;
 
             if has_metadata || Instant::now() >= deadline {
-                requirements::check(&parts, &source).await?;
+                requirements::check(&parts, &source).await;
                 return read.await;
             }
             sleep(BOOTSTRAP_RETRY).await;

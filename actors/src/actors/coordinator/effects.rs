@@ -201,7 +201,19 @@ async fn drain(claim: &OwnedPartition, limit: Duration) {
     let partition = &claim.topic_partition;
 
     let has_finished = claim.drained_with_output(limit).await;
-    if !has_finished {
+    let is_all_committed = claim.holds_only_committed_records()
+        || (claim.may_work_on_committed_record() && !claim.expects_acknowledgement());
+
+    if !has_finished && is_all_committed {
+        tracing::warn!(
+            %partition,
+            offset = claim.positions.handled(),
+            ?limit,
+            why = "troupe.drain.timeout.ms",
+            "the loop still holds a record that it has committed, which is not delivered again; once it has finished a \
+             record, the loop must pull again, call ack() or drop its stream"
+        );
+    } else if !has_finished {
         tracing::warn!(
             %partition,
             offset = claim.positions.handled(),

@@ -49,6 +49,7 @@ mod security;
 mod snapshot;
 mod starting;
 mod survey;
+mod topic_ids;
 mod topics;
 mod zookeeper;
 
@@ -418,7 +419,7 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
             rebalances: core.traces.totals.completed.get(),
             took: Duration::from_micros(core.traces.totals.micros.get()),
             traces: core.traces.past.iter().cloned().collect(),
-            failing: failure.map(str::to_owned).or_else(|| core.denials()),
+            failing: core.lasting_dispute().or_else(|| failure.map(str::to_owned)).or_else(|| core.denials()),
             peers: backend.peers().map(|peers| peers.faults().to_vec()).unwrap_or_default(),
             messages: ActorMeter::current().messages(),
         })

@@ -16,6 +16,8 @@
 //! * With `bootstrap.servers`, a node of the group replaces the topic's node (`zk::topic_ids`). If brokers report an
 //!   id that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
 //!   Its claims keep their positions, and commit them again if the hold ends with the same id.
+//! * Another id may come from a stale broker, so it counts only once `topic_ids.rs` has confirmed it. If an earlier id counts
+//!   again, the reset goes to the position that the claim, or this member's last one, had in that topic.
 //! * KIP-848 grants topics by id, and other members may get the new topic at once. A claim therefore waits for its
 //!   revocation instead of a reset, and none starts while the grant and the metadata disagree. Until the member
 //!   notices the recreation, its fetches carry the id of the deleted topic, and so read nothing of the new one.
@@ -26,6 +28,7 @@ use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::group::start::TopicIdentity;
 
 use super::topics::{Incarnation, Topic, Topics};
 use super::{Core, Ctx, spawn};
@@ -86,14 +89,20 @@ impl Core {
         });
     }
 
-    /// Holds the commits of topics with a superseded id, whose offsets would be attributed to the new topic. A hold ends
+    /// Holds the commits of topics with a disputed id, whose offsets could be attributed to the new topic. A hold ends
     /// with a read that finds a current id, but not with one that finds no id.
+    ///
+    /// Without ZooKeeper, no commit is held. Its stamp names its topic, and a transaction could not wait.
     fn update_holds(&self) {
+        if self.source.topic_nodes().is_none() {
+            return;
+        }
+
         for partition in self.incarnations.keys() {
             let Some(topic) = self.topics.get(&partition.topic) else { continue };
 
-            if topic.is_outdated || topic.incarnation.is_some() {
-                self.parts.registry.set_on_hold(partition, topic.is_outdated);
+            if topic.dispute.is_some() || topic.incarnation.is_some() {
+                self.parts.registry.set_on_hold(partition, topic.dispute.is_some());
             }
         }
     }
@@ -143,8 +152,16 @@ impl Core {
             // Upgraded brokers report ids for topics that had none. That is no recreation.
             let recorded = recorded.get_or_insert(*latest);
 
-            let has_new_record =
-                previous.get(&partition.topic).is_some_and(|before| is_recorded_anew(topic, before));
+            let before = previous.get(&partition.topic);
+            let has_new_record = before.is_some_and(|before| is_recorded_anew(topic, before));
+
+            // The claim's own id counts again. Its position is valid, but the stored offset now looks like an old one.
+            if latest > recorded && before.is_some_and(|before| is_reinstated(topic, before)) {
+                *recorded = *latest;
+                if let Some(claim) = registry.committable_one(partition) {
+                    claim.commits.forget_in_zookeeper();
+                }
+            }
 
             // `latest` can also be the older one, because the group read may predate the partition's start.
             if latest > recorded || has_new_record {
@@ -186,4 +203,12 @@ fn is_recorded_anew(now: &Topic, before: &Topic) -> bool {
         (Some(latest), Some(earlier)) => latest.id != earlier.id && latest.incarnation <= earlier.incarnation,
         _ => false,
     }
+}
+
+/// Whether a topic still has the id of the previous read, which had found that id disputed.
+fn is_reinstated(now: &Topic, before: &Topic) -> bool {
+    let Some(dispute) = before.dispute else { return false };
+    let identity = Some(TopicIdentity::Id(dispute.id));
+
+    now.identity == identity && before.identity == identity
 }

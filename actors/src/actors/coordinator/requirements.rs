@@ -1,7 +1,7 @@
-//! Checks that the brokers support what the subscriptions need, before the member first registers. Otherwise the member would
-//! take partitions, and block one at its first failed record.
+//! Warns once, before the member first registers, if the brokers lack what its subscriptions may need. The member still
+//! starts, because that need arises only when a record fails.
 
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use kafka_troupe_proto::kafka::produce::{ProduceRequest, magic_of};
@@ -17,31 +17,25 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(4);
 /// The first record format that has headers.
 const MAGIC_WITH_HEADERS: i8 = 2;
 
-/// What a member needs from its brokers, and whether they have it.
-#[derive(Default)]
+/// What a member needs from its brokers.
 pub(crate) struct Requirements {
-    /// Why the start must be refused if the brokers have no record headers. `None` if the member needs none.
-    refusal_without_headers: Option<String>,
-    outcome: OnceLock<Result<(), String>>,
+    /// Which setting needs record headers, and what to do without them. `None` if the member needs none.
+    need_for_headers: Option<String>,
+    is_checked: AtomicBool,
 }
 
 impl Requirements {
-    pub(crate) fn new(refusal_without_headers: Option<String>) -> Self {
-        Self { refusal_without_headers, outcome: OnceLock::new() }
-    }
-
-    /// Why the check has failed, if it has.
-    pub(crate) fn refusal(&self) -> Option<String> {
-        self.outcome.get()?.clone().err()
+    pub(crate) fn new(need_for_headers: Option<String>) -> Self {
+        Self { need_for_headers, is_checked: false.into() }
     }
 }
 
-/// Runs the check, or repeats its outcome. Only a response fails it, because a broker that is down may be of any version.
-pub(super) async fn check(parts: &CoordinatorParts, source: &TopicSource) -> Result<(), String> {
-    let Requirements { refusal_without_headers, outcome } = &*parts.requirements;
-    let Some(refusal) = refusal_without_headers else { return Ok(()) };
-    if let Some(outcome) = outcome.get() {
-        return outcome.clone();
+/// Runs the check, unless it has run. Only a response leads to a warning, because a broker that is down may be of any version.
+pub(super) async fn check(parts: &CoordinatorParts, source: &TopicSource) {
+    let Requirements { need_for_headers, is_checked } = &*parts.requirements;
+    let Some(why) = need_for_headers else { return };
+    if is_checked.load(Relaxed) {
+        return;
     }
 
     let brokers = match source {
@@ -51,12 +45,17 @@ pub(super) async fn check(parts: &CoordinatorParts, source: &TopicSource) -> Res
             znodes.brokers(*protocol, NO_WATCH).await.unwrap_or_default().usable
         }
     };
-    let checked = match broker_without_headers(&parts.client, brokers).await {
-        Some(old) => Err(format!("{refusal} (broker {} at {} is older)", old.id, old.address())),
-        None => Ok(()),
-    };
+    let old_broker = broker_without_headers(&parts.client, brokers).await;
+    is_checked.store(true, Relaxed);
 
-    outcome.get_or_init(|| checked).clone()
+    if let Some(old) = old_broker {
+        tracing::warn!(
+            broker = old.id,
+            address = %old.address(),
+            why,
+            "the broker has no record headers, so a record that fails will hold up its partition"
+        );
+    }
 }
 
 /// Returns a broker that has no record headers, unless another that responds has them. A cluster may be in the middle of an

@@ -13,15 +13,16 @@ use kafka_troupe_proto::zk::ConsumerThreadId;
 use tokio::time::Instant;
 
 use super::recreated::PositionTopic;
-use super::{CoordinatorParts, Core, Ctx, Incarnation, RebalanceCoordinator, spawn};
+use super::{CoordinatorParts, Core, Ctx, Incarnation, RebalanceCoordinator, spawn, topic_ids};
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::StartFetching;
 use crate::actors::offset_committer::{CommitSought, Found, ReadPosition, ReadStores};
 use crate::actors::stream_queue::Claimed;
 use crate::base::mailbox::Address;
 use crate::data::registry::{Claim, Halt, HaltReason, OwnedPartition, Position};
+use crate::data::start_offset::{Declaration, Start, WhyIgnored};
 use crate::services::rebalance_listener::{
-    AssignedPartitions, RebalanceListener, ReleaseCall, ReleaseReason,
+    AssignedPartitions, ChosenStart, RebalanceListener, ReleaseCall, ReleaseReason,
 };
 use crate::services::topic_metadata::PollNow;
 
@@ -50,6 +51,8 @@ pub(super) struct ReadyStart {
     decided: start::Start,
     /// The seal of durable state in the stored offset's stamp, or 0.
     seal: u64,
+    /// The offset from which no input has had output, if the stamp says so.
+    output_end: Option<i64>,
     /// The topic incarnation against which the position was validated.
     incarnation: Option<Incarnation>,
 }
@@ -66,6 +69,15 @@ struct PositionRead {
 #[derive(Message)]
 #[rtype(result = "()")]
 struct AskListener;
+
+/// How a new claim gets to the offset of a seek that has preceded it.
+#[derive(Default)]
+struct ListenerMoves {
+    /// The claim begins at this offset.
+    seek: Option<i64>,
+    /// This offset may not pass the committed one. It takes the way of `on_assigned`, which commits before it delivers.
+    stored_offset: Option<i64>,
+}
 
 impl Core {
     /// Starts a claimed partition by reading its position. Only a read after the claim is sure to see the previous owner's
@@ -86,6 +98,7 @@ impl Core {
         let topic_nodes = self.source.topic_nodes();
         let known_incarnation = self.incarnation(&start.partition.topic);
         let survey = self.survey(&start);
+        let stamp = self.current_stamp(&start.partition.topic);
         let parts = Arc::clone(&self.parts);
         let actor = Address::of(ctx);
 
@@ -93,9 +106,13 @@ impl Core {
             let read = ReadPosition { partition: start.partition.clone(), topics: topic_nodes };
             let reply = parts.committer.send(ReadStores { read, is_granted: is_bridge_under_grant });
 
+            let partition = start.partition.clone();
             let read_stores = async move {
                 let found = reply.await.map_err(|_| "the offset committer is not running".to_owned())?;
                 let mut found = found.map_err(|error| error.to_string())?;
+
+                let stored_stamp = Stamp::parse(&found.evidence.in_kafka.metadata);
+                topic_ids::confirm_against_stamp(&parts, &partition, stamp, stored_stamp).await?;
 
                 // Without a survey, a partition whose own offsets decide nothing looks like one of a new group.
                 if start::decide(&found.evidence).origin == Origin::NewGroup {
@@ -115,8 +132,13 @@ impl Core {
         });
     }
 
-    /// Fails if the topic was recreated after the last group read, so that its stamp cannot be checked yet.
+    /// Fails while the topic's id is disputed, or if the topic was recreated after the last group read. The stored offset
+    /// cannot be checked then.
     fn check_topic_is_known(&self, partition: &TopicPartition, found: &Found) -> Result<(), String> {
+        if let Some(dispute) = self.topics.get(&partition.topic).and_then(|topic| topic.dispute) {
+            return Err(dispute.describe(&partition.topic));
+        }
+
         let is_newer = match (self.incarnation(&partition.topic), found.since) {
             (Some(known), Some(since)) => Incarnation(since) > known,
             _ => false,
@@ -166,7 +188,8 @@ impl Core {
         }
 
         let seal = Stamp::seal_in(&found.evidence.in_kafka.metadata);
-        ReadyStart { position: found.position(&decided), start, decided, seal, incarnation }
+        let output_end = Stamp::output_end_in(&found.evidence.in_kafka.metadata);
+        ReadyStart { position: found.position(&decided), start, decided, seal, output_end, incarnation }
     }
 
     /// Whether this start has not been cancelled.
@@ -247,25 +270,9 @@ impl Core {
         {
             claim.fetch_by_topic_id(id);
         }
-        // The listener's answer, which may still be outstanding, reaches the claim through this shared state.
-        claim.start = listener_choice.start;
-        if self.parts.listener.as_ref().is_some_and(|listener| listener.halts_partitions()) {
-            claim.gate.halt(HaltReason::Starting, Halt::now("the partition waits for on_assigned"));
-        }
-        claim.follows_recreation |= self.parts.registry.history.is_new_log(partition);
-
-        let mut seek = listener_choice.seek_target;
-        if let Some(offset) = seek
-            && claim.may_be_of_old_log(offset)
-        {
-            seek = None;
-            tracing::warn!(
-                %partition,
-                offset,
-                why = "the topic was recreated",
-                "ignored the listener's seek"
-            );
-        }
+        self.recall_recreation(&mut claim, &decided);
+        let ListenerMoves { seek, stored_offset } = self.follow_listener(&mut claim, listener_choice);
+        claim.start.note_output_before(ready.output_end.or(position.offset).unwrap_or(0));
 
         tracing::info!(
             %partition,
@@ -280,11 +287,69 @@ impl Core {
         if seek.is_some() {
             self.parts.committer.do_send(CommitSought(Arc::clone(&claim)));
         }
+        if let Some(listener) = self.parts.listener.as_ref().filter(|_| stored_offset.is_some()) {
+            listener.pending.start_halted(partition.clone(), Arc::clone(&claim.start), stored_offset);
+        }
         queue.do_send(Claimed(claim.topic_partition.clone()));
         let assigned = Assigned { partition: claim, stream: queue.recipient() };
         self.parts.fetchers.do_send(StartFetching(vec![assigned]));
 
         Ok(())
+    }
+
+    /// Halts a new claim that must wait for the application's start offset, and returns how it gets there.
+    fn follow_listener(&self, claim: &mut OwnedPartition, chosen: ChosenStart) -> ListenerMoves {
+        // The listener's answer, which may still be outstanding, reaches the claim through this shared state.
+        claim.start = chosen.start;
+        let Some(listener) = &self.parts.listener else { return ListenerMoves::default() };
+        let declaration = claim.credit.declaration;
+
+        let stores_offsets = declaration != Declaration::None && !claim.credit.has_partition_actors;
+        if listener.halts_partitions() {
+            claim.gate.halt(HaltReason::Starting, Halt::now("the partition waits for on_assigned"));
+        } else if stores_offsets && claim.start.require_answer() {
+            claim
+                .gate
+                .halt(HaltReason::Starting, Halt::now("the partition waits for its rebalance listener"));
+        }
+
+        let Some(offset) = chosen.seek_target else { return ListenerMoves::default() };
+        if declaration.keeps_to_commit(self.parts.config.exactly_once) {
+            if chosen.deliberate_target.is_some() {
+                claim.start.sought_by_application();
+                return ListenerMoves { seek: chosen.deliberate_target, stored_offset: None };
+            }
+
+            claim.gate.halt(HaltReason::Starting, Halt::now("the partition moves to its start offset"));
+            return ListenerMoves { seek: None, stored_offset: Some(offset) };
+        }
+
+        let Start::Stay(ignored) = claim.decide_early_seek(offset) else {
+            return ListenerMoves { seek: Some(offset), stored_offset: None };
+        };
+        if let WhyIgnored::OtherLog(change) = ignored {
+            let partition = &claim.topic_partition;
+            tracing::warn!(%partition, offset, why = change.to_string(), "ignored the listener's seek");
+        }
+        ListenerMoves::default()
+    }
+
+    /// Tells a new claim what this member remembers of a recreation of its topic.
+    fn recall_recreation(&self, claim: &mut OwnedPartition, decided: &start::Start) {
+        let history = &self.parts.registry.history;
+        let partition = &claim.topic_partition;
+
+        if decided.origin == Origin::Recreated
+            && let Some(topic) = decided.stamp.topic
+            && let Some(position) = history.position_in(partition, topic)
+        {
+            claim.evidence.inherit_position(topic, position);
+        }
+
+        // Another owner has committed progress in the new topic, so the application's store has followed too.
+        let has_progress =
+            decided.origin == Origin::Stored && decided.offset.is_some_and(|offset| offset > 0);
+        claim.follows_recreation |= !has_progress && history.is_new_log(partition);
     }
 
     /// Reports a failed start to the machine, after notifying the listener if it has seen the start.

@@ -14,16 +14,19 @@ use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::zk::broker::SecurityProtocol;
 use kafka_troupe_proto::zk::paths;
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
+use kafka_troupe_proto::zk::topic_ids::{Standing, TopicIds};
+use tokio::time::Instant;
 
+use super::topic_ids::{Dispute, ReportedId};
 use super::zookeeper::{IdRecord, Znodes};
 use super::{Core, RebalanceCoordinator};
 use crate::actors::offset_committer::TopicNodes;
 use crate::actors::zk_session::WATCH;
 use crate::base::supervise::Slot;
-use crate::clients::brokers::{BrokerAddress, topic_denial};
+use crate::clients::brokers::{BrokerAddress, ClusterClient, topic_denial};
 use crate::data::lease::SessionEpoch;
 use crate::services::topic_metadata::{
-    Changes, Follow, MetadataSnapshot, Outdated, Scope, TopicMetadata, Watch, read,
+    Changes, Confirmed, Follow, MetadataSnapshot, Outdated, ReportAgain, Scope, TopicMetadata, Watch, read,
 };
 
 /// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them, or by a counter without
@@ -55,8 +58,10 @@ pub(super) struct Topic {
     pub(super) identity: Option<TopicIdentity>,
     /// The last current id that the brokers have reported. Unlike `identity`, it outlasts reads in which they report none.
     pub(super) last_id: Option<RecordedId>,
-    /// Another member has recorded a newer topic id. The other fields keep their previous values.
-    pub(super) is_outdated: bool,
+    /// Without ZooKeeper: the ids that have counted so far, also while the topic does not exist.
+    pub(super) known_ids: TopicIds,
+    /// The brokers report an id that does not count yet. The other fields keep their previous values.
+    pub(super) dispute: Option<Dispute>,
     /// An ACL hides the topic. It has no partitions, so that members that never saw it compute the same assignment, but
     /// it still `exists`, so that its offsets are committed and remain valid.
     pub(super) is_denied: bool,
@@ -76,7 +81,7 @@ pub(super) enum TopicSource {
     /// Kafka's own nodes. `protocol` selects one listener of each broker.
     ZooKeeper { znodes: Znodes, protocol: SecurityProtocol },
     /// `bootstrap.servers` is set.
-    Metadata { ids: TopicIdStore, metadata: Slot<TopicMetadata> },
+    Metadata { ids: TopicIdStore, metadata: Slot<TopicMetadata>, client: Arc<ClusterClient> },
 }
 
 /// One read of a [`TopicSource`]. Reads from ZooKeeper set watches.
@@ -91,6 +96,7 @@ pub(super) enum TopicReader {
         session: SessionEpoch,
         snapshot: Arc<MetadataSnapshot>,
         metadata: Slot<TopicMetadata>,
+        client: Arc<ClusterClient>,
     },
 }
 
@@ -121,10 +127,16 @@ impl TopicSource {
             Self::ZooKeeper { znodes, protocol } => {
                 Ok(TopicReader::ZooKeeper { znodes: znodes.clone(), protocol: *protocol })
             }
-            Self::Metadata { ids, metadata } => {
+            Self::Metadata { ids, metadata, client } => {
                 let no_further_topics = Some(BTreeSet::new());
                 let snapshot = read(metadata, no_further_topics).await?;
-                Ok(TopicReader::Metadata { ids: ids.clone(), session, snapshot, metadata: metadata.clone() })
+                Ok(TopicReader::Metadata {
+                    ids: ids.clone(),
+                    session,
+                    snapshot,
+                    metadata: metadata.clone(),
+                    client: Arc::clone(client),
+                })
             }
         }
     }
@@ -192,12 +204,16 @@ impl TopicReader {
     }
 
     async fn topic(&self, name: &Arc<str>, previous: Option<&Topic>) -> Result<Topic, String> {
-        let (ids, session, snapshot, metadata) = match self {
+        let (ids, session, snapshot, metadata, client) = match self {
             Self::ZooKeeper { znodes, .. } => return znodes.topic(name, previous).await,
-            Self::Metadata { ids, session, snapshot, metadata } => (ids, *session, snapshot, metadata),
+            Self::Metadata { ids, session, snapshot, metadata, client } => {
+                (ids, *session, snapshot, metadata, client)
+            }
         };
 
-        let mut topic = Topic { exists: true, is_denied: snapshot.denied.contains(name), ..Topic::default() };
+        let known_ids = previous.map(|previous| previous.known_ids.clone()).unwrap_or_default();
+        let is_denied = snapshot.denied.contains(name);
+        let mut topic = Topic { exists: true, is_denied, known_ids, ..Topic::default() };
         let id = match snapshot.topics.get(name) {
             Some(reported) => {
                 topic.partitions = reported.partitions.clone();
@@ -221,7 +237,7 @@ impl TopicReader {
                     topic = %name,
                     "topic does not exist, or an ACL denies DESCRIBE on it; waiting for it to be created"
                 );
-                return Ok(Topic::default());
+                return Ok(Topic { exists: false, ..topic });
             }
         };
 
@@ -229,25 +245,83 @@ impl TopicReader {
         let Some(id) = id else { return Ok(topic) };
         topic.identity = Some(TopicIdentity::Id(id));
 
+        let earlier_dispute =
+            previous.and_then(|previous| previous.dispute).filter(|dispute| dispute.id == id);
+        let reported = ReportedId {
+            client,
+            brokers: &snapshot.brokers,
+            topic: name,
+            partitions: &topic.partitions,
+            id,
+            since: earlier_dispute.map_or_else(Instant::now, |dispute| dispute.since),
+        };
         let record = match ids {
-            TopicIdStore::Znodes(znodes) => znodes.in_session(session).record_topic_id(name, id).await?,
-            TopicIdStore::Memory(ids_seen) => match topic.last_id {
-                Some(last) if last.id == id => IdRecord::Current(last.incarnation),
-                _ => IdRecord::Current(Incarnation(ids_seen.fetch_add(1, Relaxed))),
-            },
+            TopicIdStore::Znodes(znodes) => znodes.in_session(session).record_topic_id(&reported).await?,
+            TopicIdStore::Memory(ids_seen) => record_in_memory(&topic, &reported, ids_seen).await,
         };
 
         match record {
             IdRecord::Current(incarnation) => {
+                if earlier_dispute.is_some() {
+                    tracing::info!(topic = %name, "the brokers have confirmed the topic's id");
+                    metadata.do_send(Confirmed { topic: Arc::clone(name), id });
+                }
+
                 let last_id = Some(RecordedId { id, incarnation });
-                Ok(Topic { incarnation: Some(incarnation), last_id, ..topic })
+                let known_ids = topic.known_ids.succeeded_by(id.0);
+                Ok(Topic { incarnation: Some(incarnation), last_id, known_ids, ..topic })
             }
-            // The topic keeps its previous state, or has no partitions if it is new to us. A change of its node or of
-            // the brokers' metadata triggers another read.
-            IdRecord::Superseded => {
+            // The topic keeps its previous state, or has no partitions if it is new to us.
+            IdRecord::Disputed(dispute) => {
+                if earlier_dispute.is_none() {
+                    ids.log_dispute(name, &dispute);
+                }
                 metadata.do_send(Outdated { topic: Arc::clone(name), id });
+                metadata.do_send(ReportAgain { topic: Arc::clone(name), after: dispute.recheck_in() });
+
                 let topic = previous.cloned().unwrap_or(Topic { exists: true, ..Topic::default() });
-                Ok(Topic { is_outdated: true, ..topic })
+                Ok(Topic { dispute: Some(dispute), ..topic })
+            }
+        }
+    }
+}
+
+/// Compares a reported id with those that a member without ZooKeeper has seen of `topic`.
+async fn record_in_memory(topic: &Topic, reported: &ReportedId<'_>, ids_seen: &AtomicI64) -> IdRecord {
+    if let Some(last) = topic.last_id.filter(|last| last.id == reported.id) {
+        return IdRecord::Current(last.incarnation);
+    }
+
+    let standing = topic.known_ids.standing(reported.id.0);
+    let is_change = standing != Standing::Present && topic.known_ids != TopicIds::default();
+    if is_change && let Err(dispute) = reported.confirm(standing == Standing::Earlier).await {
+        return IdRecord::Disputed(dispute);
+    }
+
+    IdRecord::Current(Incarnation(ids_seen.fetch_add(1, Relaxed)))
+}
+
+impl TopicIdStore {
+    fn log_dispute(&self, topic: &str, dispute: &Dispute) {
+        match self {
+            // A topic that was just created may have no leader yet.
+            _ if !dispute.has_returned => {
+                tracing::info!(topic, "brokers report a new topic id; waiting until a leader serves it");
+            }
+            Self::Znodes(znodes) => {
+                let why = format!(
+                    "{} shows that topic {topic} was recreated, but the brokers still report its old id; if the group was \
+                     moved back to another cluster, delete this node",
+                    znodes.paths.topic(topic)
+                );
+                tracing::warn!(
+                    %topic,
+                    why,
+                    "brokers report an outdated topic id; commits and new partitions of the topic are on hold"
+                );
+            }
+            Self::Memory(_) => {
+                tracing::warn!(%topic, "brokers report an outdated topic id; new partitions of the topic are on hold");
             }
         }
     }

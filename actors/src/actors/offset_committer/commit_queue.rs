@@ -188,10 +188,10 @@ impl CommitQueue {
         totals.to_kafka.add(u64::from(self.stores.kafka.is_some()));
     }
 
-    /// Validates explicit offsets and commits the valid ones.
+    /// Validates explicit offsets and commits the valid ones. `choose_offsets` is called under the commit lock.
     pub(super) async fn run_explicit(
         &self,
-        offsets: BTreeMap<TopicPartition, i64>,
+        choose_offsets: impl FnOnce() -> BTreeMap<TopicPartition, i64>,
         registry: &TopicRegistry,
         why: &str,
     ) -> CommitOutcome {
@@ -199,7 +199,7 @@ impl CommitQueue {
 
         let mut allowed = Vec::new();
         let mut refused = Vec::new();
-        for (partition, offset) in offsets {
+        for (partition, offset) in choose_offsets() {
             match validate_explicit(registry, &partition, offset) {
                 Ok(claim) if guard.is_none() => refused.push((partition, Err(too_late(&claim)))),
                 Ok(claim) => allowed.push(ClaimOffset { claim, offset }),

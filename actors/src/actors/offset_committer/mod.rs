@@ -30,6 +30,7 @@ mod commit_span;
 mod error;
 mod kafka_sink;
 mod kafka_store;
+mod marks;
 mod member;
 mod memory_store;
 mod offsets_channel;
@@ -51,11 +52,13 @@ use std::time::{Duration, SystemTime};
 use actix::prelude::*;
 use futures_util::future::{FutureExt, LocalBoxFuture};
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
 
 pub use commit_lock::Inherited;
 pub use error::CommitError;
+pub(crate) use marks::{Mark, Marks};
 pub(crate) use member::GroupMember;
 pub(crate) use memory_store::MemoryStore;
 pub use offsets_channel::ChannelSettings;
@@ -278,7 +281,14 @@ impl OffsetCommitter {
         Box::pin(async move {
             match what {
                 ToCommit::Acknowledged => queue.run(|| registry.committable(), why).await,
-                ToCommit::Offsets(offsets) => queue.run_explicit(offsets, &registry, why).await,
+                ToCommit::Offsets(offsets) => queue.run_explicit(|| offsets, &registry, why).await,
+                ToCommit::Flushed(marks) => {
+                    let valid_offsets = || {
+                        let valid = marks.valid_in(&registry);
+                        valid.map(|mark| (mark.claim.topic_partition.clone(), mark.offset)).collect_tree()
+                    };
+                    queue.run_explicit(valid_offsets, &registry, why).await
+                }
             }
         })
     }
@@ -354,6 +364,8 @@ fn wait_for_output(what: &ToCommit, registry: &TopicRegistry) -> impl Future<Out
     let mut claims = Vec::new();
     match what {
         ToCommit::Acknowledged => claims = registry.committable(),
+        // A mark lies before any unstored output.
+        ToCommit::Flushed(_) => {}
         ToCommit::Offsets(offsets) => {
             for (partition, offset) in offsets {
                 if let Some(claim) = release_output_before(registry, partition, *offset) {
@@ -384,7 +396,7 @@ fn release_output_before(
         return None;
     }
 
-    claim.positions.progress(|progress| progress.declare_finished(offset));
+    claim.declare_finished(offset);
 
     let unstored_input = claim.positions.progress(|progress| progress.released().unstored_before(offset));
     unstored_input.is_some().then_some(claim)

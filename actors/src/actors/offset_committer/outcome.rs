@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
 
-use super::CommitError;
+use super::{CommitError, Marks};
 
 /// Which offsets to commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +16,9 @@ pub enum ToCommit {
     /// Explicit offsets, each the next one to consume. A partition that this member does not own fails with
     /// [`CommitError::NotOwned`]. Committing does not change which record is delivered next.
     Offsets(BTreeMap<TopicPartition, i64>),
+    /// The positions from before a flush of the application's buffer.
+    #[doc(hidden)]
+    Flushed(Marks),
 }
 
 /// The result of a successful commit for one partition.

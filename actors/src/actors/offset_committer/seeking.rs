@@ -106,7 +106,7 @@ async fn replace_claim(
         return Ok(None);
     }
     if is_start && claim.may_be_of_old_log(offset) {
-        let why = "the topic was recreated after the actor had loaded".to_owned();
+        let why = "the topic was recreated or truncated after the actor had loaded".to_owned();
         return Err(CommitError::Store { partition: partition.clone(), why });
     }
 

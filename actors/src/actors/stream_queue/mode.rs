@@ -45,6 +45,15 @@ impl Mode {
         matches!(self, Self::Concurrent(_) | Self::Gathered(_))
     }
 
+    /// Whether a record can finish before an earlier one of its partition.
+    pub(crate) fn lets_records_overtake(self) -> bool {
+        match self {
+            Self::Concurrent(_) => true,
+            Self::Gathered(gather) => gather.allows_reordering(),
+            _ => false,
+        }
+    }
+
     /// Whether the output of one record may be the result of others too.
     pub(crate) fn may_summarise(self) -> bool {
         matches!(self, Self::Batches | Self::Gathered(_) | Self::PerPartition { .. })

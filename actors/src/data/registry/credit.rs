@@ -11,6 +11,8 @@ use super::unit_limit::UnitLimit;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Outlet;
 use crate::base::sync::lock;
+use crate::data::hazards::Hazards;
+use crate::data::start_offset::Declaration;
 
 /// The share of a partition that does not compete with others for its stream's bytes.
 const UNLIMITED_SHARE: usize = usize::MAX;
@@ -51,6 +53,12 @@ pub struct Credit {
     pub(crate) has_handler: bool,
     /// Each of the stream's partitions has its own actor.
     pub(crate) has_partition_actors: bool,
+    /// A record may finish before an earlier one of its partition.
+    pub(crate) has_overtaking_calls: bool,
+    /// What the application has said about its start offsets.
+    pub(crate) declaration: Declaration,
+    /// The warnings that the member has given, which all its streams share.
+    pub(crate) hazards: Arc<Hazards>,
     /// The changelog of those actors, if they have durable state.
     pub(crate) changelog: Option<Arc<str>>,
     /// The policy of the stream's handler, which the writer applies to totals.
@@ -91,6 +99,9 @@ impl Credit {
             group: None,
             has_handler: false,
             has_partition_actors: false,
+            has_overtaking_calls: false,
+            declaration: Declaration::None,
+            hazards: Arc::default(),
             changelog: None,
             failure_policy: FailurePolicy::default(),
             has_lost_actor: AtomicBool::new(false),

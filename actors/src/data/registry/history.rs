@@ -154,6 +154,14 @@ impl History {
         !earlier.commits.incarnation.is_outdated() && earlier.commits.committed() > offset
     }
 
+    /// The offset that this member has last committed, or has left behind, in the topic with this identity.
+    pub(crate) fn position_in(&self, key: &TopicPartition, topic: TopicIdentity) -> Option<i64> {
+        let state = self.state();
+        let earlier = state.topics.get(&key.topic)?.claims.get(&key.partition)?;
+
+        earlier.evidence.position_in(topic, earlier.commits.committed())
+    }
+
     /// Whether this member has seen the topic recreated, and has settled nothing in the partition since.
     pub(crate) fn is_new_log(&self, key: &TopicPartition) -> bool {
         self.state().topics.get(&key.topic).is_some_and(|topic| topic.is_new_log(key.partition))

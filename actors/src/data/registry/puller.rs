@@ -15,6 +15,7 @@ use futures_util::task::AtomicWaker;
 use tokio::time::Instant;
 
 use super::{OwnedPartition, Retried};
+use crate::data::hazards::Hazard;
 use crate::data::traces::{DeferringGuard, lock_deferring_spans};
 
 /// How long a program may pull without any acknowledgement before it is warned.
@@ -45,7 +46,17 @@ pub(crate) struct PullerState {
     pub(crate) busy_since: Option<Instant>,
     /// Since when the stream has had open records.
     pub(crate) open_since: Option<Instant>,
+    /// A commit has covered records that the application had not acknowledged. Without tokens, that holds until its next pull
+    /// or `ack()`.
+    has_committed_open_records: bool,
     has_warned: bool,
+}
+
+impl PullerState {
+    /// Notes that the loop has finished what it has pulled, unless tokens show that.
+    pub(crate) fn note_finish(&mut self) {
+        self.has_committed_open_records &= self.ack_style == AckStyle::Tokens;
+    }
 }
 
 /// The application that pulls one stream.
@@ -132,6 +143,11 @@ impl OwnedPartition {
             Some(last_open) if state.busy_since.is_some() => last_open,
             _ => i64::MAX,
         };
+
+        let first_open = self.positions.with(|outbox| outbox.first_open());
+        if first_open.is_some_and(|first_open| first_open.record < end) {
+            self.report(Hazard::PresumedAcknowledgement);
+        }
         self.close_before(end);
     }
 
@@ -144,13 +160,37 @@ impl OwnedPartition {
         may_acknowledge && self.positions.with(|outbox| outbox.first_open()).is_some()
     }
 
+    /// Declares the records before `offset` finished, because the application commits that offset.
+    pub(crate) fn declare_finished(&self, offset: i64) {
+        let first_open = self.positions.with(|outbox| outbox.first_open());
+        if let Some(puller) = self.credit.puller.get()
+            && first_open.is_some_and(|first_open| first_open.record < offset)
+        {
+            puller.state().has_committed_open_records = true;
+        }
+
+        self.positions.progress(|progress| progress.declare_finished(offset));
+    }
+
+    /// Whether an application with explicit acknowledgements may still be working on a record that it has committed.
+    pub(crate) fn may_work_on_committed_record(&self) -> bool {
+        let Some(puller) = self.credit.puller.get() else { return false };
+        let state = puller.state();
+
+        let is_busy = match state.ack_style {
+            AckStyle::Tokens => self.tokens.load(SeqCst) > 0,
+            _ => state.busy_since.is_some(),
+        };
+        is_busy && state.has_committed_open_records
+    }
+
     /// Whether a record before `offset` is open while the application has tokens that may acknowledge it.
     pub(super) fn expects_token_before(&self, offset: i64) -> bool {
         let first_open = self.positions.with(|outbox| outbox.first_open());
         self.tokens.load(SeqCst) > 0 && first_open.is_some_and(|first_open| first_open.record < offset)
     }
 
-    /// Whether a loop has pulled a record or batch and committed it, but has not pulled again. Nothing waits for that pull.
+    /// Whether a loop has pulled a record or batch and committed it, but has not pulled again. It may still be working on it.
     pub(crate) fn holds_only_committed_records(&self) -> bool {
         // In this order, a pull that is just returning a further record does not count.
         let acked = self.positions.acked();

@@ -66,7 +66,11 @@ impl KafkaAdmin {
     }
 
     /// Whether the brokers report the topic as compacted, which needs the ACL DescribeConfigs on the topic.
-    pub(crate) async fn is_compacted(&self, topic: &str) -> Result<bool, AdminError> {
+    ///
+    /// # Errors
+    /// Fails if no broker responds, or the brokers are too old to say.
+    #[doc(hidden)]
+    pub async fn is_compacted(&self, topic: &str) -> Result<bool, AdminError> {
         Ok(self.topic_setting(topic, CLEANUP_POLICY).await?.is_some_and(|policy| policy.contains("compact")))
     }
 

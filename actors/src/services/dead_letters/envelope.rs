@@ -13,6 +13,7 @@ use super::writing::AddSource;
 use super::{DeadLetterError, DeadLetterWriter, EncodedLetter, Route, Written};
 use crate::base::clock;
 use crate::base::supervise::Slot;
+use crate::data::hazards::Hazard;
 use crate::data::record::{Record, TimestampType};
 use crate::data::registry::{LetterNote, ListenerAnswer, OwnedPartition};
 use crate::data::traces::Conventions;
@@ -140,6 +141,20 @@ impl DeadLetters {
             LetterWait::Never => false,
             LetterWait::IfListenerSought => claim.start.answer() != ListenerAnswer::NoSeek,
         };
+
+        if claim.is_replayed(input) {
+            // The record is given up as usual, but its first delivery has decided whether it has a letter.
+            if !claim.credit.has_partition_actors {
+                tracing::warn!(
+                    partition = %claim.topic_partition,
+                    offset = input,
+                    why = note.reason(),
+                    "a record has failed in a replay of committed records, and gets no further dead letter"
+                );
+            }
+        } else if !is_awaited && claim.start.has_supplied_offset() {
+            claim.report(Hazard::LetterBehindStoredOffset);
+        }
 
         claim.positions.with(|outbox| {
             outbox.bind_letters(self.collector.id(), || self.collector.bind(claim));

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::base::sync::lock;
 use crate::base::tasks;
+use crate::data::hazards::Hazard;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
 /// The capacity with which an actix mailbox has no limit.
@@ -64,6 +65,10 @@ struct CallHistory {
     started: Started,
     /// The statistics. `failing` is the error of the last call, until the listener replies to it or to a later call.
     calls: status::RebalanceListener,
+    /// Why the application could not store its state at the shutdown.
+    shutdown_failure: Option<String>,
+    /// Why the listener's actor has not replied at the shutdown.
+    unanswered_shutdown: Option<String>,
 }
 
 /// The member and rebalance to which a listener call belongs.
@@ -313,11 +318,24 @@ impl RebalanceListener {
         }
     }
 
+    /// Why `on_revoked` has failed at the shutdown, or what a listener has passed to `fail` then.
+    pub(crate) fn shutdown_failure(&self) -> Option<String> {
+        self.history().shutdown_failure.clone()
+    }
+
+    /// Why the listener's actor has not replied at the shutdown. That fails a job, but not the shutdown, which commits anyway.
+    pub(crate) fn unanswered_shutdown(&self) -> Option<String> {
+        self.history().unanswered_shutdown.clone()
+    }
+
     pub(crate) fn describe(&self) -> status::RebalanceListener {
         let mut listener =
             status::RebalanceListener { name: self.name.to_owned(), ..self.history().calls.clone() };
         if let ListenerKind::Closures { reports, .. } = &self.kind {
             reports.add_to(&mut listener, self.start_limit);
+        }
+        if let Some(held_up) = self.pending.describe_held_up() {
+            listener.failing = held_up;
         }
         listener
     }
@@ -403,11 +421,30 @@ impl ReleaseCall {
             lock(&flush).fail(ALL_PARTITIONS, why);
         }
 
+        let failure = lock(&flush).failure.take();
+        if (failure.is_some() || !has_replied)
+            && !listener.pending.has_manual_commits()
+            && let Some(claim) = stopped.first()
+        {
+            claim.report(Hazard::UnflushedRelease);
+        }
+
+        if why == ReleaseReason::Shutdown && !has_replied && matches!(listener.kind, ListenerKind::Actor(_)) {
+            let mut history = listener.history();
+            history.unanswered_shutdown =
+                Some(format!("its rebalance listener has failed {}", history.calls.last_error));
+        }
+
         // This failure does not set `failing`: the records are redelivered, and no later call may come that would clear it.
-        if let Some(why) = lock(&flush).failure.take() {
-            let calls = &mut listener.history().calls;
-            calls.failed += 1;
-            calls.last_error = format!("the flush before a release failed: {why}");
+        if let Some(failure) = failure {
+            let error = format!("the flush before a release failed: {failure}");
+
+            let mut history = listener.history();
+            history.calls.failed += 1;
+            history.calls.last_error.clone_from(&error);
+            if why == ReleaseReason::Shutdown {
+                history.shutdown_failure = Some(error);
+            }
         }
     }
 }

@@ -114,7 +114,7 @@ pub use assigned::{AssignedPartitions, StartOffsets};
 pub(crate) use calls::{CallContext, RebalanceListener, ReleaseCall};
 pub(crate) use closures::{Closure, RebalanceClosures};
 use replies::{ALL_PARTITIONS, Flush, PendingStarts};
-pub(crate) use replies::{LateSeek, ListeningMember};
+pub(crate) use replies::{ChosenStart, LateSeek, ListeningMember};
 
 /// Announces revoked partitions, after delivery has stopped and handlers have finished or timed out. Once the listener
 /// replies or [`answer_within`](Self::answer_within) elapses, their offsets are committed (with `enable.auto.commit`)

@@ -50,8 +50,18 @@ struct PendingStart {
     start: Arc<ListenerStart>,
     /// The target of the last seek before the partition started.
     seek_target: Option<i64>,
+    /// That of the last such seek through the member's handle.
+    deliberate_target: Option<i64>,
     has_replied: bool,
     has_started: bool,
+}
+
+impl PendingStart {
+    /// Whether the partition is halted for an answer that has not come.
+    fn is_held_up(&self) -> bool {
+        self.start.is_required()
+            && matches!(self.start.answer(), ListenerAnswer::Awaited | ListenerAnswer::Failed)
+    }
 }
 
 /// How a partition starts, as far as the listener has decided that.
@@ -59,6 +69,8 @@ struct PendingStart {
 pub(crate) struct ChosenStart {
     /// The offset of the last seek before the start, if there was one.
     pub(crate) seek_target: Option<i64>,
+    /// That of the last seek through the member's handle, which is no stored offset.
+    pub(crate) deliberate_target: Option<i64>,
     pub(crate) start: Arc<ListenerStart>,
 }
 
@@ -73,6 +85,10 @@ impl PendingStarts {
         self.member.get_or_init(|| member);
     }
 
+    pub(super) fn has_manual_commits(&self) -> bool {
+        self.member.get().is_some_and(|member| member.has_manual_commits)
+    }
+
     /// Registers the partitions of a call with their stored positions, and returns the call's number.
     pub(super) fn begin(
         &self,
@@ -80,13 +96,19 @@ impl PendingStarts {
         positions: &BTreeMap<TopicPartition, Option<i64>>,
     ) -> u64 {
         let call = self.next_call.fetch_add(1, Relaxed);
-        let has_manual_commits = self.member.get().is_some_and(|member| member.has_manual_commits);
+        let has_manual_commits = self.has_manual_commits();
 
         let mut starts = lock(&self.starts);
         for (partition, position) in positions {
             let start = Arc::new(ListenerStart::awaited(listener, has_manual_commits, *position));
-            let pending =
-                PendingStart { call, start, seek_target: None, has_replied: false, has_started: false };
+            let pending = PendingStart {
+                call,
+                start,
+                seek_target: None,
+                deliberate_target: None,
+                has_replied: false,
+                has_started: false,
+            };
             starts.insert(partition.clone(), pending);
         }
         call
@@ -96,8 +118,12 @@ impl PendingStarts {
     pub(super) fn replied(&self, call: u64) {
         let mut starts = lock(&self.starts);
 
-        for pending in starts.values_mut().filter(|pending| pending.call == call) {
+        for (partition, pending) in starts.iter_mut().filter(|(_, pending)| pending.call == call) {
             pending.has_replied = true;
+
+            if pending.is_held_up() {
+                self.start_halted(partition.clone(), Arc::clone(&pending.start), None);
+            }
             pending.start.replace_answer(ListenerAnswer::Awaited, ListenerAnswer::NoSeek);
         }
         starts.retain(|_, pending| !(pending.has_replied && pending.has_started));
@@ -108,6 +134,20 @@ impl PendingStarts {
         for pending in lock(&self.starts).values().filter(|pending| pending.call == call) {
             pending.start.replace_answer(ListenerAnswer::Awaited, ListenerAnswer::Failed);
         }
+    }
+
+    /// Describes a partition that is halted for the listener, even if later calls have succeeded.
+    pub(super) fn describe_held_up(&self) -> Option<String> {
+        let starts = lock(&self.starts);
+        let (partition, pending) = starts.iter().find(|(_, pending)| pending.is_held_up())?;
+
+        let why = match pending.start.answer() {
+            ListenerAnswer::Failed => {
+                "has panicked or stopped before it chose one; restart the process, or seek"
+            }
+            _ => "has not answered yet",
+        };
+        Some(format!("{partition} waits for its start offset, and the listener {why}"))
     }
 
     /// Takes a seek through the message of `call`. Returns `false` unless the partition still accepts that.
@@ -128,8 +168,8 @@ impl PendingStarts {
         true
     }
 
-    /// Takes the result of `on_assigned` for one partition, which is claimed and waits for it.
-    pub(super) fn on_assigned_succeeded(
+    /// Has the member apply the start offset of a claim that is halted for it, if there is one, and end that halt.
+    pub(crate) fn start_halted(
         &self,
         partition: TopicPartition,
         start: Arc<ListenerStart>,
@@ -153,6 +193,7 @@ impl PendingStarts {
         };
 
         pending.seek_target = Some(offset);
+        pending.deliberate_target = Some(offset);
         true
     }
 
@@ -166,7 +207,11 @@ impl PendingStarts {
             pending.start.set_answer(ListenerAnswer::Sought);
         }
 
-        let chosen = ChosenStart { seek_target: pending.seek_target, start: Arc::clone(&pending.start) };
+        let chosen = ChosenStart {
+            seek_target: pending.seek_target,
+            deliberate_target: pending.deliberate_target,
+            start: Arc::clone(&pending.start),
+        };
         if pending.has_replied {
             starts.remove(partition);
         }

@@ -51,6 +51,22 @@ pub struct Outdated {
     pub id: TopicId,
 }
 
+/// Withdraws an [`Outdated`], because the brokers have confirmed that id.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Confirmed {
+    pub(crate) topic: Arc<str>,
+    pub(crate) id: TopicId,
+}
+
+/// Asks for a topic to be reported as changed after a time, so that a disputed id is checked again.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct ReportAgain {
+    pub(crate) topic: Arc<str>,
+    pub(crate) after: Duration,
+}
+
 /// Reports that a claim fetches with an id that a leader lookup does not show. Acts like [`PollNow`]. If the snapshot
 /// has another id too, the topic is also reported as changed, because only a group read gives a claim a new id.
 ///

@@ -4,7 +4,7 @@
 //! `metadata.max.age.ms`, when the group is read, and when fetching fails, and reports the changes.
 //!
 //! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: `Follow`,
-//!   `ReadScope`, `Watch`, `DisputedId`.
+//!   `ReadScope`, `Watch`, `DisputedId`, `Confirmed`, `ReportAgain`.
 //! - *State*: the last snapshot ([`MetadataSnapshot`]) and its age, the topics to poll, and the readers that wait for a poll.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new actor starts empty, polls at once, and
 //!   reports the first response as a change.
@@ -77,6 +77,8 @@ pub struct TopicMetadata {
     watched: Topics,
     /// When a change of a watched topic was last reported.
     reported_at: Instant,
+    /// The topics for which the timer of a [`ReportAgain`] is running.
+    to_report_again: Topics,
     /// When a broker last listed all topics.
     listed_at: Instant,
     /// `troupe.filter.max.age.ms`: the limit of the interval between two requests for all topics.
@@ -133,6 +135,7 @@ impl TopicMetadata {
             known: None,
             watched: Topics::new(),
             reported_at: Instant::now(),
+            to_report_again: Topics::new(),
             listed_at: Instant::now(),
             listing_max_age: Duration::ZERO,
             polling: false,
@@ -488,6 +491,32 @@ impl Handler<Outdated> for TopicMetadata {
         let known = self.known.as_ref().map(|known| known.snapshot.as_ref());
         self.sources.mark_outdated(topic, id, known);
         self.poll_soon(ctx);
+    }
+}
+
+impl Handler<Confirmed> for TopicMetadata {
+    type Result = ();
+
+    fn handle(&mut self, Confirmed { topic, id }: Confirmed, _: &mut Self::Context) {
+        self.messages.count();
+
+        self.sources.mark_confirmed(&topic, id);
+    }
+}
+
+impl Handler<ReportAgain> for TopicMetadata {
+    type Result = ();
+
+    fn handle(&mut self, ReportAgain { topic, after }: ReportAgain, ctx: &mut Self::Context) {
+        self.messages.count();
+
+        let is_new = self.to_report_again.insert(Arc::clone(&topic));
+        if is_new {
+            ctx.run_later(after, move |this, _| {
+                this.to_report_again.remove(&topic);
+                this.report(Changes { partitions: [topic].into(), ..Changes::default() });
+            });
+        }
     }
 }
 

@@ -85,6 +85,11 @@ impl Sources {
 
         self.outdated.insert(topic, id);
     }
+
+    /// Undoes [`mark_outdated`](Self::mark_outdated).
+    pub(super) fn mark_confirmed(&mut self, topic: &str, id: TopicId) {
+        self.outdated.retain(|name, outdated| **name != *topic || *outdated != id);
+    }
 }
 
 /// An unconfirmed removal of topics or partitions.

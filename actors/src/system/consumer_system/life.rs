@@ -33,6 +33,8 @@ pub struct ShutdownOutcome {
     pub open_records: BTreeMap<TopicPartition, u64>,
     /// Why the member has ended by itself, if every step of its shutdown could still finish.
     pub(super) fault: Option<String>,
+    /// Why `on_revoked` or a listener could not store its state. `cut_off` has this too.
+    pub(super) release_failure: Option<String>,
 }
 
 /// A member has ended by itself, or its shutdown was not complete. Created by [`ShutdownOutcome::into_result`].
@@ -45,7 +47,7 @@ pub struct ShutdownError {
 }
 
 impl ShutdownOutcome {
-    /// Whether the shutdown was clean: handlers finished, automatic commits succeeded, partitions were released, the
+    /// Whether the shutdown was clean: handlers finished, `on_revoked` and automatic commits succeeded, partitions were released, the
     /// session closed and the threads ended.
     pub fn is_complete(&self) -> bool {
         self.cut_off.is_empty()
@@ -133,6 +135,11 @@ impl Life {
     pub(super) fn cut_off(&self, what: String) {
         tracing::warn!(what, "shutdown step did not finish");
         self.add_to_outcome(what);
+    }
+
+    /// Notes that `on_revoked` or a listener of this member or of an added one has failed.
+    pub(super) fn set_release_failure(&self, why: String) {
+        self.state().outcome.release_failure = Some(why);
     }
 
     /// Like [`cut_off`](Self::cut_off), without a warning.

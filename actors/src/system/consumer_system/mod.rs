@@ -67,6 +67,7 @@ pub use catching_up::{CatchUpError, Job};
 #[doc(hidden)]
 pub use control::actions;
 pub use control::asking::{Ask, AskError};
+pub use control::buffering::BufferOffsets;
 pub use control::discarding::DiscardError;
 pub use control::group::Group;
 pub use control::handle::{ConsumerHandle, PendingHandle};
@@ -96,6 +97,7 @@ use crate::base::mailbox::{Address, metered};
 use crate::base::supervise::{ChildExited, RestartBudget, Slot};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::{Cluster, ClusterClient};
+use crate::data::hazards::Hazards;
 use crate::data::lease::Lease;
 use crate::data::membership::Membership;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
@@ -188,6 +190,7 @@ pub(crate) struct Parts {
     security_check: Arc<OnceLock<Result<(), String>>>,
     /// What the subscriptions need of the brokers. The first join fails if they lack it.
     requirements: Arc<Requirements>,
+    hazards: Arc<Hazards>,
     /// A shutdown has begun.
     stopping: AtomicBool,
 }

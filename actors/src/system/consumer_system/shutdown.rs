@@ -105,6 +105,9 @@ impl ConsumerSystem {
                 for what in outcome.cut_off {
                     life.cut_off(what);
                 }
+                if let Some(why) = outcome.release_failure {
+                    life.set_release_failure(why);
+                }
                 for (partition, count) in outcome.open_records {
                     life.add_open_records(partition, count);
                 }
@@ -176,6 +179,13 @@ async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life
 
     report_unfinished(&parts, &claims, &life);
     report_open_records(&claims, &life);
+    if let Some(why) = parts.listener.as_ref().and_then(|listener| listener.shutdown_failure()) {
+        life.add_to_outcome(why.clone());
+        life.set_release_failure(why);
+    } else if let Some(why) = parts.listener.as_ref().and_then(|listener| listener.unanswered_shutdown()) {
+        life.set_release_failure(why);
+    }
+
     // a mailbox error means that the rebalance coordinator panicked and released nothing
     if !matches!(released, Some(Ok(_))) && !claims.is_empty() {
         life.cut_off(format!("{} partitions were not released in time", claims.len()));
@@ -232,6 +242,7 @@ fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life)
         // records that are deferred after a successful flush were kept open on purpose
         let acked = if claim.actor.is_unflushed() { handled } else { claim.positions.finished() };
 
+        // the drain has warned of a loop that still holds a committed record
         let is_with_application = claim.gate.is_held() && !claim.holds_only_committed_records();
         if is_with_application || claim.expects_acknowledgement() {
             life.cut_off(format!("{partition}: the record at offset {acked} is still being handled"));

@@ -227,8 +227,8 @@ pub(crate) fn check_transactional(all: &[Subscribed]) -> Result<(), String> {
     Ok(())
 }
 
-/// Why the subscriptions cannot work with brokers that have no record headers, if that is so.
-pub(crate) fn refusal_without_headers(all: &[Subscribed]) -> Option<String> {
+/// Which subscription needs record headers when a record fails, and what to do if the brokers have none.
+pub(crate) fn need_for_headers(all: &[Subscribed]) -> Option<String> {
     all.iter().find_map(|Subscribed { topics, handler, .. }| {
         let policy = &handler.as_ref()?.handling().on_failure;
         let has_spring_letters =

@@ -1,11 +1,13 @@
 //! The evidence that is stored with an offset. Members of all later versions must agree on its text.
 
 use std::fmt;
+use std::str::FromStr;
 
 use crate::kafka::metadata::TopicId;
 
 const PREFIX: &str = "troupe:";
 const SEAL_FIELD: &str = "state=";
+const OUTPUT_END_FIELD: &str = "emitted=";
 
 /// Distinguishes a topic from a recreated one of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,8 +73,20 @@ impl Stamp {
     /// The number of the seal in an offset's metadata, or 0.
     #[doc(hidden)]
     pub fn seal_in(text: &str) -> u64 {
-        let mut fields = text.strip_prefix(PREFIX).unwrap_or_default().split(',');
-        fields.find_map(|field| field.strip_prefix(SEAL_FIELD)?.parse().ok()).unwrap_or(0)
+        field_in(text, SEAL_FIELD).unwrap_or(0)
+    }
+
+    /// The text of the stamp for an offset before which the inputs from `output_end` on have had no output. It ends with
+    /// `,emitted=<output_end>`.
+    #[doc(hidden)]
+    pub fn with_output_end(&self, output_end: i64) -> String {
+        format!("{self},{OUTPUT_END_FIELD}{output_end}")
+    }
+
+    /// The end of the output in an offset's metadata, if it has one.
+    #[doc(hidden)]
+    pub fn output_end_in(text: &str) -> Option<i64> {
+        field_in(text, OUTPUT_END_FIELD)
     }
 
     /// Whether the stamp was written in another cluster than that of `now`, and so proves nothing here.
@@ -89,6 +103,10 @@ impl Stamp {
             _ => None,
         }
     }
+}
+
+fn field_in<T: FromStr>(text: &str, name: &str) -> Option<T> {
+    text.strip_prefix(PREFIX)?.split(',').find_map(|field| field.strip_prefix(name)?.parse().ok())
 }
 
 impl fmt::Display for Stamp {

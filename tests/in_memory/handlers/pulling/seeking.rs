@@ -135,7 +135,7 @@ fn a_batch_and_a_decoded_record_are_retried_like_a_record() {
 }
 
 #[test]
-fn nothing_waits_for_a_held_record_that_is_committed() {
+fn a_seek_does_not_wait_for_a_held_record_that_is_committed() {
     in_each(owning_groups(), async |cluster| {
         produce_batch(cluster, &VALUES);
         let (member, mut stream) = pull(cluster, &[NO_AUTO_COMMIT]).await;
@@ -143,10 +143,105 @@ fn nothing_waits_for_a_held_record_that_is_committed() {
         member.offsets().commit_record(&next_record(&mut stream).await).await.unwrap();
         timeout(secs(1), member.seek_exactly("orders", 0, 3)).await.unwrap().unwrap();
 
+        assert_eq!(next_record(&mut stream).await.offset(), 3);
+    });
+}
+
+/// What a loop does when it has finished the record that it has committed.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Finish {
+    Pull,
+    Ack,
+    Drop,
+    Never,
+}
+
+#[test]
+fn a_shutdown_waits_for_a_loop_that_commits_its_record_and_then_works() {
+    for finish in [Finish::Pull, Finish::Ack, Finish::Drop, Finish::Never] {
+        in_each(owning_groups(), async |cluster| {
+            let (log, _guard) = Log::begin();
+            produce_batch(cluster, &VALUES);
+            let (member, mut stream) = pull(cluster, &[NO_AUTO_COMMIT]).await;
+            member.offsets().commit_record(&next_record(&mut stream).await).await.unwrap();
+
+            let shutdown = actix::spawn(async move { member.shutdown().await });
+            sleep(secs(2)).await;
+            assert!(!shutdown.is_finished(), "{finish:?}");
+
+            match finish {
+                Finish::Pull => assert!(stream.next().await.is_none()),
+                Finish::Ack => stream.ack(),
+                Finish::Drop => drop(stream),
+                Finish::Never => sleep(secs(30)).await,
+            }
+            timeout(secs(1), shutdown).await.unwrap().unwrap().into_result().unwrap();
+
+            let has_warned = log.count("still holds a record that it has committed") > 0;
+            assert_eq!((has_warned, committed(cluster, 0)), (finish == Finish::Never, Some(1)));
+        });
+    }
+}
+
+#[test]
+fn a_revocation_waits_for_a_loop_that_commits_its_record_and_then_works() {
+    run_in(Group::Eager, async |cluster| {
+        let (releases, sink) = Recorder::pair();
+        let noting = builder(cluster, "a", &[NO_AUTO_COMMIT]).on_revoked(async move |_| {
+            sink.push(());
+            anyhow::Ok(())
+        });
+        produce_batch(cluster, &VALUES);
+        let (member, mut stream) = pull_from(noting, "orders").await;
+        member.offsets().commit_record(&next_record(&mut stream).await).await.unwrap();
+
+        actix::spawn(builder(cluster, "b", &[NO_AUTO_COMMIT]).pull("orders", 1).start());
+        sleep(secs(6)).await;
+        assert_eq!(releases.count(), 0);
+
+        stream.ack();
+        timeout(secs(1), releases.reaches(1)).await.unwrap();
+    });
+}
+
+#[test]
+fn with_explicit_acknowledgements_a_shutdown_also_waits_for_a_committed_record() {
+    for has_token in [false, true] {
+        on_brokers(async |cluster| {
+            produce_batch(cluster, &VALUES);
+            let member = start(cluster, &[NO_AUTO_COMMIT], topic().pull_with_acks()).await;
+            let mut stream = member.streams("orders").remove(0);
+
+            let record = next_record(&mut stream).await;
+            let token = has_token.then(|| record.ack_token().unwrap());
+            member.offsets().commit_record(&record).await.unwrap();
+
+            let shutdown = actix::spawn(async move { member.shutdown().await });
+            sleep(secs(2)).await;
+            assert!(!shutdown.is_finished(), "{has_token}");
+
+            match token {
+                Some(token) => token.ack(),
+                None => stream.ack(),
+            }
+            timeout(secs(1), shutdown).await.unwrap().unwrap().into_result().unwrap();
+        });
+    }
+}
+
+#[test]
+fn the_output_of_a_committed_record_is_refused_after_a_seek() {
+    on_brokers(async |cluster| {
+        produce_batch(cluster, &VALUES);
+        let builder = builder(cluster, "a", &[]);
+        let output = builder.output();
+        let (member, mut stream) = pull_from(builder, "orders").await;
+
         let record = next_record(&mut stream).await;
-        assert_eq!(record.offset(), 3);
         member.offsets().commit_record(&record).await.unwrap();
-        timeout(secs(1), member.shutdown()).await.unwrap().into_result().unwrap();
-        assert_eq!(committed(cluster, 0), Some(4));
+        member.seek_exactly("orders", 0, 3).await.unwrap();
+
+        let error = output.emit(&record, kafka_troupe::Outgoing::to(OUT).value("late")).unwrap_err();
+        assert_mentions(&error.to_string(), &["emit before the commit"]);
     });
 }

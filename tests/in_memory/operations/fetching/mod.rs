@@ -3,6 +3,7 @@
 mod distant;
 mod leaders;
 mod resets;
+mod stale_topic_ids;
 mod topic_ids;
 
 use crate::harness::*;

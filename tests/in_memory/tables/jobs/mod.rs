@@ -2,6 +2,7 @@
 
 mod crashes;
 mod obstacles;
+mod rebalances;
 
 use kafka_troupe::{CatchUpError, Flush, Outgoing, ShutdownOutcome};
 

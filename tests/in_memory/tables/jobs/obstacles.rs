@@ -91,6 +91,21 @@ fn a_job_succeeds_if_the_missing_topic_is_not_needed_or_appears_in_time() {
 }
 
 #[test]
+fn a_job_can_wait_longer_for_its_operator() {
+    in_each(job_groups(), async |cluster| {
+        produce(cluster, &["needy"]);
+        let member = writing(cluster, false, &[]).await;
+
+        let operator = async {
+            sleep(secs(90)).await;
+            cluster.create_topic("needed", 1);
+        };
+        tokio::join!(member.job().wait_for_operator(secs(120)).run(), operator).0.unwrap();
+        assert_eq!(cluster.records("needed").len(), 1);
+    });
+}
+
+#[test]
 fn a_write_ends_the_job_only_if_it_needs_an_operator() {
     for error in [ErrorCode::TopicAuthorizationFailed, ErrorCode::MessageTooLarge] {
         in_each(one_of(job_groups(), Group::Cooperative), async |cluster| {

@@ -69,14 +69,15 @@ fn refusal(error: impl std::fmt::Display) -> Refusal {
 }
 
 impl Cell {
-    /// Asserts that the feature works, or that it is refused with advice before any record is delivered.
+    /// Asserts that the feature works, that it visibly holds up a record, or that it is refused with advice before any
+    /// record is delivered.
     pub async fn check(&self, servers: &impl Servers) {
         servers.create_topic(&self.name, &VALUES);
         servers.create_topic(&self.output(), &[]);
         let seen = Seen::default();
 
         match (Box::pin(self.try_feature(servers, &seen)).await, self.verdict) {
-            (Ok(()), "Yes") => {}
+            (Ok(()), "Yes" | "Waits") => {}
             (Err(why), "No") => {
                 let advice = ["remove", "move the group", "use ", "set ", "subscribe to"];
                 assert!(advice.iter().any(|verb| why.contains(verb)), "{self}: no advice in {why:?}");
@@ -179,6 +180,13 @@ impl Cell {
     ) -> Result<(), Refusal> {
         let builder = servers.builder(servers.config(&self.name).build().unwrap());
         let member = self.start_picky(builder, policy, seen).await?;
+
+        if self.verdict == "Waits" {
+            self.until(async || format!("{:?}", member.health().await).contains("headers")).await;
+            assert!(seen.has("first") && !seen.has("last"), "{self}");
+            member.shutdown_within(SOON).await;
+            return Ok(());
+        }
 
         self.until(async || seen.has("last") && seen.has("bad") == (self.feature == "Retry topics")).await;
         self.until_written(servers, &["bad"]).await;

@@ -73,3 +73,25 @@ fn an_offset_reset_waits_for_the_end_of_a_hold() {
         assert_eq!(shut_down(cluster, &handle).await, Some(3));
     });
 }
+
+/// The member has lost its position, and the stored offset looks like one of a deleted topic.
+#[test]
+fn a_session_that_expires_during_a_hold_repeats_nothing() {
+    for is_node_deleted in [true, false] {
+        run_on_kraft(async |cluster| {
+            let (handle, mut stream) = member_on_hold(cluster).await;
+            cluster.expire_session(&handle).await;
+            sleep(secs(20)).await;
+            fault_with(&handle, "on hold").await;
+
+            if is_node_deleted {
+                cluster.zookeeper().remove(TOPIC_IDS);
+            }
+            sleep(secs(60)).await;
+
+            assert_delivered(cluster, &mut stream, "two").await;
+            stream.ack();
+            assert_eq!(shut_down(cluster, &handle).await, Some(2), "{is_node_deleted}");
+        });
+    }
+}

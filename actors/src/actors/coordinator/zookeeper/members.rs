@@ -58,7 +58,7 @@ impl ZooKeeperGroup {
         let io = async move {
             let reader = source.open(session).await;
             security::check(&parts, &source, reader.is_ok()).await?;
-            requirements::check(&parts, &source).await?;
+            requirements::check(&parts, &source).await;
             // Brokers that do not answer yet are verified when the group is read.
             if let Ok(reader) = reader {
                 let no_extra_topics = BTreeSet::new();

@@ -64,7 +64,11 @@ pub(super) fn source(parts: &CoordinatorParts) -> TopicSource {
     if parts.config.bootstrap_servers.is_empty() {
         TopicSource::ZooKeeper { znodes, protocol: parts.config.security.protocol() }
     } else {
-        TopicSource::Metadata { ids: TopicIdStore::Znodes(znodes), metadata: parts.metadata.clone() }
+        TopicSource::Metadata {
+            ids: TopicIdStore::Znodes(znodes),
+            metadata: parts.metadata.clone(),
+            client: Arc::new(parts.client.clone()),
+        }
     }
 }
 

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use kafka_troupe_proto::group::start::TopicIdentity;
-use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::zk::broker::{BrokerError, BrokerRegistration, SecurityProtocol};
 use kafka_troupe_proto::zk::topic_ids::{self, Standing, TopicIds};
 use kafka_troupe_proto::zk::{paths, topic};
 
 use super::Znodes;
+use crate::actors::coordinator::topic_ids::{Dispute, ReportedId};
 use crate::actors::coordinator::topics::{Incarnation, Topic};
 use crate::actors::zk_session::{NO_WATCH, WATCH};
 use crate::base::tasks;
 use crate::clients::brokers::BrokerAddress;
-use crate::clients::zookeeper::ZkError;
+use crate::clients::zookeeper::{ZkError, port::Stat};
 
 /// The number of attempts when other members write the same node concurrently.
 const ATTEMPTS: usize = 4;
@@ -30,8 +30,8 @@ pub(in crate::actors::coordinator) struct RegisteredBrokers {
 pub(in crate::actors::coordinator) enum IdRecord {
     /// The id is that of the current topic, which has this incarnation.
     Current(Incarnation),
-    /// Another member has recorded a newer id.
-    Superseded,
+    /// Another id is the current one, until the brokers confirm this.
+    Disputed(Dispute),
 }
 
 impl Znodes {
@@ -95,35 +95,24 @@ impl Znodes {
     /// Records the topic's id in the group's node. The incarnation is the transaction since which that id is current.
     ///
     /// The node is watched, so all members learn of a recreation from the first that notices it.
-    pub async fn record_topic_id(&self, name: &str, id: TopicId) -> Result<IdRecord, String> {
+    pub async fn record_topic_id(&self, reported: &ReportedId<'_>) -> Result<IdRecord, String> {
+        let ReportedId { topic: name, id, .. } = *reported;
         let path = self.paths.topic(name);
 
         for _ in 0..ATTEMPTS {
             let written = match self.data(&path, WATCH).await {
                 Ok((data, stat)) => {
                     let known = TopicIds::parse(&data);
-                    match known.standing(id.0) {
-                        Standing::Present => {
-                            let since = topic_ids::since(stat.version, stat.mzxid);
-                            return Ok(IdRecord::Current(Incarnation(since)));
-                        }
-                        Standing::Earlier => {
-                            let why = format!(
-                                "{path} shows that topic {name} was recreated, but the brokers still report its \
-                                 old id; if the group was moved back to another cluster, delete this node"
-                            );
-                            tracing::warn!(
-                                topic = %name,
-                                why,
-                                "brokers report an outdated topic id; commits and new partitions of the topic are on hold"
-                            );
-                            return Ok(IdRecord::Superseded);
-                        }
-                        Standing::New => {}
+                    let standing = known.standing(id.0);
+                    if standing == Standing::Present {
+                        let since = topic_ids::since(stat.version, stat.mzxid);
+                        return Ok(IdRecord::Current(Incarnation(since)));
                     }
 
-                    let ids = known.succeeded_by(id.0);
-                    self.set(&path, ids.to_string(), stat.version).await
+                    if let Err(dispute) = reported.confirm(standing == Standing::Earlier).await {
+                        return Ok(IdRecord::Disputed(dispute));
+                    }
+                    self.supersede_topic_id(reported, &known, &stat).await
                 }
                 Err(ZkError::NoNode(_)) => {
                     let ids = TopicIds::default().succeeded_by(id.0);
@@ -140,6 +129,42 @@ impl Znodes {
         }
 
         Err(format!("{path}: too many concurrent writes by other clients; retrying"))
+    }
+
+    /// Makes a confirmed id the current one in a node that has the `known` ids.
+    ///
+    /// That invalidates all offsets so far. But suppose that the node's only change was false, because a member with stale
+    /// metadata has superseded the true id. Unless an offset was written since, all offsets belong to the true id. The node is
+    /// then created anew, which invalidates none.
+    async fn supersede_topic_id(
+        &self,
+        reported: &ReportedId<'_>,
+        known: &TopicIds,
+        stat: &Stat,
+    ) -> Result<(), ZkError> {
+        let path = self.paths.topic(reported.topic);
+        let ids = known.succeeded_by(reported.id.0).to_string();
+
+        let undoes_only_change = stat.version == 1 && known.is_previous(reported.id.0);
+        if !undoes_only_change || self.has_offsets_since(reported.topic, stat.mzxid).await? {
+            return self.set(&path, ids, stat.version).await;
+        }
+
+        self.delete(&path, stat.version).await?;
+        self.create(&path, ids).await
+    }
+
+    /// Whether any offset of a topic was written after the transaction `zxid`.
+    async fn has_offsets_since(&self, topic: &str, zxid: i64) -> Result<bool, ZkError> {
+        let parent = self.paths.offsets_topic(topic);
+
+        for partition in self.children(&parent, NO_WATCH).await? {
+            let stat = self.stat(&format!("{parent}/{partition}")).await?;
+            if stat.is_some_and(|stat| stat.mzxid > zxid) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 

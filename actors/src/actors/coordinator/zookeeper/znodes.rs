@@ -112,6 +112,11 @@ impl Znodes {
         Ok(())
     }
 
+    pub async fn delete(&self, path: &str, version: i32) -> Result<(), ZkError> {
+        let delete = Delete { session: self.epoch, path: path.to_owned(), version: Some(version) };
+        self.actor.send(delete).await.unwrap_or_else(|_| Err(session_gone("delete", path)))
+    }
+
     /// Stops watching the owner nodes of all other partitions.
     pub fn retain_owner_watches(&self, partitions: &[&TopicPartition]) {
         let kept = partitions.iter().map(|partition| self.paths.owner(partition)).collect_tree();
@@ -170,10 +175,7 @@ impl Znodes {
         self.actor.do_send(Unwatch { path: path.clone() });
 
         match self.data(&path, NO_WATCH).await {
-            Ok((_, stat)) if stat.ephemeral_owner == session.0 => {
-                let delete = Delete { session: self.epoch, path: path.clone(), version: Some(stat.version) };
-                self.actor.send(delete).await.unwrap_or_else(|_| Err(session_gone("delete", &path)))
-            }
+            Ok((_, stat)) if stat.ephemeral_owner == session.0 => self.delete(&path, stat.version).await,
             Ok(_) | Err(ZkError::NoNode(_)) => Ok(()),
             Err(error) => Err(error),
         }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::OffsetReset;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
+use kafka_troupe_proto::kafka::fetch::FetchByIdRequest;
 use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, ListedOffset};
 use tokio::time::Instant;
 
@@ -31,6 +32,9 @@ const NOT_GRANTED: &str = "the topic was recreated: waiting for the group coordi
 const MOVED: &str = "the position has moved during the offset reset";
 const VANISHED: &str =
     "the stored offset has vanished: resuming at the last committed offset that this member knows";
+const RETURNED: &str =
+    "an earlier id of the topic has returned: continuing where this member was in that topic";
+const BEFORE_STORED: &str = "retention has deleted the committed offset, but not the application's stored one: starting at the beginning";
 
 /// A target that ends a replay. A replay is moved no further than to the first record that is not finished.
 const END_OF_REPLAY: i64 = i64::MAX;
@@ -79,6 +83,8 @@ struct PositionQuery {
     was_read: bool,
     /// An offset that takes precedence over the policy if the leader's log contains it.
     candidate: Option<Resume>,
+    /// The candidate is the position in a topic whose id has returned.
+    is_return: bool,
     /// The ListOffsets timestamp; `None` if the position is only validated, or if the policy forbids a reset.
     time: Option<i64>,
 }
@@ -103,6 +109,8 @@ struct Answers {
     log_ends: Listed,
     /// The partitions whose leader epoch was still current after `ends`.
     current: BTreeSet<TopicPartition>,
+    /// Whether the leader can be fetched from by topic id.
+    fetches_by_id: bool,
 }
 
 /// Validates or resets the positions of partitions that `broker` leads.
@@ -152,7 +160,14 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> Classified {
         let recalled = if doubt == Doubt::Missing { claim.commits.recalled() } else { None };
         let old = claim.positions.fetched();
 
+        let returned = match doubt {
+            Doubt::TopicRecreated | Doubt::Missing => claim.evidence.position_in_returned_topic(old),
+            Doubt::OutOfRange | Doubt::NewLeader => None,
+        };
+        let is_return = returned.is_some();
+
         let (reached, candidate) = match (doubt, recalled) {
+            _ if is_return => (NO_OFFSET, returned.map(|offset| Resume { offset, may_be_recreated: false })),
             (Doubt::TopicRecreated, _) => (NO_OFFSET, None),
             (_, Some(Recalled::Read { reached, resume, .. })) => (reached, resume),
             // The old position is kept if the leader has it after all. But a reset that may already be stored is
@@ -173,7 +188,8 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> Classified {
         let awaits_last_owner =
             matches!(recalled, Some(Recalled::Read { held_until: Some(end), .. }) if Instant::now() < end);
 
-        let query = PositionQuery { in_doubt, rule, incarnation, reached, was_read, candidate, time };
+        let query =
+            PositionQuery { in_doubt, rule, incarnation, reached, was_read, candidate, is_return, time };
         match refusal(&query, old, awaits_last_owner) {
             Some(outcome) => classified.refused.push(Resolution { claim, outcome }),
             None => classified.queries.push(query),
@@ -263,7 +279,8 @@ async fn ask(mut leader: LeaderConnection, queries: &[PositionQuery]) -> Result<
     let resets = queries.iter().filter(|query| query.time.is_some()).map(|query| &query.in_doubt);
     let current = truncation::current_epochs(&mut leader, resets).await?;
 
-    Ok(Answers { epochs, ends, log_starts, log_ends, current })
+    let fetches_by_id = leader.connection.version_of::<FetchByIdRequest<'_>>().is_ok();
+    Ok(Answers { epochs, ends, log_starts, log_ends, current, fetches_by_id })
 }
 
 /// Decides the outcome for one claim, and stores its new position, if any.
@@ -316,9 +333,33 @@ fn conclude(query: &PositionQuery, answers: &Answers) -> Result<PositionOutcome,
             let log_start = listed_offset(answers.log_starts.get(key), key, query.rule)?;
             return shorten_replay(claim, old, log_start);
         }
+        if let Some(position) = start_before_stored_offset(query, answers, old) {
+            return Ok(PositionOutcome::Reset(position));
+        }
     }
 
     choose_position(query, answers, old, candidate)
+}
+
+/// The beginning of the log, if the claim has started before the application's stored offset, and only `old` is deleted.
+///
+/// The committed offset is 100, the store has 500, and the log begins at 300. `auto.offset.reset` would skip records from
+/// 500 on, which the application has never seen.
+fn start_before_stored_offset(query: &PositionQuery, answers: &Answers, old: i64) -> Option<NewPosition> {
+    let claim = &query.in_doubt.claim;
+    let stored = claim.start.unused_offset()?;
+    let log_start = answers.log_starts.get(&claim.topic_partition)?.offset?;
+
+    (old < log_start && log_start <= stored).then(|| NewPosition {
+        old,
+        offset: log_start,
+        why: BEFORE_STORED.to_owned(),
+        was_read: true,
+        skipped: Some(log_start - old),
+        passes_records: false,
+        lost: None,
+        epoch: NO_EPOCH,
+    })
 }
 
 /// Chooses the position that replaces `old`: a `candidate` that the leader's log contains, or the policy's offset.
@@ -347,6 +388,7 @@ fn choose_position(
     let resume = candidate.filter(|resume| !resume.may_be_recreated || skips_nothing(resume));
 
     let (offset, why) = match (resume, by_policy) {
+        (Some(resume), _) if query.is_return => (resume.offset, RETURNED.to_owned()),
         (Some(resume), _) => (resume.offset, VANISHED.to_owned()),
         (None, Some(offset)) => (offset, query.rule.to_string()),
         (None, None) => return Ok(forbidden(query.rule, old)),
@@ -388,13 +430,29 @@ fn shorten_replay(claim: &OwnedPartition, old: i64, start: i64) -> Result<Positi
         return Err(ResolveError::retry(MOVED.to_owned()));
     }
 
-    tracing::warn!(partition = %claim.topic_partition, old, new = claim.positions.acked(), why = "start_at", "the log lacks records of the replay, so the state of the partition's actor lacks them too");
+    let (why, lacking) = if claim.credit.has_partition_actors {
+        ("start_at", "the state of the partition's actor")
+    } else {
+        ("emits_for_repeats", "the application's store")
+    };
+    tracing::warn!(
+        partition = %claim.topic_partition,
+        old,
+        new = claim.positions.acked(),
+        why,
+        "the log lacks records of the replay, so {lacking} lacks them too"
+    );
     Ok(PositionOutcome::Good)
 }
 
 /// The candidate, if the leader's log contains it. Followers and former leaders report valid offsets as out of range.
 fn valid_candidate(query: &PositionQuery, answers: &Answers) -> Result<Option<Resume>, ResolveError> {
     let Some(candidate) = query.candidate else { return Ok(None) };
+
+    // A fetch by name may have moved the position within the other topic.
+    if query.is_return && !answers.fetches_by_id {
+        return Ok(None);
+    }
 
     let key = &query.in_doubt.claim.topic_partition;
     let start = listed_offset(answers.log_starts.get(key), key, query.rule)?;

@@ -80,6 +80,10 @@ pub(super) async fn persist(
         tracing::warn!(partition = %key, old, new, skipped = skipped.and(Some(unreported)), why, "position reset");
     }
 
+    if lost.is_some() {
+        claim.actor.log_truncated();
+    }
+
     claim.evidence.resetting(new, (epoch != NO_EPOCH).then_some(epoch));
     let reset = CommitReset { partition: Arc::clone(claim), instead_of: old, topic: incarnation, offset };
     let failed = |error: CommitError| ResolveError::retry(format!("cannot store position: {error}"));

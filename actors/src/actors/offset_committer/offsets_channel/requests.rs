@@ -21,8 +21,8 @@ use crate::clients::brokers::{Acl, hint};
 const MAX_COMMIT_BYTES: usize = 256 << 10;
 /// An upper bound for an offset's record in any format, without the names of its group and topic.
 const RECORD_BYTES: usize = 100 + Stamp::MAX_LEN;
-/// The most that the number of a seal adds to a stamp.
-const SEAL_BYTES: usize = 27;
+/// The most that the number of a seal, or the end of the output, adds to a stamp.
+const FIELD_BYTES: usize = 28;
 /// The generation in the commit of a client that is not a member of the broker group.
 const NO_GENERATION: i32 = -1;
 
@@ -125,8 +125,9 @@ pub(super) fn split(group: &str, jobs: Vec<CommitJob>) -> Vec<Vec<CommitJob>> {
     let mut request_bytes = 0;
 
     for job in jobs {
-        let seal_bytes = if job.detail.claim.has_state() { SEAL_BYTES } else { 0 };
-        let job_bytes = RECORD_BYTES + seal_bytes + group.len() + job.partition.topic.len();
+        let claim = &job.detail.claim;
+        let field_bytes = if claim.has_state() || claim.output_end().is_some() { FIELD_BYTES } else { 0 };
+        let job_bytes = RECORD_BYTES + field_bytes + group.len() + job.partition.topic.len();
 
         if let Some(request) = requests.last_mut()
             && request_bytes + job_bytes <= MAX_COMMIT_BYTES
@@ -158,7 +159,10 @@ pub(super) fn commit(
         let Job { partition: TopicPartition { topic, partition }, detail, .. } = &**job;
         let metadata = match (&detail.unchanged, detail.stamp) {
             (Some(stored), _) => Arc::clone(&stored.metadata),
-            (None, Some(stamp)) if sends_stamps => stamp.with_seal(detail.seal).into(),
+            (None, Some(stamp)) if sends_stamps => match detail.claim.output_end() {
+                Some(output_end) if output_end < detail.offset => stamp.with_output_end(output_end).into(),
+                _ => stamp.with_seal(detail.seal).into(),
+            },
             (None, _) => Arc::clone(&unstamped),
         };
         let entry = CommitPartition { partition: *partition, offset: detail.offset, metadata };

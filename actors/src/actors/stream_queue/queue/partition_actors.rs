@@ -16,6 +16,7 @@ use crate::base::log_target;
 use crate::base::mailbox::Address;
 use crate::base::supervise::RestartBudget;
 use crate::data::registry::{HaltReason, OwnedPartition};
+use crate::data::start_offset::{Source, Start, WhyIgnored};
 
 /// The stream's record of one partition's actor.
 pub(crate) struct PartitionActorEntry {
@@ -235,20 +236,27 @@ impl Handler<Loaded> for StreamQueue {
 
         let claim = Arc::clone(&entry.claim);
         let acked = claim.positions.acked();
-        let start = start.map(|offset| first_wanted(&claim, offset, acked)).filter(|offset| *offset != acked);
-
-        // With transactions, only a claim without a position commits its start offset.
-        let is_seeking = start.is_some() && claim.rewind_position().is_none();
-        entry.is_seeking = is_seeking;
+        let offset = start.map(|offset| first_wanted(&claim, offset, acked));
+        let start = offset.map(|offset| claim.decide_start(offset, Source::Actor));
+        entry.is_seeking = start == Some(Start::Move);
         entry.loading = None;
 
         let delivered = self.delivered();
         let factory_panic = None;
         self.report.lock().endings.made(delivered, factory_panic);
 
-        match start {
-            Some(offset) if is_seeking => return self.seek_to_start(claim, offset),
-            Some(offset) if offset > acked => {
+        match offset.zip(start) {
+            Some((offset, Start::Move)) => return self.seek_to_start(claim, offset),
+            Some((offset, Start::Stay(WhyIgnored::OtherLog(change)))) => {
+                tracing::warn!(
+                    target: log_target::PARTITION_ACTOR_LOADING,
+                    %partition,
+                    offset,
+                    why = change.to_string(),
+                    "ignored the start offset of the partition's actor"
+                );
+            }
+            Some((offset, Start::Stay(WhyIgnored::OutputMayBeMissing))) => {
                 tracing::warn!(
                     target: log_target::PARTITION_ACTORS,
                     %partition,
@@ -258,7 +266,7 @@ impl Handler<Loaded> for StreamQueue {
                     "the output before the actor's start offset is not committed; starting at the committed offset"
                 );
             }
-            Some(offset) => {
+            Some((offset, Start::Replay)) => {
                 let is_replaying = claim.replay(acked, offset);
                 if !is_replaying {
                     // An offset reset has moved the claim, so the actor must load again.
@@ -278,7 +286,7 @@ impl Handler<Loaded> for StreamQueue {
                 self.drop_stale();
                 self.fetch_anew([Arc::clone(&claim)], ctx);
             }
-            None => {}
+            Some((_, Start::Stay(WhyIgnored::Reached | WhyIgnored::Sought))) | None => {}
         }
 
         claim.actor.set_loaded();

@@ -61,6 +61,8 @@ struct StartFacts {
     postponed_reset: Option<i64>,
     /// The incarnation of the topic whose records an actor has last flushed.
     flushed_in: Option<u64>,
+    /// The log was truncated, and no actor has flushed since.
+    awaits_flush_after_truncation: bool,
 }
 
 /// A number that no other running thread has: the address of a thread-local variable.
@@ -121,7 +123,17 @@ impl PartitionActor {
     }
 
     pub(super) fn set_flushed_in(&self, incarnation: u64) {
-        lock(&self.start).flushed_in = Some(incarnation);
+        let mut start = lock(&self.start);
+        start.flushed_in = Some(incarnation);
+        start.awaits_flush_after_truncation = false;
+    }
+
+    pub(super) fn awaits_flush_after_truncation(&self) -> bool {
+        lock(&self.start).awaits_flush_after_truncation
+    }
+
+    pub(crate) fn log_truncated(&self) {
+        lock(&self.start).awaits_flush_after_truncation = true;
     }
 
     pub(super) fn must_finish(&self) -> bool {

@@ -169,6 +169,11 @@ impl Commits {
         }
     }
 
+    /// Makes the next commit write ZooKeeper even if its offset is unchanged.
+    pub(crate) fn forget_in_zookeeper(&self) {
+        lock(&self.stored).zookeeper = NO_OFFSET;
+    }
+
     /// The offset at which a successor would start: the larger of both stores, or [`NO_OFFSET`].
     pub(crate) fn committed(&self) -> i64 {
         let stored = self.stored();

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use kafka_troupe_proto::group::start::{Stamp, TopicIdentity};
+use kafka_troupe_proto::group::start::{Origin, Stamp, Start, TopicIdentity};
 use kafka_troupe_proto::kafka::records::LeaderEpochs;
 
 use crate::base::sync::lock;
@@ -23,6 +23,27 @@ struct Evidence {
     may_be_copied: bool,
     /// The reset in progress, if its leader epoch is known.
     reset: Option<AnnouncedReset>,
+    positions_of: PositionsOf,
+    /// Where the partition stood in the topic that the claim has last left, in case its id returns.
+    left: Option<LeftTopic>,
+}
+
+/// The topic to which a claim's positions belong.
+#[derive(Clone, Copy, Default)]
+enum PositionsOf {
+    /// The one in the stamp, which has not changed since the last reset.
+    #[default]
+    Stamp,
+    /// The one that the stamp named at the last reset.
+    Earlier(TopicIdentity),
+    /// The claim began with the offset of a deleted topic.
+    Unknown,
+}
+
+#[derive(Clone, Copy)]
+struct LeftTopic {
+    topic: TopicIdentity,
+    position: i64,
 }
 
 #[derive(Clone, Copy)]
@@ -37,8 +58,13 @@ impl CommitEvidence {
         Self(lock(&self.0).clone().into())
     }
 
-    pub(super) fn start(&self, stamp: Stamp, epochs: LeaderEpochs, may_be_copied: bool) {
-        *lock(&self.0) = Evidence { stamp: Some(stamp), epochs, may_be_copied, ..Evidence::default() };
+    pub(super) fn start(&self, start: &Start, epochs: LeaderEpochs) {
+        let Start { origin, stamp, may_be_copied, .. } = *start;
+        let positions_of =
+            if origin == Origin::Recreated { PositionsOf::Unknown } else { PositionsOf::Stamp };
+
+        *lock(&self.0) =
+            Evidence { stamp: Some(stamp), epochs, may_be_copied, positions_of, ..Evidence::default() };
     }
 
     pub(super) fn start_epochs(&self, epochs: LeaderEpochs) {
@@ -83,10 +109,52 @@ impl CommitEvidence {
         let Some(stamp) = &mut evidence.stamp else { return };
 
         let named_before = stamp.topic.replace(topic);
-        if named_before.is_some_and(|before| before != topic) {
+        if let Some(before) = named_before.filter(|before| *before != topic) {
             evidence.names_successor = true;
+            if let PositionsOf::Stamp = evidence.positions_of {
+                evidence.positions_of = PositionsOf::Earlier(before);
+            }
         }
         evidence.lacks_grant = !is_granted;
+    }
+
+    /// Where the partition stood in `topic`, if the claim has read that. `position` is where the claim stands now.
+    pub(in crate::data::registry) fn position_in(&self, topic: TopicIdentity, position: i64) -> Option<i64> {
+        let evidence = lock(&self.0);
+        let current = match evidence.positions_of {
+            PositionsOf::Stamp => evidence.stamp.and_then(|stamp| stamp.topic),
+            PositionsOf::Earlier(earlier) => Some(earlier),
+            PositionsOf::Unknown => None,
+        };
+
+        let found = match evidence.left {
+            _ if current == Some(topic) => position,
+            Some(left) if left.topic == topic => left.position,
+            _ => return None,
+        };
+        (found >= 0).then_some(found)
+    }
+
+    /// Where an offset reset continues if the topic of the stamp is one that the partition has been read in before.
+    ///
+    /// The claim is at 50, and a stale broker makes the member take a deleted topic for a new one. When the true id returns,
+    /// the claim continues at 50 instead of 0.
+    pub(crate) fn position_in_returned_topic(&self, position: i64) -> Option<i64> {
+        let (stamp, positions_of) = {
+            let evidence = lock(&self.0);
+            (evidence.stamp?, evidence.positions_of)
+        };
+
+        // Until the stamp names another topic, it names the deleted one.
+        if let PositionsOf::Stamp = positions_of {
+            return None;
+        }
+        self.position_in(stamp.topic?, position)
+    }
+
+    /// Takes over the position that an earlier claim had in `topic`.
+    pub(crate) fn inherit_position(&self, topic: TopicIdentity, position: i64) {
+        lock(&self.0).left = Some(LeftTopic { topic, position });
     }
 
     /// Whether the claim extends to the current topic of its name. Under KIP-848, a recreated topic needs a new claim.
@@ -126,11 +194,16 @@ impl CommitEvidence {
         (reset.target == offset).then_some(reset.epoch)
     }
 
-    /// Applies a reset or a seek. Returns the leader epoch that [`resetting`](Self::resetting) has announced for it.
-    pub(super) fn reset(&self, offset: i64) -> Option<i32> {
+    /// Applies a reset or a seek from `old` to `offset`. Returns the leader epoch that [`resetting`](Self::resetting) has
+    /// announced for it.
+    pub(super) fn reset(&self, old: i64, offset: i64) -> Option<i32> {
         let epoch = self.epoch_of_reset(offset);
 
         let mut evidence = lock(&self.0);
+        if let PositionsOf::Earlier(topic) = std::mem::take(&mut evidence.positions_of) {
+            evidence.left = Some(LeftTopic { topic, position: old });
+        }
+
         evidence.epochs = LeaderEpochs::at(offset, epoch);
         evidence.reset = None;
         evidence.names_successor = false;

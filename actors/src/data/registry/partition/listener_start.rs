@@ -1,10 +1,14 @@
-//! What the rebalance listener has said about where a partition starts.
+//! What the application has said about where a partition starts, above all through its rebalance listener.
 //!
 //! A partition is claimed even if the listener is late, so that a valid committed offset can be used. An offset reset
 //! must wait, because it could pass records that the listener wants. The listener is still loading the offset 40 from a
 //! database, and nothing is committed. A reset to the log's end at 100 would pass the records 40 to 99.
+//!
+//! If the application has declared that it stores offsets, even a committed offset must wait. Suppose that it is 100, and that
+//! the listener is loading 70. A handler that stored record 100 would take 70 to 99 for repeats.
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 
 use crate::base::sync::lock;
 
@@ -33,6 +37,8 @@ pub(crate) struct ListenerStart {
     has_manual_commits: bool,
     /// The stored position at which the partition starts without the listener.
     position: Option<i64>,
+    /// With `emits_for_repeats`: no input from this offset on has had output, from this owner or an earlier one.
+    output_end: AtomicI64,
     state: Mutex<State>,
 }
 
@@ -41,13 +47,23 @@ struct State {
     answer: ListenerAnswer,
     /// What the offset reset chose when it first had to wait.
     postponed_reset: Option<i64>,
+    /// The application has sought through the member's handle or its stream.
+    is_overruled: bool,
+    /// The application has supplied a start offset above 0, which it has therefore probably stored.
+    has_supplied_offset: bool,
+    /// The stored offset, if the partition has started at the lower committed one instead.
+    unused_offset: Option<i64>,
+    /// Output may be lost, unless the first emit is for an input before this offset.
+    risks_output_from: Option<i64>,
+    /// The partition is halted until the listener's actor has answered.
+    is_required: bool,
 }
 
 impl ListenerStart {
     /// Creates the start of a partition whose listener has not replied yet.
     pub(crate) fn awaited(listener: &'static str, has_manual_commits: bool, position: Option<i64>) -> Self {
-        let state = State { answer: ListenerAnswer::Awaited, postponed_reset: None };
-        Self { listener, has_manual_commits, position, state: state.into() }
+        let state = State { answer: ListenerAnswer::Awaited, ..State::default() };
+        Self { listener, has_manual_commits, position, output_end: 0.into(), state: state.into() }
     }
 
     pub(crate) fn answer(&self) -> ListenerAnswer {
@@ -69,9 +85,69 @@ impl ListenerStart {
     /// Notes a seek through the member's handle. It stands for the answer of a listener that is late or has failed.
     pub(crate) fn sought_by_application(&self) {
         let mut state = lock(&self.state);
+        state.is_overruled = true;
         if state.answer != ListenerAnswer::NoSeek {
             state.answer = ListenerAnswer::Sought;
         }
+    }
+
+    pub(super) fn is_overruled(&self) -> bool {
+        lock(&self.state).is_overruled
+    }
+
+    pub(super) fn has_manual_commits(&self) -> bool {
+        self.has_manual_commits
+    }
+
+    pub(super) fn note_supplied_offset(&self) {
+        lock(&self.state).has_supplied_offset = true;
+    }
+
+    pub(crate) fn has_supplied_offset(&self) -> bool {
+        lock(&self.state).has_supplied_offset
+    }
+
+    pub(super) fn note_unused_offset(&self, offset: i64) {
+        lock(&self.state).unused_offset = Some(offset);
+    }
+
+    /// The application's stored offset, if the partition has started before it.
+    pub(crate) fn unused_offset(&self) -> Option<i64> {
+        lock(&self.state).unused_offset
+    }
+
+    /// Notes that the inputs before `offset` may have had output.
+    pub(crate) fn note_output_before(&self, offset: i64) {
+        self.output_end.fetch_max(offset, SeqCst);
+    }
+
+    pub(super) fn output_end(&self) -> i64 {
+        self.output_end.load(SeqCst)
+    }
+
+    pub(super) fn note_risk_to_output(&self, from_input: i64) {
+        lock(&self.state).risks_output_from = Some(from_input);
+    }
+
+    /// Whether an emit for `input` shows that earlier output may be lost. Only the first emit after the start can.
+    pub(crate) fn shows_risk_to_output(&self, input: i64) -> bool {
+        lock(&self.state).risks_output_from.take().is_some_and(|from_input| input >= from_input)
+    }
+
+    /// Notes that the partition waits for the listener. Returns `false` if that has answered already.
+    pub(crate) fn require_answer(&self) -> bool {
+        let mut state = lock(&self.state);
+        state.is_required = !matches!(state.answer, ListenerAnswer::NoSeek | ListenerAnswer::Sought);
+        state.is_required
+    }
+
+    pub(crate) fn is_required(&self) -> bool {
+        lock(&self.state).is_required
+    }
+
+    /// The name of the listener's type, for messages.
+    pub(crate) fn listener(&self) -> &'static str {
+        self.listener
     }
 
     /// Whether the partition has moved from its stored position, or from having none, to `position`.

@@ -13,7 +13,8 @@
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
 //! | [`ListenerStart`] | whether the rebalance listener has chosen the start, or may still do so | rebalance listener |
 //!
-//! No part refers to another. The methods in this file, `blocking_inputs.rs`, `state.rs` and `transacting.rs` span several parts.
+//! No part refers to another. The methods in this file, `blocking_inputs.rs`, `starting.rs`, `state.rs` and `transacting.rs`
+//! span several parts.
 
 mod actor;
 mod blocking_inputs;
@@ -32,6 +33,7 @@ mod overtakers;
 mod positions;
 mod problems;
 mod send_spans;
+mod starting;
 pub(super) mod state;
 mod transacting;
 
@@ -74,7 +76,7 @@ pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;
 pub(crate) use problems::{DecoderWait, Delayed, KnownEnd, Problems, Retried, SkippedByReset};
 
-use super::{Claim, Credit, QueueLoad, Recalled};
+use super::{Claim, Credit, QueueLoad};
 use crate::base::clock;
 use crate::data::lease::{Lease, SessionEpoch};
 
@@ -181,7 +183,7 @@ impl OwnedPartition {
     pub(crate) fn starting_as(self, start: &Start) -> Self {
         let (epoch, epoch_end) = start.epoch.unzip();
         let epochs = LeaderEpochs::at(epoch_end.unwrap_or(NO_OFFSET), epoch);
-        self.evidence.start(start.stamp, epochs, start.may_be_copied);
+        self.evidence.start(start, epochs);
 
         let epoch = epoch.unwrap_or(NO_EPOCH);
         self.log.set_leader_epoch(epoch);
@@ -243,7 +245,17 @@ impl OwnedPartition {
         let evidence = self.evidence.renewed();
         let commits = self.commits.renewed();
         let rewind_position = commits.rewind_position();
-        let mut outbox = self.positions.with(|outbox| outbox.renewed(rewind_position));
+        let mut outbox = self.positions.with(|outbox| {
+            let mut renewed = outbox.renewed(rewind_position);
+
+            // `on_assigned` has asked for 70, the committed offset is 100, and a transaction aborts at 85. A new actor would
+            // ask again, but the closure is not called. So the copy continues with 85 to 99.
+            let finished = outbox.progress.finished();
+            if finished < outbox.progress.replayed() && !self.credit.has_partition_actors {
+                renewed.progress.replay(finished);
+            }
+            renewed
+        });
         if outbox.progress.seals().committed() < commits.committed_seal() {
             outbox.progress.continue_seals(commits.committed_seal());
         }
@@ -345,6 +357,7 @@ impl OwnedPartition {
         // This comes first, so that nobody sees the new position in the old read epoch.
         self.log.set_read_epoch(ReadEpoch::at(offset));
 
+        let old = self.positions.acked();
         self.commits.forget_above(offset);
         self.gate.next_round();
         self.positions.reset(offset, keeps_failures);
@@ -359,7 +372,7 @@ impl OwnedPartition {
             self.problems.clear_retries();
         }
 
-        let leader_epoch = self.evidence.reset(offset);
+        let leader_epoch = self.evidence.reset(old, offset);
         self.log.set_last_epoch(leader_epoch.unwrap_or(NO_EPOCH));
 
         // This comes last, because it allows commits again. They must not find a position of the deleted topic.
@@ -371,24 +384,6 @@ impl OwnedPartition {
         self.log.recreated();
         self.evidence.recreated();
         self.commits.incarnation.advance();
-    }
-
-    /// Whether an offset that the application has stored may belong to a deleted topic of the same name.
-    ///
-    /// The application has stored 500, and the topic is recreated. A start at 500 would skip the records 0 to 499 of
-    /// the new log. So until an actor has flushed records of the new log, no stored offset may skip any record.
-    pub(crate) fn may_be_of_old_log(&self, offset: i64) -> bool {
-        let incarnation = &self.commits.incarnation;
-        let is_recreated = self.follows_recreation
-            || incarnation.number() > 0
-            || self.commits.recalled() == Some(Recalled::Recreated);
-        let awaits_first_flush = is_recreated && self.actor.flushed_in() != Some(incarnation.number());
-
-        // Offset 0 skips nothing in any log.
-        if offset <= 0 {
-            return false;
-        }
-        self.commits.may_be_outdated() || (awaits_first_flush && offset > self.positions.finished())
     }
 
     /// Restarts delivery at the acknowledged position, or returns `false` if a reason to halt remains. No handler may
@@ -552,7 +547,7 @@ impl OwnedPartition {
 
         self.actor.set_must_finish(false);
 
-        // From here on, an offset that the actor has stored is one of the current log. See `may_be_of_old_log`.
+        // From here on, an offset that the actor has stored is one of the current log. See `log_change`.
         let incarnation = &self.commits.incarnation;
         if !incarnation.is_outdated() && self.positions.finished() > 0 {
             self.actor.set_flushed_in(incarnation.number());
@@ -589,22 +584,32 @@ impl OwnedPartition {
 
     /// Waits up to `limit` for the handler, and then for its output. Returns whether the handler has finished.
     pub(crate) async fn drained_with_output(&self, limit: Duration) -> bool {
-        self.drain_with_output(limit, &|| self.expects_acknowledgement()).await
+        let is_working = || self.expects_acknowledgement() || self.may_work_on_committed_record();
+        self.drain_with_output(limit, self.gate.drained(limit), &is_working).await
     }
 
-    /// Like [`drained_with_output`](Self::drained_with_output), for a seek by the loop that pulls the partition.
+    /// Like [`drained_with_output`](Self::drained_with_output), for a seek. That does not wait for a pulled record which
+    /// the loop has committed, because the loop itself may be waiting for the seek.
+    pub(crate) async fn drained_for_seek(&self, limit: Duration) -> bool {
+        let deliveries = self.deliveries_finished_or_committed(limit);
+        self.drain_with_output(limit, deliveries, &|| self.expects_acknowledgement()).await
+    }
+
+    /// Like [`drained_for_seek`](Self::drained_for_seek), for a seek by the stream that pulls the partition.
     /// That loop acknowledges nothing meanwhile, so only the tokens of records before `offset` are awaited.
     pub(crate) async fn drained_with_output_before(&self, offset: i64, limit: Duration) -> bool {
-        self.drain_with_output(limit, &|| self.expects_token_before(offset)).await
+        let deliveries = self.deliveries_finished_or_committed(limit);
+        self.drain_with_output(limit, deliveries, &|| self.expects_token_before(offset)).await
     }
 
     async fn drain_with_output(
         &self,
         limit: Duration,
+        deliveries_finished: impl Future<Output = bool>,
         expects_acknowledgement: &(dyn Fn() -> bool + Sync),
     ) -> bool {
         let began = Instant::now();
-        let is_drained = self.deliveries_finished(limit).await;
+        let is_drained = deliveries_finished.await;
 
         while expects_acknowledgement() && self.gate.is_draining() && began.elapsed() < limit {
             tokio::time::sleep(ACKNOWLEDGEMENT_POLL).await;
@@ -614,8 +619,9 @@ impl OwnedPartition {
         is_drained && !expects_acknowledgement()
     }
 
-    /// Waits up to `limit` until the application has no unfinished record of this closed claim. Returns whether it has none.
-    pub(crate) async fn deliveries_finished(&self, limit: Duration) -> bool {
+    /// Waits up to `limit` until the application holds no uncommitted record of this closed claim. Returns whether it holds
+    /// none.
+    async fn deliveries_finished_or_committed(&self, limit: Duration) -> bool {
         if self.credit.has_handler {
             return self.gate.drained(limit).await;
         }

@@ -79,7 +79,7 @@ impl Assignment {
 
         for (partition, start) in self.assigned.starts {
             let offset = offsets.0.get(&partition).copied();
-            self.shared.parts.pending.on_assigned_succeeded(partition, start, offset);
+            self.shared.parts.pending.start_halted(partition, start, offset);
         }
     }
 

@@ -8,12 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use kafka_troupe_proto::producer::LARGEST_RECORD;
-use kafka_troupe_proto::progress::{Attempt, Progress, Refusal};
+use kafka_troupe_proto::progress::{Attempt, Caller, Progress, Refusal};
 use kafka_troupe_proto::{Outgoing, OutputProblem};
 
 use super::{Buffer, Collector, OutputError, Written, trace_context};
+use crate::data::hazards::Hazard;
 use crate::data::record::Record;
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{NO_OFFSET, OwnedPartition};
+use crate::data::start_offset::Declaration;
 use crate::data::traces::{Conventions, SendSpan};
 
 /// Writes records with a member's brokers and security settings. Get it from
@@ -97,7 +99,7 @@ impl Output {
         let error = |problem| OutputError::in_span(record.topic(), problem, &span);
         record.check(self.0.record_max_bytes).map_err(error)?;
 
-        let staged = self.stage(claim, &span, |progress| {
+        let staged = self.stage(claim, input.offset(), &span, |progress| {
             progress.emit_total(
                 input.offset(),
                 attempt,
@@ -124,7 +126,7 @@ impl Output {
             return Err(error(OutputProblem::Invalid { why }));
         };
 
-        let staged = self.stage(claim, span, |progress| {
+        let staged = self.stage(claim, input, span, |progress| {
             progress.emit(input, attempt, || claim.actor.caller(), |out| span.encode(record, out))
         });
         staged.map_err(error)
@@ -146,8 +148,14 @@ impl Output {
             return Err(error(OutputProblem::Invalid { why }));
         };
 
-        let staged = self.stage(claim, &span, |progress| {
-            progress.emit_unbound(claim.actor.caller(), |out| span.encode(&record, out));
+        let staged = self.stage(claim, NO_OFFSET, &span, |progress| {
+            let caller = claim.actor.caller();
+            let has_inputs = progress.is_deferring() || progress.acked() < claim.positions.delivered();
+            if caller == Caller::Other && !has_inputs && !claim.has_state() {
+                claim.report(Hazard::OutputWithoutInput);
+            }
+
+            progress.emit_unbound(caller, |out| span.encode(&record, out));
             Ok(())
         });
         staged.map_err(error)
@@ -165,11 +173,12 @@ impl Output {
         });
     }
 
-    /// Binds a claim to this writer, and lets `stage` add the record of `span` to its output.
+    /// Binds a claim to this writer, and lets `stage` add the record of `span`, a result of `input`, to its output.
     #[inline]
     fn stage(
         &self,
         claim: &Arc<OwnedPartition>,
+        input: i64,
         span: &SendSpan,
         stage: impl FnOnce(&mut Progress) -> Result<(), Refusal>,
     ) -> Result<(), OutputProblem> {
@@ -182,7 +191,21 @@ impl Output {
             return Err(OutputProblem::Invalid { why });
         }
 
+        // A seek does not wait for a pulled record that is committed. Its output would be dropped, and never be repeated.
+        if !claim.credit.has_handler && claim.gate.has_ended() && input < claim.commits.committed() {
+            let why =
+                "the input is committed, and its partition was sought or released; emit before the commit";
+            return Err(OutputProblem::Invalid { why });
+        }
+        if claim.credit.declaration == Declaration::EmitsForRepeats {
+            claim.start.note_output_before(input + 1);
+        }
+
         let staged = claim.positions.with(|outbox| {
+            if !outbox.has_output() && claim.start.shows_risk_to_output(input) {
+                claim.report(Hazard::OutputBehindStoredOffset);
+            }
+
             let is_bound = outbox.bind(collector.id(), || collector.bind(claim));
             if !is_bound {
                 return None;

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::CatchUpError;
 use super::listing::{ListLogs, Listing, Scope};
 use super::obstacles::Obstacle;
-use crate::data::registry::{Halt, HaltReason, OwnedPartition};
+use crate::data::registry::{Halt, HaltReason, ListenerAnswer, OwnedPartition};
 use crate::system::consumer_system::ConsumerHandle;
 
 /// The interval between comparisons of the positions, which need no request.
@@ -42,6 +42,8 @@ pub(crate) struct Goal {
     /// Since when every successful listing has lacked a topic or a partition that the application has named.
     missing_since: Option<Instant>,
     allows_missing_topics: bool,
+    /// How long a topic or a partition may be missing.
+    patience: Duration,
 }
 
 /// A log whose leader has responded to the last listing.
@@ -122,7 +124,13 @@ impl Goal {
             listing_due: began,
             missing_since: None,
             allows_missing_topics: member.config.allow_missing_topics,
+            patience: GRACE,
         }
+    }
+
+    /// Sets how long a topic or a partition may be missing.
+    pub(super) fn with_patience(self, patience: Duration) -> Self {
+        Self { patience, ..self }
     }
 
     /// Makes the goal wait for a missing topic, and then fail, whatever `troupe.allow.missing.topics` says.
@@ -236,7 +244,7 @@ impl Goal {
         let error = CatchUpError::Missing(listing.missing.clone()?);
 
         // a topic may have been created just now, or be about to be recreated
-        let is_overdue = self.missing_since.is_some_and(|since| since.elapsed() >= GRACE);
+        let is_overdue = self.missing_since.is_some_and(|since| since.elapsed() >= self.patience);
         if is_overdue { Some(Wait::Failed(error)) } else { Some(Wait::Other(error.to_string())) }
     }
 
@@ -302,13 +310,15 @@ impl Goal {
             None => handled,
         };
         if is_confirmed && position >= goal {
-            return None;
+            return wait_for_start_offset(claim);
         }
 
         if let Some((reason, Halt { offset, why, .. })) = claim.halts().pop() {
             let wait = match reason {
                 HaltReason::Paused | HaltReason::TopicPaused => Wait::Other(format!("{partition} is paused")),
-                HaltReason::Starting => Wait::Other(format!("{partition} waits for on_assigned")),
+                HaltReason::Starting => wait_for_start_offset(claim)
+                    .filter(|_| claim.start.is_required())
+                    .unwrap_or_else(|| Wait::Other(format!("{partition} waits for on_assigned"))),
                 _ => {
                     Wait::Failed(CatchUpError::Stopped { partition, offset: offset.unwrap_or(position), why })
                 }
@@ -347,5 +357,26 @@ impl Goal {
         }
 
         claim.gate.is_halted() || claim.positions.has_unhandled() || claim.due_in().is_some()
+    }
+}
+
+/// The wait for a rebalance listener that may still move a partition, which has reached its goal without it.
+///
+/// Offset 100 is committed at the end of the log, and the listener needs a minute before it seeks to 0.
+fn wait_for_start_offset(claim: &OwnedPartition) -> Option<Wait> {
+    let partition = claim.topic_partition.clone();
+    let listener = claim.start.listener();
+
+    match claim.start.answer() {
+        ListenerAnswer::NoSeek | ListenerAnswer::Sought => None,
+        ListenerAnswer::Awaited | ListenerAnswer::Seeking(_) => Some(Wait::Other(format!(
+            "rebalance listener {listener} may still choose the start of {partition}"
+        ))),
+        ListenerAnswer::Failed => {
+            let why = format!(
+                "rebalance listener {listener} has panicked or stopped before it chose the start; restart the process, or seek"
+            );
+            Some(Wait::Failed(CatchUpError::Blocked { partition, why }))
+        }
     }
 }

@@ -37,7 +37,8 @@ impl ConsumerHandle {
     ///
     /// # Errors
     /// [`CatchUpError::Stopped`], [`CatchUpError::Missing`] or [`CatchUpError::Blocked`], once the member's other
-    /// partitions are finished; [`CatchUpError::Ended`] after a signal or a failed start; [`CatchUpError::NotCommitted`].
+    /// partitions are finished; [`CatchUpError::Ended`] after a signal or a failed start; [`CatchUpError::NotCommitted`];
+    /// [`CatchUpError::ReleaseFailed`].
     /// The member has then shut down. After [`CatchUpError::ManualCommits`] it keeps running.
     pub async fn run_to_end(&self) -> Result<ShutdownOutcome, CatchUpError> {
         self.job().run().await
@@ -45,7 +46,7 @@ impl ConsumerHandle {
 
     /// Returns a job like that of [`run_to_end`](Self::run_to_end), which can have a deadline and its own commits.
     pub fn job(&self) -> Job {
-        Job { member: self.clone(), limit: None, commit: None }
+        Job { member: self.clone(), limit: None, patience: GRACE, commit: None }
     }
 }
 
@@ -61,6 +62,8 @@ impl ConsumerHandle {
 pub struct Job {
     member: ConsumerHandle,
     limit: Option<Duration>,
+    /// See [`Job::wait_for_operator`].
+    patience: Duration,
     /// The closure of [`Job::commit_with`]. It is locked, because the members that were added to `member` call it too.
     commit: Option<tokio::sync::Mutex<ManualCommit>>,
 }
@@ -70,6 +73,14 @@ impl Job {
     /// usual, which takes further time, and the next run continues at its commits.
     pub fn within(mut self, limit: Duration) -> Self {
         self.limit = Some(limit);
+        self
+    }
+
+    /// Sets how long the job waits for an operator before it ends with [`CatchUpError::Missing`] or
+    /// [`CatchUpError::Blocked`] (default 15 s). Raise this if its topics or their ACLs may be created after it has started.
+    /// With `Duration::MAX`, only [`within`](Self::within) ends that wait.
+    pub fn wait_for_operator(mut self, limit: Duration) -> Self {
+        self.patience = limit;
         self
     }
 
@@ -112,6 +123,9 @@ impl Job {
             let needed_final_commit = finished?.contains(&OwnOffsets::ShortOfGoal);
             if needed_final_commit && !outcome.is_complete() {
                 return Err(CatchUpError::NotCommitted(outcome.cut_off.join("; ")));
+            }
+            if let Some(why) = outcome.release_failure {
+                return Err(CatchUpError::ReleaseFailed(why));
             }
             Ok(outcome)
         };
@@ -213,7 +227,7 @@ impl<'a> MemberJob<'a> {
             job,
             member,
             reminder: Reminder::new(),
-            obstacle_timer: ObstacleTimer::default(),
+            obstacle_timer: ObstacleTimer::new(job.patience),
             waits_for: Some("the brokers have not responded yet".to_owned()),
             transaction: Arc::default(),
         };
@@ -238,7 +252,7 @@ impl<'a> MemberJob<'a> {
         let mut offsets = OwnOffsets::Committed;
 
         for stage in 0.. {
-            let mut goal = Goal::new(self.member, Scope::Stage(stage));
+            let mut goal = Goal::new(self.member, Scope::Stage(stage)).with_patience(self.job.patience);
             let stage_offsets = self.finish(&mut goal).await?;
             if stage_offsets == OwnOffsets::ShortOfGoal {
                 offsets = OwnOffsets::ShortOfGoal;

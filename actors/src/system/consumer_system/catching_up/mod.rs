@@ -44,7 +44,7 @@ pub enum CatchUpError {
         /// The failure.
         why: String,
     },
-    /// A subscribed topic or a chosen partition has been missing for 15 s.
+    /// A subscribed topic or a chosen partition has been missing for 15 s, or the time of [`Job::wait_for_operator`].
     #[error(
         "{0} does not exist, or an ACL hides it; correct the name, create it, or grant Describe and Read on it"
     )]
@@ -81,6 +81,9 @@ pub enum CatchUpError {
     /// A job has not finished [within](Job::within) its time. The text says what it was waiting for.
     #[error("the job has reached its deadline: {0}")]
     Deadline(String),
+    /// A job has handled its records, but `on_revoked` or a listener could not store its state at the shutdown.
+    #[error("the job has handled its records, but {0}")]
+    ReleaseFailed(String),
 }
 
 impl ConsumerHandle {
@@ -93,7 +96,8 @@ impl ConsumerHandle {
     /// crash those include the partitions of the dead process. To finish a topic, use [`job`](Self::job) instead.
     ///
     /// # Errors
-    /// [`CatchUpError::Stopped`] or [`CatchUpError::Missing`], once all other partitions have caught up;
+    /// [`CatchUpError::Stopped`], [`CatchUpError::Missing`], or [`CatchUpError::Blocked`] if a rebalance listener has
+    /// panicked before it chose a start, once all other partitions have caught up;
     /// [`CatchUpError::Ended`].
     pub async fn caught_up(&self) -> Result<(), CatchUpError> {
         let members = self.with_added().await;

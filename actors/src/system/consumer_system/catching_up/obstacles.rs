@@ -2,8 +2,9 @@
 //!
 //! A service keeps retrying them, and its health calls the operator. Nobody watches the health of a job, so it must end.
 
+use std::time::Duration;
+
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::GRACE;
 use tokio::time::Instant;
 
 use super::CatchUpError;
@@ -67,16 +68,20 @@ fn why_unfetched(claim: &OwnedPartition) -> Option<String> {
     None
 }
 
-/// Gives obstacles the same time to pass as health does, for example for a topic that is just being created.
-#[derive(Default)]
+/// Gives obstacles time to pass, for example for a topic that is just being created.
 pub(super) struct ObstacleTimer {
+    patience: Duration,
     standings: Vec<Standing>,
     /// When `standings` last changed.
     since: Option<Instant>,
 }
 
 impl ObstacleTimer {
-    /// Fails once the same `obstacles` have been all that is left for [`GRACE`]. `None` means that other work is left.
+    pub(super) fn new(patience: Duration) -> Self {
+        Self { patience, standings: Vec::new(), since: None }
+    }
+
+    /// Fails once the same `obstacles` have been all that is left for too long. `None` means that other work is left.
     pub(super) fn check(&mut self, obstacles: Option<Vec<Obstacle>>) -> Result<(), CatchUpError> {
         let obstacles = obstacles.unwrap_or_default();
 
@@ -86,7 +91,7 @@ impl ObstacleTimer {
             self.since = Some(Instant::now());
         }
 
-        let is_overdue = self.since.is_some_and(|since| since.elapsed() >= GRACE);
+        let is_overdue = self.since.is_some_and(|since| since.elapsed() >= self.patience);
         match obstacles.into_iter().next() {
             Some(Obstacle { standing, why }) if is_overdue => {
                 Err(CatchUpError::Blocked { partition: standing.partition, why })

@@ -4,22 +4,26 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use actix::prelude::*;
-use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::SharedSort as _;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, MutexGuard};
 
-use crate::actors::offset_committer::{CommitError, CommitOutcome};
+use crate::actors::offset_committer::{CommitError, CommitOutcome, Mark, Marks, ToCommit};
 use crate::base::supervise::Slot;
+use crate::data::hazards::Hazard;
 use crate::data::record::HandlerError;
-use crate::data::registry::OwnedPartition;
 use crate::system::consumer_system::{ConsumerSystem, Offsets};
 
-/// Lets one flush of a member run at a time.
+/// Lets one flush of a buffer run at a time.
 ///
 /// Suppose that a slow flush has taken the records before 10 out of the buffer. A second flush would find the buffer
 /// empty, succeed at once, and commit 10 although nothing is stored yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FlushTurns(Arc<AssertUnwindSafe<Mutex<()>>>);
+
+impl FlushTurns {
+    pub(super) async fn wait(&self) -> MutexGuard<'_, ()> {
+        self.0.lock().await
+    }
+}
 
 impl Offsets {
     /// Calls `flush`, and then commits the records that were acknowledged before that call. Use this with
@@ -31,6 +35,10 @@ impl Offsets {
     ///
     /// `flush` must store the whole buffer, and must keep there what it could not store. A partition that has moved, or
     /// was sought or reset, during the flush is not committed.
+    ///
+    /// **This commits all partitions of the member.** If each actor or loop has a buffer of its own, use
+    /// [`for_buffer`](Self::for_buffer) instead. Automatic commits and `troupe.exactly.once` do not wait for any flush, so the
+    /// member warns of them.
     ///
     /// The calls of a member and of its added members take turns. So `flush` must not wait for another caller. In an actor,
     /// run a call with `actix::spawn` and not with `ctx.spawn`, or a later `ctx.wait` would suspend it during its turn.
@@ -63,80 +71,48 @@ impl Offsets {
         F: Future<Output = Result<(), E>>,
         E: Into<HandlerError>,
     {
-        let _turn = self.flush_turns.0.lock().await;
+        let _turn = self.flush_turns.wait().await;
 
-        let before = self.mark_positions().await?;
+        let marks = self.mark_positions().await?;
         flush().await.map_err(Into::into)?;
+        Ok(self.commit_marks(marks).await?)
+    }
 
-        // the same offset may be committable for a later claim, whose records this flush has not seen
-        let after = self.mark_positions().await?;
-        let covered = before.iter().filter(|mark| mark.is_ahead() && mark.is_continued_in(&after));
-        let offsets: Vec<_> = covered.map(|mark| (mark.partition().clone(), mark.offset)).collect();
+    pub(super) async fn mark_positions(&self) -> Result<Vec<Mark>, CommitError> {
+        self.system().send(MarkPositions).await.map_err(|_| CommitError::NotRunning)
+    }
 
-        Ok(self.commit_offsets(offsets).await?)
+    /// Commits the marks of those claims that have only moved forward since.
+    pub(super) async fn commit_marks(&self, marks: Vec<Mark>) -> Result<CommitOutcome, CommitError> {
+        self.commit_these(ToCommit::Flushed(Marks::new(marks))).await
     }
 
     /// Returns the handle for a member that is added to this one.
     pub(crate) fn for_added_member(&self) -> Self {
-        Self { system: Slot::default(), flush_turns: self.flush_turns.clone() }
-    }
-
-    async fn mark_positions(&self) -> Result<Vec<Mark>, CommitError> {
-        self.system().send(MarkPositions).await.map_err(|_| CommitError::NotRunning)
+        Self { system: Slot::default(), ..self.clone() }
     }
 }
 
-/// Asks for the offset that each claim of the member and of its added members could commit now, sorted by partition.
+/// Asks for the offset that each claim of the member and of its added members could commit now.
 #[derive(Message)]
 #[rtype(result = "Vec<Mark>")]
 struct MarkPositions;
-
-/// The offset that a claim could commit at one moment.
-struct Mark {
-    claim: Arc<OwnedPartition>,
-    offset: i64,
-    /// After a further reset, `offset` may lie behind other records.
-    resets: u64,
-}
-
-impl Mark {
-    fn of(claim: Arc<OwnedPartition>) -> Self {
-        // in this order, a reset between the two reads invalidates the mark
-        let resets = claim.positions.resets();
-        let offset = claim.committable();
-
-        Self { claim, offset, resets }
-    }
-
-    fn partition(&self) -> &TopicPartition {
-        &self.claim.topic_partition
-    }
-
-    fn is_ahead(&self) -> bool {
-        self.offset > self.claim.commits.committed()
-    }
-
-    /// Whether the claim is still among the sorted `later` marks, and has only moved forward.
-    fn is_continued_in(&self, later: &[Self]) -> bool {
-        let first = later.partition_point(|mark| mark.partition() < self.partition());
-        let mut same_partition =
-            later[first..].iter().take_while(|mark| mark.partition() == self.partition());
-
-        same_partition.any(|mark| {
-            Arc::ptr_eq(&mark.claim, &self.claim) && mark.resets == self.resets && mark.offset >= self.offset
-        })
-    }
-}
 
 impl Handler<MarkPositions> for ConsumerSystem {
     type Result = MessageResult<MarkPositions>;
 
     fn handle(&mut self, _: MarkPositions, _: &mut Self::Context) -> Self::Result {
-        let mut claims = self.parts.registry.committable();
+        let parts = &self.parts;
+        if parts.config.exactly_once {
+            parts.hazards.report(Hazard::FlushWithTransactions, None);
+        } else if parts.commits_automatically() && parts.config.has_group() {
+            parts.hazards.report(Hazard::FlushWithAutomaticCommits, None);
+        }
+
+        let mut claims = parts.registry.committable();
         for member in &self.added_members {
             claims.extend(member.registry.committable());
         }
-        claims.shared_sort_by(|a, b| a.topic_partition.cmp(&b.topic_partition));
 
         MessageResult(claims.into_iter().map(Mark::of).collect())
     }

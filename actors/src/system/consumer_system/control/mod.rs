@@ -3,6 +3,7 @@
 pub mod actions;
 pub(super) mod added;
 pub(super) mod asking;
+pub(super) mod buffering;
 pub(super) mod discarding;
 mod flushing;
 pub(super) mod group;
@@ -14,3 +15,4 @@ pub(super) mod replacing;
 pub(super) mod seeking;
 pub(super) mod skipping;
 mod terminated;
+mod unflushed;

@@ -13,6 +13,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
 use tokio::time::{Instant, sleep};
 
+use super::buffering::Buffers;
 use super::flushing::FlushTurns;
 use crate::actors::offset_committer::{
     CommitError, CommitNow, CommitOutcome, CommittedOffset, OffsetCommitter, ToCommit,
@@ -21,6 +22,7 @@ use crate::actors::stream_queue::CommitDue;
 use crate::base::mailbox::Address;
 use crate::base::supervise::Slot;
 use crate::base::tasks;
+use crate::data::hazards::Hazard;
 use crate::data::record::Record;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 use crate::system::consumer_system::{Commit, ConsumerHandle, ConsumerSystem};
@@ -42,6 +44,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 pub struct Offsets {
     pub(super) system: Slot<ConsumerSystem>,
     pub(super) flush_turns: FlushTurns,
+    pub(super) buffers: Buffers,
 }
 
 impl Offsets {
@@ -91,6 +94,13 @@ impl Offsets {
         &self,
         record: &Record<impl Sized>,
     ) -> BoxFuture<'static, Result<CommittedOffset, CommitError>> {
+        if let Some((claim, _)) = record.source()
+            && claim.credit.has_overtaking_calls
+            && claim.positions.acked() < record.offset()
+        {
+            claim.report(Hazard::CommitPastRunningCall);
+        }
+
         let partition = TopicPartition::new(record.topic(), record.partition());
         let committing = self.commit_offsets([(partition.clone(), record.offset() + 1)]);
 
@@ -107,7 +117,10 @@ impl Offsets {
         })
     }
 
-    fn commit_these(&self, what: ToCommit) -> BoxFuture<'static, Result<CommitOutcome, CommitError>> {
+    pub(super) fn commit_these(
+        &self,
+        what: ToCommit,
+    ) -> BoxFuture<'static, Result<CommitOutcome, CommitError>> {
         let asked = self.system.send(Commit(what));
         Box::pin(async move { asked.await.unwrap_or(Err(CommitError::NotRunning)) })
     }
@@ -251,6 +264,7 @@ fn all_failed(registry: &TopicRegistry, what: &ToCommit) -> CommitOutcome {
     let is_requested = |claim: &OwnedPartition| match what {
         ToCommit::Acknowledged => claim.positions.acked() >= 0,
         ToCommit::Offsets(offsets) => offsets.contains_key(&claim.topic_partition),
+        ToCommit::Flushed(marks) => marks.includes(claim),
     };
 
     let requested = registry.committable().into_iter().filter(|claim| is_requested(claim));

@@ -147,7 +147,10 @@ impl BeforeStartingPartitions {
     /// With automatic commits the position is committed when the partition starts. If `offset` is out of range,
     /// `auto.offset.reset` applies. A start that is cancelled or fails discards its seek, so seek in every message. The
     /// seek is ignored with a warning if the member sees that the topic was recreated, and knows of no progress in the new
-    /// log, because the offset may be one of the old log.
+    /// log, because the offset may be one of the old log. After
+    /// [`emits_for_repeats`](crate::consumer_system::Builder::emits_for_repeats), or after
+    /// [`stores_offsets`](crate::consumer_system::Builder::stores_offsets) with `troupe.exactly.once`, it never passes the
+    /// committed offset.
     ///
     /// A listener that is late can still seek. If the partition has started at its committed offset meanwhile, it moves to
     /// `offset`, unless it has already delivered that record.
@@ -306,6 +309,10 @@ async fn seek_own(
     match Recovery::new(parts, Arc::clone(&claim), reason).with_taken_back(taken_back).run().await {
         Outcome::Done | Outcome::NotBlocking => {
             claim.start.sought_by_application();
+
+            if let Some(listener) = parts.listener.as_ref().filter(|_| claim.start.is_required()) {
+                listener.pending.start_halted(partition, Arc::clone(&claim.start), None);
+            }
             Ok(())
         }
         Outcome::NotOwned => Err(SeekError::NotOwned(partition)),

@@ -1,5 +1,5 @@
 //! Applies a start offset to a partition that is already claimed: that of `on_assigned`, or the seek of a rebalance listener
-//! that has outlasted its timeout.
+//! that has outlasted its timeout or may not pass the committed offset.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use super::{Outcome, Reason, Recovery};
 use crate::actors::stream_queue::Claimed;
 use crate::clients::brokers::RETRY_QUIET_PERIOD;
 use crate::data::registry::{ListenerAnswer, OwnedPartition};
+use crate::data::start_offset::{Source, Start, WhyIgnored};
 use crate::services::rebalance_listener::LateSeek;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
@@ -28,23 +29,27 @@ impl Handler<LateSeek> for ConsumerSystem {
 
 /// Moves the partition to each offset that the listener asks for, and then lets it deliver.
 async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
+    let has_closures = parts.listener.as_ref().is_some_and(|listener| listener.halts_partitions());
+    let source = if has_closures { Source::Closure } else { Source::Listener };
+
     while let seeking @ ListenerAnswer::Seeking(offset) = start.answer() {
         // a later start of the partition has a call of its own
         let Some(claim) = parts.registry.claim_of(&partition, &start) else { return };
 
-        if claim.may_be_of_old_log(offset) {
-            tracing::warn!(%partition, offset, why = "the topic was recreated", "ignored the listener's seek");
-        } else if !has_read_from(&claim, offset) {
-            let outcome = Recovery::new(parts, claim, Reason::Seek(offset)).run().await;
-
-            if let Outcome::SeekFailed(error) = outcome {
-                let is_new_cause =
-                    parts.brokers.is_new_cause(&partition, &error.to_string(), RETRY_QUIET_PERIOD);
-                if is_new_cause {
-                    tracing::warn!(%error, "the seek to the listener's start offset has failed; retrying");
+        if let Some(reason) = reason_to_move(&claim, offset, source) {
+            match Recovery::new(parts, claim, reason).run().await {
+                Outcome::Done | Outcome::NotBlocking => {}
+                // another recovery has replaced the claim, perhaps for a seek that overrules this offset
+                Outcome::NotOwned => continue,
+                Outcome::SeekFailed(error) => {
+                    let is_new_cause =
+                        parts.brokers.is_new_cause(&partition, &error.to_string(), RETRY_QUIET_PERIOD);
+                    if is_new_cause {
+                        tracing::warn!(%error, "the seek to the listener's start offset has failed; retrying");
+                    }
+                    sleep(RETRY_DELAY).await;
+                    continue;
                 }
-                sleep(RETRY_DELAY).await;
-                continue;
             }
         }
 
@@ -57,11 +62,32 @@ async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
     }
 }
 
-/// Whether delivery has reached `offset` without skipping any record from there on.
-///
-/// The partition has started at its committed offset 200, and has delivered up to 300. A seek to 200 or 250 would only repeat
-/// records. One to 150 recovers some, and one to 350 avoids further repeats.
-fn has_read_from(claim: &OwnedPartition, offset: i64) -> bool {
-    let first = claim.read_epoch().from;
-    first >= 0 && (first..=claim.positions.delivered()).contains(&offset)
+/// How the claim gets to its start offset. `None` if it stays where it is.
+fn reason_to_move(claim: &OwnedPartition, offset: i64, source: Source) -> Option<Reason> {
+    let partition = &claim.topic_partition;
+
+    match claim.decide_start(offset, source) {
+        Start::Move => return Some(Reason::Start(offset)),
+        Start::Replay => {
+            let committed = claim.commits.committed();
+            tracing::warn!(%partition, offset, committed, "the stored offset is behind; the output of the records between is dropped");
+            return Some(Reason::Replay(offset));
+        }
+        Start::Stay(WhyIgnored::Reached) => {}
+        Start::Stay(WhyIgnored::Sought) => {
+            tracing::info!(%partition, offset, why = "the application has sought", "ignored the start offset");
+        }
+        Start::Stay(WhyIgnored::OtherLog(change)) => {
+            tracing::warn!(%partition, offset, why = change.to_string(), "ignored the listener's seek");
+        }
+        Start::Stay(WhyIgnored::OutputMayBeMissing) => {
+            tracing::info!(
+                %partition,
+                offset,
+                committed = claim.commits.committed(),
+                "the stored offset is ahead; starting at the committed offset, so that no output is lost"
+            );
+        }
+    }
+    None
 }

@@ -32,6 +32,12 @@ pub(super) enum Reason {
     Seek(i64),
     /// Like `Seek`, unless the offset follows a record that holds up the partition. That record alone is then skipped.
     SeekOrSkip(i64),
+    /// Like `Seek`, for the offset of `on_assigned` or a listener. It was decided for this claim, and not for a successor.
+    Start(i64),
+    /// With transactions: delivery goes back to this offset, but the committed one stays, and repeated output is dropped.
+    Replay(i64),
+    /// The application has lost the buffer with its acknowledged records from this offset on. They are delivered again.
+    LostBuffer(i64),
     /// One record is not delivered again. All other unsettled records are.
     GiveUp(BlockingInput, GiveUpKind),
     /// The seek of a pulled stream has failed after it closed the claim. The unsettled records are delivered again.
@@ -59,7 +65,7 @@ pub(super) enum Outcome {
     Done,
     /// The record has finished meanwhile, or was already given up.
     NotBlocking,
-    /// The member no longer owns the partition. After an abort or a restart, another recovery may also have come first.
+    /// The member no longer owns the partition. Except for a seek or a skip, another recovery may also have come first.
     NotOwned,
     /// The seek would have lost results, or was not committed. The partition continues at its old position.
     SeekFailed(SeekError),
@@ -107,8 +113,8 @@ impl<'a> Recovery<'a> {
                 return outcome;
             }
 
-            // whoever has replaced the claim has also rewound it
-            if matches!(self.reason, Reason::Abort | Reason::StreamRestart | Reason::Redelivery) {
+            // whoever has replaced the claim has also rewound it, or the caller decides again
+            if !matches!(self.reason, Reason::Seek(_) | Reason::SeekOrSkip(_) | Reason::GiveUp(..)) {
                 return Outcome::NotOwned;
             }
             if let Reason::GiveUp(record, _) = &mut self.reason {
@@ -145,11 +151,18 @@ impl<'a> Recovery<'a> {
             Reason::Abort => {
                 self.clear_queue();
                 // a record must not be delivered again while its handler is still running
-                self.claim.deliveries_finished(limit).await;
+                self.claim.gate.drained(limit).await;
             }
-            Reason::Seek(_) | Reason::SeekOrSkip(_) | Reason::GiveUp(..) | Reason::Redelivery => {
+            Reason::Seek(_)
+            | Reason::SeekOrSkip(_)
+            | Reason::Start(_)
+            | Reason::Replay(_)
+            | Reason::LostBuffer(_)
+            | Reason::GiveUp(..)
+            | Reason::Redelivery => {
                 let held_from = self.held_from();
-                let is_seek = matches!(self.reason, Reason::Seek(_) | Reason::SeekOrSkip(_));
+                let is_seek =
+                    matches!(self.reason, Reason::Seek(_) | Reason::SeekOrSkip(_) | Reason::Start(_));
                 if is_seek && held_from.is_none() {
                     self.claim.require_finish();
                 }
@@ -159,6 +172,7 @@ impl<'a> Recovery<'a> {
 
                 let has_finished = match held_from {
                     Some(offset) => self.claim.drained_with_output_before(offset, limit).await,
+                    None if is_seek => self.claim.drained_for_seek(limit).await,
                     None => self.claim.drained_with_output(limit).await,
                 };
                 self.claim.gate.close();
@@ -195,7 +209,20 @@ impl<'a> Recovery<'a> {
     /// Puts a copy of the closed claim in the registry. Returns `None` if the claim is no longer the current one.
     async fn replace(&self) -> Option<Outcome> {
         match &self.reason {
-            Reason::Seek(offset) | Reason::SeekOrSkip(offset) => self.seek(*offset).await,
+            Reason::Seek(offset) | Reason::SeekOrSkip(offset) | Reason::Start(offset) => {
+                self.seek(*offset).await
+            }
+            Reason::Replay(offset) => {
+                let copy = self.claim.renewed();
+                let old = copy.positions.acked();
+                // nothing reads the copy yet, so the replay cannot be refused
+                copy.replay(old, *offset);
+
+                let partition = self.partition();
+                tracing::info!(target: log_target::SEEKING, %partition, old, new = offset, why = "replay", "position set");
+                self.install(copy, Outcome::Done)
+            }
+            Reason::LostBuffer(offset) => self.install(self.claim.moved(*offset), Outcome::Done),
             Reason::GiveUp(record, kind) => self.give_up(record, kind).await,
             Reason::Abort if self.parts.is_stopping() => None,
             Reason::Abort => {

@@ -33,9 +33,11 @@ use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::ClusterClient;
 use crate::clients::zookeeper::{ZkError, port::ZkConnector};
+use crate::data::hazards::Hazards;
 use crate::data::lease::Lease;
 use crate::data::record::Record;
 use crate::data::registry::{Credit, TopicRegistry};
+use crate::data::start_offset::Declaration;
 use crate::services::admin::cluster_of;
 use crate::services::rebalance_listener::{
     BeforeReleasingPartitions, BeforeStartingPartitions, ListeningMember, OwnershipLost, RebalanceClosures,
@@ -111,8 +113,9 @@ pub struct Builder {
     pending: PendingHandle,
     /// The number of records that triggers a commit; 0 disables the trigger.
     commit_after: u32,
-    /// See [`Builder::stores_offsets`].
-    stores_offsets: bool,
+    /// See [`Builder::stores_offsets`] and [`Builder::emits_for_repeats`].
+    declaration: Declaration,
+    hazards: Arc<Hazards>,
     /// The running system that the new member is added to.
     parent: Option<Address<ConsumerSystem>>,
 }
@@ -138,7 +141,8 @@ impl Builder {
             output: OnceLock::new(),
             pending: PendingHandle(Arc::default()),
             commit_after: 0,
-            stores_offsets: false,
+            declaration: Declaration::None,
+            hazards: Arc::default(),
             parent: None,
         }
     }
@@ -288,8 +292,32 @@ impl Builder {
     /// refuses `false` for that property, retry topics, `InFlight::by_key` and `window`, `Gather::allow_reordering` and a
     /// share group. An [added](ConsumerHandle::subscribe) member inherits the wait, but needs its own declaration for the
     /// refusals.
+    ///
+    /// A partition waits for a rebalance listener that is late or has failed, unless the partition has an actor of its own.
+    /// With `troupe.exactly.once`, an offset from [`on_assigned`](Self::on_assigned) or a listener never moves a partition
+    /// beyond its committed offset. If the handlers also emit, call [`emits_for_repeats`](Self::emits_for_repeats) instead.
     pub fn stores_offsets(mut self) -> Self {
-        self.stores_offsets = true;
+        self.declaration = self.declaration.max(Declaration::StoresOffsets);
+        self
+    }
+
+    /// Declares that the handlers [store offsets](Self::stores_offsets) and also [emit](Output::emit), and that they emit again
+    /// for a record that they have stored already.
+    ///
+    /// Only the committed offset shows which output is safe. Suppose that it is 100, and that
+    /// [`on_assigned`](Self::on_assigned) or a listener has this offset from the store:
+    ///
+    /// - **130.** The partition starts at 100, because a crash may have lost the output of 100 to 129.
+    /// - **70.** The partition starts at 70. With `troupe.exactly.once`, the committed offset stays, and the output of 70 to 99
+    ///   is dropped.
+    ///
+    /// Without a committed offset, the stored one is committed before the first record is delivered. A deliberate
+    /// [`seek`](ConsumerHandle::seek) moves as usual, and overrules a stored offset that is still being loaded.
+    ///
+    /// The start refuses what `stores_offsets` refuses, and also manual commits, a member without a group, and
+    /// `handle_partitions`, whose flush waits for its output anyway.
+    pub fn emits_for_repeats(mut self) -> Self {
+        self.declaration = Declaration::EmitsForRepeats;
         self
     }
 
@@ -339,7 +367,7 @@ impl Builder {
     ///
     /// # Errors
     /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the consumer id
-    /// is in use, a subscription is invalid or needs newer brokers, or a security setting is wrong. A missing topic or an
+    /// is in use, a subscription is invalid, or a security setting is wrong. A missing topic or an
     /// unreachable broker only logs a warning, since it may appear later.
     ///
     /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at most 30 s),
@@ -444,7 +472,8 @@ impl Builder {
             brokers,
             connect,
             security_check: Arc::default(),
-            requirements: Arc::new(Requirements::new(subscribed::refusal_without_headers(&self.subscribed))),
+            requirements: Arc::new(Requirements::new(subscribed::need_for_headers(&self.subscribed))),
+            hazards: self.hazards,
             stopping: false.into(),
             #[cfg(feature = "share")]
             sharing: None,
@@ -512,8 +541,11 @@ impl Builder {
         if self.config.exactly_once {
             subscribed::check_transactional(&self.subscribed)?;
         }
-        if self.stores_offsets {
-            stored_offsets::prepare(&self.subscribed, &mut self.config)?;
+        if self.declaration != Declaration::None {
+            stored_offsets::prepare(self.declaration, &self.subscribed, &mut self.config)?;
+        }
+        if self.declaration == Declaration::EmitsForRepeats {
+            stored_offsets::check_output(&self.subscribed, &self.config, self.commit_after > 0)?;
         }
         self.check_listener()?;
         self.check_share_group()?;
@@ -649,11 +681,14 @@ impl Builder {
         let bytes = self.config.queued_max_bytes as usize;
         let mut credit = Credit::new(chunks, bytes);
         credit.group = Some(self.config.group_id.as_str()).filter(|group| !group.is_empty()).map(Arc::from);
+        credit.declaration = self.declaration;
+        credit.hazards = Arc::clone(&self.hazards);
 
         credit.has_partition_actors =
             handler.is_some_and(|handler| handler.handling().mode.is_per_partition());
         if let Some(handler) = handler {
             credit.has_handler = true;
+            credit.has_overtaking_calls = handler.handling().mode.lets_records_overtake();
             credit.changelog.clone_from(&handler.handling().changelog);
             credit.failure_policy = handler.handling().on_failure.clone();
         }

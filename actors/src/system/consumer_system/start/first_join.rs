@@ -23,7 +23,6 @@ use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts, Shut
 pub(crate) enum JoinError {
     ZooKeeper(ZkError),
     Group(String),
-    Subscription(String),
     Security(String),
     Output(String),
 }
@@ -33,7 +32,6 @@ impl From<JoinError> for StartError {
         match error {
             JoinError::ZooKeeper(error) => Self::ZooKeeper(error),
             JoinError::Group(why) => Self::Group(why),
-            JoinError::Subscription(why) => Self::Subscription(why),
             JoinError::Security(why) => Self::Security(why),
             JoinError::Output(why) => Self::Output(why),
         }
@@ -152,11 +150,8 @@ async fn wait_until_registered(parts: &Parts) -> Result<(), JoinError> {
         connected.map_err(JoinError::ZooKeeper)?;
     }
 
-    // the more specific errors take precedence over that of the registration
+    // the more specific error takes precedence over that of the registration
     let registered = parts.coordinator.send(WaitRegistered).await.map_err(actor_stopped)?;
-    if let Some(why) = parts.requirements.refusal() {
-        return Err(JoinError::Subscription(why));
-    }
     if let Some(Err(why)) = parts.security_check.get() {
         return Err(JoinError::Security(why.clone()));
     }

@@ -35,7 +35,9 @@ impl Builder {
     /// lost meanwhile, the call is dropped, and repeated for the others. So the closure must tolerate being run again.
     ///
     /// With automatic commits, a start offset is committed before its partition starts, even if it is lower than the
-    /// committed one. `auto.offset.reset` applies to an offset that is out of range.
+    /// committed one. `auto.offset.reset` applies to an offset that is out of range. The offset also overrules a
+    /// [seek](crate::ConsumerHandle::seek) during the call, with a warning. **If the offsets are stored ones and the handlers emit**, also call
+    /// [`emits_for_repeats`](Self::emits_for_repeats), or a crash can lose output.
     ///
     /// The three rebalance closures share a thread, and their futures need not be `Send`. They work under tokio and actix, and
     /// use the member's [`stream_runtime`](Self::stream_runtime). The start refuses them in a share group, and beside a
@@ -57,7 +59,7 @@ impl Builder {
     ///
     /// **After an error, a panic or that timeout, the final commit is omitted**, so the next owners start at the last commit.
     /// If only this closure stores what the handlers have acknowledged, also set `enable.auto.commit=false`, and commit
-    /// after each write.
+    /// after each write. Such a failure during a shutdown makes its [outcome](crate::ShutdownOutcome) incomplete, and fails a job.
     pub fn on_revoked<E: Into<HandlerError>>(
         mut self,
         closure: impl AsyncFn(BeforeReleasingPartitions) -> Result<(), E> + Send + Sync + 'static,

@@ -18,6 +18,7 @@ use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::panics::message_of;
 use crate::data::record::HandlerError;
 use crate::data::registry::{ActorStep, OwnedPartition};
+use crate::data::start_offset::{Source, Start};
 
 /// A load that lasts longer enters its partition's gate, so that it can be reported as stuck. Entering earlier would make
 /// the offset reset of a new partition fail its first attempt.
@@ -54,7 +55,7 @@ pub(crate) struct Admission {
 struct LoadedActor {
     start_actor: StartActor,
     handle: PartitionClaim,
-    /// The start offset that the factory has chosen, unless that is to be ignored.
+    /// The start offset that the factory has chosen, unless a seek overrules that.
     start: Option<i64>,
 }
 
@@ -124,14 +125,11 @@ async fn load_actor(claim: &Arc<OwnedPartition>, load: &Load<'_>) -> Result<Load
         Some(offset) if offset < 0 => {
             return Err(format!("invalid start offset {offset}; pass 0 or higher to start_at"));
         }
-        Some(offset) if claim.may_be_of_old_log(offset) => {
-            tracing::warn!(partition = %claim.topic_partition, offset, why = "the topic was recreated", "ignored the start offset of the partition's actor");
-            None
-        }
+        // The factory was told that its offset has no effect, even if an offset reset has undone the seek since.
         Some(offset) if !handle.is_sought() => {
             // Without transactions, another start offset ends the claim, and with it the last actor's unstored output. If
             // the output of record 7 is unstored, a start at 10 would lose it. A start at 7 or earlier produces it again.
-            if !claim.is_transactional() && offset != claim.positions.acked() {
+            if !claim.is_transactional() && claim.decide_start(offset, Source::Actor) == Start::Move {
                 claim
                     .positions
                     .until(|positions| positions.held_by_output().is_none_or(|held| offset <= held))

@@ -157,6 +157,7 @@ impl OpenRecords {
 
         let mut state = puller.state();
         state.busy_since = None;
+        state.note_finish();
 
         // An application that never acknowledges would wait for ever at either limit, so its pulls acknowledge from then
         // on. The outbox can fill up because a transaction takes no output of open records.
@@ -208,6 +209,7 @@ impl OpenRecords {
     /// Acknowledges all records pulled so far.
     pub(crate) fn ack(&mut self) {
         self.puller().note_ack_style(AckStyle::Acks);
+        self.puller().state().note_finish();
         self.close_all();
     }
 

@@ -223,6 +223,12 @@ impl Outbox {
         self.totals_discarded_up_to = None;
     }
 
+    /// Whether a record has been emitted under this claim.
+    #[inline]
+    pub(crate) fn has_output(&self) -> bool {
+        self.output_binding.is_some()
+    }
+
     /// Binds the output to a collector, unless it has one. Returns `false` if it is bound to another collector.
     #[inline]
     pub(crate) fn bind(&mut self, collector: u32, new_binding: impl FnOnce() -> Binding) -> bool {

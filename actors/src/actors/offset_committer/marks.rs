@@ -1,0 +1,84 @@
+//! The positions that claims had before the application flushed its buffer.
+
+use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
+
+use crate::data::registry::{OwnedPartition, TopicRegistry};
+
+/// The offset that a claim could commit at one moment.
+#[derive(Clone)]
+pub(crate) struct Mark {
+    pub(crate) claim: Arc<OwnedPartition>,
+    pub(crate) offset: i64,
+    /// After a further reset, `offset` may lie behind other records.
+    resets: u64,
+}
+
+impl Mark {
+    pub(crate) fn of(claim: Arc<OwnedPartition>) -> Self {
+        // In this order, a reset between the two reads invalidates the mark.
+        let resets = claim.positions.resets();
+        let offset = claim.committable();
+
+        Self { claim, offset, resets }
+    }
+
+    /// Whether the claim has had no offset reset since the mark was taken.
+    pub(crate) fn has_same_log(&self) -> bool {
+        self.claim.positions.resets() == self.resets
+    }
+
+    /// Whether the mark is beyond the committed offset.
+    pub(crate) fn is_ahead(&self) -> bool {
+        self.offset > self.claim.commits.committed()
+    }
+
+    /// Whether the claim is still that of its partition, and has only moved forward. The same offset may be committable
+    /// for a later claim or in a later log, whose records the flush has not seen.
+    ///
+    /// The result holds only under the commit lock, which seeks and offset resets take too.
+    fn is_continued_in(&self, registry: &TopicRegistry) -> bool {
+        let Some(current) = registry.committable_one(&self.claim.topic_partition) else { return false };
+        let now = Self::of(current);
+
+        Arc::ptr_eq(&now.claim, &self.claim) && now.resets == self.resets && now.offset >= self.offset
+    }
+}
+
+impl PartialEq for Mark {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.claim, &other.claim) && self.offset == other.offset && self.resets == other.resets
+    }
+}
+
+impl Eq for Mark {}
+
+impl fmt::Debug for Mark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.claim.topic_partition, self.offset)
+    }
+}
+
+/// The marks of one flush.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Marks(Vec<Mark>);
+
+// `ToCommit` has always been unwind-safe. A mark is only compared with its claim, which a panic cannot make unsafe.
+impl UnwindSafe for Marks {}
+impl RefUnwindSafe for Marks {}
+
+impl Marks {
+    pub(crate) fn new(marks: Vec<Mark>) -> Self {
+        Self(marks)
+    }
+
+    pub(crate) fn includes(&self, claim: &OwnedPartition) -> bool {
+        self.0.iter().any(|mark| std::ptr::eq(&*mark.claim, claim))
+    }
+
+    /// The marks that this registry's member can still commit.
+    pub(super) fn valid_in(&self, registry: &TopicRegistry) -> impl Iterator<Item = &Mark> {
+        self.0.iter().filter(|mark| mark.is_ahead() && mark.is_continued_in(registry))
+    }
+}

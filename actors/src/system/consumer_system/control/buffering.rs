@@ -1,0 +1,198 @@
+//! Commits for one of several buffers. No flush commits a record that another buffer has not stored yet.
+//!
+//! A buffer that belongs to an actor ends with it. Suppose that the actor has buffered 100 to 149 and then panics. Its
+//! successor buffers 150 to 169, and a commit of 170 would lose the first fifty. So the lost buffer still limits commits to
+//! 100, and the next flush has the records from there on delivered again.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+
+use actix::prelude::*;
+
+use super::flushing::FlushTurns;
+use super::unflushed::Unflushed;
+use crate::actors::offset_committer::{CommitOutcome, Mark};
+use crate::base::sync::lock;
+use crate::data::record::{HandlerError, Record};
+use crate::data::registry::OwnedPartition;
+use crate::system::consumer_system::recovery::{Outcome, Reason, Recovery};
+use crate::system::consumer_system::{ConsumerSystem, Offsets};
+
+/// Commits the records of one buffer, where a member has several, such as one in each stream's actor. Created by
+/// [`Offsets::for_buffer`].
+///
+/// Use it with `enable.auto.commit=false`, and give every buffer of the member such a handle. Keep the handle with its buffer:
+/// when both are dropped, as by a panic of their actor, the next flush of any buffer has the unstored records delivered again.
+/// Clones stand for the same buffer.
+#[derive(Clone, Debug)]
+pub struct BufferOffsets {
+    offsets: Offsets,
+    owner: Arc<Owner>,
+}
+
+#[derive(Debug, Default)]
+struct Buffer {
+    unflushed: Mutex<Unflushed>,
+    /// The application has dropped all handles.
+    is_lost: AtomicBool,
+}
+
+/// What the handles of one buffer share.
+#[derive(Debug)]
+struct Owner {
+    buffer: Arc<Buffer>,
+    turns: FlushTurns,
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.buffer.is_lost.store(true, SeqCst);
+    }
+}
+
+impl Offsets {
+    /// Returns the handle for a new buffer of acknowledged records. Call this once for each buffer, such as in the factory of
+    /// a stream's actor.
+    pub fn for_buffer(&self) -> BufferOffsets {
+        let buffer = self.buffers.add();
+        BufferOffsets {
+            offsets: self.clone(),
+            owner: Arc::new(Owner { buffer, turns: FlushTurns::default() }),
+        }
+    }
+}
+
+impl BufferOffsets {
+    /// Notes that this buffer takes `record`. Call this before the record is acknowledged.
+    pub fn add<T>(&self, record: &Record<T>) {
+        if let Some((claim, _)) = record.source() {
+            lock(&self.owner.buffer.unflushed).add(claim, record.offset());
+        }
+    }
+
+    /// Calls `flush`, and then commits the records that were acknowledged before that call. In each partition, the commit stops
+    /// at the first record that another buffer has not stored.
+    ///
+    /// `flush` must store the whole buffer, and must keep there what it could not store. The calls for one buffer take turns.
+    /// In an actor, run the returned future with `actix::spawn`, or return it as a `ResponseFuture`.
+    ///
+    /// # Errors
+    /// Those of [`Offsets::flush_and_commit`].
+    pub fn flush_and_commit<C, F, E>(
+        &self,
+        flush: C,
+    ) -> impl Future<Output = Result<CommitOutcome, HandlerError>> + use<C, F, E>
+    where
+        C: FnOnce() -> F,
+        F: Future<Output = Result<(), E>>,
+        E: Into<HandlerError>,
+    {
+        let Self { offsets, owner } = self.clone();
+
+        async move {
+            let _turn = owner.turns.wait().await;
+            let unflushed = &owner.buffer.unflushed;
+
+            lock(unflushed).begin_flush();
+            let mut marks = offsets.mark_positions().await?;
+            // A mark is lower while output is unstored, but the flush covers all that is acknowledged.
+            let flushed_to: Vec<i64> = marks.iter().map(|mark| mark.claim.positions.handled()).collect();
+
+            flush().await.map_err(Into::into)?;
+
+            for (mark, flushed_to) in marks.iter_mut().zip(flushed_to) {
+                if mark.has_same_log() {
+                    lock(unflushed).flushed(&mark.claim, flushed_to);
+                }
+                if let Some(redeliver) = offsets.buffers.limit(mark) {
+                    offsets.system().do_send(redeliver);
+                }
+            }
+            Ok(offsets.commit_marks(marks).await?)
+        }
+    }
+}
+
+/// The buffers of a member and of its added members, including lost ones whose records are not delivered again yet.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Buffers(Arc<AssertUnwindSafe<Mutex<Vec<Arc<Buffer>>>>>);
+
+impl Buffers {
+    fn add(&self) -> Arc<Buffer> {
+        let mut buffers = lock(&self.0);
+        buffers.retain(|buffer| !buffer.is_lost.load(SeqCst) || lock(&buffer.unflushed).has_records());
+
+        let buffer = Arc::default();
+        buffers.push(Arc::clone(&buffer));
+        buffer
+    }
+
+    /// Lowers a mark to the first record that a buffer has not stored. Returns the redelivery that lost buffers need.
+    ///
+    /// The mark must have been taken before, so that each record before it has been added to its buffer.
+    fn limit(&self, mark: &mut Mark) -> Option<Redeliver> {
+        let marked = mark.offset;
+        let mut redeliver = Redeliver { claim: Arc::clone(&mark.claim), offset: marked, buffers: Vec::new() };
+
+        for buffer in lock(&self.0).iter() {
+            let first = lock(&buffer.unflushed).first_in(&mark.claim);
+            let Some(first) = first.filter(|first| *first < marked) else { continue };
+            mark.offset = mark.offset.min(first);
+
+            if buffer.is_lost.load(SeqCst) {
+                redeliver.offset = redeliver.offset.min(first);
+                redeliver.buffers.push(Arc::clone(buffer));
+            }
+        }
+
+        (!redeliver.buffers.is_empty()).then_some(redeliver)
+    }
+}
+
+/// Asks again for the records of one partition that lost buffers have not stored.
+#[derive(Message, Clone)]
+#[rtype(result = "()")]
+struct Redeliver {
+    claim: Arc<OwnedPartition>,
+    offset: i64,
+    buffers: Vec<Arc<Buffer>>,
+}
+
+impl Handler<Redeliver> for ConsumerSystem {
+    type Result = ();
+
+    fn handle(&mut self, lost: Redeliver, ctx: &mut Self::Context) {
+        let claim = Arc::clone(&lost.claim);
+        let current = self.parts.registry.get(&claim.topic_partition);
+        if !current.is_some_and(|current| Arc::ptr_eq(&current, &claim)) {
+            for member in &self.added_members {
+                member.system.do_send(lost.clone());
+            }
+            return;
+        }
+
+        // A redelivery forgets the attempts at a record, so one that ends each actor must meet the failure policy first.
+        let has_failing_record = claim.retried().is_some() || !claim.halts().is_empty();
+        if has_failing_record || claim.gate.is_closed() || claim.is_transactional() {
+            return;
+        }
+
+        tracing::warn!(
+            partition = %claim.topic_partition,
+            offset = lost.offset,
+            "a buffer was dropped before its flush; its records are delivered again"
+        );
+
+        let parts = Arc::clone(&self.parts);
+        ctx.spawn(fut::wrap_future(async move {
+            let outcome = Recovery::new(&parts, claim, Reason::LostBuffer(lost.offset)).run().await;
+
+            if matches!(outcome, Outcome::Done) {
+                for buffer in &lost.buffers {
+                    lock(&buffer.unflushed).forget(&lost.claim);
+                }
+            }
+        }));
+    }
+}

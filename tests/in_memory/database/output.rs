@@ -1,0 +1,360 @@
+//! A handler stores each row with its offset, and emits an event for it.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use kafka_troupe::actors::testkit::OffsetsFault;
+use kafka_troupe::{CatchUpError, Outgoing, StartError};
+
+use crate::harness::*;
+
+const UNSAFE_START: &str = "call emits_for_repeats()";
+
+/// How the start offset reaches the member.
+#[derive(Clone, Copy, Debug)]
+enum Source {
+    Closure,
+    Listener,
+    /// The listener answers after its timeout.
+    LateListener,
+}
+
+const SOURCES: [Source; 3] = [Source::Closure, Source::Listener, Source::LateListener];
+
+type Declare = fn(Builder) -> Builder;
+
+#[derive(Clone, Default)]
+struct Ledger {
+    next_offset: Arc<Mutex<i64>>,
+    rows: Recorder<i64>,
+    deliveries: Recorder<i64>,
+    /// The handler emits nothing for a record that it has stored already.
+    ignores_repeats: bool,
+}
+
+impl Ledger {
+    fn next_offset(&self) -> i64 {
+        *self.next_offset.lock().unwrap()
+    }
+
+    fn set_next_offset(&self, offset: i64) {
+        *self.next_offset.lock().unwrap() = offset;
+    }
+
+    async fn join(&self, builder: Builder, source: Source) -> ConsumerHandle {
+        let (output, storing, loading) = (builder.output(), self.clone(), self.clone());
+        let subscribed = topic().handle_async(async move |record| {
+            storing.deliveries.push(record.offset());
+            if record.offset() >= storing.next_offset() {
+                storing.rows.push(record.offset());
+                storing.set_next_offset(record.offset() + 1);
+            } else if storing.ignores_repeats {
+                return Ok(());
+            }
+            output.emit(&record, Outgoing::to(OUT).value(record.offset().to_string()))
+        });
+
+        let delay = if let Source::LateListener = source { secs(35) } else { secs(0) };
+        let builder = match source {
+            Source::Closure => {
+                builder.on_assigned(async move |_| anyhow::Ok(vec![(orders(0), loading.next_offset())]))
+            }
+            Source::Listener | Source::LateListener => builder.rebalance_listener(listener(move |notice| {
+                let offset = loading.next_offset();
+                async move {
+                    let Notice::Start(starting) = notice else { return };
+                    sleep(delay).await;
+
+                    // A call without partitions, or one that a rebalance has overtaken, refuses the seek.
+                    let _ = starting.seek(&orders(0), offset);
+                }
+            })),
+        };
+        builder.subscription(subscribed).start().await.unwrap()
+    }
+}
+
+fn events(cluster: &TestCluster) -> Vec<i64> {
+    cluster.records(OUT).iter().map(|event| event.text().parse().unwrap()).collect()
+}
+
+fn with_output_in(kind: Group, test: impl AsyncFnOnce(&TestCluster)) {
+    run_on(|| cluster_in(kind, 1).topic(OUT, 1), test);
+}
+
+/// Stores the rows of 0 to 29, but only the events of 0 to 9 before a crash. A second member then takes over.
+async fn crash_with_unstored_events(
+    cluster: &TestCluster,
+    source: Source,
+    declare: Declare,
+    properties: &[Property<'_>],
+) -> Ledger {
+    let ledger = Ledger::default();
+    produce_batch(cluster, &["x"; 10]);
+    let first = ledger.join(declare(builder(cluster, "a", properties)), source).await;
+    sleep(secs(40)).await;
+    group(cluster).until_committed("orders").await;
+
+    cluster.brokers().refuse_produce(OUT, Some(ErrorCode::NotEnoughReplicas));
+    produce_batch(cluster, &["x"; 20]);
+    ledger.rows.reaches(30).await;
+    cluster.kill(&first).await;
+    cluster.brokers().refuse_produce(OUT, None);
+
+    let _second = ledger.join(declare(builder(cluster, "b", properties)), source).await;
+    sleep(secs(120)).await;
+    group(cluster).until_committed("orders").await;
+
+    assert_eq!(ledger.rows.all(), Vec::from_iter(0..30), "{source:?}");
+    ledger
+}
+
+#[test]
+fn with_transactions_a_crash_loses_and_repeats_no_event() {
+    for declare in [Builder::stores_offsets as Declare, Builder::emits_for_repeats] {
+        for source in SOURCES {
+            on_brokers(async |cluster| {
+                let (log, _guard) = Log::begin();
+                crash_with_unstored_events(cluster, source, declare, &[EXACTLY_ONCE]).await;
+
+                assert_eq!(events(cluster), Vec::from_iter(0..30), "{source:?}");
+                assert_eq!(log.count(UNSAFE_START), 0);
+            });
+        }
+    }
+}
+
+#[test]
+fn without_transactions_a_crash_loses_no_event_of_handlers_that_emit_for_repeats() {
+    for kind in owning_groups().filter(|kind| *kind != Group::None) {
+        for source in SOURCES {
+            with_output_in(kind, async |cluster| {
+                let (log, _guard) = Log::begin();
+                crash_with_unstored_events(cluster, source, Builder::emits_for_repeats, &[]).await;
+
+                assert_eq!(BTreeSet::from_iter(events(cluster)), BTreeSet::from_iter(0..30), "{source:?}");
+                assert_eq!(log.count(UNSAFE_START), 0);
+            });
+        }
+    }
+}
+
+/// Such a program may not recognize repeats.
+#[test]
+fn a_program_that_does_not_declare_it_gets_no_repeats_and_a_warning() {
+    let undeclared: Declare = |builder| builder;
+
+    for (declare, properties) in
+        [(undeclared, &[EXACTLY_ONCE][..]), (undeclared, &[]), (Builder::stores_offsets, &[])]
+    {
+        on_brokers(async |cluster| {
+            let (log, _guard) = Log::begin();
+            let ledger = Ledger::default();
+            ledger.set_next_offset(20);
+            produce_batch(cluster, &["x"; 30]);
+            group(cluster).commit("orders", 0, 10);
+
+            let _member = ledger.join(declare(builder(cluster, "a", properties)), Source::Closure).await;
+            assert_eq!(ledger.deliveries.settled().await, Vec::from_iter(20..30));
+            assert_eq!(log.count(UNSAFE_START), 1, "{properties:?}");
+        });
+    }
+}
+
+#[test]
+fn a_lowered_offset_replays_its_rows_and_with_transactions_no_events() {
+    for source in SOURCES {
+        on_brokers(async |cluster| {
+            let ledger = Ledger::default();
+            let declared = |id| builder(cluster, id, &[EXACTLY_ONCE]).emits_for_repeats();
+            produce_batch(cluster, &["x"; 10]);
+            let first = ledger.join(declared("a"), Source::Closure).await;
+            group(cluster).until_committed("orders").await;
+            first.shutdown().await;
+
+            ledger.set_next_offset(4);
+            ledger.rows.unread();
+            let _second = ledger.join(declared("b"), source).await;
+            sleep(secs(40)).await;
+            assert_eq!(committed(cluster, 0), Some(10));
+
+            produce_batch(cluster, &["x"; 2]);
+            group(cluster).until_committed("orders").await;
+            assert_eq!(ledger.rows.unread(), Vec::from_iter(4..12), "{source:?}");
+            assert_eq!(events(cluster), Vec::from_iter(0..12), "{source:?}");
+        });
+    }
+}
+
+/// Otherwise the next owner would find no committed offset either, and trust the stored one.
+#[test]
+fn a_first_start_is_committed_before_its_records_are_delivered() {
+    for source in [Source::Closure, Source::Listener] {
+        for kind in [Group::ZooKeeper, Group::Cooperative] {
+            with_output_in(kind, async |cluster| {
+                let ledger = Ledger::default();
+                ledger.set_next_offset(5);
+                cluster.brokers().spoil_offsets(OffsetsFault::CommitLate(secs(2)));
+                produce_batch(cluster, &["x"; 10]);
+
+                let _member =
+                    ledger.join(builder(cluster, "a", &[DAILY_COMMIT]).emits_for_repeats(), source).await;
+                assert_eq!(
+                    (ledger.deliveries.next().await, committed(cluster, 0)),
+                    (5, Some(5)),
+                    "{source:?}"
+                );
+            });
+        }
+    }
+}
+
+/// The default reset would go to the end, past records that have no rows.
+#[test]
+fn if_retention_has_deleted_the_committed_offset_the_partition_starts_at_the_beginning() {
+    for source in [Source::Closure, Source::Listener] {
+        on_brokers(async |cluster| {
+            let ledger = Ledger::default();
+            ledger.set_next_offset(8);
+            produce(cluster, &["x"; 12]);
+            group(cluster).commit("orders", 0, 2);
+            cluster.brokers().delete_before(&orders(0), 5);
+
+            let _member = ledger.join(builder(cluster, "a", &[LARGEST]).emits_for_repeats(), source).await;
+            group(cluster).until_committed("orders").await;
+            assert_eq!((ledger.rows.all(), events(cluster)), (Vec::from_iter(8..12), Vec::from_iter(5..12)));
+        });
+    }
+}
+
+#[test]
+fn a_deliberate_seek_passes_the_committed_offset_and_overrules_a_stored_one() {
+    for source in [Source::Closure, Source::Listener] {
+        on_brokers(async |cluster| {
+            let (values, factory) = recording();
+            produce(cluster, &["0", "1", "2", "3"]);
+            group(cluster).commit("orders", 0, 1);
+
+            let declared = builder(cluster, "a", &[]).emits_for_repeats();
+            let loading = match source {
+                Source::Closure => declared.on_assigned(async |_| {
+                    sleep(secs(10)).await;
+                    anyhow::Ok(vec![(orders(0), 0)])
+                }),
+                _ => declared.rebalance_listener(listener(|notice| async {
+                    let Notice::Start(starting) = notice else { return };
+                    sleep(secs(10)).await;
+                    starting.seek(&orders(0), 0).unwrap();
+                })),
+            };
+            let member = loading.subscription(topic().handle(factory)).start().await.unwrap();
+            sleep(secs(5)).await;
+
+            member.seek("orders", 0, 3).await.unwrap();
+            sleep(secs(10)).await;
+            assert_eq!(values.all(), ["3"], "{source:?}");
+        });
+    }
+}
+
+#[test]
+fn the_declaration_is_refused_where_no_commit_shows_the_stored_output() {
+    let refusal = async |cluster: &TestCluster, properties: &[Property<'_>]| {
+        let builder = builder(cluster, "a", properties).emits_for_repeats();
+        let error = builder.subscription(topic().handle(recording().1)).start().await.unwrap_err();
+
+        assert!(matches!(error, StartError::Subscription(_)), "{error:?}");
+        error.to_string()
+    };
+
+    on_brokers(async |cluster| {
+        assert_mentions(&refusal(cluster, &[NO_AUTO_COMMIT]).await, &["commit_after"])
+    });
+    run_in(Group::None, async |cluster| assert_mentions(&refusal(cluster, &[]).await, &["join a group"]));
+    run_in(Group::Share, async |cluster| assert_mentions(&refusal(cluster, &[]).await, &["Record::id"]));
+}
+
+#[test]
+fn with_transactions_a_handler_that_emits_nothing_for_its_repeats_gets_a_warning() {
+    on_brokers(async |cluster| {
+        let (log, _guard) = Log::begin();
+        let ledger = Ledger { ignores_repeats: true, ..Ledger::default() };
+        ledger.set_next_offset(20);
+        produce_batch(cluster, &["x"; 30]);
+        group(cluster).commit("orders", 0, 10);
+
+        let _member =
+            ledger.join(builder(cluster, "a", &[EXACTLY_ONCE]).stores_offsets(), Source::Closure).await;
+        group(cluster).until_committed("orders").await;
+        assert_eq!(log.count(UNSAFE_START), 1);
+    });
+}
+
+/// The database was restored to offset 7. A row of record 10 would make the records from there on look like repeats.
+#[test]
+fn a_partition_waits_for_a_late_listener_whose_offset_is_behind_the_committed_one() {
+    for declare in [Builder::stores_offsets as Declare, Builder::emits_for_repeats] {
+        for kind in [Group::ZooKeeper, Group::Cooperative] {
+            with_output_in(kind, async |cluster| {
+                let ledger = Ledger::default();
+                ledger.set_next_offset(7);
+                produce_batch(cluster, &["x"; 13]);
+                group(cluster).commit("orders", 0, 10);
+
+                let member = ledger.join(declare(builder(cluster, "a", &[])), Source::LateListener).await;
+                fault_with(&member, "orders-0 waits for its start offset").await;
+
+                member.run_to_end().await.unwrap();
+                assert_eq!(ledger.rows.all(), Vec::from_iter(7..13));
+            });
+        }
+    }
+}
+
+#[test]
+fn the_wait_for_a_listener_ends_with_its_reply_or_after_its_panic_with_a_seek() {
+    for panics in [false, true] {
+        on_brokers(async |cluster| {
+            let (values, factory) = recording();
+            produce(cluster, &["0", "1", "2"]);
+            group(cluster).commit("orders", 0, 1);
+
+            let slow = listener(move |_| async move {
+                assert!(!panics, "as planned");
+                sleep(secs(50)).await;
+            });
+            let declared = builder(cluster, "a", &[]).stores_offsets().rebalance_listener(slow);
+            let member = declared.subscription(topic().handle(factory)).start().await.unwrap();
+            sleep(secs(45)).await;
+            assert_eq!(values.count(), 0);
+
+            if panics {
+                fault_with(&member, "restart the process, or seek").await;
+                assert!(matches!(member.caught_up().await, Err(CatchUpError::Blocked { .. })));
+                member.seek("orders", 0, 1).await.unwrap();
+            }
+            assert_eq!(values.take(2).await, ["1", "2"]);
+        });
+    }
+}
+
+/// The committed offset is then ahead of the stored one, although the store was not restored.
+#[test]
+fn records_that_were_passed_without_output_get_their_events_if_they_get_rows_later() {
+    on_brokers(async |cluster| {
+        let ledger = Ledger::default();
+        let declared = |id| builder(cluster, id, &[EXACTLY_ONCE]).emits_for_repeats();
+        produce_batch(cluster, &["x"; 5]);
+        let first = ledger.join(declared("a"), Source::Closure).await;
+        group(cluster).until_committed("orders").await;
+
+        first.pause([orders(0)]).await.unwrap();
+        produce_batch(cluster, &["x"; 5]);
+        first.seek("orders", 0, 10).await.unwrap();
+        assert_eq!(shut_down(cluster, &first).await, Some(10));
+
+        let _second = ledger.join(declared("b"), Source::Closure).await;
+        sleep(secs(20)).await;
+        assert_eq!((ledger.rows.all(), events(cluster)), (Vec::from_iter(0..10), Vec::from_iter(0..10)));
+    });
+}
