@@ -33,10 +33,10 @@ pub struct Args {
     /// a ZooKeeper group that has offsets requires --delete-consumer-offsets
     #[arg(long)]
     pub from_beginning: bool,
-    /// Delete the group and its offsets first; the group must have no members
+    /// Delete the group and its offsets of all topics first; the group must have no members
     #[arg(long)]
     pub delete_consumer_offsets: bool,
-    /// read_committed or read_uncommitted (isolation.level)
+    /// read_committed, or read_uncommitted, which also prints aborted records (isolation.level)
     #[arg(long, value_name = "LEVEL")]
     pub isolation_level: Option<String>,
     /// Exit after N records

@@ -16,6 +16,7 @@ use super::group;
 use super::printing::{Printing, Source};
 use super::settings::Settings;
 use crate::exit::{Answer, Failure, Outcome};
+use crate::output::shown::shown;
 use crate::shutdown_signals::ShutdownSignals;
 
 /// How long a fetch response may be overdue before the leader counts as silent.
@@ -42,6 +43,17 @@ pub async fn run(
         ));
     }
     let filter = args.topics.filter().map_err(Failure::usage)?;
+    if args.group.is_none() && !temporary && !settings.has_no_coordination() {
+        say!(
+            "warning: joining group {}, which the properties name. This takes partitions from its members, and moves its \
+             offsets past the printed records. To only read, add --consumer-property troupe.coordination=none",
+            shown(&config.group_id)
+        );
+        if let Some(instance) = settings.get("group.instance.id") {
+            say!("warning: a running member with group.instance.id={} is fenced, and ends", shown(instance));
+        }
+    }
+
     let refusal = tokio::select! {
         refusal = group::prepare(&mut config, temporary, args) => refusal?,
         () = signals.next() => return Ok(Answer::Yes),

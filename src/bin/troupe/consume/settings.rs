@@ -13,6 +13,9 @@ const RESET: &str = "auto.offset.reset";
 const COORDINATION: &str = "troupe.coordination";
 /// Reading without a group ignores these, so the file of a Java consumer may name any group and assignor.
 const OF_GROUPS: [&str; 3] = ["group.id", "partition.assignment.strategy", COORDINATION];
+const EXACTLY_ONCE: &str = "troupe.exactly.once";
+/// Properties that only a member of a broker group can have.
+const OF_MEMBERS: [&str; 3] = [EXACTLY_ONCE, "group.instance.id", "group.protocol"];
 
 /// Properties in order of increasing precedence.
 pub struct Settings(Properties);
@@ -42,8 +45,22 @@ impl Settings {
             lists.for_each(|(key, _)| *key = "bootstrap.servers".to_owned());
         }
         let mut settings = Self(properties);
+        if settings.has_no_coordination()
+            || args.group.is_none() && settings.is_groupless()
+            || args.simple.partition.is_some()
+        {
+            settings.drop_membership();
+        }
         settings.reset(args.from_beginning)?;
         Ok(settings)
+    }
+
+    /// Removes what an application's file says about its member, but keeps the isolation level that this implies.
+    fn drop_membership(&mut self) {
+        if self.get(EXACTLY_ONCE).is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+            self.0.insert(0, ("isolation.level".to_owned(), "read_committed".to_owned()));
+        }
+        self.0.retain(|(key, _)| !OF_MEMBERS.contains(&key.as_str()));
     }
 
     /// Applies `--from-beginning`, and refuses a conflicting `auto.offset.reset`.

@@ -156,6 +156,15 @@ impl Plan {
         self.mix.check(args)?;
         for to in BTreeSet::from_iter(self.counts.keys().filter_map(|it| it.to.as_ref())) {
             partitions(admin, "the target", to).await?;
+
+            // Old brokers and ACLs can hide the setting, which must not prevent a redrive.
+            if admin.is_compacted(to).await.unwrap_or(false) {
+                say!(
+                    "warning: {} is compacted, so each redriven record replaces any newer value of its key, for all its \
+                     readers; to keep those values, redrive --to a topic that is not compacted",
+                    shown(to)
+                );
+            }
         }
         self.sources.iter().try_for_each(|(topic, placement)| placement.check(topic))
     }

@@ -197,7 +197,7 @@ fn takes_a_consumer_properties_file(cluster: &Cluster) {
     let file = &write_file(cluster, "consumer.properties", &text);
     let printing = ["--property", "print.offset=true", "--property", "print.partition=true"];
     let arguments = ["--consumer.config", file, "--property", "num.consumer.fetchers=1", "--topic", "file"];
-    let more = ["--max-messages", "6"];
+    let more = ["--max-messages", "6", "--group", "file"];
     let ended = start(&[&arguments[..], &printing, &more].concat()).end();
     assert_eq!(
         ended.said(),

@@ -248,3 +248,35 @@ fn without_coordination_added_topics_are_read_and_a_group_is_ignored() {
     );
     assert_eq!(set(start(&words(&by_time)).end().printed()), set(numbered(0, 2)));
 }
+
+#[test]
+fn a_file_that_joins_its_group_causes_a_warning_whose_advice_only_reads() {
+    let cluster = on_3_9_1();
+    let in_zookeeper = format!("zookeeper.connect={}", cluster.zookeeper_connect());
+    let on_brokers = format!(
+        "bootstrap.servers={}\ntroupe.coordination=kafka\ntroupe.exactly.once=true",
+        cluster.bootstrap()
+    );
+
+    for (name, servers) in [("of-scala-file", in_zookeeper), ("of-broker-file", on_brokers)] {
+        topic_with(cluster, name, 1, &numbered(0, 3));
+        let text = format!("{servers}\ngroup.id={name}\nauto.offset.reset=earliest\n");
+        let file = write_file(cluster, &format!("{name}.properties"), &text);
+        let consume = |more: &str| {
+            start(&words(&format!("--consumer.config {file} --topic {name} --max-messages 1 {more}"))).end()
+        };
+
+        let advice = "--consumer-property troupe.coordination=none";
+        let reading = consume(advice);
+        assert!(!reading.said().contains("joining"), "{reading:#?}");
+        assert_eq!(reading.printed(), numbered(0, 1));
+
+        let joining = consume("");
+        joining.assert(0, &format!("joining group {name}")).assert(0, advice);
+        assert_eq!(joining.printed(), numbered(0, 1));
+
+        let named = consume(&format!("--group {name}"));
+        assert!(!named.said().contains("joining"), "{named:#?}");
+        assert_eq!(named.printed(), numbered(1, 2));
+    }
+}

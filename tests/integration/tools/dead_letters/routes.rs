@@ -69,3 +69,15 @@ fn a_grown_source_causes_a_warning_whose_advice_follows_the_keys() {
     assert!(!moved.is_empty());
     assert_eq!(keys(2), [moved.clone(), moved].concat());
 }
+
+#[test]
+fn a_compacted_target_causes_a_warning() {
+    let cluster = on_3_9_1();
+    let redrive = prepare(cluster, "prices", [letter("prices", "g", "old")]).replace("--execute", "");
+    assert!(!run(cluster, &redrive).assert(0, "letters to redrive").said().contains("compacted"));
+
+    cluster.create_topic_with("latest-prices", 2, 1, &[("cleanup.policy", "compact")]).unwrap();
+    cluster.produce("prices-dlt", [letter("latest-prices", "g", "old")]).unwrap();
+    let plan = run(cluster, &redrive.replace("--to prices", "--to-source"));
+    plan.assert(0, "latest-prices is compacted, so each redriven record replaces any newer value");
+}

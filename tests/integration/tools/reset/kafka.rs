@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
+use kafka_troupe::admin::KafkaAdmin;
+use kafka_troupe::{ConsumerConfig, TopicPartition};
+
 use super::*;
+use crate::support::Wait as _;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -282,8 +286,8 @@ fn the_manuals_way_back_to_kafka_streams_removes_the_stamps_and_keeps_the_offset
     troupe_line(&format!("consume {flags} --topic {name} --from-beginning --max-messages 4")).printed();
     let stored = || {
         actix::System::new().block_on(async {
-            let config = kafka_troupe::ConsumerConfig::builder().bootstrap_servers(&*servers);
-            let admin = kafka_troupe::admin::KafkaAdmin::from_config(config).await.unwrap();
+            let config = ConsumerConfig::builder().bootstrap_servers(&*servers);
+            let admin = KafkaAdmin::from_config(config).await.unwrap();
             let committed = admin.committed(name, None).await.unwrap().into_values();
             Vec::from_iter(committed.map(|it| (it.offset, it.metadata.is_empty())))
         })
@@ -294,4 +298,23 @@ fn the_manuals_way_back_to_kafka_streams_removes_the_stamps_and_keeps_the_offset
     let command = section.lines().find_map(|line| line.strip_prefix("troupe ")).unwrap();
     troupe_line(&command.replace("--bootstrap-server B --group G", &flags)).printed();
     assert_eq!(stored(), [(4, true)]);
+}
+
+#[test]
+fn a_reset_warns_of_omitted_partitions_and_of_durable_state() {
+    let group = Group::on(on_3_9_1(), "reset-warnings");
+    let plan = || group.ours(&["--all-topics", "--to-earliest"]);
+    assert!(!plan().assert(0, "dry run").said().contains("warning"));
+
+    group.cluster.add_partitions(&group.topic, 3).unwrap();
+    plan()
+        .assert(0, "omits the partitions of reset-warnings that have no offset (1); --topic reset-warnings");
+    assert_eq!(of_json(&group.ours(&["--topic", &group.topic, "--to-earliest"])).len(), 3);
+
+    let config = ConsumerConfig::builder().bootstrap_servers(group.cluster.bootstrap());
+    let admin = KafkaAdmin::from_config(config).wait().unwrap();
+    let sealed = (TopicPartition::new(&*group.topic, 0), 4, "troupe:partitions=2,state=7".to_owned());
+    admin.commit_with_metadata(&group.name, &[sealed]).wait().unwrap();
+    plan().assert(0, "the durable state of reset-warnings-0 does not change");
+    assert!(!group.ours(&["--all-topics", "--to-current"]).said().contains("durable"));
 }

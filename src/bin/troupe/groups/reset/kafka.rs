@@ -2,6 +2,7 @@
 
 use kafka_troupe::admin::{KafkaAdmin, KafkaGroup};
 use kafka_troupe::proto::group::reset::StoredOffsets;
+use kafka_troupe::proto::group::start::Stamp;
 
 use super::plan::{Found, Plan, Written};
 use crate::dead_letters::commits_of_reset;
@@ -17,6 +18,9 @@ pub async fn find(kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
     let mut found = Found { exists: state.is_some(), state, busy, ..Found::default() };
     for (key, committed) in kafka.committed(group, None).await? {
         found.exists = true;
+        if Stamp::seal_in(&committed.metadata) > 0 {
+            found.with_state.insert(key.clone());
+        }
         found.stored.insert(key, StoredOffsets { zookeeper: None, kafka: Some(committed.offset) });
     }
     Ok(found)

@@ -46,7 +46,7 @@ pub struct Args {
     /// A topic, or some of its partitions (orders:0,1); may be repeated
     #[arg(long, value_name = "TOPIC[:P,P]")]
     pub topic: Vec<String>,
-    /// Reset every partition for which the group has an offset
+    /// Reset every partition for which the group has an offset, also in its retry topics
     #[arg(long, conflicts_with = "topic")]
     pub all_topics: bool,
     #[command(flatten)]
@@ -105,6 +105,8 @@ async fn reset(
     let (keys, missing) = scope.keys(group, &found, target, kafka).await?;
     let mut plan = Plan::of(group, found, target, keys, kafka).await;
     plan.refusals.extend(missing);
+    plan.warnings.extend(scope.omissions(&plan.found, kafka).await);
+
     if execute && plan.refusals.is_empty() {
         let mut written = Written::default();
         match zookeeper {
@@ -134,7 +136,8 @@ fn report(args: &Args, results: Vec<Result<Plan, Failure>>, output: Output) -> O
     if args.export || matches!(output, Output::Old(_)) {
         rows.iter().for_each(OffsetRow::report_note);
     }
-    for Plan { group, refusals, written, .. } in &plans {
+    for Plan { group, refusals, warnings, written, .. } in &plans {
+        warnings.iter().for_each(|what| say!("warning: {group}: {what}"));
         refusals.iter().for_each(|why| say!("{group}: not reset: {why}"));
         written.in_use.iter().for_each(|why| say!("{group}: {why}"));
         failures.extend(written.failures.iter().map(|why| Failure::work(format!("{group}: {why}"))));

@@ -1,6 +1,6 @@
 //! Computes the new offset of each partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_troupe::admin::KafkaAdmin;
 use kafka_troupe::proto::TopicPartition;
@@ -9,6 +9,7 @@ use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
 
 use super::target::Target;
 use crate::offset_row::OffsetRow;
+use crate::output::joined;
 
 /// A group before the reset.
 #[derive(Debug, Default)]
@@ -25,6 +26,8 @@ pub struct Found {
     pub versions: BTreeMap<TopicPartition, i32>,
     /// Notes on invalid or conflicting stored offsets.
     pub odd: BTreeMap<TopicPartition, String>,
+    /// The partitions whose offsets belong to durable state.
+    pub with_state: BTreeSet<TopicPartition>,
 }
 
 /// The problems that occurred while writing.
@@ -46,6 +49,8 @@ pub struct Plan {
     pub rows: Vec<OffsetRow>,
     /// Reasons why the reset is refused.
     pub refusals: Vec<String>,
+    /// What the reset does or omits that its rows do not show.
+    pub warnings: Vec<String>,
     pub written: Written,
 }
 
@@ -81,7 +86,19 @@ impl Plan {
         let unknown = (unknown > 0)
             .then(|| format!("cannot determine the new offset for {unknown} of {} partitions", rows.len()));
         let refusals = found.busy.iter().cloned().chain(unknown).collect();
-        Self { group: group.to_owned(), found, rows, refusals, written: Written::default() }
+
+        let is_moved = |row: &&OffsetRow| row.new_offset.is_some() && row.new_offset != row.old_offset;
+        let moved = rows.iter().filter(is_moved).map(OffsetRow::key);
+        let with_state = Vec::from_iter(moved.filter(|key| found.with_state.contains(key)));
+
+        let warnings = Vec::from_iter((!with_state.is_empty()).then(|| {
+            format!(
+                "the durable state of {} does not change. After a reset backwards, a partition stops unless its members get a \
+                 new changelog; after one forwards, the state lacks the skipped records",
+                joined(&with_state, ", ")
+            )
+        }));
+        Self { group: group.to_owned(), found, rows, refusals, warnings, written: Written::default() }
     }
 
     /// The offsets to write.

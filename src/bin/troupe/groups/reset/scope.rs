@@ -62,6 +62,28 @@ impl Scope {
         }
         Ok((keys.into_iter().collect(), missing))
     }
+
+    /// Returns a warning for each topic of which `--all-topics` selects only some partitions.
+    pub async fn omissions(&self, found: &Found, kafka: &KafkaAdmin) -> Vec<String> {
+        if *self != Self::Stored || found.stored.is_empty() {
+            return Vec::new();
+        }
+
+        // The plan's rows already report brokers that do not respond.
+        let names: BTreeSet<&str> = found.stored.keys().map(|key| &*key.topic).collect();
+        let topics = kafka.topics_including(names.iter().copied()).await.unwrap_or_default();
+
+        let omission_in = |name: &str| {
+            let lacks_offset =
+                |number: &&i32| !found.stored.contains_key(&TopicPartition::new(name, **number));
+            let omitted = topics.get(name)?.partitions.iter().filter(lacks_offset).count();
+
+            (omitted > 0).then(|| {
+                format!("--all-topics omits the partitions of {name} that have no offset ({omitted}); --topic {name} includes them")
+            })
+        };
+        names.into_iter().filter_map(omission_in).collect()
+    }
 }
 
 /// Parses `orders` or `orders:0,1`.
