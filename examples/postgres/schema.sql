@@ -21,3 +21,13 @@ create table keyed_invoices (
     cents bigint not null check (cents >= 0),
     primary key (topic, part, position)
 );
+
+-- The rows of `postgres-events`, which also uses `kafka_offsets`. A repeat finds its row by the record's position.
+create table booked_invoices (
+    part integer,
+    position bigint,
+    customer text not null,
+    cents bigint not null check (cents >= 0),
+    number bigint generated always as identity,
+    primary key (part, position)
+);

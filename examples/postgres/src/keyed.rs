@@ -1,4 +1,4 @@
-//! Stores each invoice with its record's origin as the unique key. A repeat changes nothing.
+//! Stores each invoice with its record's id as the unique key. A repeat changes nothing.
 
 use kafka_troupe::{HandlerResult, Record};
 use sqlx::PgPool;
@@ -7,12 +7,12 @@ use crate::{Invoice, classify};
 
 pub async fn store(pool: &PgPool, record: Record) -> HandlerResult {
     let invoice = Invoice::parse(&record)?;
-    let origin = record.origin(); // unlike the offset, it stays the same in a retry topic
+    let id = record.id(); // unlike the offset, it stays the same in a retry topic
 
     sqlx::query("insert into keyed_invoices values ($1, $2, $3, $4, $5) on conflict do nothing")
-        .bind(&*origin.topic)
-        .bind(origin.partition)
-        .bind(origin.offset)
+        .bind(id.topic())
+        .bind(id.partition())
+        .bind(id.offset())
         .bind(invoice.customer)
         .bind(invoice.cents)
         .execute(pool)

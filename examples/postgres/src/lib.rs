@@ -1,5 +1,6 @@
-//! What both programs and their test share: the two recipes, the settings, the pool, and the handling of errors.
+//! What the programs and their test share: the recipes, the settings, the pool, and the handling of errors.
 
+pub mod booking;
 pub mod keyed;
 pub mod sink;
 

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::{Invoice, TOPIC, classify};
 
 /// The next offset to store, by partition.
-type Positions = BTreeMap<i32, i64>;
+pub(crate) type Positions = BTreeMap<i32, i64>;
 
 const CLAIM: &str = "insert into kafka_offsets select $1, unnest($2::integer[]), 0, $3
     on conflict (topic, part) do update set owner = excluded.owner returning part, next_offset";
@@ -22,7 +22,7 @@ const ADVANCE: &str = "update kafka_offsets set next_offset = new.next_offset
 
 #[derive(Clone)]
 pub struct Sink {
-    pool: PgPool,
+    pub(crate) pool: PgPool,
     /// Names this process in the table of offsets.
     owner: String,
 }
@@ -65,12 +65,13 @@ impl Sink {
             positions.insert(record.partition(), record.offset() + 1);
         }
 
-        write(&mut transaction, &invoices, &positions).await.map_err(classify)?;
+        insert(&mut transaction, &invoices).await.map_err(classify)?;
+        advance(&mut transaction, &positions).await.map_err(classify)?;
         transaction.commit().await.map_err(classify)
     }
 
     /// Locks the offsets of the batch's partitions. Fails if another process has claimed one of them.
-    async fn lock_positions(
+    pub(crate) async fn lock_positions(
         &self,
         database: &mut PgConnection,
         batch: &Gathered,
@@ -99,11 +100,15 @@ impl Sink {
     }
 }
 
-async fn write(database: &mut PgConnection, invoices: &[Invoice], positions: &Positions) -> sqlx::Result<()> {
+async fn insert(database: &mut PgConnection, invoices: &[Invoice]) -> sqlx::Result<()> {
     let customers: Vec<&str> = invoices.iter().map(|invoice| invoice.customer.as_str()).collect();
     let amounts: Vec<i64> = invoices.iter().map(|invoice| invoice.cents).collect();
-    sqlx::query(INSERT).bind(customers).bind(amounts).execute(&mut *database).await?;
+    sqlx::query(INSERT).bind(customers).bind(amounts).execute(database).await?;
+    Ok(())
+}
 
+/// Stores the next offsets of partitions that the transaction has locked.
+pub(crate) async fn advance(database: &mut PgConnection, positions: &Positions) -> sqlx::Result<()> {
     let partitions: Vec<i32> = positions.keys().copied().collect();
     let next_offsets: Vec<i64> = positions.values().copied().collect();
     sqlx::query(ADVANCE).bind(TOPIC).bind(partitions).bind(next_offsets).execute(database).await?;

@@ -1,4 +1,4 @@
-//! Stores the topic `invoices` in PostgreSQL, with each record's origin as its unique key. A repeat changes nothing.
+//! Stores the topic `invoices` in PostgreSQL, with each record's id as its unique key. A repeat changes nothing.
 //!
 //! Run it like the service in `main.rs`, with `--bin postgres-unique-key`.
 

@@ -1,9 +1,11 @@
-//! The two programs that write to a real PostgreSQL.
+//! The programs that write to a real PostgreSQL.
 
+mod events;
 mod package;
 mod setting;
 mod simulation;
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
@@ -22,6 +24,8 @@ on_versions!(rare [V3_9_1, V4_1_1]: the_service_stays_exact_through_every_fault_
 /// Produces the amounts from 0 on, and now and then a value that the handler or the database rejects.
 struct Load {
     next_amount: Arc<AtomicU64>,
+    /// Locked during each write.
+    is_paused: Arc<Mutex<bool>>,
     stop: mpsc::Sender<()>,
     bad_values: JoinHandle<BTreeSet<String>>,
 }
@@ -31,6 +35,8 @@ impl Load {
         let client = Client::new(setting.cluster.bootstrap());
         let next_amount = Arc::new(AtomicU64::new(0));
         let amounts = Arc::clone(&next_amount);
+        let is_paused = Arc::new(Mutex::new(false));
+        let pause = Arc::clone(&is_paused);
         let (stop, stopped) = mpsc::channel();
 
         let bad_values = thread::spawn(move || {
@@ -44,14 +50,29 @@ impl Load {
                     bad_values.insert(bad);
                 }
 
+                let writing = loop {
+                    let is_paused = pause.lock().unwrap();
+                    if !*is_paused {
+                        break is_paused;
+                    }
+                    drop(is_paused);
+                    thread::sleep(Duration::from_millis(100));
+                };
                 client.produce("invoices", values.into_iter().map(Into::into)).unwrap();
+                drop(writing);
+
                 if stopped.recv_timeout(Duration::from_millis(200)) != Err(RecvTimeoutError::Timeout) {
                     break;
                 }
             }
             bad_values
         });
-        Self { next_amount, stop, bad_values }
+        Self { next_amount, is_paused, stop, bad_values }
+    }
+
+    /// The producer is not idempotent, so it must not write while a broker dies.
+    fn pause(&self, is_paused: bool) {
+        *self.is_paused.lock().unwrap() = is_paused;
     }
 
     /// Stops producing. Each good record must then get exactly one row, and each bad one a letter.

@@ -16,7 +16,7 @@ pub static PROGRAMS: LazyLock<PathBuf> = LazyLock::new(|| {
     }
     fs::create_dir_all(&folder).unwrap();
 
-    for program in ["postgres-service", "postgres-unique-key"] {
+    for program in ["postgres-service", "postgres-unique-key", "postgres-events"] {
         fs::hard_link(target().join("debug").join(program), folder.join(program)).unwrap();
     }
     folder

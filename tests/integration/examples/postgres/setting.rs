@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use std::thread;
 
 use kafka_troupe::actors::admin::KafkaAdmin;
-use kafka_troupe::{ConsumerConfig, DeadLetter, Protobuf};
+use kafka_troupe::{ConsumerConfig, DeadLetter, Protobuf, Record};
 use troupe_cluster::Postgres;
 use troupe_http::{Request, get};
 
@@ -22,9 +22,14 @@ impl Setting {
     /// Brokers coordinate the group if the version has no ZooKeeper.
     pub fn start(version: KafkaVersion) -> Self {
         LazyLock::force(&PROGRAMS);
-        let cluster = Cluster::builder().kafka(version).start().unwrap();
-        cluster.create_topic("invoices", 4, 1).unwrap();
-        cluster.create_topic("invoices.dead", 1, 1).unwrap();
+        Self::on(Cluster::builder().kafka(version).start().unwrap())
+    }
+
+    /// Replicates the topics to all brokers of the cluster.
+    pub fn on(cluster: Cluster) -> Self {
+        let replicas = cluster.brokers().len() as i16;
+        cluster.create_topic("invoices", 4, replicas).unwrap();
+        cluster.create_topic("invoices.dead", 1, replicas).unwrap();
 
         let database = Postgres::start();
         database.query(include_str!("../../../../examples/postgres/schema.sql")).unwrap();
@@ -32,7 +37,12 @@ impl Setting {
     }
 
     pub fn run(&self, program: &str) -> Example {
+        self.run_with(program, &[])
+    }
+
+    pub fn run_with(&self, program: &str, environment: &[(&str, &str)]) -> Example {
         let mut command = Command::new(PROGRAMS.join(program));
+        command.envs(environment.iter().copied());
         command.env("DATABASE", self.database.url()).env("LISTEN", "127.0.0.1:0");
 
         if self.cluster.broker(0).version().is_kraft() {
@@ -96,15 +106,19 @@ impl Setting {
         );
     }
 
+    /// The committed records of a topic.
+    pub fn records(&self, topic: &str) -> Vec<Record> {
+        let config = ConsumerConfig::builder().bootstrap_servers(self.cluster.bootstrap());
+        let admin = KafkaAdmin::from_config(config).wait().unwrap().with_read_committed(true);
+        let mut reader = admin.read_topic(topic).wait().unwrap();
+
+        std::iter::from_fn(|| reader.next().wait()).map(Result::unwrap).collect()
+    }
+
     /// The values of the dead letters.
     pub fn dead_letters(&self) -> BTreeSet<String> {
-        let config = ConsumerConfig::builder().bootstrap_servers(self.cluster.bootstrap());
-        let admin = KafkaAdmin::from_config(config).wait().unwrap();
-        let mut reader = admin.read_topic("invoices.dead").wait().unwrap();
-
-        let records = std::iter::from_fn(|| reader.next().wait());
-        let letters =
-            records.map(|record| record.unwrap().decode_with(&Protobuf::<DeadLetter>::new()).unwrap());
+        let records = self.records("invoices.dead").into_iter();
+        let letters = records.map(|record| record.decode_with(&Protobuf::<DeadLetter>::new()).unwrap());
         letters
             .map(|letter| String::from_utf8(letter.into_decoded().value.unwrap().to_vec()).unwrap())
             .collect()

@@ -63,7 +63,7 @@ impl Handler<Record<u64>> for Ledger {
     type Result = ResponseFuture<HandlerResult>;
 
     fn handle(&mut self, record: Record<u64>, ctx: &mut Context<Self>) -> Self::Result {
-        let row = Row::new(record.origin(), *record.decoded());
+        let row = Row::new(&record.id(), *record.decoded());
         let database = self.database.clone();
 
         match self.kind {

@@ -108,7 +108,7 @@ mistake! {
     }
 }
 
-/// A second group stores each invoice under its origin, so it repeats only what the topic shows twice.
+/// A second group stores each invoice under its id, so it repeats only what the topic shows twice.
 fn pipeline(isolation_level: &'static str, group: Group) -> Simulation {
     Simulation::new(async move |run| {
         let cluster = run.cluster(group.cluster(3).topic("orders", 4).topic("invoices", 2));
@@ -128,7 +128,7 @@ fn pipeline(isolation_level: &'static str, group: Group) -> Simulation {
             let database = shared.through(process);
             builder.subscription(Subscription::topic("invoices").handle_async(async move |invoice| {
                 let order = number(&invoice.text());
-                database.transact("insert", move |rows| rows.insert(invoice.origin(), order)).await.map(drop)
+                database.transact("insert", move |rows| rows.insert(invoice.id(), order)).await.map(drop)
             }))
         });
 

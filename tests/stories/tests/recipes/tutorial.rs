@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::Simulation;
-use kafka_troupe::{Builder, FailurePolicy, InFlight, MarkError as _, Origin, Subscription, Then};
+use kafka_troupe::{Builder, FailurePolicy, InFlight, MarkError as _, RecordId, Subscription, Then};
 use troupe_stories::{Connection, Store, number};
 use troupe_ways::Group;
 
@@ -24,7 +24,7 @@ enum Variant {
 }
 
 struct Booking {
-    origin: Origin,
+    id: RecordId,
     cents: u64,
 }
 
@@ -40,7 +40,7 @@ fn billing(
         tokio::time::sleep(Duration::from_millis(50)).await;
 
         let insert = move |bookings: &mut Vec<Booking>| {
-            let is_conflict = has_unique_key && bookings.iter().any(|other| other.origin == booking.origin);
+            let is_conflict = has_unique_key && bookings.iter().any(|other| other.id == booking.id);
             if !is_conflict {
                 bookings.push(booking);
             }
@@ -54,7 +54,7 @@ fn billing(
         .on_failure(FailurePolicy::retry(3).then(Then::DeadLetter("invoices.dead".into())))
         .handle_async(async move |invoice| {
             let cents = validate(number(&invoice.text())).permanent()?;
-            book(Booking { origin: invoice.origin(), cents }).await.transient()?;
+            book(Booking { id: invoice.id(), cents }).await.transient()?;
 
             let receipt = Outgoing::to("receipts").key(invoice.key()).value(cents.to_string());
             anyhow::Ok(out.emit(&invoice, receipt)?)
@@ -125,7 +125,7 @@ mistake! {
 }
 
 mistake! {
-    /// tutorial.md, step 6, and exactly-once.md: an effect outside Kafka needs `origin()` as a unique key.
+    /// tutorial.md, step 6, and exactly-once.md: an effect outside Kafka needs `id()` as a unique key.
     bookings_without_a_unique_key,
     Mistake {
         wrong: service(Variant::WithoutUniqueKey, Group::Static),

@@ -60,7 +60,7 @@ impl Sqlite {
 
 #[derive(Clone, Copy)]
 enum Design {
-    /// A closure inserts each record, with its origin as the key.
+    /// A closure inserts each record, with its id as the key.
     UniqueKey,
     /// An actor inserts each batch, and the database holds the offsets.
     Offsets(Transactions),
@@ -105,8 +105,8 @@ impl Design {
 
 async fn insert_once(database: &Connection<Sqlite>, order: Record) -> HandlerResult {
     let insert = move |sqlite: &mut Sqlite| {
-        let origin = order.origin();
-        sqlite.0.execute(INSERT_ONCE, (&*origin.topic, origin.partition, origin.offset, order.text()))
+        let id = order.id();
+        sqlite.0.execute(INSERT_ONCE, (id.topic(), id.partition(), id.offset(), order.text()))
     };
 
     database.transact("insert", insert).await??;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kafka_troupe::producer::{Outgoing, Output};
 use kafka_troupe::testkit::Run;
 use kafka_troupe::{
     AssignedPartitions, FailurePolicy, Gather, Gathered, HandlerError, HandlerResult, Record, Subscription,
@@ -13,8 +14,8 @@ use troupe_stories::Connection;
 use troupe_ways::Group;
 
 use crate::harness::{
-    Damage, LETTERS, Mistake, RETRIES, Recipe, Scene, TOPIC, Trigger, Variant, assert_exactly_once, mistake,
-    recipe,
+    Damage, LETTERS, Mistake, OUTPUT, RETRIES, Recipe, Scene, TOPIC, Trigger, Variant, assert_at_least_once,
+    assert_exactly_once, mistake, orders_in, recipe,
 };
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,6 +29,10 @@ enum Sink {
     RetryTopic,
     Reordering,
     WithOffsetsOfDeletedTopic,
+    /// The recipe for a row and an event.
+    Emitting,
+    EmittingInTransactions,
+    EmittingWithoutDeclaration,
 }
 
 #[derive(Clone, Default)]
@@ -66,7 +71,24 @@ impl Sink {
         database.transact("claim", claim).await?
     }
 
-    async fn store(self, database: &Connection<Tables>, batch: Gathered) -> HandlerResult {
+    fn emits(self) -> bool {
+        matches!(self, Self::Emitting | Self::EmittingInTransactions | Self::EmittingWithoutDeclaration)
+    }
+
+    /// Emits for each record that has a row, whichever delivery has written it.
+    async fn emit(database: &Connection<Tables>, output: &Output, batch: &Gathered) -> HandlerResult {
+        let rows = database.transact("select", |tables| tables.orders.clone()).await;
+        let rows = rows.map_err(HandlerError::transient)?;
+
+        for record in batch {
+            if record.text().parse().is_ok_and(|order| rows.contains(&order)) {
+                output.emit(record, Outgoing::to(OUTPUT).value(record.value()))?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn store(self, database: &Connection<Tables>, batch: &Gathered) -> HandlerResult {
         let owner = database.process.name().to_owned();
         let records = batch.to_vec();
 
@@ -144,12 +166,27 @@ impl Variant for Sink {
             config = config.property("troupe.dead.letters.wait", "false");
         }
 
+        if self == Self::EmittingInTransactions {
+            config = config.property("troupe.exactly.once", "true");
+        }
+
         scene.members(config, move |builder, storing| {
             let claiming = storing.clone();
-            let store = async move |batch| self.store(&storing, batch).await;
+            let output = self.emits().then(|| builder.output());
+            let store = async move |batch| {
+                self.store(&storing, &batch).await?;
+                match &output {
+                    Some(output) => Self::emit(&storing, output, &batch).await,
+                    None => Ok(()),
+                }
+            };
 
-            // the mistakes that this declaration refuses must reach the simulation
-            let builder = if self == Self::Recipe { builder.stores_offsets() } else { builder };
+            // the mistakes that these declarations refuse must reach the simulation
+            let builder = match self {
+                Self::Recipe | Self::EmittingWithoutDeclaration => builder.stores_offsets(),
+                Self::Emitting | Self::EmittingInTransactions => builder.emits_for_repeats(),
+                _ => builder,
+            };
             builder
                 .on_assigned(async move |assigned| {
                     timeout(CALL_TIMEOUT, Self::claim(&claiming, assigned)).await?
@@ -159,6 +196,44 @@ impl Variant for Sink {
 
         let sent = scene.finish_with_bad_records().await;
         assert_exactly_once(&scene.store.tables().orders, &sent);
+
+        if self == Self::EmittingInTransactions {
+            assert_exactly_once(&orders_in(&scene.cluster, OUTPUT), &sent);
+        } else if self.emits() {
+            assert_at_least_once(&orders_in(&scene.cluster, OUTPUT), &sent);
+        }
+    }
+}
+
+recipe! {
+    /// database.md, "A row and an event": each record has one row and at least one event.
+    row_and_event,
+    Recipe {
+        simulation: |group| Sink::Emitting.simulation(group),
+        usual_group: Group::ZooKeeper,
+        groups: |group| group.has_owners() && group != Group::None,
+    }
+}
+
+recipe! {
+    /// database.md, "A row and an event": with transactions, each event appears once.
+    row_and_event_in_transactions,
+    Recipe {
+        simulation: |group| Sink::EmittingInTransactions.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::is_broker_group,
+    }
+}
+
+mistake! {
+    /// database.md, "A row and an event": declare `emits_for_repeats`.
+    event_without_declaration,
+    Mistake {
+        wrong: Sink::EmittingWithoutDeclaration.simulation(Group::ZooKeeper),
+        corrected: Sink::Emitting.simulation(Group::ZooKeeper),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
+        line: "v1 seed=264548409 members=1 inputs=9 kill/after/store/9/1",
     }
 }
 
@@ -232,7 +307,7 @@ mistake! {
 }
 
 mistake! {
-    /// database.md, "If the topic is recreated": delete the topic's rows in the table of offsets.
+    /// database.md, "If offsets are used again": delete the topic's rows in the table of offsets.
     offsets_of_deleted_topic,
     Mistake {
         wrong: Sink::WithOffsetsOfDeletedTopic.simulation(Group::Cooperative),

@@ -74,7 +74,7 @@ impl Sink {
     async fn store(self, database: &Connection<Rows>, outages: &Outages, record: Record) -> HandlerResult {
         let order = record.text().parse().map_err(HandlerError::permanent)?;
 
-        let mut row = Row::new(record.origin(), order);
+        let mut row = Row::new(&record.id(), order);
         if self == Self::RetryTopicKeyedByOffset {
             row.key =
                 Key { topic: record.topic().into(), partition: record.partition(), offset: record.offset() };
@@ -151,7 +151,7 @@ mistake! {
 }
 
 mistake! {
-    /// database.md, "A unique key": unlike the offset, the origin stays the same in a retry topic.
+    /// database.md, "A unique key": unlike the offset, the id stays the same in a retry topic.
     keyed_by_offset,
     Mistake {
         wrong: Sink::RetryTopicKeyedByOffset.simulation(Group::Cooperative),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kafka_troupe::config::ConsumerConfigBuilder;
 use kafka_troupe::testkit::{EffectError, Run, Simulation, TestCluster, TestRecord};
-use kafka_troupe::{Builder, Origin, Record};
+use kafka_troupe::{Builder, Record, RecordId};
 use tokio::time::sleep;
 use troupe_stories::{Connection, Store, number};
 use troupe_ways::Group;
@@ -141,13 +141,15 @@ pub struct Row {
 }
 
 impl Row {
-    pub fn new(origin: Origin, order: u64) -> Self {
-        let Origin { topic, partition, offset, .. } = origin;
-        Self { key: Key { topic, partition, offset }, order }
+    pub fn new(id: &RecordId, order: u64) -> Self {
+        Self {
+            key: Key { topic: id.topic().to_owned(), partition: id.partition(), offset: id.offset() },
+            order,
+        }
     }
 
     pub fn of(record: &Record) -> Self {
-        Self::new(record.origin(), number(&record.text()))
+        Self::new(&record.id(), number(&record.text()))
     }
 }
 
