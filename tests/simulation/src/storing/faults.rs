@@ -12,8 +12,9 @@ use kafka_troupe_proto::ErrorCode;
 use kafka_troupe_proto::kafka::frame::ApiKey;
 use tokio::time::{Instant, sleep_until};
 
-use super::input::{DEAD_LETTERS, PARTITIONS, RETRIES};
+use super::input::{DEAD_LETTERS, OUTPUT, PARTITIONS, RETRIES};
 use super::plan::Feature;
+use super::recreation::stop_leader;
 use super::scene::{Scene, TROUBLED};
 use super::store::Outage;
 
@@ -85,6 +86,12 @@ impl Faults {
             self.repeat("letter-outage", seconds(8), Self::refuse_letters);
         }
 
+        if plan.has(Feature::StaleBroker) {
+            self.repeat("leader-outage", seconds(20), async |faults, chance| {
+                stop_leader(&faults.scene, chance.millis(5_000, 40_000)).await;
+            });
+        }
+
         if plan.has(Feature::Aborts) {
             self.run.repeat(Fault::AbortedTransaction, seconds(9));
         }
@@ -115,7 +122,7 @@ impl Faults {
     }
 
     /// Counts the simulation's faults, and checks that no process ends by itself.
-    fn note(&self, event: &Event) {
+    fn note(self: &Rc<Self>, event: &Event) {
         let scene = &self.scene;
 
         match event {
@@ -130,6 +137,7 @@ impl Faults {
             Event::Fault { fault: AnyFault::BuiltIn(Fault::AbortedTransaction), .. } => scene.count("aborts"),
             Event::Leaving(name) => {
                 scene.journal().departing.insert(name.clone());
+                self.refuse_writes_of_shutdown(name);
             }
             Event::Ended(name) => {
                 let is_expected = scene.journal().departing.remove(name);
@@ -141,7 +149,22 @@ impl Faults {
         }
     }
 
+    fn refuse_writes_of_shutdown(self: &Rc<Self>, process: &str) {
+        if !self.scene.plan.has(Feature::RefusalsAtShutdown) || !self.scene.is_troubled() {
+            return;
+        }
+
+        self.scene.count("shutdowns while writes are refused");
+        let chance = Chance::new(self.scene.plan.seed, process.bytes().map(u64::from).sum());
+        let faults = Rc::clone(self);
+        actix::spawn(async move { faults.refuse_letters(&chance).await });
+    }
+
     fn produce(&self, chance: &Chance) {
+        if self.scene.journal().awaits_recreation {
+            return;
+        }
+
         let partition = chance.draw(|rng| rng.i32(0..PARTITIONS));
         let count = chance.draw(|rng| rng.usize(1..=4));
         self.scene.produce(partition, count);
@@ -175,7 +198,7 @@ impl Faults {
         }
     }
 
-    /// Lets the topics of letters and retries lack replicas for a while, unless they already do.
+    /// Lets the topics of letters and retries, and perhaps that of the output, lack replicas for a while, unless they already do.
     async fn refuse_letters(&self, chance: &Chance) {
         if self.are_letters_refused.get() {
             return;
@@ -197,6 +220,10 @@ impl Faults {
         self.are_letters_refused.set(error.is_some());
         for topic in [DEAD_LETTERS, RETRIES] {
             self.scene.brokers().refuse_produce(topic, error);
+        }
+
+        if self.scene.plan.has(Feature::OutputOutages) {
+            self.scene.brokers().refuse_produce(OUTPUT, error);
         }
     }
 

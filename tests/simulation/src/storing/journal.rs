@@ -18,8 +18,13 @@ pub struct Journal {
     pub sole_inputs: BTreeSet<Input>,
     /// The first input of each window whose rejected total the operator has discarded.
     pub discarded_windows: BTreeSet<Input>,
-    /// The inputs whose call has failed after a receipt, which happens only once to each.
+    /// The inputs whose call has failed after a receipt or has panicked, which happens only once to each.
     pub failed_after_receipt: BTreeSet<Input>,
+    /// The input topic has yet to be recreated, so it gets no records.
+    pub awaits_recreation: bool,
+    /// The partitions whose actor has restored a snapshot before any commit in the recreated topic. The member may ignore
+    /// that offset, as one of the deleted topic.
+    pub distrusted: BTreeSet<i32>,
 }
 
 impl Journal {

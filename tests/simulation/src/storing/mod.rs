@@ -8,7 +8,7 @@
 //! | What a seed chooses | `plan`, `input` |
 //! | The servers, the store and the notes of a run | `scene`, `store`, `journal` |
 //! | The manual's recipes | `application` |
-//! | What happens to the application | `faults`, `operator` |
+//! | What happens to the application | `faults`, `recreation`, `operator` |
 //! | The checks at the end | `verdict` |
 
 mod application;
@@ -17,6 +17,7 @@ mod input;
 mod journal;
 mod operator;
 mod plan;
+mod recreation;
 mod scene;
 mod store;
 mod verdict;
@@ -24,6 +25,7 @@ mod verdict;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use kafka_troupe::testkit::Run;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing_subscriber::filter::LevelFilter;
@@ -32,7 +34,7 @@ use tracing_subscriber::layer::Identity;
 use crate::findings::Findings;
 use crate::member_log::MemberLog;
 use input::PARTITIONS;
-use plan::Recipe;
+use plan::{Feature, Recipe};
 use scene::Scene;
 
 /// The first seed of an application with its own store.
@@ -60,12 +62,18 @@ pub async fn run(run: &Run, seed: u64, log: MemberLog) -> Findings {
 
 /// Injects faults while records arrive, waits until the group has recovered, and checks what became of each input.
 async fn run_story(run: &Run, scene: &Arc<Scene>) -> Result<(), String> {
-    for partition in 0..PARTITIONS {
-        scene.produce(partition, BACKLOG);
-    }
+    let fill_input = async {
+        if scene.plan.has(Feature::Recreation) {
+            recreation::recreate_input(scene).await;
+        }
+        for partition in 0..PARTITIONS {
+            scene.produce(partition, BACKLOG);
+        }
+    };
 
-    run.inject_faults().await;
+    join(fill_input, run.inject_faults()).await;
     sleep_until(scene.calm_at).await;
+    scene.brokers().thaw(recreation::STALE_BROKER);
 
     // manual commits pass a record that is given up only with a later result
     for partition in 0..PARTITIONS {
@@ -78,7 +86,7 @@ async fn run_story(run: &Run, scene: &Arc<Scene>) -> Result<(), String> {
     // a wrong result explains more than the stall that it may have caused
     verdict::check_nothing_is_wrong(scene)?;
     if scene.uncommitted().is_empty() {
-        verdict::check_nothing_is_lost(scene)?;
+        verdict::check_nothing_is_lost(scene, scene.inputs())?;
     }
     recovery?;
     shutdown.map_err(|_| format!("endless shutdown: a member still runs after {RECOVERY_TIMEOUT:?}"))

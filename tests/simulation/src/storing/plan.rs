@@ -5,10 +5,16 @@ use std::collections::BTreeSet;
 use kafka_troupe::testkit::internals::{chooses, picks};
 use troupe_ways::{Group, Way};
 
+use super::STORE_SEEDS;
+
+/// The first seed that can have [`LATER_FEATURES`], and whose every recipe can emit. They would change the stories of the
+/// fixed seeds before it.
+const FIRST_FULL_SEED: u64 = STORE_SEEDS + 10_000;
+
 /// A way to keep results and offsets that the manual describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recipe {
-    /// The handler writes a row whose key is the record's `origin()`.
+    /// The handler writes a row whose key is the record's `id()`.
     UniqueKey,
     /// The handler stores its offset with the result, and ignores repeats.
     OffsetWithResult,
@@ -72,6 +78,12 @@ pub enum Feature {
     Closures,
     /// After a failed write, the pulling loop seeks back instead of keeping its records.
     RetriesBySeeking,
+    /// Each member has two streams.
+    Streams,
+    /// The actor of each stream has a buffer, and commits through `Offsets::for_buffer`. It sometimes panics.
+    OwnBuffers,
+    /// While faults occur, each process runs `run_to_end`, and another follows it.
+    Jobs,
 
     SlowStore,
     /// The store is down for a few seconds at a time.
@@ -89,6 +101,14 @@ pub enum Feature {
     /// A second member joins, or the older of two leaves.
     HandOvers,
     Aborts,
+    /// The output topic lacks replicas whenever that of the letters does.
+    OutputOutages,
+    /// The brokers begin to refuse writes when a member begins its shutdown.
+    RefusalsAtShutdown,
+    /// Two members see the input topic recreated, before it has any records.
+    Recreation,
+    /// A second broker misses that recreation, and the first is sometimes down.
+    StaleBroker,
 }
 
 /// Each feature, and the one seed in how many that has it where it fits. A feature follows those that it depends on.
@@ -122,6 +142,17 @@ const FEATURES: &[(Feature, u64)] = &[
     (Feature::Kills, 2),
     (Feature::HandOvers, 2),
     (Feature::Aborts, 2),
+];
+
+/// Like [`FEATURES`], for the seeds from [`FIRST_FULL_SEED`] on.
+const LATER_FEATURES: &[(Feature, u64)] = &[
+    (Feature::Streams, 2),
+    (Feature::OwnBuffers, 1),
+    (Feature::Jobs, 3),
+    (Feature::OutputOutages, 1),
+    (Feature::RefusalsAtShutdown, 2),
+    (Feature::Recreation, 3),
+    (Feature::StaleBroker, 2),
 ];
 
 #[derive(Debug)]
@@ -159,7 +190,8 @@ impl Plan {
         let commits = picks(seed, "Commits", recipe.commits(way));
 
         let mut plan = Self { seed, recipe, way, group, commits, features: BTreeSet::new() };
-        for &(feature, once_in) in FEATURES {
+        let later_features = if plan.is_full() { LATER_FEATURES } else { &[] };
+        for &(feature, once_in) in FEATURES.iter().chain(later_features) {
             if plan.fits(feature) && chooses(seed, &format!("{feature:?}"), once_in) {
                 plan.features.insert(feature);
             }
@@ -173,6 +205,20 @@ impl Plan {
 
     pub fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
+    }
+
+    fn is_full(&self) -> bool {
+        self.seed >= FIRST_FULL_SEED
+    }
+
+    /// Whether the application has any output.
+    pub fn emits(&self) -> bool {
+        self.recipe == Recipe::Windows || self.has(Feature::Emits)
+    }
+
+    /// Whether a listener's application that emits calls only `stores_offsets`, which is enough with transactions.
+    pub fn only_stores_offsets(&self) -> bool {
+        self.has(Feature::Transactions) && chooses(self.seed, "OnlyStoresOffsets", 2)
     }
 
     /// Whether the member commits without being asked, as it always does with transactions.
@@ -198,30 +244,58 @@ impl Plan {
         let has_actor = matches!(recipe, Recipe::Snapshots | Recipe::Windows);
         match feature {
             PullsWithAcks => recipe == Recipe::UniqueKey && self.commits == Commits::Automatic,
-            StopsAtBadRecords | Timeouts | RetryTopic | Emits if self.has(PullsWithAcks) => false,
+            StopsAtBadRecords | Timeouts | RetryTopic if self.has(PullsWithAcks) => false,
             Transactions => self.group != Group::ZooKeeper && recipe != Recipe::Buffer,
             ResetToLatest => matches!(recipe, Recipe::SeekingListener | Recipe::Snapshots),
             TransientTimeouts => self.has(Timeouts),
             // a record that is retried forever never reaches its retry topic
             RetryTopic => !has_actor && !self.has(StopsAtBadRecords) && !self.retries_forever(),
-            // a call that times out after `commit_record` could not emit again
-            Emits => {
-                recipe == Recipe::UniqueKey && (self.commits == Commits::Automatic || !self.has(Timeouts))
-            }
+            Emits => self.can_emit(),
             PassesLetters => {
                 matches!(recipe, Recipe::UniqueKey | Recipe::Windows) && !self.has(WaitsForLetters)
             }
-            Checkpoints => recipe == Recipe::Snapshots,
+            // only a flush waits for output, and only transactions keep a start from passing it
+            Checkpoints => recipe == Recipe::Snapshots && (!self.has(Emits) || self.has(Transactions)),
             WindowTimer | TotalsOfLastRecord | RejectedTotals => recipe == Recipe::Windows,
             DeclaredTotals => self.has(TotalsOfLastRecord),
             PolicyForRejectedOutput | DiscardsRejectedTotals => self.has(RejectedTotals),
             Closures => matches!(recipe, Recipe::SeekingListener | Recipe::Buffer),
-            RetriesBySeeking => self.has(PullsWithAcks),
+            RetriesBySeeking => self.has(PullsWithAcks) && !self.has(Emits),
             PanickingListener => recipe == Recipe::SeekingListener,
             FailuresAfterReceipts => recipe == Recipe::Windows || self.has(Checkpoints),
             Aborts => self.has(Transactions),
-            StopsAtBadRecords | Timeouts | WaitsForLetters | SlowStore | ShortOutages | LongOutage
-            | SlowWrites | LetterOutages | Kills | HandOvers => true,
+            // no timeout can cancel the call of such an actor
+            OwnBuffers => recipe == Recipe::Buffer && self.has(Streams) && !self.has(Timeouts),
+            // a job would end before the operator acts
+            Jobs => self.commits_automatically() && !self.has(StopsAtBadRecords) && !self.has(RejectedTotals),
+            OutputOutages => self.emits(),
+            RefusalsAtShutdown => self.has(HandOvers),
+            // after a recreation, the member trusts a stored offset only once a flush has stored it
+            Recreation => !self.has(Checkpoints) && !self.has(ResetToLatest) && !self.has(Jobs),
+            StaleBroker => self.has(Recreation),
+            Streams | StopsAtBadRecords | Timeouts | WaitsForLetters | SlowStore | ShortOutages
+            | LongOutage | SlowWrites | LetterOutages | Kills | HandOvers => true,
+        }
+    }
+
+    /// Whether the recipe can have [`Feature::Emits`].
+    fn can_emit(&self) -> bool {
+        let is_pulled = self.has(Feature::PullsWithAcks);
+        if !self.is_full() && (self.recipe != Recipe::UniqueKey || is_pulled) {
+            return false;
+        }
+
+        // a call that times out after `commit_record` could not emit again
+        let can_repeat_calls = self.commits == Commits::Automatic || !self.has(Feature::Timeouts);
+        let stores_offsets_safely = can_repeat_calls && !self.has(Feature::RetryTopic);
+
+        match self.recipe {
+            Recipe::UniqueKey => can_repeat_calls,
+            Recipe::OffsetWithResult => stores_offsets_safely,
+            // `emits_for_repeats` refuses manual commits
+            Recipe::SeekingListener => stores_offsets_safely && self.commits_automatically(),
+            Recipe::Buffer | Recipe::Snapshots => true,
+            Recipe::Windows => false,
         }
     }
 

@@ -9,11 +9,12 @@ use kafka_troupe_actors::testkit::{Generation, MemoryBrokers, StoredRecord};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
-use troupe_ways::Group;
+use troupe_ways::{Group, ZooKeeperSetup};
 
 use super::input::{DEAD_LETTERS, INPUT, Input, Kind, MAX_MESSAGE_BYTES, OUTPUT, PARTITIONS, RETRIES};
 use super::journal::Journal;
 use super::plan::{Feature, Plan};
+use super::recreation::STALE_BROKER;
 use super::store::Store;
 use crate::GROUP;
 
@@ -36,15 +37,30 @@ impl Scene {
         trace.log(format_args!("{plan:?}"));
 
         let has_zookeeper = plan.group == Group::ZooKeeper;
-        let cluster = run.cluster(plan.group.cluster(1));
+        let broker_count = if plan.has(Feature::StaleBroker) { 2 } else { 1 };
+        let cluster = run.cluster(if has_zookeeper && plan.has(Feature::StaleBroker) {
+            ZooKeeperSetup::Bootstrap.cluster(broker_count)
+        } else {
+            plan.group.cluster(broker_count)
+        });
 
         let brokers = cluster.brokers();
         if !has_zookeeper {
-            brokers.set_generation(0, Generation::Kafka4);
+            (0..broker_count).for_each(|broker| brokers.set_generation(broker, Generation::Kafka4));
             brokers.set_consumer_session(Duration::from_secs(10), Duration::from_secs(2));
         }
 
-        brokers.create_topic(INPUT, PARTITIONS as usize);
+        // The group then stays intact while the other broker is down, so its rebalances see the stale id. But a coordinator of
+        // KIP-848 grants topic ids, so with a stale one no member would read the new topic.
+        if plan.has(Feature::StaleBroker) && plan.group != Group::Consumer {
+            brokers.set_coordinator(Some(STALE_BROKER), Duration::ZERO);
+        }
+
+        if plan.has(Feature::Recreation) {
+            cluster.create_topic(INPUT, PARTITIONS as usize);
+        } else {
+            brokers.create_topic(INPUT, PARTITIONS as usize);
+        }
         for topic in [OUTPUT, RETRIES, DEAD_LETTERS] {
             brokers.create_topic(topic, 1);
         }
@@ -154,7 +170,7 @@ impl Scene {
         self.brokers().range(partition).map_or(0, |(_, end)| end)
     }
 
-    fn committed(&self, partition: &TopicPartition) -> Option<i64> {
+    pub(super) fn committed(&self, partition: &TopicPartition) -> Option<i64> {
         if self.plan.group != Group::ZooKeeper {
             return self.brokers().stored_offset(GROUP, partition);
         }

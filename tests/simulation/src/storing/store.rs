@@ -27,7 +27,7 @@ pub struct Tables {
     pub snapshots: BTreeMap<i32, Snapshot>,
 }
 
-/// The `origin()` of a record.
+/// The `id()` of a record.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RowKey {
     pub partition: TopicPartition,

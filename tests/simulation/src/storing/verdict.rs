@@ -7,7 +7,7 @@ use super::plan::{Feature, Recipe};
 use super::scene::Scene;
 
 /// What exists for one input.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Outcome {
     /// Its results in the store.
     stored: usize,
@@ -38,8 +38,12 @@ pub fn check_nothing_is_wrong(scene: &Scene) -> Result<(), String> {
         if letters > 0 && !may_be_given_up(scene, input) {
             return Err(format!("good input given up: {input} has a dead letter"));
         }
-        if stored > 1 && !(may_store_twice && input.kind(plan) == Kind::NeedsRetry) {
+        let is_distrusted = scene.journal().distrusted.contains(&input.partition);
+        if stored > 1 && !is_distrusted && !(may_store_twice && input.kind(plan) == Kind::NeedsRetry) {
             return Err(format!("counted twice: the store has {stored} results of {input}"));
+        }
+        if emitted > 0 && input.kind(plan) == Kind::Bad {
+            return Err(format!("output without a result: {input} is bad, but is in an output record"));
         }
         if emitted > 1 && plan.has(Feature::Transactions) {
             return Err(format!("committed twice: {input} is in {emitted} output records"));
@@ -49,22 +53,24 @@ pub fn check_nothing_is_wrong(scene: &Scene) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that each input has its result or its letter, or was skipped by the operator. This holds once all are committed.
-pub fn check_nothing_is_lost(scene: &Scene) -> Result<(), String> {
+/// Checks that each input has its result and its output, or its letter, or was skipped by the operator. This holds once
+/// those inputs are committed.
+pub fn check_nothing_is_lost(scene: &Scene, inputs: impl IntoIterator<Item = Input>) -> Result<(), String> {
     let outcomes = outcomes(scene);
     let mut lost = Vec::new();
-    for (&input, &outcome) in &outcomes {
-        if !is_accounted_for(scene, input, outcome) {
+    for input in inputs {
+        if !is_accounted_for(scene, input, outcomes[&input]) {
             lost.push(input);
         }
     }
 
     let Some(first) = lost.first() else { return Ok(()) };
     Err(format!(
-        "lost: {} of {} inputs have neither their result nor a letter; the first is {first} ({:?})",
+        "lost: {} of {} inputs have neither their result nor a letter; the first is {first} ({:?}, {:?})",
         lost.len(),
         outcomes.len(),
-        first.kind(&scene.plan)
+        first.kind(&scene.plan),
+        outcomes[first]
     ))
 }
 

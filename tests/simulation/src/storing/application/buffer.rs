@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::process::Process;
 use super::sink::{next_offsets, upsert};
 
-const FLUSH_INTERVAL: Duration = Duration::from_secs(3);
+pub const FLUSH_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The records of one process that are acknowledged but not stored yet. Clones share them.
 #[derive(Clone)]
@@ -37,6 +37,7 @@ impl Buffer {
 
         orders.handle_async(async move |record| {
             buffer.process.validate(&record)?;
+            buffer.process.emit(&record)?;
             buffer.records().push(record);
             HandlerResult::Ok(())
         })

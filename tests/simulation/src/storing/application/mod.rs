@@ -1,7 +1,9 @@
 //! The application, written as the manual advises. Each recipe has a module, and this one configures the member.
 
 mod buffer;
+mod job;
 mod listener;
+mod own_buffers;
 mod process;
 mod pulling;
 mod sink;
@@ -31,16 +33,20 @@ pub use process::Process;
 /// Longer than a slow request to the store, and shorter than most outages.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Keeps one process of the application running. A hand-over can add further ones.
+/// Keeps one process of the application running, or two if both are to see a recreation. A hand-over can add further ones.
 pub fn add(run: &Run, scene: &Arc<Scene>) {
     let scene = Arc::clone(scene);
+    let count = if scene.plan.has(Feature::Recreation) { 2 } else { 1 };
 
-    run.processes(1, config(&scene), async move |builder, simulated| {
+    run.processes(count, config(&scene), async move |builder, simulated| {
         let process = Arc::new(Process::new(&scene, simulated, &builder));
         let member = subscribe(builder, &process).spawn().await?;
 
         for stream in member.streams(INPUT) {
             actix::spawn(pulling::pull(Arc::clone(&process), stream));
+        }
+        if scene.plan.has(Feature::Jobs) && scene.is_troubled() {
+            actix::spawn(job::run(Arc::clone(&process), member.clone()));
         }
         actix::spawn(operator::watch(process, member));
 
@@ -50,16 +56,19 @@ pub fn add(run: &Run, scene: &Arc<Scene>) {
 
 fn subscribe(builder: Builder, process: &Arc<Process>) -> Builder {
     let plan = &process.scene.plan;
+    let builder = declare(builder, plan);
 
-    let mut orders = Subscription::topic(INPUT).on_failure(policy(plan));
+    let streams = if plan.has(Feature::Streams) { 2 } else { 1 };
+    let mut orders = Subscription::topic(INPUT).streams(streams).on_failure(policy(plan));
     if plan.has(Feature::Timeouts) {
         orders = orders.timeout(CALL_TIMEOUT);
     }
 
     match plan.recipe {
         _ if plan.has(Feature::PullsWithAcks) => {
-            builder.subscription(Subscription::topic(INPUT).pull_with_acks())
+            builder.subscription(Subscription::topic(INPUT).streams(streams).pull_with_acks())
         }
+        _ if plan.has(Feature::OwnBuffers) => builder.subscription(own_buffers::subscribe(process, orders)),
         Recipe::UniqueKey | Recipe::OffsetWithResult => {
             builder.subscription(sink::subscribe(process, orders))
         }
@@ -87,6 +96,17 @@ fn subscribe(builder: Builder, process: &Arc<Process>) -> Builder {
         }
         Recipe::Snapshots => builder.subscription(snapshots::subscribe(process, orders)),
         Recipe::Windows => builder.subscription(windows::subscribe(process, orders)),
+    }
+}
+
+/// Declares what the manual asks of an application that supplies start offsets and emits.
+fn declare(builder: Builder, plan: &Plan) -> Builder {
+    if plan.recipe != Recipe::SeekingListener || !plan.has(Feature::Emits) {
+        builder
+    } else if plan.only_stores_offsets() {
+        builder.stores_offsets()
+    } else {
+        builder.emits_for_repeats()
     }
 }
 

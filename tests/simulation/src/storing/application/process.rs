@@ -7,11 +7,11 @@ use kafka_troupe::testkit;
 use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::consumer_system::Builder;
 use kafka_troupe_actors::{HandlerError, HandlerResult, Offsets, Output, Record};
-use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::{Outgoing, TopicPartition};
 use tokio::time::{sleep, sleep_until};
 
-use crate::storing::input::{INPUT, Input, Kind};
-use crate::storing::plan::{Feature, Recipe};
+use crate::storing::input::{INPUT, Input, Kind, OUTPUT};
+use crate::storing::plan::Feature;
 use crate::storing::scene::Scene;
 use crate::storing::store::Tables;
 
@@ -20,21 +20,19 @@ pub struct Process {
     /// Decides the process's settings, and the faults that it injects itself.
     pub chance: Chance,
     simulated: testkit::Process,
-    offsets: Offsets,
+    pub offsets: Offsets,
     /// Only a member that emits has one, because asking for it starts a writer.
     output: Option<Output>,
 }
 
 impl Process {
     pub fn new(scene: &Arc<Scene>, simulated: testkit::Process, builder: &Builder) -> Self {
-        let emits = scene.plan.recipe == Recipe::Windows || scene.plan.has(Feature::Emits);
-
         Self {
             scene: Arc::clone(scene),
             chance: Chance::new(simulated.random(), 0),
             simulated,
             offsets: builder.offsets(),
-            output: emits.then(|| builder.output()),
+            output: scene.plan.emits().then(|| builder.output()),
         }
     }
 
@@ -44,6 +42,14 @@ impl Process {
 
     pub fn output(&self) -> &Output {
         self.output.as_ref().expect("only the plans with output emit")
+    }
+
+    /// Emits the output of a record, if the plan has one for each.
+    pub fn emit(&self, record: &Record) -> HandlerResult {
+        if self.scene.plan.has(Feature::Emits) {
+            self.output().emit(record, Outgoing::to(OUTPUT).value(Input::of(record).to_string()))?;
+        }
+        Ok(())
     }
 
     /// Runs one transaction in the store, or fails with a transient error while that is down.

@@ -23,6 +23,11 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub async fn pull(process: Arc<Process>, mut stream: KafkaStream) {
     while let Some(records) = collect(&mut stream).await {
         if write(&process, &records).await {
+            for record in &records {
+                // This fails only if the partition has moved or was rewound, so that the record is delivered again.
+                let _ = process.emit(record);
+            }
+
             process.scene.count("acknowledged pulls");
             stream.ack();
         } else {

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use kafka_troupe_actors::consumer_system::Subscribed;
 use kafka_troupe_actors::{HandlerError, HandlerResult, Record, Subscription};
-use kafka_troupe_proto::{Gather, InFlight, Outgoing, TopicPartition};
+use kafka_troupe_proto::{Gather, InFlight, TopicPartition};
 use troupe_ways::Way;
 
 use super::process::Process;
-use crate::storing::input::{Input, OUTPUT};
-use crate::storing::plan::{Commits, Feature, Recipe};
+use crate::storing::input::Input;
+use crate::storing::plan::{Commits, Recipe};
 use crate::storing::store::{RowKey, Tables};
 
 /// The most records of a batch, and the most calls in flight.
@@ -80,13 +80,13 @@ pub fn next_offsets(records: &[Record]) -> BTreeMap<TopicPartition, i64> {
 
 /// Stores the results of these records in one transaction, and emits them if the plan says so.
 async fn write(process: &Arc<Process>, records: &[Record]) -> HandlerResult {
-    let plan = &process.scene.plan;
-    if plan.recipe != Recipe::UniqueKey {
+    if process.scene.plan.recipe != Recipe::UniqueKey {
         let applying = Arc::clone(process);
         let records = records.to_vec();
-        return process
-            .transact("apply", move |tables| apply_new_records(&applying, tables, &records))
-            .await?;
+        let with_result =
+            process.transact("apply", move |tables| apply_new_records(&applying, tables, records)).await??;
+
+        return with_result.iter().try_for_each(|record| process.emit(record));
     }
 
     for record in records {
@@ -94,22 +94,15 @@ async fn write(process: &Arc<Process>, records: &[Record]) -> HandlerResult {
     }
     upsert(process, records).await?;
 
-    if plan.has(Feature::Emits) {
-        for record in records {
-            process.output().emit(record, Outgoing::to(OUTPUT).value(Input::of(record).to_string()))?;
-        }
-    }
-
-    Ok(())
+    records.iter().try_for_each(|record| process.emit(record))
 }
 
 /// Writes a row for each record. A repeat overwrites its own row, even if it comes from the retry topic.
 pub async fn upsert(process: &Process, records: &[Record]) -> HandlerResult {
     let mut rows = Vec::new();
     for record in records {
-        let origin = record.origin();
-        let key =
-            RowKey { partition: TopicPartition::new(origin.topic, origin.partition), offset: origin.offset };
+        let id = record.id();
+        let key = RowKey { partition: TopicPartition::new(id.topic(), id.partition()), offset: id.offset() };
         rows.push((key, Input::of(record)));
     }
 
@@ -120,9 +113,15 @@ pub async fn upsert(process: &Process, records: &[Record]) -> HandlerResult {
 ///
 /// For example, if offset 10 is bad and 11 is stored, the position is 12. Offset 10 is ignored from then on, so its dead
 /// letter must be stored before 11 is delivered.
-fn apply_new_records(process: &Process, tables: &mut Tables, records: &[Record]) -> HandlerResult {
+///
+/// Returns the records that have a result, from this delivery or an earlier one.
+fn apply_new_records(
+    process: &Process,
+    tables: &mut Tables,
+    mut records: Vec<Record>,
+) -> Result<Vec<Record>, HandlerError> {
     let mut new_records = Vec::new();
-    for record in records {
+    for record in &records {
         if record.offset() < tables.position(&partition_of(record)) {
             process.scene.count("ignored repeats");
         } else {
@@ -136,7 +135,8 @@ fn apply_new_records(process: &Process, tables: &mut Tables, records: &[Record])
         tables.positions.insert(partition_of(record), record.offset() + 1);
     }
 
-    Ok(())
+    records.retain(|record| tables.ledger.contains(&Input::of(record)));
+    Ok(records)
 }
 
 fn partition_of(record: &Record) -> TopicPartition {

@@ -7,9 +7,10 @@ use kafka_troupe_actors::consumer_system::Subscribed;
 use kafka_troupe_actors::{
     Flush, HandlerError, HandlerResult, PartitionClaim, Receipt, Record, Subscription,
 };
+use kafka_troupe_proto::TopicPartition;
 
 use super::process::Process;
-use crate::storing::input::Input;
+use crate::storing::input::{INPUT, Input};
 use crate::storing::plan::Feature;
 use crate::storing::store::Snapshot;
 
@@ -45,6 +46,13 @@ impl Counter {
         ));
         claim.start_at(state.next);
 
+        let scene = &process.scene;
+        let has_progress =
+            scene.committed(&TopicPartition::new(INPUT, partition)).is_some_and(|offset| offset > 0);
+        if scene.plan.has(Feature::Recreation) && state.next > 0 && !has_progress {
+            scene.journal().distrusted.insert(partition);
+        }
+
         Ok(Self { process: Arc::clone(process), claim, state, receipts: Vec::new() })
     }
 
@@ -74,10 +82,13 @@ impl Counter {
         // with transactions `start_at` cannot go forward, so the actor gets records that its snapshot already has
         if record.offset() < self.state.next && self.process.scene.plan.has(Feature::Transactions) {
             self.process.scene.count("ignored repeats");
-            return Ok(());
+
+            let has_result = self.state.counted.contains(&Input::of(record));
+            return if has_result { self.process.emit(record) } else { Ok(()) };
         }
 
         self.process.validate(record)?;
+        self.process.emit(record)?;
         self.state.counted.push(Input::of(record));
         self.state.next = record.offset() + 1;
         self.receipts.push(self.claim.defer(record));
