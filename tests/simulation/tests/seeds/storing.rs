@@ -5,6 +5,9 @@ use troupe_ways::Group;
 
 use crate::{assert_groups, assert_occurred, check, sum};
 
+/// The first seed whose recipe can emit, run as a job and have two streams.
+const FULL_SEEDS: u64 = 10_000;
+
 /// Each recipe runs in a ZooKeeper group, and with transactions where it allows them. If a change of timing loses an event,
 /// `cargo sim stores --from 0` prints the counts of further seeds.
 #[test]
@@ -177,10 +180,49 @@ fn a_rejected_total_costs_no_input() {
     check_story(5947, Story::Drawn(STORE_SEEDS + 5947), &events);
 }
 
+#[track_caller]
+fn check_seed(seed: u64, events: &[&str]) {
+    assert_occurred(&check(STORE_SEEDS + seed).counts, events);
+}
+
+/// A process dies with rows whose output is not stored, and the listener of the next owner has the offset after them.
+#[test]
+fn a_stored_offset_never_passes_unstored_output() {
+    check_seed(10_048, &["seeks of listeners", "ignored repeats", "shutdowns while writes are refused"]);
+    check_seed(10_246, &["seeks of listeners", "ignored repeats", "runs with transactions"]);
+}
+
+#[test]
+fn the_flush_of_one_buffer_commits_no_record_of_another() {
+    for seed in [10_058, 10_159] {
+        check_seed(seed, &["flushes of own buffers", "lost buffers"]);
+    }
+}
+
+/// The owner dies between a flush and its commit, and its successor has seen the recreation long before.
+#[test]
+fn a_later_owner_of_a_recreated_topic_counts_nothing_twice() {
+    let line = "v1 seed=140000015220 members=2 inputs= own:records/at/51204/5988 join/at/27925/403 kill/at/9011/9712 \
+                kill/at/53249/4068";
+
+    check_story(15_215, Story::Line(line), &["recreations", "flushed snapshots", "kills"]);
+}
+
+#[test]
+fn a_stale_broker_repeats_no_output() {
+    check_seed(10_069, &["outages beside a stale broker", "runs with transactions"]);
+}
+
+#[test]
+fn a_job_that_succeeds_has_finished_its_inputs() {
+    check_seed(10_006, &["finished jobs", "runs without transactions"]);
+    check_seed(10_166, &["finished jobs", "runs with transactions"]);
+}
+
 #[test]
 #[ignore = "long run: more seeds"]
 fn many_more_applications_with_a_store_pass() {
     for seed in (troupe_audit::seed(1_000)..).take(500) {
-        check(STORE_SEEDS + seed);
+        check(STORE_SEEDS + FULL_SEEDS + seed);
     }
 }
