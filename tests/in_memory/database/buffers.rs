@@ -25,8 +25,8 @@ impl Handler<Record> for Buffering {
 
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
         assert!(record.text() != "panic" || self.has_panicked.swap(true, SeqCst), "as planned");
-        self.offsets.add(&record);
         self.buffer.lock().unwrap().push(record.id());
+        self.offsets.add(&record);
 
         if record.text() == "flush" {
             let (buffer, rows) = (Arc::clone(&self.buffer), self.rows.clone());
@@ -202,5 +202,56 @@ fn a_buffer_that_is_lost_before_its_records_are_acknowledged_is_delivered_again(
 
         flush(&successor).await;
         assert_eq!((committed(cluster, 0).unwrap_or(0), next_record(&mut stream).await.offset()), (0, 0));
+    });
+}
+
+#[test]
+fn a_flush_also_covers_the_records_that_are_acknowledged_after_it() {
+    on_brokers(async |cluster| {
+        produce(cluster, &["x"; 3]);
+        let member = start(cluster, &[NO_AUTO_COMMIT], topic().pull_with_acks()).await;
+        let mut stream = member.streams("orders").remove(0);
+
+        for offset in 0..3 {
+            let (buffer, record) = (member.offsets().for_buffer(), next_record(&mut stream).await);
+            buffer.add(&record);
+            flush(&buffer).await;
+            stream.ack();
+
+            assert_eq!((record.offset(), committed(cluster, 0).unwrap_or(0)), (offset, offset));
+        }
+    });
+}
+
+#[test]
+fn a_retry_by_a_seek_does_not_cancel_the_redelivery_of_a_lost_buffer() {
+    for work in [millis(300), secs(60)] {
+        on_brokers(async |cluster| {
+            produce(cluster, &["x"; 9]);
+            let (member, mut stream) = pull(cluster, &[NO_AUTO_COMMIT]).await;
+            fill(&member.offsets().for_buffer(), &mut stream, 5).await;
+
+            let failing = next_record(&mut stream).await;
+            flush(&member.offsets().for_buffer()).await;
+            sleep(work).await;
+
+            stream.seek("orders", 0, failing.offset()).await.unwrap();
+            assert_eq!(next_record(&mut stream).await.offset(), 0, "{work:?}");
+        });
+    }
+}
+
+#[test]
+fn the_redelivery_of_a_lost_buffer_omits_what_a_seek_has_passed() {
+    on_brokers(async |cluster| {
+        produce(cluster, &["x"; 9]);
+        let (member, mut stream) = pull(cluster, &[NO_AUTO_COMMIT]).await;
+        fill(&member.offsets().for_buffer(), &mut stream, 2).await;
+        member.seek_exactly("orders", 0, 7).await.unwrap();
+
+        let successor = member.offsets().for_buffer();
+        flush(&successor).await;
+        sleep(secs(1)).await;
+        assert_eq!(fill(&successor, &mut stream, 4).await, [0, 1, 7, 8]);
     });
 }

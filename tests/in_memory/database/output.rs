@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use kafka_troupe::actors::testkit::OffsetsFault;
-use kafka_troupe::{CatchUpError, Outgoing, StartError};
+use kafka_troupe::{CatchUpError, Outgoing, Output, StartError};
 
 use crate::harness::*;
 
@@ -329,7 +329,7 @@ fn the_wait_for_a_listener_ends_with_its_reply_or_after_its_panic_with_a_seek() 
             assert_eq!(values.count(), 0);
 
             if panics {
-                fault_with(&member, "restart the process, or seek").await;
+                fault_with(&member, "before it chose one; restart the process").await;
                 assert!(matches!(member.caught_up().await, Err(CatchUpError::Blocked { .. })));
                 member.seek("orders", 0, 1).await.unwrap();
             }
@@ -341,20 +341,73 @@ fn the_wait_for_a_listener_ends_with_its_reply_or_after_its_panic_with_a_seek() 
 /// The committed offset is then ahead of the stored one, although the store was not restored.
 #[test]
 fn records_that_were_passed_without_output_get_their_events_if_they_get_rows_later() {
+    for restored_to in [5, 2] {
+        on_brokers(async |cluster| {
+            let ledger = Ledger::default();
+            let declared = |id| builder(cluster, id, &[EXACTLY_ONCE]).emits_for_repeats();
+            produce_batch(cluster, &["x"; 5]);
+            let first = ledger.join(declared("a"), Source::Closure).await;
+            group(cluster).until_committed("orders").await;
+
+            first.pause([orders(0)]).await.unwrap();
+            produce_batch(cluster, &["x"; 5]);
+            first.seek("orders", 0, 10).await.unwrap();
+            assert_eq!(shut_down(cluster, &first).await, Some(10));
+
+            ledger.set_next_offset(restored_to);
+            ledger.rows.unread();
+            let _second = ledger.join(declared("b"), Source::Closure).await;
+            sleep(secs(20)).await;
+            assert_eq!(ledger.rows.unread(), Vec::from_iter(restored_to..10));
+            assert_eq!(events(cluster), Vec::from_iter(0..10));
+        });
+    }
+}
+
+/// Starts a transactional member whose store has `offset`, and shuts it down when it has caught up.
+async fn run_from(cluster: &TestCluster, offset: i64, subscribe: impl FnOnce(Output) -> Subscribed) {
+    let builder = builder(cluster, "a", &[EXACTLY_ONCE]).emits_for_repeats();
+    let subscribed = subscribe(builder.output());
+    let loading = builder.on_assigned(async move |_| anyhow::Ok(vec![(orders(0), offset)]));
+
+    let member = loading.subscription(subscribed).start().await.unwrap();
+    sleep(secs(20)).await;
+    member.shutdown().await.into_result().unwrap();
+}
+
+#[test]
+fn the_dropped_output_of_a_failed_call_does_not_count_as_written() {
     on_brokers(async |cluster| {
-        let ledger = Ledger::default();
-        let declared = |id| builder(cluster, id, &[EXACTLY_ONCE]).emits_for_repeats();
-        produce_batch(cluster, &["x"; 5]);
-        let first = ledger.join(declared("a"), Source::Closure).await;
-        group(cluster).until_committed("orders").await;
+        produce_batch(cluster, &["x"; 3]);
 
-        first.pause([orders(0)]).await.unwrap();
-        produce_batch(cluster, &["x"; 5]);
-        first.seek("orders", 0, 10).await.unwrap();
-        assert_eq!(shut_down(cluster, &first).await, Some(10));
+        for (stored, last_fails) in [(0, true), (2, false)] {
+            run_from(cluster, stored, |output| {
+                topic().on_failure(super::lettering()).handle_async(async move |record| {
+                    output.emit(&record, Outgoing::to(OUT).value(record.offset().to_string()))?;
+                    anyhow::ensure!(!last_fails || record.offset() < 2, "a bad record");
+                    Ok(())
+                })
+            })
+            .await;
+        }
+        assert_eq!((events(cluster), letters(cluster)), (vec![0, 1, 2], vec![2]));
+    });
+}
 
-        let _second = ledger.join(declared("b"), Source::Closure).await;
-        sleep(secs(20)).await;
-        assert_eq!((ledger.rows.all(), events(cluster)), (Vec::from_iter(0..10), Vec::from_iter(0..10)));
+#[test]
+fn a_total_counts_as_the_output_of_its_whole_batch() {
+    on_brokers(async |cluster| {
+        produce_batch(cluster, &["x"; 10]);
+
+        for stored in [0, 7] {
+            run_from(cluster, stored, |output| {
+                topic().handle_batches_async(10, async move |batch| {
+                    let first = batch.records().next().unwrap();
+                    output.emit_total(&first, Outgoing::to(OUT).value(batch.len().to_string()))
+                })
+            })
+            .await;
+        }
+        assert_eq!(events(cluster), [10]);
     });
 }

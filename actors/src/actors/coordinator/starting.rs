@@ -308,6 +308,7 @@ impl Core {
         if listener.halts_partitions() {
             claim.gate.halt(HaltReason::Starting, Halt::now("the partition waits for on_assigned"));
         } else if stores_offsets && claim.start.require_answer() {
+            tracing::warn!(partition = %claim.topic_partition, why = "the application stores offsets", "the partition waits for its rebalance listener");
             claim
                 .gate
                 .halt(HaltReason::Starting, Halt::now("the partition waits for its rebalance listener"));

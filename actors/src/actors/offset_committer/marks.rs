@@ -24,11 +24,6 @@ impl Mark {
         Self { claim, offset, resets }
     }
 
-    /// Whether the claim has had no offset reset since the mark was taken.
-    pub(crate) fn has_same_log(&self) -> bool {
-        self.claim.positions.resets() == self.resets
-    }
-
     /// Whether the mark is beyond the committed offset.
     pub(crate) fn is_ahead(&self) -> bool {
         self.offset > self.claim.commits.committed()

@@ -424,7 +424,7 @@ impl ReleaseCall {
         let failure = lock(&flush).failure.take();
         if (failure.is_some() || !has_replied)
             && !listener.pending.has_manual_commits()
-            && let Some(claim) = stopped.first()
+            && let Some(claim) = stopped.first().filter(|claim| claim.credit.group.is_some())
         {
             claim.report(Hazard::UnflushedRelease);
         }

@@ -142,9 +142,7 @@ impl PendingStarts {
         let (partition, pending) = starts.iter().find(|(_, pending)| pending.is_held_up())?;
 
         let why = match pending.start.answer() {
-            ListenerAnswer::Failed => {
-                "has panicked or stopped before it chose one; restart the process, or seek"
-            }
+            ListenerAnswer::Failed => "has panicked or stopped before it chose one; restart the process",
             _ => "has not answered yet",
         };
         Some(format!("{partition} waits for its start offset, and the listener {why}"))

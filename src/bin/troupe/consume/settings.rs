@@ -15,7 +15,7 @@ const COORDINATION: &str = "troupe.coordination";
 const OF_GROUPS: [&str; 3] = ["group.id", "partition.assignment.strategy", COORDINATION];
 const EXACTLY_ONCE: &str = "troupe.exactly.once";
 /// Properties that only a member of a broker group can have.
-const OF_MEMBERS: [&str; 3] = [EXACTLY_ONCE, "group.instance.id", "group.protocol"];
+const OF_MEMBERS: [&str; 4] = [EXACTLY_ONCE, "group.instance.id", "group.protocol", "group.remote.assignor"];
 
 /// Properties in order of increasing precedence.
 pub struct Settings(Properties);

@@ -230,7 +230,7 @@ fn with_explicit_acknowledgements_a_shutdown_also_waits_for_a_committed_record()
 }
 
 #[test]
-fn the_output_of_a_committed_record_is_refused_after_a_seek() {
+fn the_output_of_a_committed_record_is_written_before_a_seek_and_refused_after_it() {
     on_brokers(async |cluster| {
         produce_batch(cluster, &VALUES);
         let builder = builder(cluster, "a", &[]);
@@ -239,7 +239,9 @@ fn the_output_of_a_committed_record_is_refused_after_a_seek() {
 
         let record = next_record(&mut stream).await;
         member.offsets().commit_record(&record).await.unwrap();
+        output.emit(&record, kafka_troupe::Outgoing::to(OUT).value("early")).unwrap();
         member.seek_exactly("orders", 0, 3).await.unwrap();
+        assert_eq!(cluster.records(OUT).len(), 1);
 
         let error = output.emit(&record, kafka_troupe::Outgoing::to(OUT).value("late")).unwrap_err();
         assert_mentions(&error.to_string(), &["emit before the commit"]);

@@ -37,7 +37,7 @@ pub(crate) struct ListenerStart {
     has_manual_commits: bool,
     /// The stored position at which the partition starts without the listener.
     position: Option<i64>,
-    /// With `emits_for_repeats`: no input from this offset on has had output, from this owner or an earlier one.
+    /// No input from this offset on has had output from an earlier owner, or a total from this one.
     output_end: AtomicI64,
     state: Mutex<State>,
 }
@@ -57,6 +57,8 @@ struct State {
     risks_output_from: Option<i64>,
     /// The partition is halted until the listener's actor has answered.
     is_required: bool,
+    /// The offset to which the member has moved the partition on its way to the start offset.
+    step: Option<i64>,
 }
 
 impl ListenerStart {
@@ -119,6 +121,14 @@ impl ListenerStart {
     /// Notes that the inputs before `offset` may have had output.
     pub(crate) fn note_output_before(&self, offset: i64) {
         self.output_end.fetch_max(offset, SeqCst);
+    }
+
+    pub(crate) fn note_step(&self, offset: i64) {
+        lock(&self.state).step = Some(offset);
+    }
+
+    pub(super) fn step(&self) -> Option<i64> {
+        lock(&self.state).step
     }
 
     pub(super) fn output_end(&self) -> i64 {

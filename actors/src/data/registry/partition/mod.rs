@@ -13,8 +13,8 @@
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
 //! | [`ListenerStart`] | whether the rebalance listener has chosen the start, or may still do so | rebalance listener |
 //!
-//! No part refers to another. The methods in this file, `blocking_inputs.rs`, `starting.rs`, `state.rs` and `transacting.rs`
-//! span several parts.
+//! No part refers to another. The methods in this file, `blocking_inputs.rs`, `redelivering.rs`, `starting.rs`, `state.rs`
+//! and `transacting.rs` span several parts.
 
 mod actor;
 mod blocking_inputs;
@@ -32,6 +32,7 @@ mod outbox;
 mod overtakers;
 mod positions;
 mod problems;
+mod redelivering;
 mod send_spans;
 mod starting;
 pub(super) mod state;
@@ -119,6 +120,8 @@ pub struct OwnedPartition {
     pub(crate) follows_recreation: bool,
     /// The claim began at the target of a seek.
     pub(crate) is_sought: bool,
+    /// The offset that delivery had reached before it returned to the records of a lost buffer, or [`NO_OFFSET`].
+    redelivers_to: i64,
     /// Whether the rebalance listener has chosen where the partition starts. Renewed copies of the claim share it.
     pub(crate) start: Arc<ListenerStart>,
     pub(crate) problems: Problems,
@@ -166,6 +169,7 @@ impl OwnedPartition {
             has_history: false,
             follows_recreation: false,
             is_sought: false,
+            redelivers_to: NO_OFFSET,
             start: Arc::default(),
             problems: Problems::default(),
             actor: PartitionActor::default(),
@@ -287,6 +291,7 @@ impl OwnedPartition {
     pub(crate) fn sought(&self, offset: i64) -> Self {
         let mut sought = self.renewed();
         sought.is_sought = true;
+        sought.redelivers_to = NO_OFFSET;
         sought.actor.set_sought(Some(offset));
         sought.commits.detach();
         sought.lift_failure_halts();

@@ -23,6 +23,13 @@ impl Outbox {
     pub(super) fn take_released(&mut self, end: Option<u64>) -> Taken {
         let taken = self.progress.take(end);
 
+        if self.is_transactional() {
+            let released = self.progress.released();
+            let last_result = taken.numbers.clone().rfind(|number| !released.letters().contains_key(number));
+            let last_input = last_result.and_then(|number| released.input_of(number));
+            self.output_end = self.output_end.max(last_input.map_or(0, |input| input + 1));
+        }
+
         if let Some(spans) = self.spans() {
             spans.taken(&taken);
         }

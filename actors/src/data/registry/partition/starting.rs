@@ -26,7 +26,8 @@ impl OwnedPartition {
             Source::Actor => self.actor.is_sought(self.positions.finished()),
             // A seek replaces the claim a moment before it tells `start`.
             Source::Closure | Source::Listener => {
-                self.start.is_overruled() || (self.is_starting() && self.is_sought)
+                let has_stepped = self.start.step() == Some(self.positions.delivered());
+                self.start.is_overruled() || (self.is_starting() && self.is_sought && !has_stepped)
             }
         };
 
@@ -91,7 +92,7 @@ impl OwnedPartition {
     /// The offset from which no input has had output. Only transactions with `emits_for_repeats` keep track of it.
     pub(crate) fn output_end(&self) -> Option<i64> {
         let is_tracked = self.credit.declaration == Declaration::EmitsForRepeats && self.is_transactional();
-        is_tracked.then(|| self.start.output_end())
+        is_tracked.then(|| self.start.output_end().max(self.positions.with(|outbox| outbox.output_end)))
     }
 
     /// What has happened to the log, unless an offset that the application stores is known to be from afterwards.

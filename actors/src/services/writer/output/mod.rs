@@ -15,7 +15,6 @@ use super::{Buffer, Collector, OutputError, Written, trace_context};
 use crate::data::hazards::Hazard;
 use crate::data::record::Record;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
-use crate::data::start_offset::Declaration;
 use crate::data::traces::{Conventions, SendSpan};
 
 /// Writes records with a member's brokers and security settings. Get it from
@@ -98,6 +97,9 @@ impl Output {
 
         let error = |problem| OutputError::in_span(record.topic(), problem, &span);
         record.check(self.0.record_max_bytes).map_err(error)?;
+
+        // A total can stand for later records than its input.
+        claim.start.note_output_before(claim.positions.delivered());
 
         let staged = self.stage(claim, input.offset(), &span, |progress| {
             progress.emit_total(
@@ -191,14 +193,15 @@ impl Output {
             return Err(OutputProblem::Invalid { why });
         }
 
-        // A seek does not wait for a pulled record that is committed. Its output would be dropped, and never be repeated.
-        if !claim.credit.has_handler && claim.gate.has_ended() && input < claim.commits.committed() {
+        // A seek does not wait for a pulled record that is committed, and nothing repeats that record. So its output must not
+        // wait for the next pull. With explicit acknowledgements or transactions, `stage` refuses it.
+        let is_acknowledged_by_pull = !claim.credit.has_handler && claim.credit.puller.get().is_none();
+        let is_committed =
+            is_acknowledged_by_pull && !claim.is_transactional() && input < claim.commits.committed();
+        if is_committed && claim.gate.has_ended() {
             let why =
                 "the input is committed, and its partition was sought or released; emit before the commit";
             return Err(OutputProblem::Invalid { why });
-        }
-        if claim.credit.declaration == Declaration::EmitsForRepeats {
-            claim.start.note_output_before(input + 1);
         }
 
         let staged = claim.positions.with(|outbox| {
@@ -217,6 +220,9 @@ impl Output {
             let staged = stage(&mut outbox.progress);
             if let Some(spans) = outbox.spans() {
                 spans.staged(span);
+            }
+            if is_committed && staged.is_ok() {
+                outbox.progress.declare_finished(input + 1);
             }
             Some(staged)
         });

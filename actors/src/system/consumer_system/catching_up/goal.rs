@@ -373,8 +373,10 @@ fn wait_for_start_offset(claim: &OwnedPartition) -> Option<Wait> {
             "rebalance listener {listener} may still choose the start of {partition}"
         ))),
         ListenerAnswer::Failed => {
+            // A seek to a stored offset can pass output that is missing.
+            let other_advice = if claim.start.is_required() { "" } else { ", or seek" };
             let why = format!(
-                "rebalance listener {listener} has panicked or stopped before it chose the start; restart the process, or seek"
+                "rebalance listener {listener} has panicked or stopped before it chose the start; restart the process{other_advice}"
             );
             Some(Wait::Failed(CatchUpError::Blocked { partition, why }))
         }

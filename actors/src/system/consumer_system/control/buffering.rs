@@ -4,6 +4,7 @@
 //! successor buffers 150 to 169, and a commit of 170 would lose the first fifty. So the lost buffer still limits commits to
 //! 100, and the next flush has the records from there on delivered again.
 
+use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -64,7 +65,8 @@ impl Offsets {
 }
 
 impl BufferOffsets {
-    /// Notes that this buffer takes `record`. Call this before the record is acknowledged.
+    /// Notes that this buffer has `record`. Call this after you have put the record into the buffer, and before it is
+    /// acknowledged. Otherwise a flush in between could pass for one that has stored it.
     pub fn add<T>(&self, record: &Record<T>) {
         if let Some((claim, _)) = record.source() {
             lock(&self.owner.buffer.unflushed).add(claim, record.offset());
@@ -96,15 +98,11 @@ impl BufferOffsets {
 
             lock(unflushed).begin_flush();
             let mut marks = offsets.mark_positions().await?;
-            // A mark is lower while output is unstored, but the flush covers all that is acknowledged.
-            let flushed_to: Vec<i64> = marks.iter().map(|mark| mark.claim.positions.handled()).collect();
 
             flush().await.map_err(Into::into)?;
+            lock(unflushed).flushed();
 
-            for (mark, flushed_to) in marks.iter_mut().zip(flushed_to) {
-                if mark.has_same_log() {
-                    lock(unflushed).flushed(&mark.claim, flushed_to);
-                }
+            for mark in &mut marks {
                 if let Some(redeliver) = offsets.buffers.limit(mark) {
                     offsets.system().do_send(redeliver);
                 }
@@ -133,19 +131,28 @@ impl Buffers {
     /// The mark must have been taken before, so that each record before it has been added to its buffer.
     fn limit(&self, mark: &mut Mark) -> Option<Redeliver> {
         let marked = mark.offset;
-        let mut redeliver = Redeliver { claim: Arc::clone(&mark.claim), offset: marked, buffers: Vec::new() };
+        let mut redeliver =
+            Redeliver { claim: Arc::clone(&mark.claim), offset: marked, passed: 0..0, buffers: Vec::new() };
+
+        let sought = mark.claim.read_epoch().from;
+        let mut last_before_seek = None;
 
         for buffer in lock(&self.0).iter() {
-            let first = lock(&buffer.unflushed).first_in(&mark.claim);
-            let Some(first) = first.filter(|first| *first < marked) else { continue };
+            let offsets = lock(&buffer.unflushed).offsets_in(&mark.claim);
+            let Some(offsets) = offsets.filter(|offsets| *offsets.start() < marked) else { continue };
+            let first = *offsets.start();
             mark.offset = mark.offset.min(first);
 
+            if first < sought {
+                last_before_seek = last_before_seek.max(Some(*offsets.end()));
+            }
             if buffer.is_lost.load(SeqCst) {
                 redeliver.offset = redeliver.offset.min(first);
                 redeliver.buffers.push(Arc::clone(buffer));
             }
         }
 
+        redeliver.passed = last_before_seek.map_or(0..0, |last| last + 1..sought);
         (!redeliver.buffers.is_empty()).then_some(redeliver)
     }
 }
@@ -156,6 +163,8 @@ impl Buffers {
 struct Redeliver {
     claim: Arc<OwnedPartition>,
     offset: i64,
+    /// The records that a later seek has passed, and that no buffer has. They may be the ones that end each actor.
+    passed: Range<i64>,
     buffers: Vec<Arc<Buffer>>,
 }
 
@@ -186,7 +195,10 @@ impl Handler<Redeliver> for ConsumerSystem {
 
         let parts = Arc::clone(&self.parts);
         ctx.spawn(fut::wrap_future(async move {
-            let outcome = Recovery::new(&parts, claim, Reason::LostBuffer(lost.offset)).run().await;
+            let outcome =
+                Recovery::new(&parts, claim, Reason::LostBuffer { offset: lost.offset, passed: lost.passed })
+                    .run()
+                    .await;
 
             if matches!(outcome, Outcome::Done) {
                 for buffer in &lost.buffers {

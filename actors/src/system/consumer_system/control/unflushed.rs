@@ -1,5 +1,6 @@
 //! The records that one buffer of the application has taken and not stored, as a range of offsets in each partition.
 
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 
 use kafka_troupe_proto::collections::OrderedMap;
@@ -50,21 +51,18 @@ impl Unflushed {
         }
     }
 
-    /// Notes that the flush has stored what the claim had acknowledged before `end` when it began.
-    pub(super) fn flushed(&mut self, claim: &OwnedPartition, end: i64) {
-        let Some(range) = self.0.get_mut(&id_of(claim)) else { return };
-
-        // A record from `end` on may have reached the application's buffer only after the flush had read that.
-        let first_unacknowledged = (range.last >= end).then_some(range.first.max(end));
-
-        match first_unacknowledged.into_iter().chain(range.first_since_flush).min() {
-            Some(first) => range.first = first,
-            None => self.forget(claim),
-        }
+    /// Notes that the flush has stored all that was added before it began.
+    pub(super) fn flushed(&mut self) {
+        self.0.retain(|_, range| {
+            let Some(first) = range.first_since_flush else { return false };
+            range.first = first;
+            true
+        });
     }
 
-    pub(super) fn first_in(&self, claim: &OwnedPartition) -> Option<i64> {
-        self.0.get(&id_of(claim)).map(|range| range.first)
+    /// The first and the last offset of the claim's records.
+    pub(super) fn offsets_in(&self, claim: &OwnedPartition) -> Option<RangeInclusive<i64>> {
+        self.0.get(&id_of(claim)).map(|range| range.first..=range.last)
     }
 
     pub(super) fn forget(&mut self, claim: &OwnedPartition) {

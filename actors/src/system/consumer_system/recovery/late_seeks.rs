@@ -37,7 +37,10 @@ async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
         let Some(claim) = parts.registry.claim_of(&partition, &start) else { return };
 
         if let Some(reason) = reason_to_move(&claim, offset, source) {
+            let is_step = matches!(reason, Reason::Start(target) if target != offset);
+
             match Recovery::new(parts, claim, reason).run().await {
+                Outcome::Done if is_step => continue,
                 Outcome::Done | Outcome::NotBlocking => {}
                 // another recovery has replaced the claim, perhaps for a seek that overrules this offset
                 Outcome::NotOwned => continue,
@@ -69,6 +72,13 @@ fn reason_to_move(claim: &OwnedPartition, offset: i64, source: Source) -> Option
     match claim.decide_start(offset, source) {
         Start::Move => return Some(Reason::Start(offset)),
         Start::Replay => {
+            // The store has 5, the output ends at 10, and 30 is committed. Only 5 to 9 may lose their output, so the commit
+            // returns to 10 first.
+            if let Some(output_end) = claim.output_end().filter(|end| *end < claim.positions.delivered()) {
+                claim.start.note_step(output_end);
+                return Some(Reason::Start(output_end));
+            }
+
             let committed = claim.commits.committed();
             tracing::warn!(%partition, offset, committed, "the stored offset is behind; the output of the records between is dropped");
             return Some(Reason::Replay(offset));

@@ -15,6 +15,7 @@ mod late_seeks;
 mod rejections;
 mod rewinding;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
@@ -36,8 +37,9 @@ pub(super) enum Reason {
     Start(i64),
     /// With transactions: delivery goes back to this offset, but the committed one stays, and repeated output is dropped.
     Replay(i64),
-    /// The application has lost the buffer with its acknowledged records from this offset on. They are delivered again.
-    LostBuffer(i64),
+    /// The application has lost the buffer with its acknowledged records from `offset` on. They are delivered again, except
+    /// those that a seek has `passed`.
+    LostBuffer { offset: i64, passed: Range<i64> },
     /// One record is not delivered again. All other unsettled records are.
     GiveUp(BlockingInput, GiveUpKind),
     /// The seek of a pulled stream has failed after it closed the claim. The unsettled records are delivered again.
@@ -157,7 +159,7 @@ impl<'a> Recovery<'a> {
             | Reason::SeekOrSkip(_)
             | Reason::Start(_)
             | Reason::Replay(_)
-            | Reason::LostBuffer(_)
+            | Reason::LostBuffer { .. }
             | Reason::GiveUp(..)
             | Reason::Redelivery => {
                 let held_from = self.held_from();
@@ -210,7 +212,7 @@ impl<'a> Recovery<'a> {
     async fn replace(&self) -> Option<Outcome> {
         match &self.reason {
             Reason::Seek(offset) | Reason::SeekOrSkip(offset) | Reason::Start(offset) => {
-                self.seek(*offset).await
+                self.seek(self.claim.seek_target(*offset)).await
             }
             Reason::Replay(offset) => {
                 let copy = self.claim.renewed();
@@ -222,7 +224,9 @@ impl<'a> Recovery<'a> {
                 tracing::info!(target: log_target::SEEKING, %partition, old, new = offset, why = "replay", "position set");
                 self.install(copy, Outcome::Done)
             }
-            Reason::LostBuffer(offset) => self.install(self.claim.moved(*offset), Outcome::Done),
+            Reason::LostBuffer { offset, passed } => {
+                self.install(self.claim.redelivering(*offset, passed.clone()), Outcome::Done)
+            }
             Reason::GiveUp(record, kind) => self.give_up(record, kind).await,
             Reason::Abort if self.parts.is_stopping() => None,
             Reason::Abort => {

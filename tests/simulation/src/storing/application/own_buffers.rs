@@ -85,8 +85,8 @@ impl Handler<Record> for OwnBuffer {
         self.panic_sometimes(&record);
         self.process.emit(&record)?;
 
+        self.records.borrow_mut().push(record.clone());
         self.offsets.add(&record);
-        self.records.borrow_mut().push(record);
         Ok(())
     }
 }

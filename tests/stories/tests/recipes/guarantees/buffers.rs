@@ -65,8 +65,8 @@ impl Handler<Record> for Buffer {
     type Result = HandlerResult;
 
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-        self.offsets.add(&record);
         self.rows.borrow_mut().push(Row::of(&record));
+        self.offsets.add(&record);
         Ok(())
     }
 }

@@ -78,6 +78,7 @@ impl Outbox {
             uncommitted_letters,
             letter_waits,
             totals_discarded_up_to: None,
+            output_end: 0,
             has_discarded_total: false,
             is_out_of_room: false,
             replacements,

@@ -80,6 +80,8 @@ pub(crate) struct Outbox {
     pub(crate) letter_waits: LetterWaits,
     /// An operator has given up the rejected totals that hold the commit at this position, or before it.
     totals_discarded_up_to: Option<i64>,
+    /// With transactions: the offset after the last input whose output the writer has taken, from this claim or its originals.
+    pub(super) output_end: i64,
     /// A rejected total of this claim is left out of its transaction.
     has_discarded_total: bool,
     /// The partition's output leaves no room for more, or cannot be stored.
@@ -193,6 +195,7 @@ impl Outbox {
             uncommitted_letters: Vec::new(),
             letter_waits: LetterWaits::default(),
             totals_discarded_up_to: None,
+            output_end: 0,
             has_discarded_total: false,
             is_out_of_room: false,
             replacements: OrderedMap::new(),
@@ -213,6 +216,7 @@ impl Outbox {
         renewed.abort_cause.clone_from(&self.abort_cause);
         renewed.replacements.clone_from(&self.replacements);
         renewed.totals_discarded_up_to = self.totals_discarded_up_to;
+        renewed.output_end = self.output_end;
         renewed
     }
 
