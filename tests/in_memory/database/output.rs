@@ -268,7 +268,7 @@ fn the_declaration_is_refused_where_no_commit_shows_the_stored_output() {
     };
 
     on_brokers(async |cluster| {
-        assert_mentions(&refusal(cluster, &[NO_AUTO_COMMIT]).await, &["commit_after"])
+        assert_mentions(&refusal(cluster, &[NO_AUTO_COMMIT]).await, &["commit_after"]);
     });
     run_in(Group::None, async |cluster| assert_mentions(&refusal(cluster, &[]).await, &["join a group"]));
     run_in(Group::Share, async |cluster| assert_mentions(&refusal(cluster, &[]).await, &["Record::id"]));

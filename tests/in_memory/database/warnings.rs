@@ -133,7 +133,7 @@ impl Handler<Record> for Ticking {
             self.claim.defer(&record);
         }
         ctx.run_later(secs(1), |this, _| {
-            this.claim.emit(&this.output, Outgoing::to(OUT).value("total")).unwrap()
+            this.claim.emit(&this.output, Outgoing::to(OUT).value("total")).unwrap();
         });
         Ok(())
     }

@@ -167,7 +167,7 @@ mod tests {
             let row = |number| OffsetRow::new("new", &TopicPartition::new("t", number), None);
             let rows = (0..300).map(|number| OffsetRow { new_offset: Some(5), ..row(number) }).collect();
             let (found, refusals, written) = Default::default();
-            let plan = Plan { group: "new".to_owned(), found, rows, refusals, written };
+            let plan = Plan { group: "new".to_owned(), found, rows, refusals, warnings: Vec::new(), written };
             assert!(set(admin, &plan, &mut Written::default()).await);
             assert_eq!(admin.offsets("new").await.unwrap().len(), 300);
         });
