@@ -1,6 +1,7 @@
 //! The lease's clocks and the wall clock. Timers use [`tokio::time::Instant`], which a test may pause. On request
 //! (feature `testkit`) these clocks follow that one. Read time only through them, or paused tests measure real time.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
 use super::platform;
@@ -33,6 +34,21 @@ impl std::ops::Add<Duration> for Tick {
 
     fn add(self, span: Duration) -> Self {
         Self(self.0.saturating_add(nanos(span)))
+    }
+}
+
+/// A [`Tick`] that threads share without a lock. It orders no other memory.
+#[derive(Debug, Default)]
+pub(crate) struct SharedTick(AtomicU64);
+
+impl SharedTick {
+    #[inline]
+    pub(crate) fn get(&self) -> Tick {
+        Tick(self.0.load(Relaxed))
+    }
+
+    pub(crate) fn set(&self, tick: Tick) {
+        self.0.store(tick.0, Relaxed);
     }
 }
 

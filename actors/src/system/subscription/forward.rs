@@ -62,7 +62,7 @@ pub(super) fn to<M: Forwarded>(
         // much slower path from 1 KB on.
         let reply = {
             let sending = pin!(mailer.send(&sender, message));
-            judge.actor.probe.watch(sending, call.is_alone()).await
+            judge.actor.probe.watch(sending, call.began, call.is_alone()).await
         };
 
         match reply {

@@ -327,6 +327,7 @@ pub(crate) struct AdmittedCall {
     isolation: Arc<Isolation>,
     record: CalledRecord,
     slot: usize,
+    pub(crate) began: Tick,
     /// The value of [`State::unanswered`] when the call began.
     unanswered_before: u64,
     is_answered: bool,
@@ -335,7 +336,8 @@ pub(crate) struct AdmittedCall {
 impl AdmittedCall {
     #[inline]
     fn new(isolation: Arc<Isolation>, state: &State, record: CalledRecord, slot: usize) -> Self {
-        Self { isolation, record, slot, unanswered_before: state.unanswered, is_answered: false }
+        let began = state.running[slot];
+        Self { isolation, record, slot, began, unanswered_before: state.unanswered, is_answered: false }
     }
 
     /// What is known against the call's record.

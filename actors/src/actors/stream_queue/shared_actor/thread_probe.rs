@@ -18,7 +18,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-use crate::base::clock::{self, Tick};
+use crate::base::clock::{self, SharedTick, Tick};
 use crate::base::sync::lock;
 use crate::base::tasks;
 
@@ -38,7 +38,11 @@ thread_local! {
 
 /// The probes of one actor's thread.
 #[derive(Default)]
-pub(crate) struct ThreadProbe(Mutex<State>);
+pub(crate) struct ThreadProbe {
+    state: Mutex<State>,
+    /// No call before this time leads to a probe, so it needs no lock. Written under the lock.
+    quiet_until: SharedTick,
+}
 
 #[derive(Default)]
 struct State {
@@ -65,15 +69,17 @@ enum ReplyThread {
 
 impl ThreadProbe {
     /// Waits for the reply to a message. That reply spawns a probe from time to time, and always if the call is alone.
+    #[inline]
     pub(crate) fn watch<F: Future>(
         self: &Arc<Self>,
         mut reply: Pin<&mut F>,
+        began: Tick,
         is_alone: bool,
     ) -> impl Future<Output = F::Output> {
         if is_alone {
-            lock(&self.0).last_thread = ReplyThread::Unseen;
+            self.set_last_thread(ReplyThread::Unseen);
         }
-        let is_probed = is_alone || self.take_due();
+        let is_probed = is_alone || (began >= self.quiet_until.get() && self.take_due());
         let sent = is_probed.then(clock::tick);
 
         poll_fn(move |task| {
@@ -86,9 +92,10 @@ impl ThreadProbe {
         })
     }
 
+    #[cold]
     fn take_due(&self) -> bool {
         let now = clock::tick();
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
 
         // Each reply of a pool may be the last of its thread.
         if !matches!(state.last_thread, ReplyThread::Runtime(_)) && !clock::is_paused() {
@@ -99,7 +106,15 @@ impl ThreadProbe {
         if is_due {
             state.next_due = now + INTERVAL;
         }
+
+        self.quiet_until.set(state.next_due);
         is_due
+    }
+
+    fn set_last_thread(&self, thread: ReplyThread) {
+        let mut state = lock(&self.state);
+        state.last_thread = thread;
+        self.quiet_until.set(Tick::default());
     }
 
     /// Waits until the end that has dropped a message is over. `is_alone` means that a record's retry is at stake.
@@ -113,7 +128,7 @@ impl ThreadProbe {
             return;
         }
 
-        let last_thread = lock(&self.0).last_thread.clone();
+        let last_thread = lock(&self.state).last_thread.clone();
         match last_thread {
             ReplyThread::Unseen if is_alone => sleep(UNSEEN_END).await,
             ReplyThread::Unseen | ReplyThread::Pool => {
@@ -131,7 +146,7 @@ impl ThreadProbe {
         loop {
             sleep(UNWINDING).await;
 
-            if Arc::strong_count(&lock(&self.0).unwinding) == 1 {
+            if Arc::strong_count(&lock(&self.state).unwinding) == 1 {
                 return;
             }
         }
@@ -139,21 +154,21 @@ impl ThreadProbe {
 
     /// Whether the actor's thread has not come to a probe in time.
     pub(crate) fn is_overdue(&self) -> bool {
-        lock(&self.0).spawned.is_some_and(|spawned| clock::tick().since(spawned) >= INTERVAL)
+        lock(&self.state).spawned.is_some_and(|spawned| clock::tick().since(spawned) >= INTERVAL)
     }
 
     pub(super) fn forget(&self) {
-        lock(&self.0).spawned = None;
+        lock(&self.state).spawned = None;
     }
 
     /// Notes this thread, and spawns a probe on it. A pool's thread has no runtime, and so has nothing else to run.
     fn spawn_here(self: &Arc<Self>, sent: Tick) {
         let runtime = Handle::try_current().ok();
-        lock(&self.0).last_thread = runtime.clone().map_or(ReplyThread::Pool, ReplyThread::Runtime);
+        self.set_last_thread(runtime.clone().map_or(ReplyThread::Pool, ReplyThread::Runtime));
 
         let Some(runtime) = runtime else {
             if thread::panicking() {
-                let unwinding = Arc::clone(&lock(&self.0).unwinding);
+                let unwinding = Arc::clone(&lock(&self.state).unwinding);
                 let _ = UNWINDING_FOR.try_with(|actors| actors.borrow_mut().push(unwinding));
             }
             return;
@@ -162,7 +177,7 @@ impl ThreadProbe {
             return;
         }
 
-        lock(&self.0).spawned.get_or_insert(sent);
+        lock(&self.state).spawned.get_or_insert(sent);
 
         let probe = Arc::clone(self);
         tasks::spawn_on(&runtime, async move {
