@@ -159,7 +159,7 @@ impl Core {
             if latest > recorded && before.is_some_and(|before| is_reinstated(topic, before)) {
                 *recorded = *latest;
                 if let Some(claim) = registry.committable_one(partition) {
-                    claim.commits.forget_in_zookeeper();
+                    claim.topic_reinstated();
                 }
             }
 

@@ -184,6 +184,13 @@ impl OwnedPartition {
         is_busy && state.has_committed_open_records
     }
 
+    /// Whether the record at `offset` is committed, in a stream without transactions whose pulls acknowledge.
+    #[inline]
+    pub(crate) fn is_pulled_and_committed(&self, offset: i64) -> bool {
+        let is_acknowledged_by_pull = !self.credit.has_handler && self.credit.puller.get().is_none();
+        is_acknowledged_by_pull && !self.is_transactional() && offset < self.commits.committed()
+    }
+
     /// Whether a record before `offset` is open while the application has tokens that may acknowledge it.
     pub(super) fn expects_token_before(&self, offset: i64) -> bool {
         let first_open = self.positions.with(|outbox| outbox.first_open());

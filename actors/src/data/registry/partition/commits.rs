@@ -170,7 +170,7 @@ impl Commits {
     }
 
     /// Makes the next commit write ZooKeeper even if its offset is unchanged.
-    pub(crate) fn forget_in_zookeeper(&self) {
+    pub(super) fn forget_in_zookeeper(&self) {
         lock(&self.stored).zookeeper = NO_OFFSET;
     }
 

@@ -25,7 +25,7 @@ struct Evidence {
     reset: Option<AnnouncedReset>,
     positions_of: PositionsOf,
     /// Where the partition stood in the topic that the claim has last left, in case its id returns.
-    left: Option<LeftTopic>,
+    left: Option<Box<LeftTopic>>,
 }
 
 /// The topic to which a claim's positions belong.
@@ -127,7 +127,7 @@ impl CommitEvidence {
             PositionsOf::Unknown => None,
         };
 
-        let found = match evidence.left {
+        let found = match evidence.left.as_deref() {
             _ if current == Some(topic) => position,
             Some(left) if left.topic == topic => left.position,
             _ => return None,
@@ -154,7 +154,7 @@ impl CommitEvidence {
 
     /// Takes over the position that an earlier claim had in `topic`.
     pub(crate) fn inherit_position(&self, topic: TopicIdentity, position: i64) {
-        lock(&self.0).left = Some(LeftTopic { topic, position });
+        lock(&self.0).left = Some(Box::new(LeftTopic { topic, position }));
     }
 
     /// Whether the claim extends to the current topic of its name. Under KIP-848, a recreated topic needs a new claim.
@@ -201,7 +201,7 @@ impl CommitEvidence {
 
         let mut evidence = lock(&self.0);
         if let PositionsOf::Earlier(topic) = std::mem::take(&mut evidence.positions_of) {
-            evidence.left = Some(LeftTopic { topic, position: old });
+            evidence.left = Some(Box::new(LeftTopic { topic, position: old }));
         }
 
         evidence.epochs = LeaderEpochs::at(offset, epoch);

@@ -391,6 +391,11 @@ impl OwnedPartition {
         self.commits.incarnation.advance();
     }
 
+    /// Notes that the topic's id counts again, after the group had recorded another. The next commit rewrites the offset.
+    pub(crate) fn topic_reinstated(&self) {
+        self.commits.forget_in_zookeeper();
+    }
+
     /// Restarts delivery at the acknowledged position, or returns `false` if a reason to halt remains. No handler may
     /// hold a record of the partition.
     pub(crate) fn restart_delivery(&self) -> bool {

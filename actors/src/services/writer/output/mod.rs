@@ -195,9 +195,7 @@ impl Output {
 
         // A seek does not wait for a pulled record that is committed, and nothing repeats that record. So its output must not
         // wait for the next pull. With explicit acknowledgements or transactions, `stage` refuses it.
-        let is_acknowledged_by_pull = !claim.credit.has_handler && claim.credit.puller.get().is_none();
-        let is_committed =
-            is_acknowledged_by_pull && !claim.is_transactional() && input < claim.commits.committed();
+        let is_committed = claim.is_pulled_and_committed(input);
         if is_committed && claim.gate.has_ended() {
             let why =
                 "the input is committed, and its partition was sought or released; emit before the commit";
