@@ -13,6 +13,8 @@
 //! | `on_assigned`, listener | `stores_offsets` | Yes | Stays | Moves |
 //! | `on_assigned`, listener | `emits_for_repeats` | No | Stays | Moves |
 //! | `on_assigned`, listener | `emits_for_repeats` | Yes | Stays | Replays |
+//!
+//! In the last row, the partition moves to 70 instead if no record from there on has had output.
 
 use std::fmt;
 

@@ -2,7 +2,8 @@
 //!
 //! Troupe writes this node for groups that get metadata from brokers (`bootstrap.servers`). It lists one topic id per
 //! line, the current one first. A cluster never reuses an id, so a member that sees one of the later ids has stale
-//! metadata, unless the member that recorded the first had. Topics of another cluster are detected beforehand, by the [`cluster_id`](super::cluster_id).
+//! metadata, unless the first id was itself recorded from stale metadata.
+//! Topics of another cluster are detected beforehand, by the [`cluster_id`](super::cluster_id).
 //!
 //! When the topic is recreated, its new id is prepended, and offsets committed before that transaction belong to a
 //! deleted topic. Creating the node does not invalidate older offsets, because members that do not record ids may have

@@ -15,8 +15,9 @@
 //! | `bridge/` | Both back ends above, the stage of the move | Those of ZooKeeper, and the actions of `Bridge` |
 //! | `groupless.rs` | A chosen partition that is missing | Read the topics, and grant their partitions |
 //!
-//! Before the member first registers, `security.rs` and `requirements.rs` check that the brokers suit its settings and its
-//! subscriptions. `events.rs` counts the machine's inputs by cause.
+//! Before the member first registers, `security.rs` checks that the brokers suit its settings, and `requirements.rs` warns if
+//! they lack what a subscription may need. `topic_ids.rs` tells a recreated topic from a stale broker. `events.rs` counts the
+//! machine's inputs by cause.
 //!
 //! A further kind of group is one more module that implements `Backend`, and one more arm in `backend::choose`.
 //!
@@ -29,8 +30,9 @@
 //!   owner nodes or which grant the session has, and continues from there ([`Machine::adopt`]).
 //! - *The core talks to*: `TopicMetadata` (topics and brokers, with `bootstrap.servers`), `OffsetCommitter` (positions,
 //!   final commit), `FetcherManager` (start, stop, brokers, recreated topics), `StreamQueue` (discard chunks),
-//!   brokers (the group's offsets), the application's [listener](crate::rebalance_listener). With rebalance closures, a
-//!   partition starts halted, and the `ConsumerSystem` ends that halt when `on_assigned` has succeeded.
+//!   brokers (the group's offsets, the check of a topic id), the application's [listener](crate::rebalance_listener). With
+//!   rebalance closures, or a listener that supplies stored offsets, a partition starts halted. The `ConsumerSystem` ends
+//!   that halt when the partition is at its start offset.
 //! - *The back ends talk to*: `ZkSession` (all znodes), `GroupSession` (subscription, completed revocations),
 //!   `OffsetCommitter` (a bridge's tags, commits for the lease), `TopicMetadata` (which topics to poll); brokers (log
 //!   ends, to verify the cluster of a group that has recorded none; for a bridge, the members of the broker group).

@@ -24,6 +24,9 @@
 //! automatic. That wait ends with the listener's late seek or reply, or with a seek through the member's handle. After a
 //! panic no reply can come, so restart the process.
 //!
+//! If the application has declared that it stores offsets, every start waits like that, unless the partition has an actor
+//! of its own. A job waits for a late listener too, and fails if the listener fails at the job's shutdown.
+//!
 //! The failure is logged and counted in the [status](kafka_troupe_proto::schemas::status::v1::RebalanceListener). (In the
 //! old consumer, an exception failed the rebalance attempt after ownership was taken.) An actix `Supervisor` can restart a
 //! stopped listener. A listener must not wait for the member to finish a rebalance or to shut down, because both wait for

@@ -194,7 +194,7 @@ impl Output {
         }
 
         // A seek does not wait for a pulled record that is committed, and nothing repeats that record. So its output must not
-        // wait for the next pull. With explicit acknowledgements or transactions, `stage` refuses it.
+        // wait for the next pull. With explicit acknowledgements or transactions, `Progress` refuses such output.
         let is_committed = claim.is_pulled_and_committed(input);
         if is_committed && claim.gate.has_ended() {
             let why =

@@ -293,8 +293,9 @@ impl ConsumerHandle {
     ///
     /// While the partition waits for a listener's actor, the seek returns at once and sets where it starts, like
     /// [`BeforeStartingPartitions::seek`](crate::rebalance_listener::BeforeStartingPartitions::seek). A partition that
-    /// waits for [`on_assigned`](crate::system::consumer_system::Builder::on_assigned) keeps waiting, and the closure's start offset takes precedence,
-    /// with a warning. After [`emits_for_repeats`](crate::system::consumer_system::Builder::emits_for_repeats), the seek does.
+    /// waits for [`on_assigned`](crate::system::consumer_system::Builder::on_assigned) keeps waiting, and the closure's
+    /// start offset takes precedence, with a warning. After
+    /// [`emits_for_repeats`](crate::system::consumer_system::Builder::emits_for_repeats), the seek does.
     ///
     /// # Errors
     /// Returns [`SeekError`] if this member does not own the partition, `offset` is negative, or the position could not

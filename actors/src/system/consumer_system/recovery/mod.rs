@@ -1,7 +1,7 @@
 //! Replaces a partition's claim, so that the chunks, calls and receipts of the old claim have no further effect.
 //!
-//! A seek, a skip, rejected output, an operator's action, an aborted transaction and the restart of a stream all take the
-//! same steps:
+//! A seek, a skip, rejected output, an operator's action, an aborted transaction, a start offset, a lost buffer and the
+//! restart of a stream all take the same steps:
 //!
 //! 1. **Close** the claim, so that no further record is delivered.
 //! 2. **Drain** it: wait for the calls that are running, and for their output.

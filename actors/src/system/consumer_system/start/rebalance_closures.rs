@@ -36,7 +36,9 @@ impl Builder {
     ///
     /// With automatic commits, a start offset is committed before its partition starts, even if it is lower than the
     /// committed one. `auto.offset.reset` applies to an offset that is out of range. The offset also overrules a
-    /// [seek](crate::ConsumerHandle::seek) during the call, with a warning. **If the offsets are stored ones and the handlers emit**, also call
+    /// [seek](crate::ConsumerHandle::seek) during the call, with a warning.
+    ///
+    /// **If the offsets are stored ones and the handlers emit**, also call
     /// [`emits_for_repeats`](Self::emits_for_repeats), or a crash can lose output.
     ///
     /// The three rebalance closures share a thread, and their futures need not be `Send`. They work under tokio and actix, and
