@@ -1,7 +1,8 @@
 //! # ShareFetcher: the share session of one subscription with one broker
 //!
 //! - *Mailbox*: requests [`Assign`], [`Close`]; events [`Finished`], [`RoomFreed`].
-//! - *State*: the connection with its session, the assigned partitions, and the locks and known gaps (`holdings.rs`).
+//! - *State*: the connection with its session, the assigned partitions (`partitions.rs`), and the locks and known gaps
+//!   (`holdings.rs`).
 //! - *Supervision*: the `ShareSession` starts another after a panic. The locks end with the connection.
 //! - *Talks to*: its broker, and the backlog, from which it reserves room before each fetch. It also tells the backlog
 //!   what its probes have found, and which results the broker has confirmed.
@@ -12,30 +13,28 @@
 //! * A broker begins a fetch at the partition whose index is the epoch modulo their number. If the step between two
 //!   fetches shared a factor with that number, a backlog could starve some partitions, so a further request then adds
 //!   an epoch.
-//! * A *probe* fetches one record from partitions whose next one may be near its delivery limit. A *gap fetch* also
-//!   asks for offsets that compaction has emptied. One limit covers all partitions of a fetch, so each of these names
-//!   only the partitions that need it ([`FetchPlan`]).
 //! * A broker releases a session's locks when its connection closes. The connection is therefore never pooled. It logs in
 //!   again in place, or passes its session to a new one (`handover.rs`).
 
+mod failure_streak;
 #[cfg(feature = "sasl")]
 mod handover;
 mod holdings;
+mod partitions;
 mod unpack;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
 use bytes::BytesMut;
+use kafka_troupe_proto::ErrorCode;
 use kafka_troupe_proto::kafka::share_fetch::{
     Acknowledgements, PartitionId, Refusal, ShareAcknowledgeRequest, ShareFetchRequest, ShareResponse,
     ShareSession,
 };
 use kafka_troupe_proto::schemas::status::v1::Broker;
-use kafka_troupe_proto::share::{Crossing, Portion, Risk, Throttle};
-use kafka_troupe_proto::{ErrorCode, TopicPartition};
+use kafka_troupe_proto::share::{Portion, Risk, Throttle};
 use tokio::sync::oneshot;
 
 use super::backlog::RoomFreed;
@@ -44,13 +43,14 @@ use super::{Member, Phase, now};
 use crate::base::actor_meter::ActorMeter;
 use crate::base::failure_log::log_failure;
 use crate::base::mailbox::{Address, metered};
-use crate::base::retry::backoff;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::BrokerConnection;
 use crate::clients::brokers::{Acl, BrokerAddress};
 use crate::data::record::locked::{Finished, Memory};
 use crate::data::throttling::Throttling;
+use failure_streak::FailureStreak;
 use holdings::HeldLocks;
+use partitions::{FetchPlan, NamedPartitions, Partitions, Purpose};
 
 /// How often an idle fetcher checks its connection, its renewals and its backoffs.
 const TICK: Duration = Duration::from_millis(100);
@@ -65,7 +65,6 @@ const WHOLE_BATCHES_FROM: usize = 2_000;
 const SPARE_BYTES: usize = 32 << 10;
 /// The time without records after which a session frees its buffer.
 const FREE_BUFFER_AFTER: Duration = Duration::from_secs(1);
-const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Replaces the fetcher's partitions. Locks in other partitions are kept until their records are finished.
 #[derive(Default, Message)]
@@ -73,7 +72,7 @@ const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
 pub(super) struct Assign {
     /// `None` if the broker leads none of the member's partitions.
     pub(super) broker: Option<BrokerAddress>,
-    pub(super) partitions: BTreeMap<PartitionId, TopicPartition>,
+    pub(super) partitions: NamedPartitions,
 }
 
 /// Sends the last acknowledgements, releases the unfinished records and closes the session.
@@ -89,7 +88,7 @@ struct SessionConnection {
     /// The epoch of the last fetch that was not a gap fetch.
     fetch_epoch: i32,
     /// The partitions of the session.
-    partitions: BTreeMap<PartitionId, TopicPartition>,
+    partitions: NamedPartitions,
 }
 
 impl SessionConnection {
@@ -111,49 +110,10 @@ impl SessionConnection {
     }
 }
 
-/// What the next fetch is for, and the partitions that it names.
-struct FetchPlan {
-    purpose: Purpose,
-    partitions: BTreeSet<PartitionId>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
-    Usual,
-    /// Takes a single record from partitions whose next one may be near its delivery limit.
-    Probe,
-    /// Also asks for offsets of one partition that are known to have no record.
-    GapFetch(Crossing),
-}
-
-impl Purpose {
-    fn gap(self) -> Option<Crossing> {
-        match self {
-            Self::GapFetch(gap) => Some(gap),
-            Self::Usual | Self::Probe => None,
-        }
-    }
-}
-
 enum Request {
     Fetch(ShareFetchRequest, Purpose),
     Acknowledge(ShareAcknowledgeRequest),
     Renew(ShareAcknowledgeRequest),
-}
-
-/// What can fail, and then has a backoff of its own.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum FailureScope {
-    Connection,
-    Partition(PartitionId),
-}
-
-#[derive(Default)]
-struct FailureStreak {
-    /// The failures in a row.
-    count: u32,
-    /// The end of the backoff.
-    retry_at: Duration,
 }
 
 /// A timer that calls [`ShareFetcher::advance`].
@@ -168,14 +128,17 @@ pub(crate) struct ShareFetcher {
     member: Arc<Member>,
     /// The broker's id.
     id: i32,
-    assigned: Assign,
+    /// `None` if the broker leads none of the member's partitions.
+    address: Option<BrokerAddress>,
+    partitions: Partitions,
     /// `None` without a connection, and while a request has it.
     open: Option<Box<SessionConnection>>,
     /// A request or an attempt to connect is in flight.
     is_busy: bool,
     locks: HeldLocks,
     throttle: Throttle,
-    failures: BTreeMap<FailureScope, FailureStreak>,
+    /// `None` unless the last request or attempt to connect has failed.
+    connection_failures: Option<FailureStreak>,
     /// The most bytes that one partition had in the last response with records.
     largest_partition_bytes: usize,
     /// When a fetch last brought records.
@@ -202,13 +165,14 @@ impl ShareFetcher {
 
             Self {
                 locks: HeldLocks::new(Arc::clone(&member), slot.inbox()),
+                partitions: Partitions::new(Arc::clone(&member), id),
                 member,
                 id,
-                assigned: Assign::default(),
+                address: None,
                 open: None,
                 is_busy: false,
                 throttle: Throttle::default(),
-                failures: BTreeMap::new(),
+                connection_failures: None,
                 largest_partition_bytes: 0,
                 acquired_at: Duration::ZERO,
                 gathers_until: Duration::ZERO,
@@ -302,8 +266,8 @@ impl ShareFetcher {
         if self.closing.is_some() {
             return ctx.stop();
         }
-        let Some(broker) = self.assigned.broker.clone() else { return };
-        if !self.may_try(FailureScope::Connection, now()) {
+        let Some(broker) = self.address.clone() else { return };
+        if self.connection_failures.as_ref().is_some_and(|streak| streak.is_backing_off(now())) {
             return;
         }
 
@@ -333,7 +297,7 @@ impl ShareFetcher {
             buffer: BytesMut::new(),
             session,
             fetch_epoch: 0,
-            partitions: BTreeMap::new(),
+            partitions: NamedPartitions::new(),
         }));
 
         // The problem ends here and not with the first response, because handlers without room cause no fetch.
@@ -351,7 +315,7 @@ impl ShareFetcher {
             return Some(Request::Renew(open.acknowledge_request(renewals)));
         }
 
-        if self.locks.machine.is_empty() && (self.closing.is_some() || self.assigned.broker.is_none()) {
+        if self.locks.machine.is_empty() && (self.closing.is_some() || self.address.is_none()) {
             open.session.epoch = ShareSession::CLOSE;
             let close = ShareAcknowledgeRequest {
                 session: open.session.clone(),
@@ -369,8 +333,8 @@ impl ShareFetcher {
         // A throttling broker reads no request for a while. A lock's deadline counts from when its fetch is sent, so a
         // fetch that is sent during that time would get shorter locks.
         let is_throttled = now < self.throttle.next_fetch() || !open.connection.deaf_for().is_zero();
-        let wanted = if is_throttled { BTreeSet::new() } else { self.wanted(now) };
-        let plan = self.plan(wanted, now);
+        let plan =
+            if is_throttled { FetchPlan::default() } else { self.partitions.plan(&self.locks.gaps, now) };
         self.member.backlog.set_probing(self.id, plan.purpose == Purpose::Probe);
 
         // The fetch cannot carry the acknowledgements of partitions that it does not name, so those go first.
@@ -407,30 +371,6 @@ impl ShareFetcher {
         Request::Acknowledge(open.acknowledge_request(partitions))
     }
 
-    /// The partitions that may be fetched now.
-    fn wanted(&self, now: Duration) -> BTreeSet<PartitionId> {
-        self.assigned
-            .partitions
-            .iter()
-            .filter(|(id, _)| self.may_try(FailureScope::Partition(**id), now))
-            .filter(|(_, key)| self.member.backlog.wants(key))
-            .map(|(id, _)| *id)
-            .collect()
-    }
-
-    fn plan(&self, wanted: BTreeSet<PartitionId>, now: Duration) -> FetchPlan {
-        let needs_probe = |id: &&PartitionId| self.member.backlog.needs_probe(&self.assigned.partitions[*id]);
-        let unprobed: BTreeSet<_> = wanted.iter().filter(needs_probe).copied().collect();
-        if !unprobed.is_empty() {
-            return FetchPlan { purpose: Purpose::Probe, partitions: unprobed };
-        }
-
-        match self.locks.gaps.next(&wanted, now) {
-            Some(gap) => FetchPlan { purpose: Purpose::GapFetch(gap), partitions: [gap.partition].into() },
-            None => FetchPlan { purpose: Purpose::Usual, partitions: wanted },
-        }
-    }
-
     /// Makes the planned fetch, with the acknowledgements of its partitions.
     fn fetch(
         &mut self,
@@ -463,7 +403,7 @@ impl ShareFetcher {
         self.finished_at = None;
 
         let forgotten = open.partitions.keys().filter(|id| !wanted.contains(id)).copied().collect();
-        open.partitions = wanted.iter().map(|id| (*id, self.assigned.partitions[id].clone())).collect();
+        open.partitions = self.partitions.named(plan);
         if gap.is_none() {
             open.fetch_epoch = open.session.epoch;
         }
@@ -520,7 +460,7 @@ impl ShareFetcher {
         let lock_duration = Duration::from_millis(response.lock_ms.try_into().unwrap_or_default());
         self.apply_acknowledgements(request, &response, lock_duration, now);
 
-        if self.failures.remove(&FailureScope::Connection).is_some() {
+        if self.connection_failures.take().is_some() {
             self.member.set_problem(Subject::Broker(self.id), None);
         }
 
@@ -533,7 +473,7 @@ impl ShareFetcher {
                 self.member.state().lock_duration = Some(lock_duration);
             }
             if *purpose == Purpose::Probe {
-                self.probed(&open, &response);
+                self.partitions.note_probe(&open.partitions, &response);
             }
             self.fetched(&open, fetch, response, now.saturating_sub(sent));
         }
@@ -570,28 +510,6 @@ impl ShareFetcher {
             let refusal = results.iter().find_map(|result| result.as_ref().err());
             let problem = if has_unsent { refusal.map(ToString::to_string) } else { None };
             self.member.set_problem(Subject::Acknowledgements(self.id), problem);
-        }
-    }
-
-    /// Notes the partitions that need no further probe: the one that has delivered a record of low risk, or all that have
-    /// nothing to deliver.
-    fn probed(&self, open: &SessionConnection, response: &ShareResponse) {
-        let delivered = response.partitions.iter().find_map(|partition| {
-            let (_, delivery) = partition.acquired.first()?;
-            Some((partition.id, delivery.unsigned_abs()))
-        });
-
-        if let Some((id, delivery)) = delivered {
-            let risk = self.member.state().settings.risk(delivery);
-            if risk == Risk::Low {
-                self.member.backlog.probed(open.partitions.get(&id));
-            }
-        } else if response.throttle_ms == 0 {
-            // A throttled response is empty whatever the partitions have, so only this one shows anything.
-            let has_failed =
-                |id| response.partitions.iter().any(|found| found.id == id && found.fetched.is_err());
-            let empty = open.partitions.iter().filter(|(id, _)| !has_failed(**id));
-            self.member.backlog.probed(empty.map(|(_, key)| key));
         }
     }
 
@@ -644,11 +562,14 @@ impl ShareFetcher {
         for partition in response.partitions {
             let Some(key) = open.partitions.get(&partition.id) else { continue };
             if let Err(refusal) = &partition.fetched {
-                self.partition_failed(partition.id, key, refusal);
+                self.locks.step(|locks, changes| locks.fetch_failed(partition.id, refusal, changes));
+
+                let why = self.explain(refusal, &key.topic);
+                self.partitions.note_failure(partition.id, key, why);
             }
             runs.extend(self.locks.acquire(key, partition, memory));
         }
-        self.end_partition_failures(open, now);
+        self.partitions.end_failures(&open.partitions, now);
 
         if runs.iter().any(|run| run.lock.risk > Risk::Low) {
             self.throttle.postpone_recovery(now);
@@ -672,29 +593,6 @@ impl ShareFetcher {
         });
     }
 
-    fn partition_failed(&mut self, id: PartitionId, key: &TopicPartition, refusal: &Refusal) {
-        self.locks.step(|locks, changes| locks.fetch_failed(id, refusal, changes));
-
-        let why = self.explain(refusal, &key.topic);
-        self.failed(FailureScope::Partition(id), Subject::Fetch(self.id, key.clone()), why);
-    }
-
-    /// Ends the failures of the session's partitions that have not just begun a backoff.
-    ///
-    /// The response cannot be used for this, because it omits the partitions that have nothing to report.
-    fn end_partition_failures(&mut self, open: &SessionConnection, now: Duration) {
-        for (id, key) in &open.partitions {
-            let scope = FailureScope::Partition(*id);
-            if !self.may_try(scope, now) {
-                continue;
-            }
-
-            if self.failures.remove(&scope).is_some() {
-                self.member.set_problem(Subject::Fetch(self.id, key.clone()), None);
-            }
-        }
-    }
-
     fn disconnected(&mut self, why: String) {
         self.locks.step(|locks, changes| locks.end(&why, changes));
         let needs_probe = false;
@@ -711,27 +609,7 @@ impl ShareFetcher {
             status.errors += 1;
             status.last_error = why.clone();
         });
-        self.failed(FailureScope::Connection, subject, why);
-    }
-
-    /// Begins a backoff, and asks the session to look up the leaders.
-    fn failed(&mut self, scope: FailureScope, subject: Subject, why: String) {
-        let first_backoff = self.member.parts.config.refresh_leader_backoff;
-        let streak = self.failures.entry(scope).or_default();
-        streak.count = streak.count.saturating_add(1);
-        streak.retry_at = now() + backoff(first_backoff, streak.count, LONGEST_BACKOFF);
-
-        // A single failure is not reported. If the handlers have no room, no request would end the problem for a long
-        // time.
-        if streak.count > 1 {
-            self.member.set_problem(subject, Some(why));
-        }
-        self.member.placement_due.notify_one();
-    }
-
-    /// Whether `scope` has no backoff running.
-    fn may_try(&self, scope: FailureScope, now: Duration) -> bool {
-        self.failures.get(&scope).is_none_or(|streak| streak.retry_at <= now)
+        self.connection_failures.get_or_insert_default().add(&self.member, subject, why);
     }
 
     fn explain(&self, refusal: &Refusal, topic: &str) -> String {
@@ -741,26 +619,6 @@ impl ShareFetcher {
             }
             _ => refusal.to_string(),
         }
-    }
-
-    /// Forgets the failures that no request under this assignment would end.
-    fn forget_failures_outside(&mut self, assigned: &Assign) {
-        let is_fetched =
-            |id: &PartitionId| assigned.partitions.get(id).is_some_and(|key| self.member.backlog.wants(key));
-        self.failures.retain(|scope, _| match scope {
-            FailureScope::Connection => true,
-            FailureScope::Partition(id) => is_fetched(id),
-        });
-
-        let is_failing = |wanted: &TopicPartition| {
-            let has_failures = |id: &PartitionId| self.failures.contains_key(&FailureScope::Partition(*id));
-            assigned.partitions.iter().any(|(id, key)| key == wanted && has_failures(id))
-        };
-        self.member.forget_problems(|subject| match subject {
-            _ if subject.broker() != Some(self.id) => false,
-            Subject::Fetch(_, key) => !is_failing(key),
-            _ => assigned.broker.is_none() && self.locks.machine.is_empty(),
-        });
     }
 
     fn update_status(&self, update: impl FnOnce(&mut Broker)) {
@@ -798,18 +656,22 @@ impl Drop for ShareFetcher {
 impl Handler<Assign> for ShareFetcher {
     type Result = ();
 
-    fn handle(&mut self, assigned: Assign, ctx: &mut Self::Context) {
-        self.forget_failures_outside(&assigned);
+    fn handle(&mut self, Assign { broker, partitions }: Assign, ctx: &mut Self::Context) {
+        // No further request to the broker would end its problems.
+        if broker.is_none() && self.locks.machine.is_empty() {
+            self.member.forget_problems(|subject| subject.broker() == Some(self.id));
+        }
 
         self.update_status(|status| {
             status.id = self.id;
-            status.partitions = assigned.partitions.len() as u32;
-            if let Some(broker) = &assigned.broker {
+            status.partitions = partitions.len() as u32;
+            if let Some(broker) = &broker {
                 status.address = broker.address().to_string();
             }
         });
 
-        self.assigned = assigned;
+        self.address = broker;
+        self.partitions.assign(partitions);
         self.advance(ctx);
     }
 }
