@@ -4,11 +4,23 @@ use tokio::sync::Notify;
 
 use super::*;
 
-const LIMIT: &str = "share.delivery.count.limit";
+/// How long the jobs take, other than those with the value `instant`.
+#[derive(Clone, Copy, Debug)]
+struct Times {
+    good: Duration,
+    until_crash: Duration,
+}
 
-/// Restarts a worker whenever the job `fatal` has run for `until_crash`. All other jobs take 2 s. Each of the `topics`
-/// has a subscription.
-async fn supervise(cluster: &TestCluster, name: &str, topics: &[&str], until_crash: Duration) {
+impl Times {
+    fn crash_after(until_crash: Duration) -> Self {
+        Self { good: secs(2), until_crash }
+    }
+}
+
+/// Restarts a worker whenever the job `fatal` has ended it. Each of the `topics` has a subscription.
+async fn supervise(cluster: &TestCluster, name: &str, topics: &[&str], times: Times) {
+    let Times { good, until_crash } = times;
+
     for life in 0.. {
         let crashed = Arc::new(Notify::new());
         let is_dead = Arc::new(AtomicBool::new(false));
@@ -21,8 +33,8 @@ async fn supervise(cluster: &TestCluster, name: &str, topics: &[&str], until_cra
                 }
                 is_dead.store(true, SeqCst);
                 crash.notify_one();
-            } else {
-                sleep(secs(2)).await;
+            } else if job.text() != "instant" {
+                sleep(good).await;
             }
 
             if is_dead.load(SeqCst) {
@@ -53,7 +65,7 @@ async fn dropped(cluster: &TestCluster, partitions: i32) -> Vec<(i32, i64)> {
 
     let began = Instant::now();
     while !(0..partitions).all(is_settled) {
-        assert!(began.elapsed() < secs(900), "the jobs are not finished");
+        assert!(began.elapsed() < secs(9_000), "the jobs are not finished");
         sleep(secs(1)).await;
     }
 
@@ -88,7 +100,7 @@ fn a_job_that_ends_its_process_takes_no_other_with_it() {
                 produce_jobs(cluster, partitions);
 
                 let dropped = tokio::select! {
-                    () = supervise(cluster, "a", &["orders"], until_crash) => unreachable!("the supervisor runs for ever"),
+                    () = supervise(cluster, "a", &["orders"], Times::crash_after(until_crash)) => unreachable!("the supervisor runs for ever"),
                     dropped = dropped(cluster, partitions) => dropped,
                 };
                 assert_eq!(dropped, [(0, 5)], "{partitions} partitions, limit {limit}, {until_crash:?}");
@@ -102,13 +114,68 @@ fn a_job_that_ends_one_worker_after_another_takes_no_other_with_it() {
     for partitions in [1, 6] {
         run(async |cluster| {
             produce_jobs(cluster, partitions);
-            let workers = ["a", "b", "c"].map(|name| supervise(cluster, name, &["orders"], secs(1)));
+            let workers = ["a", "b", "c"]
+                .map(|name| supervise(cluster, name, &["orders"], Times::crash_after(secs(1))));
 
             let dropped = tokio::select! {
                 _ = futures_util::future::join_all(workers) => unreachable!("the supervisors run for ever"),
                 dropped = dropped(cluster, partitions) => dropped,
             };
             assert_eq!(dropped, [(0, 5)], "{partitions} partitions");
+        });
+    }
+}
+
+#[test]
+fn a_crash_loop_whose_jobs_outlast_the_time_for_a_stuck_call_drops_only_the_fatal_job() {
+    for (good, until_crash) in [(40, 1), (100, 1), (2, 45), (60, 45)] {
+        for partitions in [1, 6] {
+            run(async |cluster| {
+                let times = Times { good: secs(good), until_crash: secs(until_crash) };
+                produce_jobs(cluster, partitions);
+
+                let dropped = tokio::select! {
+                    () = supervise(cluster, "a", &["orders"], times) => unreachable!("the supervisor runs for ever"),
+                    dropped = dropped(cluster, partitions) => dropped,
+                };
+                assert_eq!(dropped, [(0, 5)], "{partitions} partitions, {times:?}");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_crash_loop_after_a_long_run_of_instant_jobs_drops_only_the_fatal_job() {
+    for (members, partitions, until_crash) in [(1, 1, 0), (3, 1, 0), (3, 4, 0), (6, 4, 0), (6, 4, 700)] {
+        run(async |cluster| {
+            cluster.create_topic("orders", partitions as usize);
+            let before = 8_000 * members / partitions as usize;
+            for partition in 0..partitions {
+                cluster.brokers().set_leader(&orders(partition), Some(partition % 2));
+            }
+
+            let names = Vec::from_iter((0..members).map(|number| format!("m{number}-")));
+            let times = Times::crash_after(millis(until_crash));
+            let workers = names.iter().map(|name| supervise(cluster, name, &["orders"], times));
+
+            let work = async {
+                sleep(secs(11)).await;
+                (0..partitions).for_each(|partition| produce_instant(cluster, partition, before));
+                produce(cluster, &["fatal"]);
+                (0..partitions).for_each(|partition| produce_instant(cluster, partition, 500));
+
+                dropped(cluster, partitions).await
+            };
+            let dropped = tokio::select! {
+                _ = futures_util::future::join_all(workers) => unreachable!("the supervisors run for ever"),
+                dropped = work => dropped,
+            };
+
+            let case = format!("{members} members, {partitions} partitions, {until_crash} ms");
+            assert_eq!(dropped, [(0, before as i64)], "{case}");
+
+            let repeated = records(cluster).iter().filter(|(_, deliveries)| *deliveries > 1).count();
+            assert!(repeated > 64, "{case}: the member held only {repeated} jobs");
         });
     }
 }
@@ -122,94 +189,13 @@ fn a_fatal_job_takes_no_job_of_another_subscription_with_it() {
 
             let group = group(cluster);
             tokio::select! {
-                () = supervise(cluster, "a", &topics, secs(1)) => unreachable!("the supervisor runs for ever"),
+                () = supervise(cluster, "a", &topics, Times::crash_after(secs(1))) => unreachable!("the supervisor runs for ever"),
                 _ = async { tokio::join!(settled(cluster), group.until_handled(OUT)) } => {}
             }
 
             let others = group.share_records(OUT, 0);
             assert_eq!(records(cluster), [(Dropped, 5)]);
             assert!(others.iter().all(|job| job.state == Accepted), "{topics:?}: {others:?}");
-        });
-    }
-}
-
-/// Appends these jobs, and uses up all but the last of their two deliveries.
-async fn produce_last_deliveries(cluster: &TestCluster, jobs: &[&str]) {
-    cluster.brokers().set_group_config("g", &[(LIMIT, "2")]);
-    produce_batch(cluster, jobs);
-
-    let script = Script::always(Action::Block);
-    let member = builder(cluster, "first", &[]).subscription(window(8).handle(script.factory()));
-    let member = member.start().await.unwrap();
-    script.seen.reaches(jobs.len()).await;
-    cluster.kill(&member).await;
-}
-
-#[test]
-fn a_member_fetches_nothing_while_it_handles_or_retries_a_last_delivery() {
-    for action in [Action::Sleep(secs(100)), Action::Fail] {
-        run(async |cluster| {
-            produce_last_deliveries(cluster, &["last"]).await;
-            produce_batch(cluster, &["new"; 10]);
-
-            let script = Script::on("last", action);
-            let policy =
-                FailurePolicy::retry(2).backoff(secs(50), secs(50)).then(Then::DeadLetter(DEAD.into()));
-            start(cluster, &[], window(8).on_failure(policy).handle(script.factory())).await;
-
-            sleep(secs(90)).await;
-            assert_eq!((locked(cluster), script.done.count()), (1, 0));
-            assert!(settled(cluster).await.iter().all(|(state, _)| *state == Accepted));
-        });
-    }
-}
-
-#[test]
-fn a_last_delivery_that_is_stopped_or_retried_without_end_blocks_no_other_partition() {
-    let stop = || retry(0).then(Then::StopPartition);
-
-    for (action, policy) in [
-        (Action::Fail, stop()),
-        (Action::FailTransiently, stop()),
-        (Action::Fail, FailurePolicy::retry_forever()),
-        (Action::Fail, FailurePolicy::retry_forever().backoff(secs(3_600), secs(3_600))),
-    ] {
-        run(async |cluster| {
-            cluster.create_topic("orders", 2);
-            produce_last_deliveries(cluster, &["last"]).await;
-
-            let script = Script::on("last", action);
-            start(cluster, &[], window(8).on_failure(policy).handle(script.factory())).await;
-            script.seen.reaches(1).await;
-
-            produce_to(cluster, 1, &["new"; 10]);
-            script.done.reaches(10).await;
-            assert_eq!(locked(cluster), 1, "the last delivery is never released");
-        });
-    }
-}
-
-#[test]
-fn a_last_delivery_waits_for_running_calls_but_not_for_ever() {
-    for (running, waited) in [(secs(20), 15..=20), (secs(10_000), 30..=40)] {
-        run(async |cluster| {
-            cluster.brokers().set_group_config("g", &[(LIMIT, "2")]);
-            produce(cluster, &["last"]);
-
-            let holder = Script::always(Action::Block);
-            let first = builder(cluster, "first", &[]).subscription(topic().handle(holder.factory()));
-            let first = first.start().await.unwrap();
-            holder.seen.reaches(1).await;
-
-            produce(cluster, &["running"]);
-            let script = Script::on("running", Action::Sleep(running));
-            start(cluster, &[], window(8).handle(script.factory())).await;
-            script.seen.reaches(1).await;
-
-            cluster.kill(&first).await;
-            let began = Instant::now();
-            script.seen.reaches(2).await;
-            assert!(waited.contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
         });
     }
 }

@@ -7,12 +7,15 @@ mod handlers;
 mod locks;
 mod pace;
 mod starting;
+mod waits;
 mod writes;
 
 use kafka_troupe::SharePartitionStatus;
 use kafka_troupe::testkit::ShareState::{self, Accepted, Available, Dropped, Gap, Rejected};
 
 use crate::harness::*;
+
+const LIMIT: &str = "share.delivery.count.limit";
 
 /// Runs a test with two brokers, and one partition of each topic.
 fn run(test: impl AsyncFnOnce(&TestCluster)) {
@@ -68,6 +71,13 @@ async fn three_workers(cluster: &TestCluster) -> [Script; 3] {
 
 fn slow_jobs_of(scripts: &[Script; 3]) -> [usize; 3] {
     scripts.each_ref().map(|script| script.done.all().iter().filter(|job| *job == "slow").count())
+}
+
+/// Appends this many jobs with the value `instant`, in batches of 500.
+fn produce_instant(cluster: &TestCluster, partition: i32, jobs: usize) {
+    for batch in vec!["instant"; jobs].chunks(500) {
+        cluster.brokers().append(&orders(partition), batch);
+    }
 }
 
 fn to_dead(times: u32) -> FailurePolicy {

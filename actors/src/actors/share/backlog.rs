@@ -17,20 +17,20 @@ use std::time::Duration;
 
 use actix::Message;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::kafka::records::RawRecord;
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 use kafka_troupe_proto::share::{Demand, Portion, Risk};
 use tokio::sync::Notify;
 
 use super::isolation::Isolation;
+use super::runs::{RecordRun, Runs};
 use super::{MemberParts, ProbePermit, StalledRecord, now};
 use crate::actors::stream_queue::Marks;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Outlet;
 use crate::base::occupancy::Stay;
 use crate::base::sync::lock;
+use crate::data::record::Record;
 use crate::data::record::locked::{Lock, Locked};
-use crate::data::record::{Record, SharedBatch};
 use crate::data::registry::{Halt, HaltReason, TopicRegistry};
 
 /// How long the other subscriptions wait for the response to a probe.
@@ -42,13 +42,6 @@ const NO_ROOM: usize = usize::MAX / 2;
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(super) struct RoomFreed;
-
-/// Records of one lock that no handler has had yet.
-pub(super) struct RecordRun {
-    pub(super) lock: Arc<Lock>,
-    pub(super) batch: Arc<SharedBatch>,
-    pub(super) records: VecDeque<RawRecord>,
-}
 
 /// One record on its way through a handler.
 pub(super) struct Job {
@@ -145,7 +138,7 @@ struct State {
     max_unstored_bytes: usize,
     partitions: BTreeMap<TopicPartition, PartitionState>,
     /// The records that have had no call yet, except for the isolated ones.
-    runs: VecDeque<RecordRun>,
+    runs: Runs,
     /// The records that have returned for another call.
     retries: VecDeque<Job>,
     isolation: Isolation,
@@ -208,24 +201,38 @@ impl State {
             return true;
         }
 
-        !self.is_stopped && !self.partitions.get(key).is_some_and(|partition| partition.is_held_back)
+        !self.is_stopped && !self.is_held_back(key)
+    }
+
+    fn is_held_back(&self, key: &TopicPartition) -> bool {
+        self.partitions.get(key).is_some_and(|partition| partition.is_held_back)
     }
 
     /// The records that count against the demand, or [`NO_ROOM`] if nothing may be fetched.
     fn held_records(&self) -> usize {
-        let deliverable = self.runs.iter().filter(|run| self.delivers(&run.lock.partition));
-        let queued_bytes: usize = deliverable.map(|run| run.batch.batch.payload.len()).sum();
+        let queued_bytes = self.runs.bytes(|key| self.delivers(key));
         if queued_bytes >= self.max_queued_bytes || self.is_isolating() {
             return NO_ROOM;
         }
 
-        let moving = self.partitions.values().filter(|partition| !partition.is_held_back);
-        moving.map(|partition| partition.unfinished.saturating_sub(partition.stalled.len())).sum()
+        self.moving_records()
     }
 
-    /// Whether a record is handled alone, or waits for that.
+    /// The records that have a call or will soon get one.
+    ///
+    /// Isolated records that wait behind a hung one are not among them, so that they leave the places to ordinary records.
+    fn moving_records(&self) -> usize {
+        let moving = self.partitions.values().filter(|partition| !partition.is_held_back);
+        let unfinished: usize =
+            moving.map(|partition| partition.unfinished.saturating_sub(partition.stalled.len())).sum();
+        let isolated = self.isolation.waiting_records().filter(|key| !self.is_held_back(key)).count();
+
+        unfinished.saturating_sub(isolated)
+    }
+
+    /// Whether nothing may be fetched, because a record is handled alone or waits for that.
     fn is_isolating(&self) -> bool {
-        self.isolation.has_active(now()) || self.isolation.next(|key| self.delivers(key)).is_some()
+        self.isolation.forbids_fetches(|key| self.delivers(key), now())
     }
 
     /// Lets other subscriptions probe, unless this one still needs the permit. Their fetchers ask again at their next
@@ -236,13 +243,13 @@ impl State {
         }
     }
 
-    /// Whether the streams have no record other than stalled ones, and no fetch can bring any.
+    /// Whether the streams have no record other than stalled or given-up ones, and no fetch can bring any.
     fn is_idle(&self) -> bool {
         let unfinished: usize = self.partitions.values().map(|partition| partition.unfinished).sum();
         let stalled = self.all_stalled().filter(|stalled| !stalled.is_unreadable()).count();
-        let queued: usize = self.runs.iter().map(|run| run.records.len()).sum();
+        let queued = self.runs.records() + self.isolation.waiting_records().len();
 
-        unfinished <= stalled + queued + self.isolation.waiting_records() && !self.demand.is_fetching()
+        unfinished <= stalled + queued + self.isolation.given_up_records() && !self.demand.is_fetching()
     }
 
     /// Decides anew what is held back, after a change of the stalled records of this partition.
@@ -275,43 +282,59 @@ impl State {
             return None;
         }
 
-        if self.is_draining {
-            // A record that has not begun when the shutdown ends loses a delivery too.
-            if let Some(run) = self.isolation.take_at_once() {
-                return Some(Work::New(run));
-            }
-        } else if self.isolation.has_active(now()) {
-            // Nothing may run beside the isolated record, so only its own retry is work.
-            let is_active = |job: &Job| self.isolation.is_active(&job.locked().lock, &job.offsets());
-            let index = self.retries.iter().position(is_active)?;
-            return self.retries.remove(index).map(Work::Again);
+        // A record that has not begun when the shutdown ends loses a delivery too.
+        if self.is_draining
+            && let Some(run) = self.isolation.take_at_once()
+        {
+            return Some(Work::New(run));
         }
 
-        if let Some(job) = self.retries.pop_front() {
+        let now = now();
+        let next_isolated = self.isolation.next(|key| self.delivers(key));
+        if let Some(job) = self.take_retry(next_isolated.is_some(), now) {
             return Some(Work::Again(job));
         }
 
-        if let Some(index) = self.isolation.next(|key| self.delivers(key)) {
-            let is_alone = self.is_idle();
-            return self.isolation.begin(index, is_alone, now()).map(Work::New);
+        if self.isolation.is_alone(now) && !self.is_draining {
+            return None;
+        }
+
+        if let Some(index) = next_isolated
+            && !self.isolation.has_active(now)
+        {
+            let is_idle = self.is_idle();
+            return self.isolation.begin(index, is_idle, now).map(Work::New);
         }
 
         self.take_new(free_places).map(Work::New)
     }
 
+    /// Takes the first retry that no isolated record keeps from its call.
+    fn take_retry(&mut self, has_next_isolated: bool, now: Duration) -> Option<Job> {
+        if self.is_draining {
+            return self.retries.pop_front();
+        }
+
+        let is_admitted = |job: &Job| {
+            self.isolation.admits_retry(&job.locked().lock, &job.offsets(), has_next_isolated, now)
+        };
+        let index = self.retries.iter().position(is_admitted)?;
+        let job = self.retries.remove(index)?;
+
+        let lock = &job.locked().lock;
+        if lock.is_isolated() {
+            self.isolation.begin_retry(lock, &job.offsets(), now);
+        }
+        Some(job)
+    }
+
     /// Takes one record for each free place, or as many as a stream finishes in a millisecond if that is more.
     fn take_new(&mut self, free_places: usize) -> Option<RecordRun> {
-        let index = self.runs.iter().position(|run| self.delivers(&run.lock.partition))?;
+        let index = self.runs.find(|lock| self.delivers(&lock.partition))?;
         self.isolation.others_began();
 
         let most = free_places.max(self.demand.pace() / self.streams);
-        let run = &mut self.runs[index];
-        if run.records.len() <= most {
-            return self.runs.remove(index);
-        }
-
-        let records = run.records.drain(..most).collect();
-        Some(RecordRun { lock: Arc::clone(&run.lock), batch: Arc::clone(&run.batch), records })
+        self.runs.take(index, most)
     }
 
     fn wake_drivers(&mut self) {
@@ -330,7 +353,7 @@ impl State {
     fn wake_next(&mut self) {
         self.release_probe_permit();
 
-        if self.isolation.waiting_records() > 0 && !self.isolation.has_active(now()) {
+        if self.isolation.waiting_records().len() > 0 && !self.isolation.has_active(now()) {
             self.wake_drivers();
         }
 
@@ -355,6 +378,7 @@ impl State {
 }
 
 impl Backlog {
+    /// A backlog for one stream for each of the `handlers`, each of which has up to `window` records at once.
     pub(super) fn new(parts: &MemberParts, handlers: &[ActorMeter], window: usize) -> Self {
         /// Limits the wait of a fetch, because renewals queue behind it.
         const LONGEST_FETCH_WAIT: Duration = Duration::from_millis(500);
@@ -374,7 +398,7 @@ impl Backlog {
             max_queued_bytes: streams.saturating_mul(config.queued_max_bytes as usize),
             max_unstored_bytes: streams.saturating_mul(config.output_max_bytes as usize),
             demand: Demand::new(places, config.share_max_records, fetch_wait),
-            isolation: Isolation::new(isolation_wait),
+            isolation: Isolation::new(isolation_wait, parts.call_timeout.unwrap_or(isolation_wait)),
             probe_permit: parts.probe_permit.clone(),
             waiting: handlers.iter().map(|handler| handler.enqueue(0)).collect(),
             ..State::default()
@@ -473,6 +497,8 @@ impl Backlog {
             for partition in state.partitions.values_mut() {
                 partition.is_probed = false;
             }
+        } else if !state.demand.is_probe_in_flight() {
+            state.isolation.end_crash_loop();
         }
 
         let mut queued = state.queued;
@@ -483,9 +509,9 @@ impl Backlog {
             if run.lock.is_isolated() {
                 // If another subscription has the permit, it is too late to keep their records apart.
                 state.probe_permit.take(now(), state.isolation.max_wait());
-                state.isolation.add(run);
+                state.isolation.add(run, now());
             } else {
-                state.runs.push_back(run);
+                state.runs.add(run);
             }
         }
 
@@ -501,9 +527,16 @@ impl Backlog {
         state.wake_next();
     }
 
-    /// Lets an isolated record begin that has waited long enough for a hung call.
-    pub(super) fn review_isolation(&self) {
-        self.state().wake_next();
+    /// Ends the waits whose time is over. The fetchers call this at each tick.
+    pub(super) fn review(&self) {
+        let mut state = self.state();
+
+        if state.isolation.is_in_use() {
+            state.release_probe_permit();
+            if state.queued > 0 {
+                state.wake_drivers();
+            }
+        }
     }
 
     /// Stops the partition of unreadable records. Returns `false` if an operator has already given up their batch.
@@ -564,11 +597,10 @@ impl Backlog {
 
         match work {
             Work::New(run) if run.lock.is_isolated() => {
-                let offset = run.records[0].offset;
-                state.isolation.deactivate(&run.lock, &(offset..offset + 1));
-                state.isolation.add(run);
+                state.isolation.deactivate(&run.lock, &run.offsets());
+                state.isolation.add(run, now());
             }
-            Work::New(run) => state.runs.push_front(run),
+            Work::New(run) => state.runs.put_back(run),
             Work::Again(job) => state.retries.push_back(job),
         }
         state.wake_drivers();
@@ -590,7 +622,7 @@ impl Backlog {
             }
 
             if lock.is_isolated() {
-                state.isolation.finished(&lock, &offsets);
+                state.isolation.finished(&lock, &offsets, now);
                 state.wake_drivers();
             }
 
@@ -620,14 +652,13 @@ impl Backlog {
         let key = stalled.lock.partition.clone();
 
         // An isolated record that may never finish must not keep the member from all other records.
-        let is_retried = stalled.stop.is_none() && stalled.attempts > 0;
-        if !stalled.has_retry_limit && is_retried {
-            state.isolation.retried_without_end(&stalled.lock, &stalled.offsets);
-        } else if !stalled.has_retry_limit {
+        if stalled.stop.is_some() {
             let was_active = state.isolation.deactivate(&stalled.lock, &stalled.offsets);
             if was_active {
                 state.review_stalled(&key);
             }
+        } else if !stalled.has_retry_limit {
+            state.isolation.waits_without_end(&stalled.lock, &stalled.offsets);
         }
 
         let Some(stall_id) = job.stall_id() else {
@@ -727,6 +758,7 @@ impl Backlog {
 
         // The record of a stuck call may not be listed as stalled.
         target.lock.finish(target.offsets.clone(), ack);
+        self.state().isolation.give_up(&target.lock, &target.offsets);
 
         // The parts of an unreadable batch can have several locks, and all have the same end.
         self.retain_stalled(key, |stalled| {

@@ -7,12 +7,25 @@
 //! # Rules
 //! * While such a record waits or is *active*, the member fetches nothing, and begins no other new record.
 //! * The record with the most deliveries goes first, because the others can still afford a crash.
-//! * A record becomes active when the other calls and all fetches have ended. A call that hangs is awaited only for a
-//!   while.
+//! * A record becomes active when the other calls and all fetches have ended.
 //! * It stays active until the broker has confirmed its result. If offset 7 began while the acceptance of offset 6 was
 //!   still unsent, the crash would count against offset 6 too.
-//! * A record that is stopped ceases to be active, so that it cannot block the member. So does one that is retried without
-//!   end, but only after a while: if offset 7 began during a short outage of offset 6, its crash would drop both.
+//! * An active record is *overdue* after the time of one call. It may hang, so *ordinary* records, which are far from
+//!   their limit, then continue beside it. It may also be slow and fatal, so no other isolated record does.
+//! * A fetch beside an overdue record can bring another isolated one. That one can only wait, and a crash would use up its
+//!   delivery. The time until a record is overdue therefore doubles with each such fetch. With 30 s at first, jobs of 100 s
+//!   cause fetches after 30 s and 90 s, and no later job is overdue.
+//!
+//! # What ends each wait
+//! `max_wait` is `troupe.handler.stuck.ms`.
+//!
+//! | Who waits | For | Until |
+//! |---|---|---|
+//! | Ordinary records | The active record | It ceases to be active, or is overdue. |
+//! | An isolated record | Ordinary calls, and fetches | They end, or `max_wait` has passed. |
+//! | An isolated record | The active record's calls | They end. Or the record is stopped or given up, or is overdue and has lost its lock. |
+//! | An isolated record | The active record's retries without a limit, its decoder or its writes | `max_wait` has passed, and it has no call. If offset 7 began during a short outage of offset 6, its crash would drop both. |
+//! | An isolated record | The confirmation of the active record | That arrives, the lock ends, or `max_wait` has passed. |
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -21,101 +34,168 @@ use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 
-use super::backlog::RecordRun;
+use super::runs::RecordRun;
 use crate::data::record::locked::Lock;
 
 #[derive(Default)]
 pub(super) struct Isolation {
     /// Runs of one record each, those with the most deliveries first.
     waiting: VecDeque<RecordRun>,
-    /// The record that has begun last. It stays here when it is [over](ActiveRecord::is_over).
-    active: Option<ActiveRecord>,
-    /// How long a record waits for other calls.
+    /// The record that has begun last. It stays here when it is no longer [active](BegunRecord::is_active).
+    latest: Option<BegunRecord>,
+    /// The records that an operator has given up, and that the handlers still have. Nothing waits for them.
+    given_up: Vec<BegunRecord>,
+    /// How long a record waits for ordinary calls, or for a record that has no call.
     max_wait: Duration,
+    /// The longest time of a call that is not stuck.
+    call_time: Duration,
+    /// The time after which a record is overdue: `call_time`, or a multiple of it during a crash loop.
+    overdue_after: Duration,
     /// Since when other calls have delayed the waiting records.
     delayed_since: Option<Duration>,
 }
 
-/// The record that is handled alone.
-struct ActiveRecord {
+/// An isolated record that a driver has taken.
+struct BegunRecord {
     lock: Arc<Lock>,
     offset: i64,
-    began: Duration,
-    /// It has failed, and its attempts have no limit.
-    is_retried_without_end: bool,
-    /// The handlers are done with the record.
-    is_finished: bool,
+    stage: Stage,
+    /// From then on, ordinary records may begin beside this one.
+    overdue_at: Duration,
+    /// From then on, the member may fetch beside this one.
+    fetches_from: Duration,
+    /// From then on, the record is not active while it has no call and nothing limits its wait.
+    yields_from: Duration,
     /// The broker has confirmed the record's acknowledgement.
     is_confirmed: bool,
 }
 
-impl ActiveRecord {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The record has a call, or waits for one of a limited number of retries.
+    Running,
+    /// The record waits for its decoder, for a write, or for one of unlimited retries.
+    Waiting,
+    /// The handlers are done with the record.
+    Finished,
+}
+
+impl BegunRecord {
     fn is_among(&self, lock: &Arc<Lock>, offsets: &Range<i64>) -> bool {
         Arc::ptr_eq(&self.lock, lock) && offsets.contains(&self.offset)
     }
 
-    /// Whether the next record may begin. No confirmation will come for a lock that has ended.
-    fn is_over(&self) -> bool {
-        self.is_finished && (self.is_confirmed || self.lock.has_ended())
+    /// Whether the next isolated record must wait for this one.
+    fn is_active(&self, now: Duration) -> bool {
+        match self.stage {
+            // An operator cannot give up a record without a lock, so nothing else would end the wait for a hung call.
+            Stage::Running => now < self.overdue_at || !self.lock.has_ended(),
+            Stage::Waiting => now < self.yields_from,
+            // No confirmation will come for a lock that has ended.
+            Stage::Finished => now < self.yields_from && !self.is_confirmed && !self.lock.has_ended(),
+        }
     }
 }
 
+/// Questions.
 impl Isolation {
-    pub(super) fn new(max_wait: Duration) -> Self {
-        Self { max_wait, ..Self::default() }
+    pub(super) fn new(max_wait: Duration, call_time: Duration) -> Self {
+        Self { max_wait, call_time, overdue_after: call_time, ..Self::default() }
     }
 
-    /// How long a record waits for other calls.
+    /// How long a record waits for ordinary calls.
     pub(super) fn max_wait(&self) -> Duration {
         self.max_wait
     }
 
-    pub(super) fn add(&mut self, run: RecordRun) {
-        let first_index = self.waiting.partition_point(|other| other.lock.delivery >= run.lock.delivery);
-
-        for (index, record) in run.records.into_iter().enumerate() {
-            let single = RecordRun {
-                lock: Arc::clone(&run.lock),
-                batch: Arc::clone(&run.batch),
-                records: [record].into(),
-            };
-            self.waiting.insert(first_index + index, single);
-        }
+    /// The partition of each waiting record.
+    pub(super) fn waiting_records(&self) -> impl ExactSizeIterator<Item = &TopicPartition> {
+        self.waiting.iter().map(|run| &run.lock.partition)
     }
 
-    pub(super) fn waiting_records(&self) -> usize {
-        self.waiting.len()
+    /// The number of records that an operator has given up, and that the handlers still have.
+    pub(super) fn given_up_records(&self) -> usize {
+        self.given_up.len()
+    }
+
+    /// Whether any isolated record has arrived. Only then can time alone end a wait of the drivers.
+    pub(super) fn is_in_use(&self) -> bool {
+        self.latest.is_some() || !self.waiting.is_empty()
+    }
+
+    fn active(&self, now: Duration) -> Option<&BegunRecord> {
+        self.latest.as_ref().filter(|record| record.is_active(now))
     }
 
     pub(super) fn has_active(&self, now: Duration) -> bool {
-        let Some(active) = &self.active else { return false };
-        let has_had_its_time = active.is_retried_without_end && now >= active.began + self.max_wait;
-
-        !active.is_over() && !has_had_its_time
+        self.active(now).is_some()
     }
 
-    /// Limits the time for which the active record stays active, if it is one of these.
-    pub(super) fn retried_without_end(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) {
-        if let Some(active) = &mut self.active
-            && active.is_among(lock, offsets)
-        {
-            active.is_retried_without_end = true;
+    /// Whether a record is active and not overdue, so that no other may begin.
+    pub(super) fn is_alone(&self, now: Duration) -> bool {
+        self.active(now).is_some_and(|record| now < record.overdue_at)
+    }
+
+    /// Whether the member must fetch nothing. `delivers` says whether the records of a partition may begin.
+    pub(super) fn forbids_fetches(&self, delivers: impl Fn(&TopicPartition) -> bool, now: Duration) -> bool {
+        match self.active(now) {
+            Some(record) => now < record.fetches_from,
+            None => self.next(delivers).is_some(),
         }
-    }
-
-    /// Whether one of these records is the active one.
-    pub(super) fn is_active(&self, lock: &Arc<Lock>, offsets: &Range<i64>) -> bool {
-        self.active.as_ref().is_some_and(|active| active.is_among(lock, offsets))
     }
 
     /// The index of the first waiting record whose partition is delivered.
     pub(super) fn next(&self, delivers: impl Fn(&TopicPartition) -> bool) -> Option<usize> {
-        self.waiting.iter().position(|run| delivers(&run.lock.partition))
+        self.waiting_records().position(delivers)
+    }
+
+    /// Whether one of these records may have another call now. `has_next` is whether a waiting record could begin.
+    ///
+    /// An isolated record that is no longer active has had its turn, so the waiting ones go before its retry.
+    pub(super) fn admits_retry(
+        &self,
+        lock: &Arc<Lock>,
+        offsets: &Range<i64>,
+        has_next: bool,
+        now: Duration,
+    ) -> bool {
+        if !lock.is_isolated() {
+            return !self.is_alone(now);
+        }
+
+        match self.active(now) {
+            Some(record) => record.is_among(lock, offsets),
+            None => !has_next,
+        }
+    }
+}
+
+/// Events.
+impl Isolation {
+    /// Adds records that a fetch has brought, or that a driver has not begun.
+    pub(super) fn add(&mut self, run: RecordRun, now: Duration) {
+        if let Some(record) = &mut self.latest
+            && record.is_active(now)
+            && now >= record.fetches_from
+        {
+            self.overdue_after = self.overdue_after.saturating_mul(2);
+            record.fetches_from = now.saturating_add(self.overdue_after);
+        }
+
+        let first_index = self.waiting.partition_point(|other| other.lock.delivery >= run.lock.delivery);
+        for (index, record) in run.records.iter().enumerate() {
+            self.waiting.insert(first_index + index, run.with_records([*record].into()));
+        }
+    }
+
+    /// Notes that no partition has shown an isolated record, so that no crash loop is going on.
+    pub(super) fn end_crash_loop(&mut self) {
+        self.overdue_after = self.call_time;
     }
 
     /// Makes the waiting record at `index` the active one, unless it must wait for other work.
-    pub(super) fn begin(&mut self, index: usize, is_alone: bool, now: Duration) -> Option<RecordRun> {
-        if is_alone {
+    pub(super) fn begin(&mut self, index: usize, is_idle: bool, now: Duration) -> Option<RecordRun> {
+        if is_idle {
             self.delayed_since = None;
         } else {
             let delayed_since = *self.delayed_since.get_or_insert(now);
@@ -125,18 +205,38 @@ impl Isolation {
         }
 
         let run = self.waiting.remove(index)?;
-        self.active = Some(ActiveRecord {
+        let overdue_at = now.saturating_add(self.overdue_after);
+        self.latest = Some(BegunRecord {
             lock: Arc::clone(&run.lock),
             offset: run.records[0].offset,
-            began: now,
-            is_retried_without_end: false,
-            is_finished: false,
+            stage: Stage::Running,
+            overdue_at,
+            fetches_from: overdue_at,
+            yields_from: now + self.max_wait,
             is_confirmed: false,
         });
         Some(run)
     }
 
-    /// Notes that other records have begun, for which the next isolated record waits anew.
+    /// Makes an isolated record active for another call. If another has begun since its last call, it is overdue at once.
+    pub(super) fn begin_retry(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>, now: Duration) {
+        if let Some(record) = self.latest_among(lock, offsets) {
+            record.stage = Stage::Running;
+            return;
+        }
+
+        self.latest = Some(BegunRecord {
+            lock: Arc::clone(lock),
+            offset: offsets.start,
+            stage: Stage::Running,
+            overdue_at: now,
+            fetches_from: now,
+            yields_from: now,
+            is_confirmed: false,
+        });
+    }
+
+    /// Notes that ordinary records have begun, for which the next isolated record waits anew.
     pub(super) fn others_began(&mut self) {
         self.delayed_since = None;
     }
@@ -146,26 +246,47 @@ impl Isolation {
         self.waiting.pop_front()
     }
 
+    fn latest_among(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) -> Option<&mut BegunRecord> {
+        self.latest.as_mut().filter(|record| record.is_among(lock, offsets))
+    }
+
+    /// Notes that these records have begun a wait that nothing limits.
+    pub(super) fn waits_without_end(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) {
+        if let Some(record) = self.latest_among(lock, offsets) {
+            record.stage = Stage::Waiting;
+        }
+    }
+
     /// Notes that the handlers are done with these records.
-    pub(super) fn finished(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) {
-        if let Some(active) = &mut self.active
-            && active.is_among(lock, offsets)
-        {
-            active.is_finished = true;
+    pub(super) fn finished(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>, now: Duration) {
+        self.given_up.retain(|record| !record.is_among(lock, offsets));
+
+        let yields_from = now + self.max_wait;
+        if let Some(record) = self.latest_among(lock, offsets) {
+            record.stage = Stage::Finished;
+            record.yields_from = yields_from;
         }
     }
 
     /// Notes that the broker has confirmed the results of these records.
     pub(super) fn confirmed(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) {
-        if let Some(active) = &mut self.active
-            && active.is_among(lock, offsets)
-        {
-            active.is_confirmed = true;
+        if let Some(record) = self.latest_among(lock, offsets) {
+            record.is_confirmed = true;
         }
     }
 
     /// Lets the member continue without waiting for the active record, if it is one of these. Returns whether it was.
     pub(super) fn deactivate(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) -> bool {
-        self.active.take_if(|active| active.is_among(lock, offsets)).is_some()
+        self.latest.take_if(|record| record.is_among(lock, offsets)).is_some()
+    }
+
+    /// Ends all waits for these records, which an operator has given up. Their calls may still be running.
+    pub(super) fn give_up(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) {
+        let Some(record) = self.latest.take_if(|record| record.is_among(lock, offsets)) else { return };
+        self.end_crash_loop();
+
+        if record.stage != Stage::Finished {
+            self.given_up.push(record);
+        }
     }
 }

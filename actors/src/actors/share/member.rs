@@ -56,6 +56,8 @@ pub(crate) struct MemberParts {
     /// The meter of the session, which starts the fetchers.
     pub(crate) session_meter: ActorMeter,
     pub(crate) probe_permit: ProbePermit,
+    /// The subscription's time limit of one call.
+    pub(crate) call_timeout: Option<Duration>,
 }
 
 /// One subscription, as a member of its share group.

@@ -17,6 +17,7 @@ mod fetcher;
 mod isolation;
 mod member;
 mod probe_permit;
+mod runs;
 mod session;
 mod stalled;
 mod stream;

@@ -13,7 +13,7 @@ use kafka_troupe_proto::kafka::share_fetch::{Ack, SharePartition};
 use kafka_troupe_proto::share::{Acquisition, Change, Gaps, LockId, Locks, Loss};
 
 use super::unpack::{Absence, AbsentRange, LockedRange, unpack};
-use crate::actors::share::backlog::RecordRun;
+use crate::actors::share::runs::RecordRun;
 use crate::actors::share::{Member, StalledRecord, Stop, now};
 use crate::actors::stream_queue::{Advice, PARTITION_STOPPED};
 use crate::base::clock;
@@ -189,8 +189,7 @@ impl HeldLocks {
         self.gaps.note(response.id, &acquisition, now());
 
         for run in &unpacked.runs {
-            let first = run.records[0].offset;
-            self.count_acquired(&run.lock, first..first + run.records.len() as i64);
+            self.count_acquired(&run.lock, run.offsets());
         }
 
         for AbsentRange { lock, offsets, why } in unpacked.absent {

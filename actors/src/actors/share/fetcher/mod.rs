@@ -52,7 +52,7 @@ use failure_streak::FailureStreak;
 use holdings::HeldLocks;
 use partitions::{FetchPlan, NamedPartitions, Partitions, Purpose};
 
-/// How often an idle fetcher checks its connection, its renewals and its backoffs.
+/// How often an idle fetcher checks its connection, its renewals, its backoffs and the waits in the backlog.
 const TICK: Duration = Duration::from_millis(100);
 /// How long acknowledgements wait for others or for a fetch. Each request costs the broker a replicated write.
 const LINGER: Duration = Duration::from_millis(20);
@@ -640,6 +640,8 @@ impl Actor for ShareFetcher {
                 this.open = None;
                 this.disconnected("the broker has closed the connection".to_owned());
             }
+
+            this.member.backlog.review();
             this.advance(ctx);
         });
     }

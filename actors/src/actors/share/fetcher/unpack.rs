@@ -9,7 +9,7 @@ use kafka_troupe_proto::kafka::records::{
     DecodeOptions, RawRecord, RecordBatch, RecordBatches, RecordsError,
 };
 
-use crate::actors::share::backlog::RecordRun;
+use crate::actors::share::runs::RecordRun;
 use crate::data::record::locked::{Lock, Locked, Memory, SPAN};
 
 /// The bytes of keys and values after which a run ends. A call keeps the memory of its whole run.

@@ -272,7 +272,6 @@ async fn refresh(member: &Member) {
 
     loop {
         lag.update(member).await;
-        member.backlog.review_isolation();
 
         // An error is ignored here, because the heartbeats report brokers that do not respond.
         if let Ok(conflict) = checks::read_settings(member).await {

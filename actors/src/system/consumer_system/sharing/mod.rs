@@ -65,6 +65,7 @@ impl Share {
             name: name.to_owned(),
             session_meter: parts.meter.child(&session_name(name)),
             probe_permit,
+            call_timeout: handling.timeout,
         };
         let handles = (0..subscribed.streams).filter_map(|index| parts.streams.get(Some(name), index));
         let handler_meters = Vec::from_iter(handles.map(|handle| handle.credit.handler_meter.clone()));
