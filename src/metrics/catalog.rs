@@ -272,7 +272,9 @@ catalog! {
         SHARE_REJECTED_RECORDS_TOTAL: Counter "troupe_share_rejected_records_total" [topic, partition]
             "Skipped records that the broker has confirmed as rejected";
         SHARE_RELEASED_RECORDS_TOTAL: Counter "troupe_share_released_records_total" [topic, partition]
-            "Records returned unfinished, which uses up a delivery";
+            "Records released unfinished, such as at a shutdown, which uses up a delivery";
+        SHARE_RETURNED_RECORDS_TOTAL: Counter "troupe_share_returned_records_total" [topic, partition]
+            "Records left to other members because no handler could begin them in time, which uses up their first delivery";
         SHARE_RENEWED_LOCKS_TOTAL: Counter "troupe_share_renewed_locks_total" [topic, partition]
             "Confirmed renewals, counted per record";
         SHARE_LOST_LOCKS_TOTAL: Counter "troupe_share_lost_locks_total" [topic, partition]

@@ -44,6 +44,7 @@ pub(super) fn emit(share: &ShareStatus, snapshot: &StatusSnapshot, to: &Emitter)
             (catalog::SHARE_ACCEPTED_RECORDS_TOTAL, partition.accepted),
             (catalog::SHARE_REJECTED_RECORDS_TOTAL, partition.rejected),
             (catalog::SHARE_RELEASED_RECORDS_TOTAL, partition.released),
+            (catalog::SHARE_RETURNED_RECORDS_TOTAL, partition.returned),
             (catalog::SHARE_RENEWED_LOCKS_TOTAL, partition.renewed),
             (catalog::SHARE_LOST_LOCKS_TOTAL, partition.lost),
         ] {

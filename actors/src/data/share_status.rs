@@ -41,8 +41,11 @@ pub struct SharePartitionStatus {
     pub accepted: u64,
     /// The records that were skipped, and that the broker has confirmed as rejected.
     pub rejected: u64,
-    /// The records that the member has returned unfinished, which uses up a delivery.
+    /// The records that the member has released unfinished, such as at a shutdown, which uses up a delivery.
     pub released: u64,
+    /// The records that the member has left to other members, because its handlers could not begin them in time. This uses
+    /// up their first delivery. They are not among the `released` ones.
+    pub returned: u64,
     /// The renewals that the broker has confirmed, counted per record.
     pub renewed: u64,
     /// The records whose locks have ended without a confirmed acknowledgement, which can use up a delivery.

@@ -185,8 +185,8 @@ declare! {
             "How many open records a pulled stream may have before the next pull waits. Keep it at or above the number that your loop collects."
         }
         share_max_records: Option<u32>, set by u32 {
-            "troupe.share.max.records", "count", default "twice the calls that run at once, and at least 8" => None, check checks::optional_count;
-            "The most records that a subscription of a share group holds, other than failing ones. The default spreads slow jobs over the members. Quick handlers need thousands for their highest rate; from 2,000 per fetch, the brokers add the rest of a batch."
+            "troupe.share.max.records", "count", default "adapts to the jobs" => None, check checks::optional_count;
+            "The most records that a subscription of a share group holds, other than failing ones. The default begins at twice the calls that run at once, or 8 if that is more, and grows while jobs are quick; the member returns the jobs that it then cannot begin. With a fixed limit, it returns none. From 2,000 per fetch, the brokers add the rest of a batch."
         }
         exactly_once: bool {
             "troupe.exactly.once", "true or false", default "false";

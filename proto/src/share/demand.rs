@@ -1,4 +1,4 @@
-//! How many records a subscription acquires.
+//! How many records a subscription acquires, and how many it returns.
 //!
 //! A *place* is the capacity for one handler call: 4 streams with 8 concurrent calls each have 32 places.
 //!
@@ -8,6 +8,15 @@
 //!
 //! The pace says nothing about the next records, so there is also a *limit*. For example, a member that has just finished
 //! 1,000 instant jobs would otherwise take all of the next 45, although each of those lasts a second.
+//!
+//! The default limit begins small, and the member *earns* a larger one:
+//!
+//! * The *streak* counts the records that were finished since the last *setback*. The limit is a 32nd of the streak.
+//! * A setback is a record that has waited three horizons without beginning, a redelivered record, or a lost lock.
+//! * When a record has waited that long, the member *returns* to the broker what it holds beyond the first limit.
+//!
+//! After 100,000 instant jobs, a member with one place may take 3,125. If it gets 45 slow ones, it returns 37 after 600 ms.
+//! A return uses up a delivery, so only a first delivery is returned, and only in a group that allows at least five.
 //!
 //! A *probe* is a fetch of one record while no other fetch is in flight. A broker gets probes for as long as one of its
 //! partitions may have a record that is near its delivery limit, so that the member never gets two of those at once.
@@ -23,8 +32,18 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 const SILENCE_TOLERANCE: Duration = Duration::from_secs(1);
 /// How long a probe waits for a record. Only those that are already available matter.
 const PROBE_WAIT: Duration = Duration::from_millis(20);
-/// The default limit of a subscription with few places.
+/// The first limit of a subscription with few places.
 const LEAST_DEFAULT_LIMIT: usize = 8;
+const GREATEST_EARNED_LIMIT: usize = 100_000;
+/// The finished records that earn one more record of the limit, and the right to return one.
+const FINISHED_PER_EARNED: usize = 32;
+/// How many horizons a record may wait without beginning.
+const TOLERATED_HORIZONS: u32 = 3;
+/// The least delivery limit with which the delivery after a return is still of [low risk](super::Risk::Low).
+const DELIVERIES_FOR_RETURNS: u16 = 5;
+/// From this many records, a fetch locks whole batches. Handlers at that pace finish the excess quickly, and the broker
+/// need not track each offset, which makes it several times faster.
+const WHOLE_BATCHES_FROM: usize = 2_000;
 
 /// What one fetch may ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,13 +54,19 @@ pub struct Portion {
     pub wait: Duration,
 }
 
+impl Portion {
+    /// Whether the fetch gets no more than `records`. Otherwise the broker adds the rest of the last batch.
+    pub fn is_exact(&self) -> bool {
+        self.records < WHOLE_BATCHES_FROM
+    }
+}
+
 /// Divides a subscription's room for records among its brokers, in the order in which they ask.
 #[derive(Debug, Default)]
 pub struct Demand {
     /// The calls that the handlers can have at once, up to `limit`.
     places: usize,
-    /// The most records to hold, however quick the handlers are.
-    limit: usize,
+    limit: Limit,
     /// How long a fetch may wait for records.
     max_wait: Duration,
     /// The number of brokers that lead assigned partitions, or 1 if none does.
@@ -59,6 +84,36 @@ pub struct Demand {
     waiting: VecDeque<i32>,
     /// The brokers that need probes, and until when the others wait for each.
     probing: BTreeMap<i32, Duration>,
+}
+
+/// The most records to hold, however quick the handlers are.
+#[derive(Debug, Default)]
+struct Limit {
+    /// The limit at the start and after a setback.
+    first: usize,
+    /// The application has not set `troupe.share.max.records`.
+    is_default: bool,
+    /// The group is known to allow [`DELIVERIES_FOR_RETURNS`] deliveries.
+    has_spare_delivery: bool,
+    /// The records that were finished since the last setback.
+    streak: usize,
+    /// All finished records, less [`FINISHED_PER_EARNED`] for each returned one.
+    credit: usize,
+}
+
+impl Limit {
+    fn can_grow(&self) -> bool {
+        self.is_default && self.has_spare_delivery
+    }
+
+    fn records(&self) -> usize {
+        if !self.can_grow() {
+            return self.first;
+        }
+
+        let earned = (self.streak / FINISHED_PER_EARNED).min(GREATEST_EARNED_LIMIT);
+        earned.max(self.first)
+    }
 }
 
 /// The records that were finished within one millisecond from `at`.
@@ -88,9 +143,15 @@ impl Demand {
     /// The demand of handlers that have `places` records at once. `limit` is `troupe.share.max.records`.
     pub fn new(places: usize, limit: Option<u32>, max_wait: Duration) -> Self {
         let default_limit = places.saturating_mul(2).max(LEAST_DEFAULT_LIMIT);
-        let limit = limit.map_or(default_limit, |limit| limit as usize);
+        let first = limit.map_or(default_limit, |limit| limit as usize);
+        let limit = Limit { first, is_default: limit.is_none(), ..Limit::default() };
 
-        Self { places: places.min(limit), limit, max_wait, brokers: 1, ..Self::default() }
+        Self { places: places.min(first), limit, max_wait, brokers: 1, ..Self::default() }
+    }
+
+    /// Sets the group's delivery limit, if that is known.
+    pub fn set_delivery_limit(&mut self, deliveries: Option<u16>) {
+        self.limit.has_spare_delivery = deliveries >= Some(DELIVERIES_FOR_RETURNS);
     }
 
     /// Sets the number of brokers that lead assigned partitions.
@@ -107,6 +168,36 @@ impl Demand {
 
         self.finished_sum += records;
         self.last_finished = now;
+
+        self.limit.streak = self.limit.streak.saturating_add(records);
+        self.limit.credit = self.limit.credit.saturating_add(records);
+    }
+
+    /// Ends the streak, so that the member must earn its limit anew.
+    pub fn set_back(&mut self) {
+        self.limit.streak = 0;
+    }
+
+    /// How long a record may wait without beginning, before that is a setback. `None` if the limit cannot grow.
+    pub fn tolerated_wait(&self) -> Option<Duration> {
+        self.limit.can_grow().then(|| self.horizon() * TOLERATED_HORIZONS)
+    }
+
+    /// How many of the `held` records the member returns, if one has waited for too long.
+    ///
+    /// It returns at most a 32nd of what it has finished, except after a fetch that was not [exact](Portion::is_exact).
+    /// Such a fetch can ask for 2,000 records, and get a batch of 9,000 slow ones, which would block their partition.
+    pub fn excess(&self, held: usize) -> usize {
+        let excess = held.saturating_sub(self.limit.first);
+        let earned = self.limit.credit / FINISHED_PER_EARNED;
+        let may_hold_whole_batches = earned >= WHOLE_BATCHES_FROM;
+
+        if may_hold_whole_batches { excess } else { excess.min(earned) }
+    }
+
+    /// Counts records of the [excess](Self::excess) that the member has returned.
+    pub fn count_returned(&mut self, records: usize) {
+        self.limit.credit = self.limit.credit.saturating_sub(records * FINISHED_PER_EARNED);
     }
 
     /// Notes how long a request took beyond the wait that it allowed.
@@ -119,9 +210,9 @@ impl Demand {
         self.finished_sum / self.horizon().as_millis() as usize
     }
 
-    /// Whether the handlers are so quick that they would get far more records without the limit.
+    /// Whether the handlers are so quick that they would get far more records, if the limit could grow.
     pub fn is_limited(&self) -> bool {
-        self.finished_sum / 8 >= self.limit
+        !self.limit.can_grow() && self.finished_sum / 8 >= self.limit.first
     }
 
     fn horizon(&self) -> Duration {
@@ -145,7 +236,7 @@ impl Demand {
         let reserved: usize = in_flight.map(|reservation| reservation.records).sum();
         let taken = held + reserved;
 
-        let target = self.finished_sum.clamp(self.places, self.limit);
+        let target = self.finished_sum.clamp(self.places, self.limit.records());
         let free = target.saturating_sub(taken);
         let per_broker = (target / self.brokers).max(1);
 
@@ -270,6 +361,44 @@ mod tests {
             demand.count_finished(1_000, ms(0));
             assert_eq!(ask(&mut demand, 1, 0, 0), Some(expected), "{places} places, {limit:?}");
         }
+    }
+
+    #[test]
+    fn only_the_default_limit_grows_and_only_with_five_deliveries() {
+        for (limit, deliveries, finished, expected) in [
+            (None, Some(5), 255, 8),
+            (None, Some(5), 100_000, 3_125),
+            (None, Some(10), 10_000_000, 100_000),
+            (None, Some(4), 100_000, 8),
+            (None, None, 100_000, 8),
+            (Some(8), Some(5), 100_000, 8),
+        ] {
+            let mut demand = Demand::new(1, limit, ms(100));
+            demand.set_delivery_limit(deliveries);
+            demand.count_finished(finished, ms(0));
+
+            assert_eq!(ask(&mut demand, 1, 0, 0), Some(expected), "{limit:?}, {deliveries:?}, {finished}");
+            assert_eq!(demand.tolerated_wait().is_some(), limit.is_none() && deliveries >= Some(5));
+        }
+    }
+
+    #[test]
+    fn a_setback_restores_the_first_limit_and_returns_cost_what_was_finished() {
+        let mut demand = Demand::new(1, None, ms(100));
+        demand.set_delivery_limit(Some(5));
+        demand.count_finished(3_200, ms(0));
+        assert_eq!(demand.tolerated_wait(), Some(ms(600)));
+
+        demand.set_back();
+        assert_eq!(ask(&mut demand, 1, 0, 0), Some(8));
+        assert_eq!([5, 45, 500].map(|held| demand.excess(held)), [0, 37, 100]);
+
+        demand.count_returned(37);
+        assert_eq!(demand.excess(500), 63);
+
+        // enough for a fetch of whole batches
+        demand.count_finished(64_000, ms(0));
+        assert_eq!(demand.excess(9_008), 9_000);
     }
 
     #[test]

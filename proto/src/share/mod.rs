@@ -3,7 +3,7 @@
 //! | Type | Decides |
 //! |---|---|
 //! | [`Locks`] | Which locks of one share session are renewed, acknowledged or lost |
-//! | [`Demand`] | How many records a subscription acquires, and from which broker |
+//! | [`Demand`] | How many records a subscription acquires, from which broker, and how many it returns |
 //! | [`Gaps`] | How far a fetch may grow to cross offsets that have no record |
 //! | [`Standstill`] | Whether a partition has lag, and delivers nothing |
 //! | [`Throttle`] | How fast a session fetches once it has met a quota |

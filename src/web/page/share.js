@@ -5,7 +5,7 @@ import { count, span, text } from './dom.js';
 /** The titles and fields of what this process has done with a partition's records. */
 export const RECORDS = [
   ['Locked', 'locked'], ['Accepted', 'accepted'], ['Rejected', 'rejected'], ['Released', 'released'],
-  ['Redelivered', 'redelivered'], ['Lost locks', 'lost'], ['Last deliveries', 'last_deliveries'],
+  ['Redelivered', 'redelivered'], ['Lost locks', 'lost'], ['Last deliveries', 'last_deliveries'], ['Returned', 'returned'],
 ];
 
 /** The ids of the members that read a partition. */

@@ -57,6 +57,9 @@ struct Records {
     redelivered: u64,
     lost: u64,
     last_deliveries: u64,
+    /// A peer of an earlier release does not report this.
+    #[serde(default)]
+    returned: u64,
 }
 
 impl Records {
@@ -68,6 +71,7 @@ impl Records {
         self.redelivered = self.redelivered.saturating_add(other.redelivered);
         self.lost = self.lost.saturating_add(other.lost);
         self.last_deliveries = self.last_deliveries.saturating_add(other.last_deliveries);
+        self.returned = self.returned.saturating_add(other.returned);
     }
 }
 
@@ -81,9 +85,10 @@ impl From<&SharePartitionStatus> for Records {
             redelivered,
             lost,
             last_deliveries,
+            returned,
             ..
         } = *status;
-        Self { locked, accepted, rejected, released, redelivered, lost, last_deliveries }
+        Self { locked, accepted, rejected, released, redelivered, lost, last_deliveries, returned }
     }
 }
 

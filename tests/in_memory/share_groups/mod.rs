@@ -6,6 +6,7 @@ mod gaps;
 mod handlers;
 mod locks;
 mod pace;
+mod returns;
 mod starting;
 mod waits;
 mod writes;

@@ -40,6 +40,9 @@ fn eight_members_divide_one_partition_evenly_and_stay_busy() {
             sleep(millis(2_020)).await;
             let done = scripts.map(|it| it.done.count());
             assert!(done.iter().all(|count| *count >= 36 * size), "{done:?} of {}", 40 * size);
+
+            let is_first_delivery = |job: &(ShareState, i16)| *job == (Accepted, 1);
+            assert!(settled(cluster).await.iter().all(is_first_delivery), "a job was returned");
         });
     }
 }
@@ -53,13 +56,14 @@ fn slow_jobs_spread_over_the_members_after_a_burst_of_instant_ones() {
         produce_batch(cluster, &["instant"; 1_000]);
         produce_batch(cluster, &["slow"; 45]);
 
-        assert_eq!(settled(cluster).await, vec![(Accepted, 1); 1_045]);
+        let all = settled(cluster).await;
+        assert!(all.len() == 1_045 && all.iter().all(|job| matches!(job, (Accepted, 1 | 2))));
         assert!(began.elapsed() < secs(17), "{:?} after {:?}", slow_jobs_of(&scripts), began.elapsed());
     });
 }
 
 #[test]
-fn the_property_that_the_warning_and_the_log_name_limits_what_a_member_takes() {
+fn the_property_that_the_warning_names_limits_what_a_member_takes() {
     for (limit, expected) in [(None, 7..=8), (Some("2"), 2..=2), (Some("100"), 75..=100)] {
         run(async |cluster| {
             let (log, _guard) = Log::begin();
@@ -73,7 +77,7 @@ fn the_property_that_the_warning_and_the_log_name_limits_what_a_member_takes() {
             assert!(expected.contains(&locked(cluster)), "{limit:?}: {}", locked(cluster));
 
             let advice = log.lines().filter(|line| line.contains("troupe.share.max.records")).count();
-            assert_eq!(advice, if limit.is_none() { 2 } else { 0 });
+            assert_eq!(advice, if limit.is_none() { 1 } else { 0 });
         });
     }
 }

@@ -44,8 +44,8 @@ async fn an_operator_sees_the_locks_of_a_share_group_and_clears_its_stopped_reco
     browser.until_text("#held", &["at offset 2 failed", "repairable", "the job is invalid"]).await;
 
     let other = member(cluster).await;
-    // members, lag, locked, accepted, rejected, released, redelivered, lost and last deliveries
-    browser.until_text("#laggards", &["3\t1\t1\t2\t0\t0\t0\t0\t0"]).await;
+    // members, lag, locked, accepted, rejected, released, redelivered, lost, last deliveries and returned
+    browser.until_text("#laggards", &["3\t1\t1\t2\t0\t0\t0\t0\t0\t0"]).await;
     browser.until_text("#tiles", &["failing", "1 down", "1 of 1 assigned", "2 in this process"]).await;
     browser.until_text("#share-settings", &["Lock duration: 30 s", "Delivery limit: 5"]).await;
     browser.until_text("#attention", &["is stopped at offset 2", "no dead-letter topic"]).await;

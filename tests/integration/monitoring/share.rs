@@ -16,6 +16,7 @@ fn each_figure_has_its_documented_series_and_only_an_assigned_partition_has_a_la
     (partition.locked, partition.acquired, partition.redelivered) = (2, 3, 4);
     (partition.last_deliveries, partition.accepted, partition.rejected) = (5, 6, 7);
     (partition.released, partition.renewed, partition.lost, partition.lag) = (8, 9, 10, Some(11));
+    partition.returned = 13;
     let mut status = Status::default();
     let share = status.share.insert(Default::default());
     (share.lock_duration, share.delivery_limit) = (Some(Duration::from_secs(30)), Some(12));
@@ -34,6 +35,7 @@ fn each_figure_has_its_documented_series_and_only_an_assigned_partition_has_a_la
         ("accepted_records_total", 6),
         ("rejected_records_total", 7),
         ("released_records_total", 8),
+        ("returned_records_total", 13),
         ("renewed_locks_total", 9),
         ("lost_locks_total", 10),
         ("delivery_limit", 12),

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use kafka_troupe::admin::KafkaAdmin;
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, Health, InFlight, Subscription};
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, Health, InFlight, SharePartitionStatus, Subscription};
 use kafka_troupe_actors::chaos::Vanish;
 
 use super::members::{Calls, EARLIEST, figures, idle, prepare, start, working};
@@ -18,6 +18,8 @@ struct CrashLoop {
     crashes: usize,
     /// The last deliveries that the workers have announced before their crashes.
     announced: u64,
+    /// The most records that a worker held at its crash.
+    most_locked: u64,
     survivor: ConsumerHandle,
 }
 
@@ -25,13 +27,16 @@ struct CrashLoop {
 fn run_crash_loop(cluster: &Cluster, name: &str) -> CrashLoop {
     let finished = Arc::new(Mutex::new(BTreeSet::new()));
     let mut announced = 0;
+    let mut most_locked = 0;
 
     for crashes in 0..10 {
         let is_dead = Arc::new(AtomicBool::new(false));
         let (dying, finishing) = (Arc::clone(&is_dead), Arc::clone(&finished));
         let jobs = Subscription::topic(name).in_flight(InFlight::window(32)).handle_async(async move |job| {
             let is_fatal = job.text() == "fatal";
-            tokio::time::sleep(Duration::from_millis(if is_fatal { 100 } else { 300 })).await;
+            if job.text() != "instant" {
+                tokio::time::sleep(Duration::from_millis(if is_fatal { 100 } else { 300 })).await;
+            }
 
             if dying.fetch_or(is_fatal, SeqCst) || is_fatal {
                 std::future::pending::<()>().await;
@@ -44,10 +49,11 @@ fn run_crash_loop(cluster: &Cluster, name: &str) -> CrashLoop {
         until("a crash or no lag", || is_dead.load(SeqCst) || figures(&worker).lag == Some(0));
         if !is_dead.load(SeqCst) {
             let finished = finished.lock().unwrap().clone();
-            return CrashLoop { finished, crashes, announced, survivor: worker };
+            return CrashLoop { finished, crashes, announced, most_locked, survivor: worker };
         }
 
         announced += figures(&worker).last_deliveries;
+        most_locked = most_locked.max(figures(&worker).locked);
         // the member may end before it responds
         let _ = worker.address().send(Vanish).wait();
     }
@@ -106,6 +112,65 @@ fn only_the_job_that_crashes_its_worker_is_dropped_and_the_tool_redrives_it() {
         troupe_line(&format!("{consume} --bootstrap-server {}", cluster.bootstrap())).printed(),
         ["fatal"]
     );
+}
+
+/// Appends this many jobs with the value `instant`, in batches of 1,000.
+fn produce_instant(cluster: &Cluster, name: &str, jobs: usize) {
+    for batch in vec!["instant"; jobs].chunks(1_000) {
+        cluster.produce(name, batch.iter().copied().map(ProduceRecord::value)).unwrap();
+    }
+}
+
+#[test]
+fn a_crash_loop_after_a_long_run_of_instant_jobs_drops_only_the_fatal_job() {
+    let (cluster, name) = (cluster(), "quick-crash-loop");
+    prepare(cluster, name, &[EARLIEST], &[]);
+    produce_instant(cluster, name, 30_000);
+    cluster.produce(name, jobs_with_a_fatal_one().into_iter().map(ProduceRecord::value)).unwrap();
+    produce_instant(cluster, name, 1_000);
+
+    let outcome = run_crash_loop(cluster, name);
+    outcome.survivor.shutdown().wait();
+
+    let unfinished = Vec::from_iter((0..31_066).filter(|offset| !outcome.finished.contains(offset)));
+    assert_eq!(unfinished, [30_005]);
+    assert!(outcome.most_locked > 64, "{}", outcome.most_locked);
+}
+
+#[test]
+fn a_job_that_has_hung_through_three_deployments_holds_up_no_other_and_can_be_skipped() {
+    let (cluster, name) = (cluster(), "hung-last");
+    prepare(cluster, name, &[EARLIEST], &["hung"]);
+
+    let calls = Calls::default();
+    let deploy = |deployment: usize| {
+        let noted = Arc::clone(&calls);
+        let jobs = Subscription::topic(name).in_flight(InFlight::window(8)).handle_async(async move |job| {
+            noted.lock().unwrap().push((job.offset(), job.delivery_count().unwrap()));
+            if job.text() == "hung" {
+                std::future::pending::<()>().await;
+            }
+            anyhow::Ok(())
+        });
+
+        let member = start(cluster, name, "troupe.handler.stuck.ms=2000\ntroupe.drain.timeout.ms=100", jobs);
+        until("the hung call", || calls.lock().unwrap().len() == deployment);
+        member.unwrap()
+    };
+    for deployment in 1..=3 {
+        deploy(deployment).shutdown().wait();
+    }
+
+    let member = deploy(4);
+    assert_eq!(calls.lock().unwrap()[3], (0, 4));
+    cluster.produce(name, vec![ProduceRecord::value("other"); 50]).unwrap();
+    until("the other jobs", || figures(&member).accepted == 50);
+
+    until("the skip", || member.skip(name, 0, 0).wait().is_ok());
+    cluster.produce(name, vec![ProduceRecord::value("other"); 50]).unwrap();
+    until_value("no lock", || figures(&member), |figures| figures.accepted == 100 && figures.locked == 0);
+    assert_eq!(figures(&member).rejected, 1);
+    member.shutdown().wait();
 }
 
 #[test]
@@ -171,7 +236,18 @@ fn an_aborted_transaction_that_fills_the_locks_is_reported_and_the_advice_works(
 
 #[test]
 fn three_workers_divide_slow_jobs_after_a_burst_of_instant_ones() {
-    let (cluster, name) = (cluster(), "uneven");
+    divide_slow_jobs("uneven", 1_000);
+}
+
+#[test]
+fn three_workers_return_and_divide_slow_jobs_after_a_long_run_of_instant_ones() {
+    let returned = divide_slow_jobs("uneven-long", 30_000);
+    assert!(returned > 0);
+}
+
+/// Gives three workers 45 slow jobs behind the `instant` ones, and returns how many jobs they have returned.
+fn divide_slow_jobs(name: &str, instant: usize) -> u64 {
+    let cluster = cluster();
     prepare(cluster, name, &[EARLIEST], &[]);
 
     let slow_jobs = [(); 3].map(|()| Calls::default());
@@ -188,17 +264,21 @@ fn three_workers_divide_slow_jobs_after_a_burst_of_instant_ones() {
     });
     until("all assignments", || workers.iter().all(|worker| figures(worker).is_assigned));
 
-    let jobs = [vec!["instant"; 1_000], vec!["slow"; 45]].concat();
+    let jobs = [vec!["instant"; instant], vec!["slow"; 45]].concat();
     cluster.produce(name, jobs.into_iter().map(ProduceRecord::value)).unwrap();
 
     let counts = || slow_jobs.each_ref().map(|calls| calls.lock().unwrap().len());
     let counts = until_value("all jobs", counts, |counts| counts.iter().sum::<usize>() == 45);
     assert!(counts.iter().all(|count| *count <= 22), "{counts:?}");
 
+    let sum = |figure: fn(SharePartitionStatus) -> u64| workers.iter().map(figures).map(figure).sum::<u64>();
+    let returned = sum(|figures| figures.returned);
+    assert_eq!((sum(|figures| figures.redelivered), sum(|figures| figures.released)), (returned, 0));
+
     for worker in workers {
-        assert_eq!(figures(&worker).redelivered, 0);
         worker.shutdown().wait();
     }
+    returned
 }
 
 /// The fetches of a member, and their bytes.

@@ -7,6 +7,9 @@
 //! places. It is then neither fetched nor delivered, and its records leave their room to the other partitions. A pause
 //! only ends the fetches, because a record that stays locked would block its partition for the whole group.
 //!
+//! A quick subscription holds many records in advance. If they wait for too long, it *returns* most of them to the
+//! brokers, as its [`Demand`] decides.
+//!
 //! Records near their delivery limit wait apart from the others, in the [`Isolation`].
 
 use std::collections::{BTreeMap, VecDeque};
@@ -337,6 +340,41 @@ impl State {
         self.runs.take(index, most)
     }
 
+    /// Ends the streak if a record has waited for too long, and then takes the records that are to be returned.
+    ///
+    /// Those are the first in the queue, because the lowest offsets block the locks of their partition.
+    fn take_returns(&mut self, registry: &TopicRegistry, now: Duration) -> Vec<RecordRun> {
+        let mut returns = Vec::new();
+        let Some(tolerated_wait) = self.demand.tolerated_wait() else { return returns };
+
+        let is_halted = |key: &TopicPartition| {
+            let has_own_halt =
+                |partition: &PartitionState| partition.is_held_back || partition.pause.is_some();
+            self.is_stopped
+                || self.partitions.get(key).is_some_and(has_own_halt)
+                || registry.topic_pause(&key.topic).is_some()
+        };
+        if self.runs.review_waits(is_halted, now) < tolerated_wait {
+            return returns;
+        }
+        self.demand.set_back();
+
+        let may_return = |lock: &Lock| lock.delivery == 1 && lock.is_open() && !is_halted(&lock.partition);
+        let mut excess = self.demand.excess(self.moving_records());
+        while excess > 0
+            && let Some(index) = self.runs.find(may_return)
+            && let Some(run) = self.runs.take(index, excess)
+        {
+            excess -= run.records.len();
+            self.demand.count_returned(run.records.len());
+            returns.push(run);
+        }
+
+        let returned: usize = returns.iter().map(|run| run.records.len()).sum();
+        self.set_queued(self.queued - returned);
+        returns
+    }
+
     fn wake_drivers(&mut self) {
         for waker in std::mem::take(&mut self.idle_drivers).into_values() {
             waker.wake();
@@ -447,7 +485,17 @@ impl Backlog {
         }
     }
 
-    /// Whether the handlers are so quick that `troupe.share.max.records` may slow them down.
+    /// See [`Demand::set_delivery_limit`].
+    pub(super) fn set_delivery_limit(&self, deliveries: Option<u16>) {
+        self.state().demand.set_delivery_limit(deliveries);
+    }
+
+    /// See [`Demand::set_back`].
+    pub(super) fn set_back(&self) {
+        self.state().demand.set_back();
+    }
+
+    /// Whether the handlers are so quick that a limit which cannot grow may slow them down.
     pub(super) fn is_limited(&self) -> bool {
         self.state().demand.is_limited()
     }
@@ -492,6 +540,10 @@ impl Backlog {
             return;
         }
 
+        if runs.iter().any(|run| run.lock.delivery > 1) {
+            state.demand.set_back();
+        }
+
         // A record near its delivery limit suggests a crash of a member, which may have held records of any partition.
         if runs.iter().any(|run| run.lock.risk > Risk::Low) {
             for partition in state.partitions.values_mut() {
@@ -527,7 +579,7 @@ impl Backlog {
         state.wake_next();
     }
 
-    /// Ends the waits whose time is over. The fetchers call this at each tick.
+    /// Ends the waits whose time is over, and returns records that have waited for too long. The fetchers call this at each tick.
     pub(super) fn review(&self) {
         let mut state = self.state();
 
@@ -536,6 +588,15 @@ impl Backlog {
             if state.queued > 0 {
                 state.wake_drivers();
             }
+        }
+
+        let returns = state.take_returns(&self.registry, now());
+        drop(state);
+
+        for run in returns {
+            let offsets = run.offsets();
+            run.lock.note_returned(offsets.clone());
+            self.finish([FinishedRange { lock: run.lock, offsets, ack: Ack::Release, bytes: 0 }]);
         }
     }
 
@@ -554,6 +615,8 @@ impl Backlog {
 
     /// Ends the waits of the partition's records whose locks are lost.
     pub(super) fn locks_lost(&self, key: &TopicPartition) {
+        self.set_back();
+
         // Unreadable records have no job that could notice the loss and remove their entry.
         self.retain_stalled(key, |stalled| !(stalled.is_unreadable() && stalled.lock.has_ended()));
     }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::records::RawRecord;
@@ -15,12 +16,15 @@ pub(super) struct RecordRun {
     pub(super) lock: Arc<Lock>,
     pub(super) batch: Arc<SharedBatch>,
     pub(super) records: VecDeque<RawRecord>,
+    /// When the records arrived, or when their partition was last seen paused or held back.
+    pub(super) waiting_since: Duration,
 }
 
 impl RecordRun {
     /// A run of other records of the same batch and lock.
     pub(super) fn with_records(&self, records: VecDeque<RawRecord>) -> Self {
-        Self { lock: Arc::clone(&self.lock), batch: Arc::clone(&self.batch), records }
+        let waiting_since = self.waiting_since;
+        Self { lock: Arc::clone(&self.lock), batch: Arc::clone(&self.batch), records, waiting_since }
     }
 
     /// The offsets of a run that is not empty.
@@ -55,6 +59,26 @@ impl Runs {
     pub(super) fn bytes(&self, is_wanted: impl Fn(&TopicPartition) -> bool) -> usize {
         let wanted = self.queue.iter().filter(|run| is_wanted(&run.lock.partition));
         wanted.map(|run| run.batch.batch.payload.len()).sum()
+    }
+
+    /// Begins the waits of the halted partitions anew, and returns the longest of the others.
+    ///
+    /// If a partition was stopped for an hour, that says nothing about how quick the handlers are.
+    pub(super) fn review_waits(
+        &mut self,
+        is_halted: impl Fn(&TopicPartition) -> bool,
+        now: Duration,
+    ) -> Duration {
+        let mut longest = Duration::ZERO;
+
+        for run in &mut self.queue {
+            if is_halted(&run.lock.partition) {
+                run.waiting_since = now;
+            }
+            longest = longest.max(now.saturating_sub(run.waiting_since));
+        }
+
+        longest
     }
 
     /// The index of the first run whose lock is wanted.

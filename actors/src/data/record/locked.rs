@@ -44,6 +44,8 @@ pub(crate) struct Lock {
     pub(crate) risk: Risk,
     /// The deadline on the lease's clock, or [`ENDED`].
     pub(crate) until: AtomicU64,
+    /// The offsets that were released because the handlers could not begin them in time.
+    pub(crate) returned: Mutex<Vec<Range<i64>>>,
     /// The share fetcher that has acquired the lock, and that acknowledges its records to the broker.
     pub(crate) fetcher: Inbox<Finished>,
 }
@@ -76,6 +78,18 @@ impl Lock {
     /// Acknowledges those of `offsets` that have no acknowledgement yet.
     pub(crate) fn finish(&self, offsets: Range<i64>, ack: Ack) {
         (self.fetcher)(Finished { lock: self.id, offsets, ack });
+    }
+
+    /// Notes that the release of these offsets is a return, and no sign of a fault.
+    pub(crate) fn note_returned(&self, offsets: Range<i64>) {
+        lock(&self.returned).push(offsets);
+    }
+
+    /// How many of these offsets were returned.
+    pub(crate) fn count_returned(&self, offsets: &Range<i64>) -> u64 {
+        let overlap =
+            |returned: &Range<i64>| returned.start.max(offsets.start)..returned.end.min(offsets.end);
+        lock(&self.returned).iter().map(|returned| overlap(returned).count() as u64).sum()
     }
 }
 

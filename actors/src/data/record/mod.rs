@@ -286,6 +286,7 @@ impl<T> Record<T> {
     }
 
     /// How often a share group has delivered the record to its members, from 1. Retries of the failure policy do not count.
+    /// It can be 2 at the record's first call, because a member returns records that it cannot begin in time.
     /// Returns `None` outside a share group.
     pub fn delivery_count(&self) -> Option<u16> {
         #[cfg(feature = "share")]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
@@ -96,16 +96,18 @@ impl HeldLocks {
 
         let partition = &lock.partition;
         let records = count(&offsets);
+        let returned = if ack == Ack::Release { lock.count_returned(&offsets) } else { 0 };
         self.member.count(partition, |figures| {
             figures.locked = figures.locked.saturating_sub(records);
+            figures.returned += returned;
             match ack {
                 Ack::Accept => figures.accepted += records,
                 Ack::Reject => figures.rejected += records,
-                _ => figures.released += records,
+                _ => figures.released += records - returned,
             }
         });
 
-        if ack != Ack::Release {
+        if ack != Ack::Release || returned == records {
             return;
         }
 
@@ -175,6 +177,7 @@ impl HeldLocks {
                 is_last: settings.is_last(delivery),
                 risk: settings.risk(delivery),
                 until: clock::nanos(until).into(),
+                returned: Mutex::default(),
                 fetcher: Arc::clone(&self.inbox),
             });
             self.shared_locks.insert(id, Arc::clone(&lock));

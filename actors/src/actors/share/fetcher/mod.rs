@@ -58,9 +58,6 @@ const TICK: Duration = Duration::from_millis(100);
 const LINGER: Duration = Duration::from_millis(20);
 /// How long a fetch that crosses a gap may wait for its partition.
 const GAP_FETCH_WAIT: Duration = Duration::from_millis(5);
-/// From this many records, a fetch locks whole batches. Handlers at that pace finish the excess quickly, and the broker
-/// need not track each offset.
-const WHOLE_BATCHES_FROM: usize = 2_000;
 /// What a fetch allows each partition beyond twice the last response.
 const SPARE_BYTES: usize = 32 << 10;
 /// The time without records after which a session frees its buffer.
@@ -414,7 +411,7 @@ impl ShareFetcher {
             min_bytes: self.member.parts.config.fetch_min_bytes as i32,
             max_bytes: self.max_bytes(wanted.len(), now) as i32,
             max_records: offsets.try_into().unwrap_or(i32::MAX),
-            is_exact: portion.records < WHOLE_BATCHES_FROM,
+            is_exact: portion.is_exact(),
             partitions,
             forgotten,
         }
@@ -525,7 +522,8 @@ impl ShareFetcher {
             tracing::info!(
                 group = config.group_id,
                 "the handlers are quick, but the member takes few records at a time, so that slow jobs spread over the \
-                 group; if all jobs are quick, set troupe.share.max.records=100000 for a higher rate"
+                 group; it takes more only if it can return them, which needs a delivery limit that it can read and that \
+                 is 5 or more; if all jobs are quick, set troupe.share.max.records=100000 for a higher rate"
             );
         }
     }
@@ -552,6 +550,9 @@ impl ShareFetcher {
             let message = "a quota has throttled a share fetch, which uses up a delivery of the records that the broker has \
                            withheld; the member slows down; raise this client's consumer_byte_rate or request_percentage";
             log_failure!(self.member.log, warn, message, "", broker = self.id, response.throttle_ms);
+
+            // The withheld records are under locks that the member has lost without knowing them.
+            self.member.backlog.set_back();
         }
 
         // An exact fetch locks just the records that it asks for, but can bring a whole batch for one of them. And each

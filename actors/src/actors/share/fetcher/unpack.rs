@@ -9,6 +9,7 @@ use kafka_troupe_proto::kafka::records::{
     DecodeOptions, RawRecord, RecordBatch, RecordBatches, RecordsError,
 };
 
+use crate::actors::share::now;
 use crate::actors::share::runs::RecordRun;
 use crate::data::record::locked::{Lock, Locked, Memory, SPAN};
 
@@ -161,7 +162,8 @@ impl Unpacked {
         }
 
         let batch = Locked::batch(batch, &mut self.run, lock, self.memory);
-        self.runs.push(RecordRun { lock: Arc::clone(lock), batch, records: self.run.clone().into() });
+        let records = self.run.clone().into();
+        self.runs.push(RecordRun { lock: Arc::clone(lock), batch, records, waiting_since: now() });
 
         self.run.clear();
         self.run_bytes = 0;
@@ -207,6 +209,7 @@ mod tests {
             is_last: false,
             risk: Risk::Low,
             until: 1.into(),
+            returned: Default::default(),
             fetcher: Arc::new(drop),
         });
         let mut fates = vec!['.'; acquired.last().unwrap().1 as usize];

@@ -134,6 +134,7 @@ pub(super) async fn read_settings(member: &Member) -> Result<Option<String>, Mem
         settings.complete(&of_broker);
     }
 
+    member.backlog.set_delivery_limit(settings.delivery_limit);
     let previous = std::mem::replace(&mut member.state().settings, settings.clone());
     let has_changed = previous != settings;
 
