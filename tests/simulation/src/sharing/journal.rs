@@ -8,6 +8,7 @@ use kafka_troupe_actors::testkit::{LockEnd, ShareLock, ShareRecord, ShareState, 
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::Instant;
 
+use super::fairness::{self, Wait};
 use super::load::{FATAL_JOB, SLOW_JOB};
 use super::plan::Feature;
 use super::scene::{DEAD_LETTERS, OUTPUT, Scene, TROUBLED};
@@ -136,12 +137,13 @@ impl Evidence<'_> {
         }
     }
 
-    /// Each delivery that was used up has a fault of its own. Without faults, a record therefore has one lock.
+    /// Each delivery that was used up has a fault of its own, or is the record's one return.
     fn check_locks(&self, faults: &[LockFault]) -> Result<(), &'static str> {
         let mut unused = Vec::from_iter(faults);
         unused.sort_by_key(|it| it.until);
         for lock in &self.record.locks {
-            if !matches!(lock.end, Some(LockEnd::Acknowledged | LockEnd::LeaderMoved)) {
+            let is_used_up = !matches!(lock.end, Some(LockEnd::Acknowledged | LockEnd::LeaderMoved));
+            if is_used_up && self.possible_return() != Some(lock) {
                 let fault = unused.iter().position(|it| it.explains(lock));
                 unused.remove(fault.ok_or("a delivery was used up without a fault")?);
             }
@@ -149,11 +151,30 @@ impl Evidence<'_> {
         Ok(())
     }
 
+    /// Whether a lock is that of a first delivery. A move of the leader undoes a delivery, so a record can have several.
+    fn is_first_delivery(&self, lock: &ShareLock) -> bool {
+        let mut earlier = self.record.locks.iter().take_while(|other| *other != lock);
+        earlier.all(|other| other.end == Some(LockEnd::LeaderMoved))
+    }
+
+    /// The lock that a member may have ended by a return: a first delivery that it has released without a call.
+    fn possible_return(&self) -> Option<&ShareLock> {
+        let lock = self.record.locks.iter().find(|lock| lock.end != Some(LockEnd::LeaderMoved))?;
+        let is_under_lock = |call: &Call| {
+            call.process == *lock.process && call.delivery_count == Some(1) && call.began >= lock.from
+        };
+        let has_call = self.calls.iter().any(|(call, _)| is_under_lock(call));
+
+        (self.scene.plan.allows_returns() && lock.end == Some(LockEnd::Released) && !has_call).then_some(lock)
+    }
+
     fn waits(&self) -> impl Iterator<Item = Wait> {
         self.record.locks.iter().map(|lock| {
             let begun = self.calls.iter().map(|(call, _)| call.began).filter(|began| *began >= lock.from);
             Wait {
+                process: Arc::clone(&lock.process),
                 member: Arc::clone(&lock.member),
+                is_first_delivery: self.is_first_delivery(lock),
                 from: lock.from,
                 until: begun.fold(lock.until, Instant::min),
             }
@@ -188,23 +209,26 @@ impl Evidence<'_> {
     }
 }
 
-/// The time for which a member has held a slow job without beginning it.
-struct Wait {
-    member: Arc<str>,
-    from: Instant,
-    until: Instant,
-}
+/// No job that must run alone begins during the call of another of its topic. Only a shutdown or a lost lock allows that.
+fn check_isolation(scene: &Scene, journal: &Journal) -> Result<(), String> {
+    if !scene.plan.is_calm() || scene.has(Feature::Shutdowns) {
+        return Ok(());
+    }
 
-/// No member keeps more slow jobs of a partition waiting than the default of `troupe.share.max.records` allows.
-fn check_hoarding(waits: &[Wait], places: usize) -> Result<(), String> {
-    let limit = (2 * places).max(8);
+    let is_isolated = |call: &&Call| call.delivery_count.is_some_and(|count| scene.plan.is_isolated(count));
+    let isolated = Vec::from_iter(journal.calls.values().filter(is_isolated));
 
-    for wait in waits {
-        let is_beside =
-            |other: &&Wait| other.member == wait.member && (other.from..other.until).contains(&wait.from);
-        let waiting = waits.iter().filter(is_beside).count();
-        if waiting > limit {
-            return Err(format!("hoarding: {} has kept {waiting} slow jobs waiting", wait.member));
+    for (index, first) in isolated.iter().enumerate() {
+        let is_beside = |second: &&&Call| {
+            second.process == first.process
+                && second.record.0.topic == first.record.0.topic
+                && first.succeeded.is_some_and(|ended| second.began < ended)
+        };
+        if let Some(second) = isolated[index + 1..].iter().find(is_beside) {
+            return Err(format!(
+                "two jobs that must run alone ran together: {:?}, {:?}",
+                first.record, second.record
+            ));
         }
     }
     Ok(())
@@ -223,6 +247,9 @@ pub fn check(scene: &Scene) -> Result<(), String> {
     }
     let mut events =
         vec![if scene.plan.is_calm() && journal.faults.is_empty() { "calm runs" } else { "troubled runs" }];
+    let earned = fairness::Earned::by(journal.calls.values());
+    let mut returns = Vec::new();
+
     for partition in scene.partitions() {
         let jobs = scene.brokers().records(&partition).expect("the inputs are valid");
         let jobs = BTreeMap::from_iter(jobs.iter().map(|job| (job.offset, job.text())));
@@ -245,6 +272,12 @@ pub fn check(scene: &Scene) -> Result<(), String> {
             events.push(evidence.check_state(job).map_err(explain)?);
             evidence.check_locks(&journal.faults).map_err(explain)?;
             evidence.check_calls().map_err(explain)?;
+
+            let has_no_fault = |lock: &&ShareLock| !journal.faults.iter().any(|fault| fault.explains(lock));
+            if let Some(lock) = evidence.possible_return().filter(has_no_fault) {
+                returns.push(Arc::clone(&lock.process));
+                events.push("returned");
+            }
             events.extend((record.locks.len() > 1).then_some("redelivered"));
             events.extend(
                 record
@@ -257,9 +290,13 @@ pub fn check(scene: &Scene) -> Result<(), String> {
 
         // a fetch that was meant to cross a gap can get released records instead
         if !scene.has(Feature::Compaction) {
-            check_hoarding(&waits, journal.most_places).map_err(|wrong| format!("{wrong} in {partition}"))?;
+            let checked = fairness::check_hoarding(&scene.plan, &waits, journal.most_places, &earned);
+            checked.map_err(|wrong| format!("{wrong} in {partition}"))?;
         }
     }
+
+    fairness::check_returns(&returns, &earned)?;
+    check_isolation(scene, &journal)?;
     events.into_iter().for_each(|event| _ = journal.count(event));
     Ok(())
 }

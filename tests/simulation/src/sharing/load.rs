@@ -31,6 +31,14 @@ pub fn produce_backlogs(scene: &Scene, chance: &Chance) {
         brokers.append(&partition, &[SLOW_JOB; 40]);
     }
 
+    if scene.uses(QuickRun, "quick runs") {
+        let partition = scene.any_partition(chance);
+        for _ in 0..40 {
+            brokers.append(&partition, &[INSTANT_JOB; 100]);
+        }
+        brokers.append(&partition, &[SLOW_JOB; 60]);
+    }
+
     if scene.has(CrashLoop) {
         for partition in scene.partitions() {
             brokers.append(&partition, &[SLOW_JOB; 2]);

@@ -4,6 +4,7 @@
 //! the stored output and the injected faults.
 
 mod application;
+mod fairness;
 mod faults;
 mod journal;
 mod load;

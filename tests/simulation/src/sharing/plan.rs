@@ -31,6 +31,8 @@ pub enum Feature {
     Markers,
     /// A burst of instant jobs, and then many slow ones.
     UnevenJobs,
+    /// So many instant jobs that a member earns a larger limit, and then slow ones.
+    QuickRun,
     Compaction,
     /// Aborted transactions that can fill a partition's locks.
     LargeAborts,
@@ -69,6 +71,9 @@ const HARMLESS: [Feature; 16] = [
 ];
 const LOCK_ENDING: [Feature; 7] =
     [Kills, Crashes, Cuts, LostResponses, StateOutages, LeaderMoves, BrokerRestarts];
+/// What can pause a partition, hold it back or delay its acknowledgements, without ending a lock.
+const RETURN_DELAYING: [Feature; 8] =
+    [Pauses, FailingCalls, PanickingCalls, HungCalls, SlowWrites, WriteOutages, Skips, DeadLetters];
 
 #[derive(Debug)]
 pub struct Plan {
@@ -90,6 +95,21 @@ impl Plan {
         self.is_calm() && !self.features.contains(&Shutdowns) && self.delivery_limit > 2
     }
 
+    /// Whether a member may earn a larger limit, and return jobs.
+    pub fn allows_returns(&self) -> bool {
+        self.delivery_limit >= 5
+    }
+
+    /// Whether a member can keep jobs that it should return: a partition is paused or held back, or a release is late.
+    pub fn may_delay_returns(&self) -> bool {
+        !self.is_calm() || RETURN_DELAYING.iter().any(|cause| self.features.contains(cause))
+    }
+
+    /// Whether a job with this delivery count runs alone, with the limits of 2 and 5 that a plan can have.
+    pub fn is_isolated(&self, delivery: u16) -> bool {
+        delivery > 1 && u32::from(delivery) + 1 >= self.delivery_limit
+    }
+
     /// `loads` draws the kinds of load, so that adding one changes no seed's other choices.
     pub fn draw(chance: &Chance, loads: &Chance) -> Self {
         let mut features = BTreeSet::from_iter(HARMLESS.into_iter().filter(|_| chance.once_in(2)));
@@ -103,8 +123,16 @@ impl Plan {
             features.extend(LOCK_ENDING.into_iter().filter(|_| chance.once_in(3)));
         }
         features.extend(
-            [UnevenJobs, Compaction, LargeAborts, CrashLoop].into_iter().filter(|_| loads.once_in(3)),
+            [UnevenJobs, Compaction, LargeAborts, CrashLoop, QuickRun]
+                .into_iter()
+                .filter(|_| loads.once_in(3)),
         );
+
+        // By chance alone, hardly any plan would let the checks demand that a member returns its jobs in time.
+        if features.contains(&QuickRun) && loads.once_in(3) {
+            features.retain(|feature| !LOCK_ENDING.contains(feature) && !RETURN_DELAYING.contains(feature));
+            features.remove(&Compaction);
+        }
 
         chance.draw(|rng| Self {
             features,

@@ -7,7 +7,7 @@ use crate::{assert_occurred, check, sum};
 
 #[test]
 fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
-    let counts = sum([11, 19, 23, 28].map(|seed| check(SHARE_SEEDS + seed)));
+    let counts = sum([11, 19, 23, 28, 41].map(|seed| check(SHARE_SEEDS + seed)));
     let events = [
         "calm runs",
         "troubled runs",
@@ -31,6 +31,8 @@ fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
         "write outages",
         "backlogs",
         "uneven jobs",
+        "quick runs",
+        "returned",
         "compacted batches",
         "large aborts",
         "raised limits of locks",
