@@ -154,6 +154,11 @@ impl Demand {
         self.limit.has_spare_delivery = deliveries >= Some(DELIVERIES_FOR_RETURNS);
     }
 
+    /// The limit at the start and after a setback.
+    pub fn first_limit(&self) -> usize {
+        self.limit.first
+    }
+
     /// Sets the number of brokers that lead assigned partitions.
     pub fn set_brokers(&mut self, brokers: usize) {
         self.brokers = brokers.max(1);

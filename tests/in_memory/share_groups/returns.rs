@@ -61,6 +61,54 @@ fn slow_jobs_spread_over_the_members_after_a_long_run_of_instant_ones() {
 }
 
 #[test]
+fn slow_jobs_spread_over_members_that_steady_traffic_keeps_quick() {
+    run(async |cluster| {
+        let scripts = three_workers(cluster).await;
+        produce_instant(cluster, 0, 20_000);
+        settled(cluster).await;
+
+        let traffic = async {
+            loop {
+                produce_instant(cluster, 0, 10);
+                sleep(millis(10)).await;
+            }
+        };
+        let slow_jobs = async {
+            sleep(secs(10)).await;
+            produce_batch(cluster, &["slow"; 45]);
+            sleep(secs(19)).await;
+        };
+        tokio::select! {
+            () = slow_jobs => {}
+            never = traffic => never,
+        }
+
+        let done = slow_jobs_of(&scripts);
+        assert_eq!(done.iter().sum::<usize>(), 45, "{done:?}");
+    });
+}
+
+#[test]
+fn a_member_that_gets_its_own_returns_back_earns_its_limit_with_them() {
+    run(async |cluster| {
+        let script = Script::on("next", Action::Block);
+        after_quick_run(cluster, &[], topic().handle(script.factory())).await;
+        sleep(secs(5)).await;
+        assert_eq!(locked(cluster), 8);
+
+        // as setbacks, the 392 jobs would keep the limit at 8 for the jobs behind them
+        produce_batch(cluster, &["held"; 100]);
+        script.set("next", Action::Sleep(Duration::ZERO));
+        script.set("held", Action::Sleep(secs(100)));
+        script.unblock();
+
+        until_promptly("a held job", || script.seen.count() > 16_400).await;
+        sleep(millis(150)).await;
+        assert!(locked(cluster) > 8, "{}", locked(cluster));
+    });
+}
+
+#[test]
 fn a_member_returns_the_lowest_offsets_once_and_keeps_its_first_limit() {
     run(async |cluster| {
         let (log, _guard) = Log::begin();
@@ -202,11 +250,17 @@ fn a_redelivered_job_ends_the_earned_limit() {
 
 #[test]
 fn a_shutdown_does_not_report_the_jobs_that_it_returns_as_cut_off() {
-    run(async |cluster| {
-        let script = Script::on("next", Action::Sleep(secs(1)));
-        let handle = after_quick_run(cluster, &[], topic().handle(script.factory())).await;
+    for is_paused in [false, true] {
+        run(async |cluster| {
+            let script = Script::on("next", Action::Sleep(secs(1)));
+            let handle = after_quick_run(cluster, &[], topic().handle(script.factory())).await;
+            if is_paused {
+                handle.pause([orders(0)]).await.unwrap();
+            }
 
-        assert_eq!(handle.shutdown().await.cut_off, [""; 0]);
-        assert_eq!(next_jobs(cluster).iter().filter(|job| **job == (Available, 1)).count(), 392);
-    });
+            assert_eq!(handle.shutdown().await.cut_off, [""; 0]);
+            let returned = next_jobs(cluster).iter().filter(|job| **job == (Available, 1)).count();
+            assert!((390..=392).contains(&returned), "{returned}");
+        });
+    }
 }

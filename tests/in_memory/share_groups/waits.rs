@@ -42,24 +42,93 @@ fn calls_with(script: &Script, value: &str) -> usize {
 
 #[test]
 fn ordinary_jobs_wait_for_a_last_delivery_until_its_timeout_or_until_it_is_stuck() {
-    for action in [Action::Block, Action::Fail] {
-        for (timeout, limit) in [(None, 30), (Some(5), 5), (Some(100), 100)] {
-            run(async |cluster| {
-                let mut jobs = topic().on_failure(to_dead(3).backoff(secs(50), secs(50)));
-                if let Some(timeout) = timeout {
-                    jobs = jobs.timeout(secs(timeout));
-                }
-                let script = Script::on("last", action);
-                behind_last_deliveries(cluster, &["last"], jobs, &script).await;
+    for (timeout, limit) in [(None, 30), (Some(5), 5), (Some(100), 100)] {
+        run(async |cluster| {
+            let mut jobs = topic().on_failure(to_dead(3).backoff(secs(50), secs(50)));
+            if let Some(timeout) = timeout {
+                jobs = jobs.timeout(secs(timeout));
+            }
+            let script = Script::on("last", Action::Block);
+            behind_last_deliveries(cluster, &["last"], jobs, &script).await;
 
-                sleep(secs(limit - 1)).await;
-                assert_eq!((locked(cluster), script.done.count()), (1, 0), "{timeout:?}");
+            sleep(secs(limit - 1)).await;
+            assert_eq!((locked(cluster), script.done.count()), (1, 0), "{timeout:?}");
 
-                sleep(secs(2)).await;
-                assert_eq!((locked(cluster), script.done.count()), (1, 10), "{timeout:?}");
-            });
-        }
+            sleep(secs(2)).await;
+            assert_eq!((locked(cluster), script.done.count()), (1, 10), "{timeout:?}");
+        });
     }
+}
+
+#[test]
+fn ordinary_jobs_wait_for_the_limited_retries_of_a_last_delivery_that_fails_in_time() {
+    run(async |cluster| {
+        let jobs = topic().timeout(secs(5)).on_failure(to_dead(2).backoff(secs(50), secs(50)));
+        let script = Script::on("last", Action::Fail);
+        behind_last_deliveries(cluster, &["last"], jobs, &script).await;
+
+        sleep(secs(90)).await;
+        assert_eq!((locked(cluster), script.done.count()), (1, 0));
+        script.done.reaches(10).await;
+    });
+}
+
+#[test]
+fn no_call_is_taken_for_hung_if_the_application_has_turned_that_report_off() {
+    run(async |cluster| {
+        produce_last_deliveries(cluster, &["slow", "second"]).await;
+
+        let script = Script::on("slow", Action::Sleep(secs(300)));
+        start(cluster, &[("troupe.handler.stuck.ms", "0")], window(8).handle(script.factory())).await;
+        sleep(secs(290)).await;
+        assert_eq!(locked(cluster), 1);
+        script.done.reaches(2).await;
+    });
+}
+
+#[test]
+fn a_hung_ordinary_job_delays_only_the_first_of_many_last_deliveries() {
+    run(async |cluster| {
+        cluster.create_topic("orders", 2);
+        cluster.brokers().set_group_config("g", &[(LIMIT, "2")]);
+        produce_batch(cluster, &["last"; 8]);
+
+        let holder = Script::always(Action::Block);
+        let first = builder(cluster, "first", &[]).subscription(window(8).handle(holder.factory()));
+        let first = first.start().await.unwrap();
+        holder.seen.reaches(8).await;
+
+        produce_to(cluster, 1, &["hung"]);
+        let script = Script::on("hung", Action::Block);
+        start(cluster, &[], window(8).handle(script.factory())).await;
+        first.pause([orders(0), orders(1)]).await.unwrap();
+        script.seen.reaches(1).await;
+
+        // the ordinary jobs come between the last deliveries
+        cluster.kill(&first).await;
+        sleep(secs(50)).await;
+        produce_to(cluster, 1, &["new"; 100]);
+        sleep(secs(40)).await;
+        assert_eq!((calls_with(&script, "last"), calls_with(&script, "new")), (8, 100));
+    });
+}
+
+#[test]
+fn a_skip_of_the_call_in_the_only_place_leaves_the_waiting_jobs_to_other_members() {
+    run(async |cluster| {
+        produce_instant(cluster, 0, 100);
+        produce_batch(cluster, &["hung", "behind", "behind", "behind"]);
+
+        let script = Script::on("hung", Action::Block);
+        let handle = start(cluster, &[], topic().handle(script.factory())).await;
+        faults(&handle).await;
+        assert_eq!(locked(cluster), 4);
+
+        let other = Script::default();
+        builder(cluster, "b", &[]).subscription(topic().handle(other.factory())).start().await.unwrap();
+        handle.skip("orders", 0, 100).await.unwrap();
+        other.done.reaches(3).await;
+    });
 }
 
 #[test]
@@ -102,6 +171,32 @@ fn a_second_last_delivery_waits_until_the_first_is_given_up_and_ordinary_jobs_pa
         sleep(secs(2)).await;
         assert_eq!(records(cluster)[..2], [(Rejected, 2), (Accepted, 2)]);
     });
+}
+
+#[test]
+fn ordinary_jobs_are_reached_behind_many_last_deliveries_that_wait_for_a_hung_one() {
+    let (log, _guard) = Log::begin();
+
+    for (timeout, limit) in [(None, 210), (Some(15), 15)] {
+        run(async |cluster| {
+            let mut jobs = topic().on_failure(to_dead(3).backoff(secs(500), secs(500)));
+            if let Some(timeout) = timeout {
+                jobs = jobs.timeout(secs(timeout));
+            }
+
+            let script = Script::on("hung", Action::Block);
+            let last_deliveries = [&["hung"][..], &["neighbour"; 7]].concat();
+            behind_last_deliveries(cluster, &last_deliveries, jobs, &script).await;
+
+            sleep(secs(limit + 3)).await;
+            assert_eq!(
+                (calls_with(&script, "new"), calls_with(&script, "neighbour")),
+                (10, 0),
+                "{timeout:?}"
+            );
+        });
+    }
+    assert_mentions(&log.warnings().concat(), &["wait for this one, which may hang", "waiting_partition"]);
 }
 
 #[test]

@@ -174,6 +174,33 @@ fn a_job_that_has_hung_through_three_deployments_holds_up_no_other_and_can_be_sk
 }
 
 #[test]
+fn a_job_that_blocks_its_thread_keeps_no_other_job_locked() {
+    let (cluster, name) = (cluster(), "blocked-thread");
+    prepare(cluster, name, &[EARLIEST], &[]);
+    produce_instant(cluster, name, 30_000);
+    let last_batch = [vec!["instant"; 501], vec!["blocking"], vec!["instant"; 498]].concat();
+    cluster.produce(name, last_batch.into_iter().map(ProduceRecord::value)).unwrap();
+
+    let blocker = Arc::new(Mutex::new(()));
+    let blocking = Arc::clone(&blocker);
+    let blocked = blocker.lock().unwrap();
+
+    let jobs = Subscription::topic(name).streams(2).in_flight(InFlight::window(1));
+    let jobs = jobs.handle_async(async move |job| {
+        if job.text() == "blocking" {
+            drop(blocking.lock());
+        }
+        anyhow::Ok(())
+    });
+    let member = start(cluster, name, "", jobs).unwrap();
+
+    until_value("the other jobs", || figures(&member), |figures| figures.accepted == 30_999);
+    drop(blocked);
+    until("the blocking job", || figures(&member).accepted == 31_000);
+    member.shutdown().wait();
+}
+
+#[test]
 fn a_letter_without_a_copy_of_its_record_is_listed_and_not_redriven() {
     let (cluster, name) = (cluster(), "uncopied");
     let letters = create_letter_topic(cluster, name);

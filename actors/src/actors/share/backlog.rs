@@ -14,7 +14,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -24,8 +24,10 @@ use kafka_troupe_proto::kafka::share_fetch::Ack;
 use kafka_troupe_proto::share::{Demand, Portion, Risk};
 use tokio::sync::Notify;
 
-use super::isolation::Isolation;
+use super::isolation::{Isolation, OtherWork};
+use super::returns::Returns;
 use super::runs::{RecordRun, Runs};
+use super::slice::{FinishedRange, Slice};
 use super::{MemberParts, ProbePermit, StalledRecord, now};
 use crate::actors::stream_queue::Marks;
 use crate::base::actor_meter::ActorMeter;
@@ -105,15 +107,6 @@ impl Work {
     }
 }
 
-/// Consecutive records that need no more work.
-pub(super) struct FinishedRange {
-    pub(super) lock: Arc<Lock>,
-    pub(super) offsets: Range<i64>,
-    pub(super) ack: Ack,
-    /// The bytes of their keys and values.
-    pub(super) bytes: u64,
-}
-
 /// The records that the handlers have accepted or rejected.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct FinishedCount {
@@ -145,6 +138,7 @@ struct State {
     /// The records that have returned for another call.
     retries: VecDeque<Job>,
     isolation: Isolation,
+    returns: Returns,
     probe_permit: ProbePermit,
     /// The records in `runs`, `retries` and `isolation`.
     queued: usize,
@@ -155,6 +149,8 @@ struct State {
     fetchers: BTreeMap<i32, Outlet<RoomFreed>>,
     /// The drivers that have asked for work in vain, by stream.
     idle_drivers: BTreeMap<u32, Waker>,
+    /// What the drivers keep to themselves.
+    slices: Vec<Weak<Mutex<Slice>>>,
     /// The number of running handlers. Nothing is fetched while there is none.
     drivers: usize,
     last_stall_id: u64,
@@ -246,13 +242,13 @@ impl State {
         }
     }
 
-    /// Whether the streams have no record other than stalled or given-up ones, and no fetch can bring any.
-    fn is_idle(&self) -> bool {
+    fn other_work(&self) -> OtherWork {
         let unfinished: usize = self.partitions.values().map(|partition| partition.unfinished).sum();
         let stalled = self.all_stalled().filter(|stalled| !stalled.is_unreadable()).count();
         let queued = self.runs.records() + self.isolation.waiting_records().len();
 
-        unfinished <= stalled + queued + self.isolation.given_up_records() && !self.demand.is_fetching()
+        let calls = unfinished.saturating_sub(stalled + queued + self.isolation.given_up_records());
+        OtherWork { calls, is_fetching: self.demand.is_fetching() }
     }
 
     /// Decides anew what is held back, after a change of the stalled records of this partition.
@@ -305,8 +301,8 @@ impl State {
         if let Some(index) = next_isolated
             && !self.isolation.has_active(now)
         {
-            let is_idle = self.is_idle();
-            return self.isolation.begin(index, is_idle, now).map(Work::New);
+            let other_work = self.other_work();
+            return self.isolation.begin(index, &other_work, now).map(Work::New);
         }
 
         self.take_new(free_places).map(Work::New)
@@ -347,26 +343,37 @@ impl State {
         let mut returns = Vec::new();
         let Some(tolerated_wait) = self.demand.tolerated_wait() else { return returns };
 
+        // A shutdown ends each pause and stop, and would otherwise have to release all these records at its deadline.
         let is_halted = |key: &TopicPartition| {
             let has_own_halt =
                 |partition: &PartitionState| partition.is_held_back || partition.pause.is_some();
-            self.is_stopped
+            let has_halt = self.is_stopped
                 || self.partitions.get(key).is_some_and(has_own_halt)
-                || registry.topic_pause(&key.topic).is_some()
+                || registry.topic_pause(&key.topic).is_some();
+            has_halt && !self.is_draining
         };
         if self.runs.review_waits(is_halted, now) < tolerated_wait {
+            self.returns.end();
             return returns;
         }
         self.demand.set_back();
 
         let may_return = |lock: &Lock| lock.delivery == 1 && lock.is_open() && !is_halted(&lock.partition);
-        let mut excess = self.demand.excess(self.moving_records());
+        let held = if self.is_draining {
+            self.runs.records() + self.other_work().calls
+        } else {
+            self.moving_records()
+        };
+        let portion = self.returns.next_portion(self.demand.first_limit(), now);
+
+        let mut excess = self.demand.excess(held).min(portion);
         while excess > 0
             && let Some(index) = self.runs.find(may_return)
             && let Some(run) = self.runs.take(index, excess)
         {
             excess -= run.records.len();
             self.demand.count_returned(run.records.len());
+            self.returns.add(&run);
             returns.push(run);
         }
 
@@ -420,13 +427,9 @@ impl Backlog {
     pub(super) fn new(parts: &MemberParts, handlers: &[ActorMeter], window: usize) -> Self {
         /// Limits the wait of a fetch, because renewals queue behind it.
         const LONGEST_FETCH_WAIT: Duration = Duration::from_millis(500);
-        /// How long an isolated record waits for other calls, if `troupe.handler.stuck.ms` is 0.
-        const DEFAULT_ISOLATION_WAIT: Duration = Duration::from_secs(30);
 
         let config = &parts.config;
         let fetch_wait = config.fetch_wait_max.min(LONGEST_FETCH_WAIT);
-        let isolation_wait =
-            if config.handler_stuck.is_zero() { DEFAULT_ISOLATION_WAIT } else { config.handler_stuck };
         let streams = handlers.len();
         let places = streams.saturating_mul(window).min(i32::MAX as usize);
 
@@ -436,7 +439,7 @@ impl Backlog {
             max_queued_bytes: streams.saturating_mul(config.queued_max_bytes as usize),
             max_unstored_bytes: streams.saturating_mul(config.output_max_bytes as usize),
             demand: Demand::new(places, config.share_max_records, fetch_wait),
-            isolation: Isolation::new(isolation_wait, parts.call_timeout.unwrap_or(isolation_wait)),
+            isolation: Isolation::new(config.handler_stuck, parts.call_timeout),
             probe_permit: parts.probe_permit.clone(),
             waiting: handlers.iter().map(|handler| handler.enqueue(0)).collect(),
             ..State::default()
@@ -540,7 +543,7 @@ impl Backlog {
             return;
         }
 
-        if runs.iter().any(|run| run.lock.delivery > 1) {
+        if runs.iter().any(|run| run.lock.delivery > 1 && !state.returns.has_come_back(run)) {
             state.demand.set_back();
         }
 
@@ -581,8 +584,12 @@ impl Backlog {
 
     /// Ends the waits whose time is over, and returns records that have waited for too long. The fetchers call this at each tick.
     pub(super) fn review(&self) {
-        let mut state = self.state();
+        let slices = Vec::from_iter(self.state().slices.iter().filter_map(Weak::upgrade));
+        for slice in slices {
+            self.flush(&mut lock(&slice));
+        }
 
+        let mut state = self.state();
         if state.isolation.is_in_use() {
             state.release_probe_permit();
             if state.queued > 0 {
@@ -645,6 +652,29 @@ impl Backlog {
         Some(work)
     }
 
+    /// Returns an empty slice for a new driver.
+    pub(super) fn add_slice(&self) -> Arc<Mutex<Slice>> {
+        let slice = Arc::default();
+
+        let mut state = self.state();
+        state.slices.retain(|earlier| earlier.strong_count() > 0);
+        state.slices.push(Arc::downgrade(&slice));
+        slice
+    }
+
+    /// Counts the finished records of a slice, and returns its others for any stream to take.
+    pub(super) fn flush(&self, slice: &mut Slice) {
+        if !slice.finished.is_empty() {
+            self.finish(slice.finished.drain(..));
+        }
+
+        if let Some(run) = slice.run.take()
+            && !run.records.is_empty()
+        {
+            self.put_back(Work::New(run));
+        }
+    }
+
     /// Adds `change` to the number of running handlers.
     pub(super) fn count_drivers(&self, change: isize) {
         let mut state = self.state();
@@ -692,6 +722,10 @@ impl Backlog {
             lock.finish(offsets, ack);
         }
 
+        if state.isolation.has_outlasting_calls() {
+            let calls = state.other_work().calls;
+            state.isolation.note_calls(calls);
+        }
         state.wake_next();
     }
 
@@ -720,7 +754,9 @@ impl Backlog {
             if was_active {
                 state.review_stalled(&key);
             }
-        } else if !stalled.has_retry_limit {
+        } else if stalled.has_retry_limit {
+            state.isolation.backs_off(&stalled.lock, &stalled.offsets, now());
+        } else {
             state.isolation.waits_without_end(&stalled.lock, &stalled.offsets);
         }
 
@@ -832,6 +868,24 @@ impl Backlog {
             }
             !is_given_up
         });
+    }
+
+    /// Releases the queued records that can afford that, because no handler will begin them.
+    pub(crate) fn release_queued(&self) {
+        let mut state = self.state();
+        let runs = Vec::from_iter(std::iter::from_fn(|| state.runs.take(0, usize::MAX)));
+
+        let queued = state.queued - runs.iter().map(|run| run.records.len()).sum::<usize>();
+        state.set_queued(queued);
+        drop(state);
+
+        let released = |run: RecordRun| FinishedRange {
+            offsets: run.offsets(),
+            lock: run.lock,
+            ack: Ack::Release,
+            bytes: 0,
+        };
+        self.finish(runs.into_iter().map(released));
     }
 
     /// The stalled records by partition, oldest first.

@@ -10,11 +10,13 @@
 //! * A record becomes active when the other calls and all fetches have ended.
 //! * It stays active until the broker has confirmed its result. If offset 7 began while the acceptance of offset 6 was
 //!   still unsent, the crash would count against offset 6 too.
-//! * An active record is *overdue* after the time of one call. It may hang, so *ordinary* records, which are far from
+//! * An active record is *overdue* once one of its calls has had its time. It may hang, so *ordinary* records, which are far from
 //!   their limit, then continue beside it. It may also be slow and fatal, so no other isolated record does.
 //! * A fetch beside an overdue record can bring another isolated one. That one can only wait, and a crash would use up its
 //!   delivery. The time until a record is overdue therefore doubles with each such fetch. With 30 s at first, jobs of 100 s
 //!   cause fetches after 30 s and 90 s, and no later job is overdue.
+//! * That time doubles at most twice, because the ordinary records behind many isolated ones would never be fetched. With a
+//!   timeout it does not double, because no call is slower than that.
 //!
 //! # What ends each wait
 //! `max_wait` is `troupe.handler.stuck.ms`.
@@ -22,7 +24,7 @@
 //! | Who waits | For | Until |
 //! |---|---|---|
 //! | Ordinary records | The active record | It ceases to be active, or is overdue. |
-//! | An isolated record | Ordinary calls, and fetches | They end, or `max_wait` has passed. |
+//! | An isolated record | Ordinary calls, and fetches | They end, or `max_wait` has passed. Calls that have outlasted one such wait delay no further record. |
 //! | An isolated record | The active record's calls | They end. Or the record is stopped or given up, or is overdue and has lost its lock. |
 //! | An isolated record | The active record's retries without a limit, its decoder or its writes | `max_wait` has passed, and it has no call. If offset 7 began during a short outage of offset 6, its crash would drop both. |
 //! | An isolated record | The confirmation of the active record | That arrives, the lock ends, or `max_wait` has passed. |
@@ -36,6 +38,16 @@ use kafka_troupe_proto::TopicPartition;
 
 use super::runs::RecordRun;
 use crate::data::record::locked::Lock;
+
+/// How long a record waits for other calls, if `troupe.handler.stuck.ms` is 0.
+const DEFAULT_MAX_WAIT: Duration = Duration::from_secs(30);
+
+/// What else a subscription is doing when an isolated record could begin.
+pub(super) struct OtherWork {
+    /// The records that are with the streams, except for stalled and given-up ones.
+    pub(super) calls: usize,
+    pub(super) is_fetching: bool,
+}
 
 #[derive(Default)]
 pub(super) struct Isolation {
@@ -51,8 +63,12 @@ pub(super) struct Isolation {
     call_time: Duration,
     /// The time after which a record is overdue: `call_time`, or a multiple of it during a crash loop.
     overdue_after: Duration,
+    /// The limit of `overdue_after`. A record that outlasts it is taken for hung, and delays no further fetch.
+    longest_overdue_after: Duration,
     /// Since when other calls have delayed the waiting records.
     delayed_since: Option<Duration>,
+    /// How many calls have outlasted such a wait, and have not ended since.
+    outlasting_calls: usize,
 }
 
 /// An isolated record that a driver has taken.
@@ -68,12 +84,16 @@ struct BegunRecord {
     yields_from: Duration,
     /// The broker has confirmed the record's acknowledgement.
     is_confirmed: bool,
+    /// The log has said that other isolated records wait for this overdue one.
+    has_warned: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// The record has a call, or waits for one of a limited number of retries.
+    /// The record has a call, or is overdue and waits for one of a limited number of retries.
     Running,
+    /// The record has failed in time, and waits for one of a limited number of retries.
+    Backoff,
     /// The record waits for its decoder, for a write, or for one of unlimited retries.
     Waiting,
     /// The handlers are done with the record.
@@ -89,7 +109,7 @@ impl BegunRecord {
     fn is_active(&self, now: Duration) -> bool {
         match self.stage {
             // An operator cannot give up a record without a lock, so nothing else would end the wait for a hung call.
-            Stage::Running => now < self.overdue_at || !self.lock.has_ended(),
+            Stage::Running | Stage::Backoff => now < self.overdue_at || !self.lock.has_ended(),
             Stage::Waiting => now < self.yields_from,
             // No confirmation will come for a lock that has ended.
             Stage::Finished => now < self.yields_from && !self.is_confirmed && !self.lock.has_ended(),
@@ -99,8 +119,15 @@ impl BegunRecord {
 
 /// Questions.
 impl Isolation {
-    pub(super) fn new(max_wait: Duration, call_time: Duration) -> Self {
-        Self { max_wait, call_time, overdue_after: call_time, ..Self::default() }
+    /// `stuck_time` is `troupe.handler.stuck.ms`, and `timeout` is that of the subscription's calls.
+    pub(super) fn new(stuck_time: Duration, timeout: Option<Duration>) -> Self {
+        // An application that has turned the report off allows its calls any time, so none of them is taken for hung.
+        let max_wait = if stuck_time.is_zero() { DEFAULT_MAX_WAIT } else { stuck_time };
+        let untimed_call = if stuck_time.is_zero() { Duration::MAX } else { stuck_time };
+
+        let call_time = timeout.unwrap_or(untimed_call);
+        let longest_overdue_after = timeout.unwrap_or(untimed_call.saturating_mul(4));
+        Self { max_wait, call_time, overdue_after: call_time, longest_overdue_after, ..Self::default() }
     }
 
     /// How long a record waits for ordinary calls.
@@ -178,8 +205,20 @@ impl Isolation {
             && record.is_active(now)
             && now >= record.fetches_from
         {
-            self.overdue_after = self.overdue_after.saturating_mul(2);
-            record.fetches_from = now.saturating_add(self.overdue_after);
+            if !std::mem::replace(&mut record.has_warned, true) {
+                tracing::warn!(
+                    partition = %record.lock.partition,
+                    offset = record.offset,
+                    waiting_partition = %run.lock.partition,
+                    "jobs near their delivery limit wait for this one, which may hang; they can block their partitions and \
+                     delay the member's fetches until it ends or is skipped"
+                );
+            }
+
+            if self.overdue_after < self.longest_overdue_after {
+                self.overdue_after = self.overdue_after.saturating_mul(2);
+                record.fetches_from = now.saturating_add(self.overdue_after);
+            }
         }
 
         let first_index = self.waiting.partition_point(|other| other.lock.delivery >= run.lock.delivery);
@@ -194,14 +233,17 @@ impl Isolation {
     }
 
     /// Makes the waiting record at `index` the active one, unless it must wait for other work.
-    pub(super) fn begin(&mut self, index: usize, is_idle: bool, now: Duration) -> Option<RecordRun> {
-        if is_idle {
+    pub(super) fn begin(&mut self, index: usize, other: &OtherWork, now: Duration) -> Option<RecordRun> {
+        self.note_calls(other.calls);
+
+        if other.calls <= self.outlasting_calls && !other.is_fetching {
             self.delayed_since = None;
         } else {
             let delayed_since = *self.delayed_since.get_or_insert(now);
             if now < delayed_since + self.max_wait {
                 return None;
             }
+            self.outlasting_calls = other.calls;
         }
 
         let run = self.waiting.remove(index)?;
@@ -214,13 +256,29 @@ impl Isolation {
             fetches_from: overdue_at,
             yields_from: now + self.max_wait,
             is_confirmed: false,
+            has_warned: false,
         });
         Some(run)
     }
 
+    /// Whether [`note_calls`](Self::note_calls) is of use.
+    pub(super) fn has_outlasting_calls(&self) -> bool {
+        self.outlasting_calls > 0
+    }
+
+    /// Notes the number of [other calls](OtherWork::calls). If it has fallen, calls that seemed hung have ended.
+    pub(super) fn note_calls(&mut self, calls: usize) {
+        self.outlasting_calls = self.outlasting_calls.min(calls);
+    }
+
     /// Makes an isolated record active for another call. If another has begun since its last call, it is overdue at once.
     pub(super) fn begin_retry(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>, now: Duration) {
+        let overdue_at = now.saturating_add(self.overdue_after);
         if let Some(record) = self.latest_among(lock, offsets) {
+            if record.stage == Stage::Backoff {
+                record.overdue_at = overdue_at;
+                record.fetches_from = overdue_at;
+            }
             record.stage = Stage::Running;
             return;
         }
@@ -233,6 +291,7 @@ impl Isolation {
             fetches_from: now,
             yields_from: now,
             is_confirmed: false,
+            has_warned: false,
         });
     }
 
@@ -248,6 +307,16 @@ impl Isolation {
 
     fn latest_among(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) -> Option<&mut BegunRecord> {
         self.latest.as_mut().filter(|record| record.is_among(lock, offsets))
+    }
+
+    /// Notes that these records wait for one of a limited number of retries. A record that has failed in time does not hang, and
+    /// its retry may still crash the process, so it does not become overdue meanwhile.
+    pub(super) fn backs_off(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>, now: Duration) {
+        if let Some(record) = self.latest_among(lock, offsets).filter(|record| now < record.overdue_at) {
+            record.stage = Stage::Backoff;
+            record.overdue_at = Duration::MAX;
+            record.fetches_from = Duration::MAX;
+        }
     }
 
     /// Notes that these records have begun a wait that nothing limits.

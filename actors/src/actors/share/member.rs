@@ -65,7 +65,7 @@ pub(crate) struct Member {
     pub(crate) id: Arc<str>,
     pub(crate) parts: MemberParts,
     /// The most calls that one stream has at once.
-    pub(super) window: usize,
+    pub(crate) window: usize,
     pub(crate) backlog: Backlog,
     /// The result of the first join.
     pub(crate) joined: watch::Sender<Option<Result<(), Refused>>>,

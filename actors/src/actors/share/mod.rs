@@ -17,8 +17,10 @@ mod fetcher;
 mod isolation;
 mod member;
 mod probe_permit;
+mod returns;
 mod runs;
 mod session;
+mod slice;
 mod stalled;
 mod stream;
 

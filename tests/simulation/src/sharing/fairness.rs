@@ -11,8 +11,8 @@ use super::plan::Plan;
 
 /// The finished jobs that earn one more job of the limit, and the right to return one.
 const FINISHED_PER_EARNED: usize = 32;
-/// The time in which a member notices that jobs wait, and its return reaches the broker.
-const RETURN_TIME: Duration = Duration::from_millis(1_500);
+/// The time in which a member notices that jobs wait, and its last portion of returns reaches the broker.
+const RETURN_TIME: Duration = Duration::from_millis(2_300);
 
 /// The time for which a member has held a slow job without beginning it.
 #[derive(Clone)]

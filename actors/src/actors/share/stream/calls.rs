@@ -92,6 +92,13 @@ impl Calls {
         }
     }
 
+    /// Whether a stream with this many places can begin no call, because the [stuck](Self::stuck) ones have all its places or
+    /// block its thread.
+    pub(crate) fn are_all_stuck(&self, places: usize, limit: Duration) -> bool {
+        let stuck = self.stuck(limit);
+        stuck.len() >= places || stuck.iter().any(|call| call.record.is_none())
+    }
+
     /// The calls that have lasted for `limit`.
     pub(crate) fn stuck(&self, limit: Duration) -> Vec<StalledRecord> {
         let overdue = lock(&self.overdue);

@@ -1,10 +1,10 @@
 //! Takes records from the backlog and calls the handler, on the handler's thread.
 //!
 //! The driver works in *time slices*. Within one, it keeps the records that it has taken and the results that it has
-//! collected in a [`JobBuffer`], so that a quick record needs neither the backlog's lock nor a message to its fetcher.
+//! collected in a [`Slice`], so that a quick record needs neither the backlog's lock nor a message to its fetcher.
 
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context as Task, Poll, Waker};
 use std::time::Duration;
 
@@ -15,13 +15,14 @@ use tokio::time::{Sleep, sleep};
 use super::HandlerInstance;
 use super::aftermath::FollowUp;
 use super::calls::NOT_BUSY;
-use crate::actors::share::backlog::{Backlog, FinishedRange, Job, JobState, Work};
-use crate::actors::share::runs::RecordRun;
+use crate::actors::share::backlog::{Backlog, Job, JobState, Work};
+use crate::actors::share::slice::Slice;
 use crate::actors::stream_queue::{
     Blame, Called as _, Cancelled, Ending, Pending, PendingOutcome, RecordCallee, RecordDriver,
 };
 use crate::base::clock;
-use crate::data::record::{HandlerResult, Record};
+use crate::base::sync::lock;
+use crate::data::record::HandlerResult;
 
 /// How many steps run before the handler's mailbox is served.
 const STEPS_PER_POLL: u32 = 256;
@@ -41,17 +42,10 @@ pub(super) struct Driver {
     review_timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// The records that a driver has taken or finished, but that are not with its handler.
-///
-/// No other stream can take these records, and no fetcher can acknowledge them, until the buffer is
-/// [flushed](Self::flush). Suppose that a driver takes the offsets 0 to 99, finishes 0 to 4, and then awaits offset 5 for
-/// a minute. The flush at the end of its time slice gets 0 to 4 accepted, and leaves 6 to 99 to the other streams.
+/// Fills a driver's [`Slice`] from the backlog, and flushes it.
 struct JobBuffer {
     handler: HandlerInstance,
-    /// The records that are taken from the backlog, and have not begun.
-    run: Option<RecordRun>,
-    /// The results that the backlog does not know yet.
-    finished: Vec<FinishedRange>,
+    slice: Arc<Mutex<Slice>>,
     /// The end of the time slice on the lease's clock, or [`NO_SLICE`].
     slice_ends: u64,
     /// Ends the time slice while the driver waits, and still has records that have not begun.
@@ -64,23 +58,16 @@ struct JobBuffer {
 enum Taken {
     /// There is no work. The driver is woken when there may be some.
     Nothing,
-    /// New records, which are in the buffer.
-    NewRun,
-    Retry(Job),
+    /// A retry, or the first of new records whose others are in the slice.
+    Job(Job),
     /// A retry that gets no call, because an operator has given up its record.
     GivenUp,
 }
 
 impl JobBuffer {
     fn new(handler: HandlerInstance) -> Self {
-        Self {
-            handler,
-            run: None,
-            finished: Vec::new(),
-            slice_ends: NO_SLICE,
-            slice_timer: None,
-            is_counted: false,
-        }
+        let slice = handler.stream.member.backlog.add_slice();
+        Self { handler, slice, slice_ends: NO_SLICE, slice_timer: None, is_counted: false }
     }
 
     fn backlog(&self) -> &Backlog {
@@ -89,18 +76,15 @@ impl JobBuffer {
 
     #[inline]
     fn next_job(&mut self, free_places: usize, waker: &Waker) -> Option<Job> {
-        loop {
-            if let Some(run) = &mut self.run
-                && let Some(raw) = run.records.pop_front()
-            {
-                let record = Record::new(Arc::clone(&run.batch), raw);
-                return Some(Job { record, history: None });
-            }
+        if let Some(record) = lock(&self.slice).next_record() {
+            return Some(Job { record, history: None });
+        }
 
+        loop {
             match self.take(free_places, waker) {
                 Taken::Nothing => return None,
-                Taken::Retry(job) => return Some(job),
-                Taken::NewRun | Taken::GivenUp => {}
+                Taken::Job(job) => return Some(job),
+                Taken::GivenUp => {}
             }
         }
     }
@@ -114,9 +98,12 @@ impl JobBuffer {
 
         match work {
             Work::New(run) => {
-                let run = self.run.insert(run);
                 stream.calls.set_lock(&run.lock);
-                Taken::NewRun
+
+                let mut slice = lock(&self.slice);
+                slice.run = Some(run);
+                let record = slice.next_record().expect("no run of the backlog is empty");
+                Taken::Job(Job { record, history: None })
             }
             // An operator has skipped the record while it was queued. That acknowledgement came first and stands, so
             // this release only ends the backlog's count of the record.
@@ -126,7 +113,7 @@ impl JobBuffer {
             }
             Work::Again(job) => {
                 stream.calls.set_lock(&job.locked().lock);
-                Taken::Retry(job)
+                Taken::Job(job)
             }
         }
     }
@@ -159,43 +146,20 @@ impl JobBuffer {
         }
     }
 
-    /// Notes the result of a record, and joins it to the previous one if both fit one acknowledgement.
+    /// Notes the result of a record.
     #[inline]
     fn finish(&mut self, job: &Job, ack: Ack) {
-        let lock = &job.locked().lock;
-        let offsets = job.offsets();
-        let bytes = job.record.size();
-
         // A record with a history may be listed as stalled, which only `finish_job` ends.
         if job.history.is_some() {
             return self.backlog().finish_job(job, ack);
         }
 
-        if let Some(last) = self.finished.last_mut()
-            && last.offsets.end == offsets.start
-            && last.ack == ack
-            && Arc::ptr_eq(&last.lock, lock)
-        {
-            last.offsets.end = offsets.end;
-            last.bytes += bytes;
-        } else {
-            self.finished.push(FinishedRange { lock: Arc::clone(lock), offsets, ack, bytes });
-        }
+        lock(&self.slice).finish(&job.locked().lock, job.offsets(), ack, job.record.size());
     }
 
     /// Ends the time slice: reports the finished records, and returns the others for any stream to take.
     fn flush(&mut self) {
-        let backlog = &self.handler.stream.member.backlog;
-
-        if !self.finished.is_empty() {
-            backlog.finish(self.finished.drain(..));
-        }
-
-        if let Some(run) = self.run.take()
-            && !run.records.is_empty()
-        {
-            backlog.put_back(Work::New(run));
-        }
+        self.backlog().flush(&mut lock(&self.slice));
 
         self.slice_ends = NO_SLICE;
         self.slice_timer = None;
@@ -206,7 +170,7 @@ impl JobBuffer {
     /// While taken records remain, a brief wait does not end the time slice. Otherwise each call would wake the fetcher's
     /// thread.
     fn rest(&mut self, task: &mut Task<'_>) {
-        let has_more = self.run.as_ref().is_some_and(|run| !run.records.is_empty());
+        let has_more = lock(&self.slice).has_records();
         if !has_more {
             return self.flush();
         }

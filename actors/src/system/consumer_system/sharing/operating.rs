@@ -100,7 +100,20 @@ impl Share {
         tracing::error!(partition = %record.partition, record.offset, next, why = record.why, "the record is skipped on request");
 
         self.streams[0].count_skipped(record);
-        self.member.backlog.give_up(stalled, Ack::Reject);
+        self.give_up(stalled, Ack::Reject);
+    }
+
+    /// Acknowledges a record for an operator, who expects its partition to continue.
+    ///
+    /// A call that is stuck keeps its place. If no place is left, the records that wait for one would block their partitions
+    /// for the whole group, so they are left to the other members.
+    fn give_up(&self, stalled: &StalledRecord, ack: Ack) {
+        self.member.backlog.give_up(stalled, ack);
+
+        let stuck_after = self.member.parts.config.handler_stuck;
+        if self.streams.iter().all(|stream| stream.calls.are_all_stuck(self.member.window, stuck_after)) {
+            self.member.backlog.release_queued();
+        }
     }
 
     /// Skips a single stalled record.
@@ -177,7 +190,7 @@ impl Share {
                 // The record is accepted only once its letter is stored.
                 let written = self.streams[0].write_letter(&topic, &record, passed_over(&stalled)).await;
                 written.map_err(|error| ActionError::Failed(error.to_string()))?;
-                backlog.give_up(&stalled, Ack::Accept);
+                self.give_up(&stalled, Ack::Accept);
             }
             Action::SkipTimer(number) => return Err(no_timer(number)),
             Action::DiscardOutput(offset) => return Err(no_total(offset)),
