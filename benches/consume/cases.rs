@@ -269,7 +269,7 @@ impl Workload {
             Case::Cost | Case::Tls => format!("{size} B, {}", codec.compression()),
             Case::Handlers => format!("{size} B, keyed"),
             Case::Jobs => format!("window of {}", self.window),
-            Case::Share => format!("{size} B, {partitions}"),
+            Case::Share => format!("{size} B, {link}, {partitions}"),
             Case::Groups => format!("{size} B"),
             Case::Distance | Case::Backlog => format!("{link}, {partitions}"),
             Case::Pipeline | Case::Transactions | Case::Letters => format!("{size} B, {link}"),
@@ -418,8 +418,10 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
             // one record in each partition shows when the start is over
             Case::Idle => vec![new(100, partitions.into(), 5000, &[Handler, Classic, Rdkafka])],
             Case::Share => {
-                let all = [Share, FranzGoShare, FranzGoShareDefaults, JavaShare, JavaShareDefaults];
-                vec![new(100, 20_000_000, 5000, &all)]
+                let all =
+                    [Share, ShareTuned, FranzGoShare, FranzGoShareDefaults, JavaShare, JavaShareDefaults];
+                let links = [LOOPBACK, Distance { millis: 10, ..FAR }];
+                vary(&new(100, 25_000_000, 10_000, &all), &[100], &links, arguments)
             }
             Case::Jobs => {
                 let base = new(100, 1_000_000, 5000, &[Share, FranzGoShare, JavaShare]);

@@ -61,7 +61,9 @@ async fn consume(course: &'static Course) -> Result {
     let subscription = match job.mode.as_str() {
         "batches" => subscription.handle_batches(BATCH, make),
         "handler" | "classic" | "kip848" => subscription.handle(make),
-        "async" | "share" => subscription.handle_async(async move |record| count(course, [&record])),
+        "async" | "share" | "share-tuned" => {
+            subscription.handle_async(async move |record| count(course, [&record]))
+        }
         "async-pending" | "by-key" | "stream-runtime-by-key" => subscription.handle_async(pending),
         "async-waiting" | "by-key-waiting" | "by-partition-waiting" => subscription.handle_async(waiting),
         "on-runtime" | "on-runtime-by-key" | "on-runtime-by-partition" => {
@@ -139,13 +141,13 @@ fn config(job: &Job) -> Result<ConsumerConfig> {
     if job.mode == "letters" {
         config = config.property("troupe.dead.letters.wait", "false");
     }
-    if job.mode == "share" && !matches!(job.task, Task::Jobs) {
+    if job.mode == "share-tuned" {
         config = config.property("troupe.share.max.records", "100000");
     }
     config = match job.mode.as_str() {
         "classic" => config.property("group.protocol", "classic"),
         "kip848" => config.property("group.protocol", "consumer"),
-        "share" => config.property("troupe.coordination", "share"),
+        "share" | "share-tuned" => config.property("troupe.coordination", "share"),
         "exactly-once" => {
             config.property("group.protocol", "classic").property("troupe.exactly.once", "true")
         }
