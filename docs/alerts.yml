@@ -72,6 +72,32 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Transactions keep failing. The log and the dashboard have the cause.
+      - alert: TroupeStateNearlyFull
+        expr: |
+          sum by (group, consumer_id, topic) (troupe_state_bytes and troupe_state_restoring == 0)
+          / max by (group, consumer_id, topic) (troupe_state_max_bytes) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The member's durable state is near Changelog::max_bytes. Raise that, or add members.
+      - alert: TroupeStateNotRestored
+        expr: max by (group, topic, partition) (troupe_state_restoring) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A partition has waited ten minutes for its durable state. The dashboard shows the cause.
+      - alert: TroupeTimersLate
+        expr: max by (group, topic, waits_for) (troupe_state_timer_overdue_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A timer or an expiry of durable state is over five minutes late.
+      - alert: TroupeChangelogLost
+        expr: max by (group, topic) (troupe_state_changelog_lost) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A changelog was deleted or recreated. Restarting its members loses their durable state.
       - alert: TroupeSessionLost
         expr: |
           sum by (group) (increase(troupe_group_lost_sessions_total[15m]) > 0

@@ -20,8 +20,8 @@
 //! The guide to [operations](crate::guide::operations) explains each state and each fault.
 
 pub use kafka_troupe_actors::consumer_system::{
-    ActorMetrics, ActorPanic, GroupMembership, HandlerStatus, RebalanceEvents, SharePartitionStatus,
-    ShareStatus, SharedActorMetrics, StateStatus, Status, TableStatus,
+    ActorMetrics, ActorPanic, DueTimer, GroupMembership, HandlerStatus, RebalanceEvents,
+    SharePartitionStatus, ShareStatus, SharedActorMetrics, StateStatus, Status, TableStatus, TimerWait,
 };
 pub use kafka_troupe_actors::{OutputStatus, ProducerStatus, TransactionStatus};
 pub use kafka_troupe_proto::health::{Fault, FaultKind, Health};

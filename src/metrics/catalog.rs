@@ -330,6 +330,26 @@ catalog! {
             "Completed loads of the whole topic";
     }
 
+    "state" {
+        STATE_ENTRIES: Gauge "troupe_state_entries" [topic, partition]
+            "Values and timers in memory";
+        STATE_BYTES: Gauge "troupe_state_bytes" [topic, partition]
+            "An estimate of their memory";
+        STATE_MAX_BYTES: Gauge "troupe_state_max_bytes" [topic]
+            "The limit for the sum of the member's partitions";
+        STATE_RESTORING: Gauge "troupe_state_restoring" [topic, partition]
+            "1 while the partition has no state yet, because it restores that, waits for a former group or is stopped";
+        STATE_RESTORE_REMAINING_OFFSETS: Gauge "troupe_state_restore_remaining_offsets" [topic, partition]
+            "Offsets of the changelog that the restore has yet to read; absent without a restore";
+        STATE_TIMER_OVERDUE_SECONDS: Gauge "troupe_state_timer_overdue_seconds" [topic, partition, waits_for]
+            "Time since the oldest due timer or expiry could have fired; it waits for input, retry, resume, output or actor; \
+             absent if none is due";
+        STATE_UNTIMED_RECORDS_TOTAL: Counter "troupe_state_untimed_records_total" [topic, partition]
+            "Records that got the wall clock instead of record time, because their timestamps were missing or in the future";
+        STATE_CHANGELOG_LOST: Gauge "troupe_state_changelog_lost" [topic, partition]
+            "1 if the changelog was deleted or recreated, so that the state exists only in memory";
+    }
+
     "producer" {
         PRODUCER_FAILED_RECORDS_TOTAL: Counter "troupe_producer_failed_records_total" [outcome]
             "Records that have failed: not_stored, or in_doubt if a broker may have stored them";

@@ -22,6 +22,7 @@ mod member;
 mod page_tests;
 mod producer;
 pub(crate) mod share;
+mod state;
 
 use std::slice::from_ref;
 
@@ -111,6 +112,7 @@ fn record(snapshots: &[StatusSnapshot], details: &[Status], escapes: bool) {
     for status in details.iter().flat_map(Status::members) {
         let to = Emitter::new(&status.group, &status.consumer_id, escapes);
         member::emit_details(status, &to);
+        state::emit(status, &to);
         if let Some(share) = &status.share {
             share::emit(share, snapshot_of(status, snapshots).unwrap_or(&status.snapshot), &to);
         }

@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PROTOBUF: &str = "application/x-protobuf";
 
 /// The files of the page, by name and type.
-pub(super) const FILES: [(&str, &str, &str); 16] = [
+pub(super) const FILES: [(&str, &str, &str); 17] = [
     (PAGE, "text/html; charset=utf-8", include_str!("page/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
     ("lists.css", "text/css; charset=utf-8", include_str!("page/lists.css")),
@@ -43,6 +43,7 @@ pub(super) const FILES: [(&str, &str, &str); 16] = [
     ("plots.js", "text/javascript; charset=utf-8", include_str!("page/plots.js")),
     ("lists.js", "text/javascript; charset=utf-8", include_str!("page/lists.js")),
     ("diagram.js", "text/javascript; charset=utf-8", include_str!("page/diagram.js")),
+    ("durable.js", "text/javascript; charset=utf-8", include_str!("page/durable.js")),
     ("share.js", "text/javascript; charset=utf-8", include_str!("page/share.js")),
     ("actions.js", "text/javascript; charset=utf-8", include_str!("page/actions.js")),
 ];

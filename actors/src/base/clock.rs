@@ -87,6 +87,12 @@ pub(crate) fn millis(time: SystemTime) -> i64 {
     i64::try_from(millis).unwrap_or(i64::MAX)
 }
 
+/// The reverse of [`millis`].
+#[cfg(feature = "state")]
+pub(crate) fn time_of(millis: i64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(millis.max(0).unsigned_abs())
+}
+
 /// The time since the Unix epoch or, under the test clock, since that clock started.
 pub(crate) fn since_1970() -> Duration {
     #[cfg(feature = "testkit")]

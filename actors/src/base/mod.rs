@@ -14,6 +14,7 @@ pub(crate) mod platform;
 pub(crate) mod process;
 pub(crate) mod random;
 pub(crate) mod retry;
+pub(crate) mod shared_request;
 pub mod supervise;
 pub(crate) mod sync;
 pub(crate) mod tasks;

@@ -8,6 +8,7 @@
 //! |---|---|---|---|---|
 //! | `start_at` | Any | No | Moves | Moves |
 //! | `start_at` | Any | Yes | Stays | Replays |
+//! | The mark of a changelog | Any | Yes | Moves | Replays |
 //! | `on_assigned`, listener | None | Either | Moves | Moves |
 //! | `on_assigned`, listener | `stores_offsets` | No | Moves | Moves |
 //! | `on_assigned`, listener | `stores_offsets` | Yes | Stays | Moves |
@@ -74,6 +75,8 @@ pub(crate) struct Facts {
     pub(crate) source: Source,
     pub(crate) declaration: Declaration,
     pub(crate) is_transactional: bool,
+    /// The partition has durable state. The offset of its actor is then that of a mark, which was committed with its output.
+    pub(crate) has_state: bool,
     /// The next offset to deliver, which is the committed one until delivery begins.
     pub(crate) position: Option<i64>,
     /// The offset from which no input has had output, if that is known.
@@ -133,6 +136,7 @@ pub(crate) fn decide(offset: i64, facts: Facts) -> Start {
     }
 
     let (keeps_to_commit, may_replay) = match source {
+        Source::Actor if facts.has_state && offset > position => (false, false),
         Source::Actor => (is_transactional, true),
         // A position in a deleted topic protects no output.
         _ if facts.log_change == Some(LogChange::Replaced) => (false, false),
@@ -178,6 +182,7 @@ mod tests {
             source,
             declaration,
             is_transactional,
+            has_state: false,
             position,
             output_end: None,
             read_from: position,

@@ -43,6 +43,7 @@ pub(super) enum Section {
     Streams,
     Stuck,
     Retried,
+    Changelog,
     Letters,
     Commits,
     Listener,
@@ -64,7 +65,8 @@ impl Section {
             HandlerStuck => Self::Stuck,
             FactoryStuck | FlushStuck | PartitionActorFailed | RecordRetried | DecoderWaiting
             | Unacknowledged | OutputUnstored | OutputRejected | TotalRejected | NoProgress
-            | StateRestoring | TimerFailed => Self::Retried,
+            | StateRestoring | TimerFailed | FormerGroup => Self::Retried,
+            ChangelogLost => Self::Changelog,
             LetterUnstored | LetterRejected => Self::Letters,
             CommitFailed => Self::Commits,
             Listener => Self::Listener,
@@ -249,6 +251,7 @@ impl Fault {
                     self.attempts
                 )
             }
+            Section::Changelog => format!("the state of {partition} is in danger: {cause}"),
             Section::Listener => format!("rebalance listener {subject}: {cause}"),
             Section::Metadata => format!("no broker in bootstrap.servers returns topic metadata: {cause}"),
             Section::Actors => format!("actor {subject} is not responding ({cause})"),

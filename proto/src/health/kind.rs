@@ -91,6 +91,13 @@ fault_kinds! {
     StateRestoring = "state_restoring",
     /// The partition is stopped, because its changelog or a value of its durable state cannot be used.
     StateUnusable = "state_unusable",
-    /// The call of a durable timer keeps failing. The partition's later timers wait.
+    /// The call of a durable timer keeps failing, or with record time keeps setting a timer that is already due. The
+    /// partition's later timers wait, and with record time its later records too.
     TimerFailed = "timer_failed",
+    /// The partition waits until the group's former name has released it, because both have the same changelog. This does not
+    /// make the member fail.
+    FormerGroup = "former_group",
+    /// The changelog was deleted or recreated, so the partition's durable state exists only in memory. The member still works,
+    /// and so does not fail, but a restart loses that state.
+    ChangelogLost = "changelog_lost",
 }

@@ -119,9 +119,17 @@ impl Progress {
     }
 
     /// The call of a timer has succeeded, so its output joins the next seal.
+    ///
+    /// After the unsealed record 6, that output is filed under 6, and so precedes that of record 7. Without an unsealed record
+    /// it is the last output of its seal, so make that seal before the next record.
     pub fn timer_succeeded(&mut self) {
         self.hold();
         self.apply_actions(self.acked - 1);
+
+        if self.finished() < self.acked {
+            let is_replayed = false;
+            self.bind_unbound(self.acked - 1, is_replayed);
+        }
     }
 
     /// The call of a timer has failed, so its output is dropped.

@@ -61,7 +61,7 @@ impl Finding {
 /// How a claim continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Continuation {
-    /// Where to start, because the group has no offset.
+    /// Where to start, because the group has no offset, or an earlier one than it had under its former name.
     pub start_at: Option<i64>,
     /// The mark is missing or outdated, so the claim must write one even without input.
     pub needs_mark: bool,
@@ -100,9 +100,12 @@ pub fn judge(
     let is_other_log = !mark.topic_id.is_empty() && !own.topic_id.is_empty() && mark.topic_id != own.topic_id;
     let is_rewound = has_offset && own.next_offset < mark.next_offset;
 
+    // The offsets were copied to the new name at 100, and the former group has since continued to 120.
+    let is_behind_former_group = is_rewound && mark.group != own.group && !is_other_log;
+
     if is_other_log && !is_members_choice {
         require_accepted(Finding::OtherLog)?;
-    } else if is_rewound && !is_members_choice {
+    } else if is_rewound && !is_members_choice && !is_behind_former_group {
         require_accepted(Finding::Rewound { committed: own.next_offset, next_offset: mark.next_offset })?;
     }
 
@@ -113,7 +116,8 @@ pub fn judge(
 
     // The offset of another log means nothing, and 0 skips no record.
     let first_missing_input = if is_other_log { 0 } else { mark.next_offset };
-    let start_at = (!has_offset && !is_members_choice).then_some(first_missing_input);
+    let needs_start = (!has_offset || is_behind_former_group) && !is_members_choice;
+    let start_at = needs_start.then_some(first_missing_input);
 
     let needs_mark = is_other_log || is_rewound || has_grown || mark.group != own.group;
     Ok(Continuation { start_at, needs_mark })

@@ -1,59 +1,24 @@
 //! The entries of one partition, as one state machine.
 //!
 //! ```text
-//! attempt ── succeeds ──▶ open ── sealed ──▶ seals ── committed ──▶ base ◀── restored
+//! attempt ── succeeds ──▶ open ── sealed ──▶ seals ── committed ──▶ (forgotten)
 //! ```
 //!
-//! A read goes through the layers from left to right, and the first that knows the key answers. Suppose that the base has
-//! `a=1`, a seal has deleted `a`, and the running call has put `a=3`. The call reads 3, and any other message of the actor
-//! reads nothing. If the call fails and the transaction aborts, both read 1 again.
+//! A write changes the entries at once, so no read has to pass over an earlier deletion. Each *layer* keeps what its writes
+//! have replaced. Suppose that `a=1` is committed, a seal has deleted `a`, and the running call has put `a=3`. The call reads 3.
+//! Any other message of the actor reads what the attempt has replaced, which is nothing. If the call fails and the transaction
+//! aborts, both layers are undone, and both read 1 again.
 //!
-//! The base never holds an uncommitted write, so it stays valid whatever becomes of its actor or its claim.
+//! The *base* is what remains when all layers are undone. It has only committed writes, so it stays valid whatever becomes of
+//! its actor or its claim.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::btree_map::Entry as Slot;
+use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::ops::Bound;
 
-use super::ShortBytes;
-use super::base::Base;
-
-/// What an entry takes beside its bytes: its place in a node of the tree, which is about two thirds full.
-const ENTRY_OVERHEAD: usize = 80;
-/// What the index of due times takes for an entry, beside a second copy of its key.
-const DUE_OVERHEAD: usize = 48;
-/// The due time of an entry that has none.
-const NEVER: i64 = i64::MAX;
-
-/// A value of a map, or a timer.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Entry {
-    /// The codec's bytes. A timer has none.
-    pub value: ShortBytes,
-    due: i64,
-}
-
-impl Entry {
-    /// `due` is when the value expires or the timer fires, in Unix milliseconds.
-    #[inline]
-    pub fn new(value: &[u8], due: Option<i64>) -> Self {
-        Self { value: value.into(), due: due.map_or(NEVER, |due| due.min(NEVER - 1)) }
-    }
-
-    /// When the value expires or the timer fires.
-    #[inline]
-    pub fn due(&self) -> Option<i64> {
-        (self.due != NEVER).then_some(self.due)
-    }
-}
-
-/// How much state there is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Size {
-    /// The values and the timers.
-    pub entries: u64,
-    /// An estimate of their memory.
-    pub bytes: usize,
-}
+use super::entries::{Entries, NoRoom};
+use super::{Entry, ShortBytes, Size};
 
 /// Whose read it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,52 +29,48 @@ pub enum View {
     Successful,
 }
 
-/// The last write of each key. `None` is a deletion.
-type Writes = BTreeMap<ShortBytes, Option<Entry>>;
+/// What the writes of one layer have done to one key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Change {
+    /// The entry before the first of them.
+    before: Option<Entry>,
+    /// The length of the value after the last of them. `None` if that was a deletion.
+    value_bytes: Option<usize>,
+}
+
+impl Change {
+    /// The bytes of the key and the value in the changelog. `None` if the layer has both created and deleted the entry, which
+    /// needs no record.
+    #[inline]
+    fn record_bytes(&self, key: &[u8]) -> Option<usize> {
+        let needs_record = self.before.is_some() || self.value_bytes.is_some();
+        needs_record.then(|| key.len() + self.value_bytes.unwrap_or(0))
+    }
+}
+
+type Layer = BTreeMap<ShortBytes, Change>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Seal {
     number: u64,
-    writes: Writes,
-}
-
-/// What the size and the index of due times need to know of an entry.
-#[derive(Clone, Copy)]
-struct Footprint {
-    bytes: usize,
-    due: Option<i64>,
-}
-
-impl Footprint {
-    #[inline]
-    fn of(key: &[u8], entry: Option<&Entry>) -> Option<Self> {
-        let entry = entry?;
-        let due = entry.due();
-
-        let in_index = if due.is_some() { key.len() + DUE_OVERHEAD } else { 0 };
-        Some(Self { bytes: key.len() + entry.value.len() + ENTRY_OVERHEAD + in_index, due })
-    }
+    changes: Layer,
 }
 
 /// The state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Layers {
-    /// The writes of the running call.
-    attempt: Writes,
-    /// The writes of the calls that have succeeded since the last seal.
-    open: Writes,
-    /// The keys and values of `open`.
+    /// The entries that the running call sees.
+    entries: Entries,
+    /// The changes of the running call.
+    attempt: Layer,
+    /// The changes of the calls that have succeeded since the last seal.
+    open: Layer,
+    /// The keys and values of the records that `open` needs.
     open_bytes: usize,
     /// The uncommitted seals, oldest first.
     seals: VecDeque<Seal>,
-    base: Base,
-
-    // These two describe the entries that the running call sees.
-    size: Size,
-    by_due_time: BTreeSet<(i64, ShortBytes)>,
-
-    /// The value of `size.entries` without the running call.
-    successful_entries: u64,
+    /// The size without the running call.
+    successful_size: Size,
 }
 
 /// Reads.
@@ -117,58 +78,52 @@ impl Layers {
     /// The entry with this key.
     #[inline]
     pub fn get(&self, key: &ShortBytes, view: View) -> Option<&Entry> {
-        match self.uncommitted(view).find_map(|writes| writes.get(key)) {
-            Some(written) => written.as_ref(),
-            None => self.base.get(key),
+        if view == View::Successful
+            && let Some(change) = self.attempt.get(key)
+        {
+            return change.before.as_ref();
         }
+        self.entries.get(key)
     }
 
     /// The first entry whose key is not below `from`.
     pub fn first<'a>(&'a self, from: Bound<&ShortBytes>, view: View) -> Option<(&'a ShortBytes, &'a Entry)> {
-        let mut key = self.first_key(from, view)?;
-
-        loop {
-            match self.get(key, view) {
-                Some(entry) => return Some((key, entry)),
-                None => key = self.first_key(Bound::Excluded(key), view)?,
-            }
+        let mut current = self.entries.starting_at(from);
+        if view == View::OfCall {
+            return current.next();
         }
+
+        let unchanged = current.find(|(key, _)| !self.attempt.contains_key(*key));
+        let mut changed = self.attempt.range::<ShortBytes, _>((from, Bound::Unbounded));
+        let replaced = changed.find_map(|(key, change)| Some((key, change.before.as_ref()?)));
+
+        unchanged.into_iter().chain(replaced).min_by_key(|(key, _)| *key)
     }
 
-    /// The first key in any layer that is not below `from`. Its entry may be deleted.
-    fn first_key(&self, from: Bound<&ShortBytes>, view: View) -> Option<&ShortBytes> {
-        let written = self.uncommitted(view).filter_map(|writes| {
-            let (key, _) = writes.range::<ShortBytes, _>((from, Bound::Unbounded)).next()?;
-            Some(key)
-        });
-
-        written.chain(self.base.first_key(from)).min()
-    }
-
-    /// The layers above the base, newest first.
-    #[inline]
-    fn uncommitted(&self, view: View) -> impl Iterator<Item = &Writes> {
-        let attempt = (view == View::OfCall).then_some(&self.attempt);
-        let seals = self.seals.iter().rev().map(|seal| &seal.writes);
-
-        attempt.into_iter().chain([&self.open]).chain(seals)
-    }
-
-    /// The earliest due time, and the key of its entry.
+    /// The earliest due time that the running call sees, and the key of its entry.
     #[inline]
     pub fn first_due(&self) -> Option<(i64, &ShortBytes)> {
-        self.by_due_time.first().map(|(due, key)| (*due, key))
+        self.entries.first_due()
+    }
+
+    /// Like [`first_due`](Self::first_due), without the writes of the running call.
+    pub fn first_successful_due(&self) -> Option<(i64, &ShortBytes)> {
+        let unchanged = self.entries.by_due_time().find(|(_, key)| !self.attempt.contains_key(*key));
+        let replaced =
+            self.attempt.iter().filter_map(|(key, change)| Some((change.before.as_ref()?.due()?, key)));
+
+        replaced.chain(unchanged).min()
     }
 
     /// The entries that the running call sees.
     #[inline]
     pub fn size(&self) -> Size {
-        self.size
+        self.entries.size()
     }
 
-    /// The number of entries without the writes of the running call, as the next seal leaves it.
-    pub fn successful_entries(&self) -> u64 {
-        self.successful_entries
+    /// The size without the writes of the running call, as the next seal leaves it.
+    pub fn successful_size(&self) -> Size {
+        self.successful_size
     }
 
     /// The bytes of the keys and values in the next seal.
@@ -190,19 +145,14 @@ impl Layers {
         entry: Option<Entry>,
         has_room: impl FnOnce(usize) -> bool,
     ) -> bool {
-        let before = Footprint::of(&key, self.get(&key, View::OfCall));
-        let after = Footprint::of(&key, entry.as_ref());
+        let value_bytes = entry.as_ref().map(|entry| entry.value.len());
+        let before = match self.entries.replace_if(&key, entry, has_room) {
+            Ok(before) => before,
+            Err(NoRoom) => return false,
+        };
 
-        let bytes_of = |footprint: Option<Footprint>| footprint.map_or(0, |footprint| footprint.bytes);
-        let growth = bytes_of(after).saturating_sub(bytes_of(before));
-        if growth > 0 && !has_room(growth) {
-            return false;
-        }
-
-        // The changelog needs no tombstone for a key that it does not have.
-        if before.is_some() || after.is_some() {
-            self.account(&key, before, after);
-            self.attempt.insert(key, entry);
+        if before.is_some() || value_bytes.is_some() {
+            self.attempt.entry(key).or_insert(Change { before, value_bytes }).value_bytes = value_bytes;
         }
         true
     }
@@ -211,18 +161,32 @@ impl Layers {
     #[inline]
     pub fn succeed(&mut self) {
         // Emptying the map in this way keeps its first node for the next call.
-        while let Some((key, entry)) = self.attempt.pop_first() {
-            let key_length = key.len();
-            let bytes_of =
-                |entry: &Option<Entry>| key_length + entry.as_ref().map_or(0, |entry| entry.value.len());
-
-            self.open_bytes += bytes_of(&entry);
-            if let Some(replaced) = self.open.insert(key, entry) {
-                self.open_bytes -= bytes_of(&replaced);
-            }
+        while let Some((key, change)) = self.attempt.pop_first() {
+            self.add_to_open(key, change);
         }
 
-        self.successful_entries = self.size.entries;
+        self.successful_size = self.entries.size();
+    }
+
+    #[inline]
+    fn add_to_open(&mut self, key: ShortBytes, change: Change) {
+        match self.open.entry(key) {
+            Slot::Vacant(slot) => {
+                if let Some(bytes) = change.record_bytes(slot.key()) {
+                    self.open_bytes += bytes;
+                    slot.insert(change);
+                }
+            }
+            Slot::Occupied(mut slot) => {
+                self.open_bytes -= slot.get().record_bytes(slot.key()).unwrap_or(0);
+                slot.get_mut().value_bytes = change.value_bytes;
+
+                match slot.get().record_bytes(slot.key()) {
+                    Some(bytes) => self.open_bytes += bytes,
+                    None => _ = slot.remove(),
+                }
+            }
+        }
     }
 
     /// The running call has failed, and leaves no write.
@@ -236,22 +200,21 @@ impl Layers {
 impl Layers {
     /// Makes the writes since the last seal a seal with this number, and returns them in the order of their keys.
     pub fn seal(&mut self, number: u64) -> impl Iterator<Item = (&ShortBytes, Option<&Entry>)> {
-        self.seals.push_back(Seal { number, writes: take(&mut self.open) });
+        self.seals.push_back(Seal { number, changes: take(&mut self.open) });
         self.open_bytes = 0;
 
-        let writes = self.seals.back().into_iter().flat_map(|seal| &seal.writes);
-        writes.map(|(key, entry)| (key, entry.as_ref()))
+        let this = &*self;
+        let changes = this.seals.back().into_iter().flat_map(|seal| &seal.changes);
+        changes.map(|(key, change)| {
+            let entry = change.value_bytes.and_then(|_| this.get(key, View::Successful));
+            (key, entry)
+        })
     }
 
     /// The seals up to this number are committed.
     pub fn commit(&mut self, number: u64) {
         let committed = self.seals.partition_point(|seal| seal.number <= number);
-
-        for seal in self.seals.drain(..committed) {
-            for (key, entry) in seal.writes {
-                self.base.replace(key, entry);
-            }
-        }
+        self.seals.drain(..committed);
     }
 
     /// Keeps only the base, because the claim has ended. The changelog shows which of the seals have committed.
@@ -263,49 +226,167 @@ impl Layers {
         self.undo(open);
 
         while let Some(seal) = self.seals.pop_back() {
-            self.undo(seal.writes);
+            self.undo(seal.changes);
         }
-        self.successful_entries = self.size.entries;
+        self.successful_size = self.entries.size();
     }
 
     /// Applies a committed record of the changelog. There must be nothing but the base.
     #[inline]
-    pub fn restore(&mut self, key: ShortBytes, entry: Option<Entry>) {
-        debug_assert!(self.uncommitted(View::OfCall).all(Writes::is_empty), "a restore needs the base alone");
+    pub fn restore(&mut self, key: &ShortBytes, entry: Option<Entry>) {
+        debug_assert!(self.is_base(), "a restore needs the base alone");
 
-        let after = Footprint::of(&key, entry.as_ref());
-        let replaced = self.base.replace(key.clone(), entry);
-        let before = Footprint::of(&key, replaced.as_ref());
-
-        self.account(&key, before, after);
-        self.successful_entries = self.size.entries;
+        self.entries.replace(key, entry);
+        self.successful_size = self.entries.size();
     }
 
-    /// Corrects the size and the index after the newest layer, with these writes, has been removed.
-    fn undo(&mut self, removed: Writes) {
-        for (key, entry) in removed {
-            let before = Footprint::of(&key, entry.as_ref());
-            let after = Footprint::of(&key, self.get(&key, View::OfCall));
-            self.account(&key, before, after);
+    /// Makes a restore forget its highest key, and returns that key. It keeps all keys below `floor`, and one from there on.
+    pub fn forget_highest(&mut self, floor: &ShortBytes) -> Option<ShortBytes> {
+        let mut keys = self.entries.keys_descending();
+        let highest = keys.next()?.clone();
+        keys.next().filter(|next| *next >= floor)?;
+        drop(keys);
+
+        self.restore(&highest, None);
+        Some(highest)
+    }
+
+    fn is_base(&self) -> bool {
+        self.attempt.is_empty() && self.open.is_empty() && self.seals.is_empty()
+    }
+
+    /// Puts back what the newest layer has replaced.
+    fn undo(&mut self, layer: Layer) {
+        for (key, change) in layer {
+            self.entries.replace(&key, change.before);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    type Plain = BTreeMap<ShortBytes, Entry>;
+
+    #[derive(Clone, Debug)]
+    enum Step {
+        Write(u8, Option<Entry>),
+        Succeed,
+        Fail,
+        Seal,
+        CommitOldest,
+        KeepBase,
+    }
+
+    fn steps() -> impl Strategy<Value = Vec<Step>> {
+        let entry = (vec(any::<u8>(), 0..3), proptest::option::of(0..4_i64));
+        let entry = proptest::option::of(entry.prop_map(|(value, due)| Entry::new(&value, due)));
+        let step = prop_oneof![
+            8 => (0..4_u8, entry).prop_map(|(key, entry)| Step::Write(key, entry)),
+            4 => Just(Step::Succeed),
+            2 => Just(Step::Seal),
+            1 => Just(Step::Fail),
+            1 => Just(Step::CommitOldest),
+            1 => Just(Step::KeepBase),
+        ];
+        vec(step, 0..60)
+    }
+
+    fn contents(layers: &Layers, view: View) -> Plain {
+        let first = layers.first(Bound::Unbounded, view);
+        let all = std::iter::successors(first, |(key, _)| layers.first(Bound::Excluded(*key), view));
+        all.map(|(key, entry)| (key.clone(), entry.clone())).collect()
+    }
+
+    fn first_due(plain: &Plain) -> Option<(i64, &ShortBytes)> {
+        plain.iter().filter_map(|(key, entry)| Some((entry.due()?, key))).min()
+    }
+
+    fn size(plain: &Plain) -> Size {
+        let mut restored = Layers::default();
+        plain.iter().for_each(|(key, entry)| restored.restore(key, Some(entry.clone())));
+        restored.size()
+    }
+
+    fn apply(plain: &mut Plain, key: &ShortBytes, entry: Option<&Entry>) {
+        match entry {
+            Some(entry) => plain.insert(key.clone(), entry.clone()),
+            None => plain.remove(key),
+        };
+    }
+
+    proptest! {
+        #[test]
+        fn the_layers_agree_with_whole_copies_of_the_state(steps in steps()) {
+            let mut layers = Layers::default();
+            let [mut of_call, mut successful, mut committed] = [(); 3].map(|()| Plain::new());
+            let mut sealed = VecDeque::<(u64, Plain)>::new();
+
+            for (number, step) in (1..).zip(steps) {
+                match step {
+                    Step::Write(key, entry) => {
+                        let key = ShortBytes::from(&[key][..]);
+                        apply(&mut of_call, &key, entry.as_ref());
+                        prop_assert!(layers.write(key, entry, |_| true));
+                    }
+                    Step::Succeed => {
+                        layers.succeed();
+                        successful = of_call.clone();
+                    }
+                    Step::Fail => {
+                        layers.fail();
+                        of_call = successful.clone();
+                    }
+                    Step::Seal => {
+                        let mut replayed = sealed.back().map_or(&committed, |(_, state)| state).clone();
+                        let mut bytes = layers.open_bytes();
+                        for (key, entry) in layers.seal(number) {
+                            prop_assert!(entry.is_some() || replayed.contains_key(key), "a needless tombstone");
+                            bytes -= key.len() + entry.map_or(0, |entry| entry.value.len());
+                            apply(&mut replayed, key, entry);
+                        }
+
+                        prop_assert_eq!((&replayed, bytes), (&successful, 0));
+                        sealed.push_back((number, replayed));
+                    }
+                    Step::CommitOldest => {
+                        if let Some((number, state)) = sealed.pop_front() {
+                            layers.commit(number);
+                            committed = state;
+                        }
+                    }
+                    Step::KeepBase => {
+                        layers.keep_base();
+                        sealed.clear();
+                        (of_call, successful) = (committed.clone(), committed.clone());
+                    }
+                }
+
+                prop_assert_eq!(&contents(&layers, View::OfCall), &of_call);
+                prop_assert_eq!(&contents(&layers, View::Successful), &successful);
+                prop_assert_eq!((layers.size(), layers.successful_size()), (size(&of_call), size(&successful)));
+                prop_assert_eq!(layers.first_due(), first_due(&of_call));
+                prop_assert_eq!(layers.first_successful_due(), first_due(&successful));
+            }
         }
     }
 
-    #[inline]
-    fn account(&mut self, key: &ShortBytes, before: Option<Footprint>, after: Option<Footprint>) {
-        if let Some(before) = before {
-            self.size.entries -= 1;
-            self.size.bytes -= before.bytes;
-            if let Some(due) = before.due {
-                self.by_due_time.remove(&(due, key.clone()));
-            }
-        }
+    #[test]
+    fn a_write_without_room_changes_nothing() {
+        let key = ShortBytes::from(&b"a"[..]);
+        let mut layers = Layers::default();
+        assert!(!layers.write(key.clone(), Some(Entry::new(b"1", None)), |_| false));
+        assert_eq!(layers, Layers::default());
 
-        if let Some(after) = after {
-            self.size.entries += 1;
-            self.size.bytes += after.bytes;
-            if let Some(due) = after.due {
-                self.by_due_time.insert((due, key.clone()));
-            }
-        }
+        layers.restore(&key, Some(Entry::new(b"12", None)));
+        let before = layers.clone();
+        assert!(!layers.write(key.clone(), Some(Entry::new(b"123", None)), |bytes| bytes != 1));
+        assert_eq!(layers, before);
+
+        assert!(layers.write(key, Some(Entry::new(b"1", None)), |_| false));
     }
 }

@@ -2,14 +2,15 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `layers` | Holds the entries, and keeps uncommitted writes apart from committed ones |
+//! | `entries` | Holds the entries in the order of their keys and of their due times, and knows their size |
+//! | `layers` | Keeps what undoes the writes that are not committed |
 //! | `format` | The records of the changelog |
 //! | `judging` | Decides whether a restored changelog belongs to its claim |
 //!
 //! An *entry* is a value of a map, or a timer. A *seal* is the writes of some successful calls, which commit together with
 //! their output and their offset ([`progress`](crate::progress)). The *mark* is the last record of a seal in the changelog.
 
-mod base;
+mod entries;
 pub mod format;
 mod judging;
 mod layers;
@@ -17,7 +18,8 @@ mod layers;
 mod model;
 mod short_bytes;
 
+pub use entries::{Entry, Size};
 pub use format::Mark;
 pub use judging::{Claimant, Continuation, Finding, judge};
-pub use layers::{Entry, Layers, Size, View};
+pub use layers::{Layers, View};
 pub use short_bytes::ShortBytes;

@@ -221,7 +221,7 @@ impl World {
 
         if mutation != Some(Mutation::NoTail) {
             for [to, value] in self.changelog[self.restored..].iter().filter(|[key, _]| *key != MARK) {
-                self.layers.restore(key(*to), entry(*to, *value));
+                self.layers.restore(&key(*to), entry(*to, *value));
             }
         }
         self.restored = self.changelog.len();
@@ -241,7 +241,7 @@ impl World {
         let of_call = contents(&self.layers, View::OfCall);
         let first_timer = of_call.keys().copied().find(|key| TIMERS.contains(key));
         let is_accounted = self.layers.size().entries == of_call.len() as u64
-            && self.layers.successful_entries() == successful.len() as u64
+            && self.layers.successful_size().entries == successful.len() as u64
             && self.layers.first_due().map(|(_, key)| key[0]) == first_timer;
 
         is_committed_whole && is_current && is_accounted

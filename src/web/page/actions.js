@@ -171,6 +171,17 @@ function retryButton(query, place) {
 }
 
 /**
+ * The action for a partition that is stopped for its durable state. It can accept a wrong result, which `why` then names.
+ * @param {Query} query
+ * @param {string} place
+ * @param {string} why
+ */
+function resumeState(query, place, why) {
+  const question = `Resume ${place}, and accept what that does to its state? It is stopped because ${why}.`;
+  return el('div', { class: 'buttons' }, button('Resume', 'resume', query, `${place} is resumed.`, { question }));
+}
+
+/**
  * @param {Fields} group
  * @param {Partition} partition
  */
@@ -181,7 +192,9 @@ function card(group, partition) {
   const body = el('div', {}, el('p', { class: 'quiet' }, token ? 'Reading the record…' : 'Enter the action token to see the record and to clear it.'));
   const item = el('li', {}, el('h3', {}, place, ' ', el('span', { class: 'tag' }, it.get('state'))), body);
 
-  if (token) {
+  if (token && it.get('fault') === 'state_unusable') {
+    body.replaceChildren(resumeState(queryOf(group, partition), `${topic} ${number}`, it.get('why')));
+  } else if (token) {
     const query = { ...queryOf(group, partition), offset };
     // the owner's dashboard may have been unreachable for a moment
     const reload = el('button', { type: 'button', class: 'plain', click: () => { item.remove(); redrawPage(); } }, 'Read again');

@@ -3,6 +3,7 @@
 import { drawPause } from './actions.js';
 import { lagCauseOf } from './bottlenecks.js';
 import { ageOf, byId, chip, clock, count, el, joined, keep, lagOf, letter, linkTo, look, short, span, text, tiny, trend } from './dom.js';
+import { durableFacts } from './durable.js';
 import { history, now } from './live.js';
 import { Plot } from './plots.js';
 import { RECORDS, readBy, readers } from './share.js';
@@ -229,5 +230,6 @@ function facts(it) {
   if (it.has('acked')) all.push(['Handled up to', count(it.get('acked'))]);
   if (share?.has('locked')) all.push(...RECORDS.map(([title, name]) => [title, count(share.get(name))]));
   all.push(share ? ['Start offset', count(share.get('start'))] : ['Committed', count(it.get('committed'))], ['Log end', count(it.get('end'))]);
+  if (it.has('durable')) all.push(...durableFacts(it.get('durable')));
   return all;
 }

@@ -39,7 +39,7 @@ pub(super) fn state_of(fault: &Fault) -> Option<State> {
     let state = match fault.kind {
         RecordFailed | StreamStopped | ActorEnded | StateUnusable => State::Failed,
         UnreadableBatch => State::Unreadable,
-        FetchFailed | FetchStalled | BatchTooLarge => State::Waiting,
+        FetchFailed | FetchStalled | BatchTooLarge | FormerGroup => State::Waiting,
         HandlerStuck | FactoryStuck | FlushStuck => State::Stuck,
         RecordRetried | PartitionActorFailed | TimerFailed if fault.is_failing() => State::Stuck,
         RecordRetried | PartitionActorFailed | TimerFailed => State::Retrying,
@@ -58,8 +58,10 @@ pub(super) fn state_of(fault: &Fault) -> Option<State> {
 pub(super) fn offers_actions(fault: &Fault) -> bool {
     use FaultKind::*;
 
-    let has_nothing_to_clear =
-        matches!(fault.kind, FetchFailed | FetchStalled | ActorEnded | FactoryStuck | StateRestoring);
+    let has_nothing_to_clear = matches!(
+        fault.kind,
+        FetchFailed | FetchStalled | ActorEnded | FactoryStuck | StateRestoring | FormerGroup
+    );
     fault.offset.is_some() && !has_nothing_to_clear
 }
 

@@ -2,6 +2,7 @@
 //! with the reports of its peers.
 
 mod actor;
+mod durable;
 mod fault;
 mod member;
 mod other_processes;
@@ -304,6 +305,7 @@ impl Group {
             self.add_member(system, status);
         }
         partition::add_delays(&mut self.topics, details, status.taken_ms);
+        durable::add_states(&mut self.topics, details);
         partition::add_ages(&mut self.topics, details, at - status.taken_ms);
     }
 

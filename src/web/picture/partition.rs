@@ -9,6 +9,7 @@ use kafka_troupe_proto::schemas::group::v1::{GroupPartition, GroupView};
 use kafka_troupe_proto::schemas::status::v1::{HaltedPartition, OwnedPartition, StatusSnapshot};
 use serde::{Deserialize, Serialize};
 
+use super::durable::Durable;
 use super::share::{Sharing, take_report};
 use super::{LocalIds, fault};
 use crate::{Fault, Status, TopicPartition};
@@ -86,6 +87,9 @@ pub(in crate::web) struct Partition {
     pub(in crate::web) due: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) share: Option<Sharing>,
+    /// Known only for owners in this process or a peer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) durable: Option<Durable>,
 }
 
 /// How far a partition's records have come on their way to the application.

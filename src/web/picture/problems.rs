@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 
 use super::shown;
+use crate::FaultKind;
 use crate::web::Observation;
 
 /// Errors by member id and location.
@@ -49,6 +50,10 @@ pub(in crate::web) fn problems(observation: &Observation) -> Problems {
         }
         for (key, warning) in its.iter().flat_map(|details| &details.ended_pauses) {
             note(format!("{} {}, pause", key.topic, key.partition), warning, false);
+        }
+        for fault in faults.iter().filter(|fault| fault.kind == FaultKind::ChangelogLost) {
+            let Some(key) = &fault.partition else { continue };
+            note(format!("{} {}, changelog", key.topic, key.partition), &fault.cause, true);
         }
         for actor in its.iter().flat_map(|details| &details.actor_metrics) {
             let panic = actor.last_panic.as_ref().map(|panic| format!("panicked: {}", panic.message));

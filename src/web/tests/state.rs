@@ -56,11 +56,20 @@ fn the_page_shows_a_restore_and_then_a_failing_timer_that_an_operator_skips() {
         let partition = shown().await;
         assert_eq!([&partition["state"], &partition["fault"]], ["waiting", "state_restoring"]);
         assert!(partition["why"].as_str().unwrap().contains("with 1 offsets left"), "{partition}");
+        assert_eq!(partition["durable"]["remaining"], 1);
 
         cluster.brokers().append_marker(&changelog, false);
         tokio::time::sleep(Duration::from_secs(20)).await;
         let partition = shown().await;
         assert_eq!([&partition["state"], &partition["fault"]], ["stuck", "timer_failed"]);
+
+        let durable = &partition["durable"];
+        assert_eq!([&durable["timer"], &durable["waits_for"]], ["timer alarm", "retry"]);
+        assert_eq!([&durable["entries"], &durable["max_bytes"]], [1, 256 << 20]);
+        assert!(
+            durable["bytes"].as_u64() > Some(100) && durable["member_bytes"] == durable["bytes"],
+            "{durable}"
+        );
 
         let place = format!("topic=orders&partition=0&offset={}", partition["stands_at"]);
         let timer = request(format!("GET actions/record?{place}")).await.1["timer"].take();

@@ -1,5 +1,8 @@
 //! The stored format, and changelogs that do not match their group.
 
+use kafka_troupe::actors::consumer_system::actions::Action;
+use kafka_troupe::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
+use kafka_troupe::producer::{Outgoing, Producer};
 use kafka_troupe::testkit::TestRecord;
 
 use super::*;
@@ -136,7 +139,7 @@ fn expired_offsets_do_not_repeat_the_input_if_the_factory_fails_at_first() {
 
 #[test]
 fn a_group_that_was_reset_stops_and_each_advised_step_works() {
-    for step in ["resume", "reset again", "rebuild"] {
+    for step in ["resume", "resume on the dashboard", "retry on the dashboard", "reset again", "rebuild"] {
         run_with_state(async |cluster| {
             prepare(cluster, &["add a", "add a"]).await;
             group(cluster).commit("orders", 0, 1);
@@ -147,6 +150,11 @@ fn a_group_that_was_reset_stops_and_each_advised_step_works() {
             match step {
                 "resume" => {
                     member.resume([orders(0)]).await.unwrap();
+                    assert_eq!(counts(&member, 0).await, "a=4");
+                }
+                "resume on the dashboard" | "retry on the dashboard" => {
+                    let action = if step.starts_with("resume") { Action::Resume } else { Action::Retry(1) };
+                    member.act(orders(0), action).await.unwrap();
                     assert_eq!(counts(&member, 0).await, "a=4");
                 }
                 "reset again" => {
@@ -265,5 +273,107 @@ fn a_recreated_input_is_read_from_its_beginning_with_the_state_that_there_is() {
         commit(cluster, &[]).await;
         member.shutdown().await;
         assert_eq!(counts(&keeper(cluster, "b").await, 0).await, "a=4");
+    });
+}
+
+#[test]
+fn a_replica_that_has_missed_a_deletion_is_named_and_another_leader_is_read() {
+    run_on(
+        || with_long_poll(TestCluster::without_zookeeper(2)),
+        async |cluster| {
+            create_topics(cluster, 1);
+            cluster.brokers().set_leader(&changelog(0), Some(0));
+            prepare(cluster, &["add a"]).await;
+            cluster.produce(CHANGELOG, TestRecord::value("1").key(*b"\x01\x06countsdeleted"));
+
+            let (member, why) = stopped(cluster).await;
+            assert_mentions(
+                &why,
+                &["the replica on broker 0 may have missed deletions", "another replica the leader"],
+            );
+
+            // The brokers in memory share one log, which now becomes that of the whole replica.
+            cluster.produce(CHANGELOG, TestRecord::tombstone(*b"\x01\x06countsdeleted"));
+            sleep(secs(20)).await;
+            failure(&member, FaultKind::StateUnusable).await;
+
+            cluster.brokers().set_leader(&changelog(0), Some(1));
+            commit(cluster, &[]).await;
+            assert_eq!(stored(cluster, 0), "a=2");
+        },
+    );
+}
+
+/// The manual's recipe.
+async fn copy(
+    admin: &KafkaAdmin,
+    producer: &Producer,
+    from: &str,
+    partitions: i32,
+    to: &str,
+) -> anyhow::Result<()> {
+    let mut options = PartitionReadOptions::default();
+    options.until = ReadUntil::HighWatermark;
+    options.read.read_committed = true;
+
+    // The next record of each partition, with its reader.
+    let mut heads = Vec::new();
+    for partition in 0..partitions {
+        let start = (TopicPartition::new(from, partition), StartAt::Earliest);
+        let mut reader = admin.read_partitions([start], options.clone()).await;
+        heads.extend(reader.next().await.transpose()?.map(|record| (record, reader)));
+    }
+
+    while let Some(oldest) = (0..heads.len()).min_by_key(|index| heads[*index].0.timestamp()) {
+        let (record, mut reader) = heads.remove(oldest);
+        let copy = Outgoing::to(to).key(record.key()).value(record.value()).timestamp(record.timestamp());
+        drop(producer.enqueue(copy.headers(record.headers())).await?);
+
+        heads.extend(reader.next().await.transpose()?.map(|record| (record, reader)));
+    }
+    Ok(producer.flush().await?)
+}
+
+#[test]
+fn the_advised_copy_of_a_grown_input_reunites_each_key_in_its_order() {
+    run_with_state(async |cluster| {
+        let produce_keys = |second: i64, command: &str| {
+            for key in (0..12).map(|number| format!("k{number}")) {
+                let input = TestRecord::value(command.replace("KEY", &key)).key(key);
+                cluster.produce("orders", input.timestamp(second * 1_000));
+            }
+        };
+
+        create_topics(cluster, 2);
+        produce_keys(1, "delete KEY; add KEY");
+        prepare(cluster, &[]).await;
+
+        create_topics(cluster, 3);
+        produce_keys(2, "add KEY");
+        let (member, why) = (keeper(cluster, "a").await, "copy orders into a new topic with 3 partitions");
+        fault_with(&member, why).await;
+        member.shutdown().await;
+
+        cluster.clone().topic("copied", 3).compacted_topic("copied-state", 3);
+        copy(&cluster.admin().await, &cluster.producer().await, "orders", 3, "copied").await.unwrap();
+
+        let subscribed = Style::Sync.subscribe(
+            Subscription::topic("copied"),
+            Changelog::topic("copied-state"),
+            &Switch::default(),
+        );
+        let builder = cluster.builder(cluster.config("new").exactly_once(true).build().unwrap());
+        let member = builder.subscription(subscribed).start().await.unwrap();
+        cluster.group("new").until_committed("copied").await;
+
+        let mut all_counts = Vec::new();
+        for partition in 0..3 {
+            let counts = member.ask_partition::<Keeper>("copied", partition).send(Counts).await.unwrap();
+            all_counts.extend(counts.split_whitespace().map(str::to_owned));
+        }
+        assert!(
+            all_counts.len() == 12 && all_counts.iter().all(|count| count.ends_with("=2")),
+            "{all_counts:?}"
+        );
     });
 }

@@ -1,5 +1,7 @@
 //! An actor that does with its state what its input says.
 
+use std::time::UNIX_EPOCH;
+
 use kafka_troupe::decoder::Utf8;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::state::{Changelog, Map, State, Timer};
@@ -60,6 +62,17 @@ impl Keeper {
             ["add", key] => self.counts.put(key, &(self.count(key)? + 1).to_string())?,
             ["delete", key] => self.counts.delete(key)?,
             ["keep", key, seconds] => self.counts.put_for(key, &"1".to_owned(), secs(seconds.parse()?))?,
+            ["keep", key, "until", second] => {
+                self.counts.put_until(key, &"1".to_owned(), UNIX_EPOCH + secs(second.parse()?))?;
+            }
+            ["list"] => {
+                let counts: Result<Vec<_>, _> = self.counts.scan("").collect();
+                self.state.emit(Outgoing::to(OUT).value(listed(counts?)))?;
+            }
+            ["read", key] => self.obey(&format!("emit {key}={}", self.count(key)?))?,
+            ["now"] => {
+                self.obey(&format!("emit now={}", self.state.now().duration_since(UNIX_EPOCH)?.as_secs()))?
+            }
             ["fill", key, bytes] => self.counts.put(key, &"0".repeat(bytes.parse()?))?,
             ["insist", key, bytes] => self.counts.put(key, &"0".repeat(bytes.parse()?)).unwrap(),
             ["wake", key, seconds] => self.state.wake_after("alarm", key, secs(seconds.parse()?))?,
@@ -83,6 +96,12 @@ impl Keeper {
         if key.starts_with("loud") {
             self.obey("shout 5000")?;
         }
+        if key.starts_with("clock") {
+            self.obey("now")?;
+        }
+        if let Some(seconds) = key.strip_prefix("slow-every-") {
+            self.obey(&format!("wake {key} {seconds}"))?;
+        }
         if ["flaky", "panic"].contains(&&*key) && !self.switch.load(SeqCst) {
             self.obey(&key)?;
         }
@@ -100,7 +119,8 @@ impl Keeper {
     }
 
     async fn ring_slowly(self, timer: Timer) -> HandlerResult {
-        sleep(millis(1)).await;
+        let is_slow = timer.key::<String>()?.starts_with("slow");
+        sleep(millis(if is_slow { 500 } else { 1 })).await;
         Ok(self.ring(&timer)?)
     }
 }

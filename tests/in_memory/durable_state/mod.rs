@@ -2,14 +2,19 @@
 
 mod changelogs;
 mod combinations;
+mod jobs;
 mod keeper;
 mod maps;
+mod memory;
+mod record_time;
 mod refusals;
+mod renaming;
 mod restores;
 mod timers;
 
 use std::collections::BTreeMap;
 
+use kafka_troupe::proto::kafka::records::NewRecord;
 use kafka_troupe::state::Changelog;
 use kafka_troupe::status::StateStatus;
 use kafka_troupe::testkit::StoredRecord;
@@ -58,6 +63,12 @@ async fn prepare(cluster: &TestCluster, inputs: &[&str]) {
 async fn commit(cluster: &TestCluster, inputs: &[&str]) {
     produce(cluster, inputs);
     group(cluster).until_committed("orders").await;
+}
+
+/// Opens the transaction of a crashed member in a partition of the changelog.
+fn open_transaction(cluster: &TestCluster, partition: i32) {
+    let write = NewRecord { key: Some(b"\x01\x06countsaborted"), value: Some(b"1"), ..NewRecord::default() };
+    cluster.brokers().append_in_transaction(&changelog(partition), &write);
 }
 
 /// The counts that a partition's actor has, as `a=1 b=2`.

@@ -1,18 +1,10 @@
 //! How much a restore reads, what it shows meanwhile, and when it must not trust its copy.
 
-use kafka_troupe::proto::kafka::records::NewRecord;
-
 use super::*;
 
 /// Makes every restore from the beginning of partition 0 fail.
 fn damage_beginning(cluster: &TestCluster) {
     cluster.brokers().damage(&changelog(0), 0);
-}
-
-/// Opens the transaction of a crashed member in partition 0 of the changelog.
-fn open_transaction(cluster: &TestCluster) {
-    let write = NewRecord { key: Some(b"\x01\x06countsaborted"), value: Some(b"1"), ..NewRecord::default() };
-    cluster.brokers().append_in_transaction(&changelog(0), &write);
 }
 
 /// Cuts member `a` off, lets another one commit these inputs, runs `then`, and lets `a` return to its copy of the state.
@@ -62,7 +54,7 @@ fn a_restore_waits_for_an_open_transaction_shows_that_and_holds_up_no_other_part
         create_topics(cluster, 2);
         let earlier = keeper(cluster, "earlier").await;
         commit(cluster, &["add a"]).await;
-        open_transaction(cluster);
+        open_transaction(cluster, 0);
         commit(cluster, &["add a"]).await;
         earlier.shutdown().await;
 
@@ -94,7 +86,7 @@ fn an_interrupted_restore_continues_where_it_stopped() {
     run_with_state(async |cluster| {
         let earlier = keeper(cluster, "earlier").await;
         commit(cluster, &["add a"]).await;
-        open_transaction(cluster);
+        open_transaction(cluster, 0);
         commit(cluster, &["add a; add b"]).await;
         earlier.shutdown().await;
 
@@ -115,7 +107,7 @@ fn an_interrupted_restore_continues_where_it_stopped() {
 #[test]
 fn a_shutdown_does_not_wait_for_a_restore() {
     run_with_state(async |cluster| {
-        open_transaction(cluster);
+        open_transaction(cluster, 0);
         let member = keeper(cluster, "a").await;
         sleep(secs(5)).await;
 
@@ -141,7 +133,8 @@ fn a_restore_that_moves_is_no_failure_however_long_it_takes() {
         let began = Instant::now();
 
         while state_status(&member, 0).await.is_none_or(|status| status.is_restoring) {
-            assert!(member.health().await.is_live(), "{:?}", member.health().await);
+            let health = member.health().await;
+            assert!(!matches!(health, Health::Failing { .. }), "{health:?}");
             sleep(secs(1)).await;
         }
         assert!(began.elapsed() > secs(40));
@@ -153,7 +146,7 @@ fn a_restore_does_not_wait_for_markers_that_the_cleaner_has_removed() {
     run_with_state(async |cluster| {
         prepare(cluster, &["add a; add b"]).await;
         prepare(cluster, &["add a; delete b"]).await;
-        open_transaction(cluster);
+        open_transaction(cluster, 0);
         cluster.brokers().append_marker(&changelog(0), false);
 
         cluster.brokers().compact_tombstones(&changelog(0));
@@ -233,15 +226,22 @@ fn a_copy_does_not_outlive_its_changelog() {
 }
 
 #[test]
-fn a_changelog_that_is_recreated_under_a_running_actor_stops_its_next_owner() {
+fn a_changelog_that_is_recreated_under_a_running_actor_is_reported_and_stops_its_next_owner() {
+    let (log, _guard) = Log::begin();
+
     run_with_state(async |cluster| {
         let member = keeper(cluster, "a").await;
         commit(cluster, &["add a"]).await;
 
         cluster.delete_topic(CHANGELOG);
         create_topics(cluster, 1);
+        sleep(secs(7)).await;
+        assert!(state_status(&member, 0).await.unwrap().is_changelog_lost);
+        assert_mentions(&log.warnings().concat(), &["the only copy of the state", "a restart"]);
+
         produce(cluster, &["add b"]);
         sleep(secs(30)).await;
+        assert!(member.health().await.is_ready());
         member.shutdown().await;
 
         let successor = keeper(cluster, "b").await;

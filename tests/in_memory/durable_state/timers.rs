@@ -2,6 +2,7 @@
 
 use kafka_troupe::actors::consumer_system::actions::Action;
 use kafka_troupe::error::SkipError;
+use kafka_troupe::status::TimerWait;
 
 use super::*;
 
@@ -242,6 +243,10 @@ fn timers_wait_while_the_partition_is_paused_or_its_topic_is_deleted() {
         sleep(secs(20)).await;
         assert!(output(cluster).is_empty());
 
+        let timer = state_status(&member, 0).await.unwrap().due_timer.unwrap();
+        assert_eq!((&*timer.name, timer.is_expiry, timer.waits_for), ("alarm", false, TimerWait::Resume));
+        assert!((secs(14)..secs(18)).contains(&timer.overdue), "{timer:?}");
+
         member.resume([orders(0)]).await.unwrap();
         until_promptly("the first timer", || output(cluster) == ["paused"]).await;
 
@@ -249,4 +254,62 @@ fn timers_wait_while_the_partition_is_paused_or_its_topic_is_deleted() {
         sleep(secs(60)).await;
         assert_eq!(output(cluster), ["paused"]);
     });
+}
+
+/// Gives each partition an expiry in each of the next 40 seconds.
+fn produce_steady_expiries(cluster: &TestCluster, partitions: i32) {
+    let input = Vec::from_iter((1..=40).map(|second| format!("keep k{second} {second}"))).join("; ");
+    (0..partitions).for_each(|partition| produce_to(cluster, partition, &[&input]));
+}
+
+#[test]
+fn the_requests_for_steady_expiries_do_not_grow_with_the_partitions() {
+    run_on(
+        || TestCluster::without_zookeeper(1),
+        async |cluster| {
+            create_topics(cluster, 24);
+            cluster.brokers().set_script(|_| Fate::RespondLate(millis(2)));
+            let _member = keeper(cluster, "a").await;
+            produce_steady_expiries(cluster, 24);
+            commit(cluster, &[]).await;
+            sleep(secs(5)).await;
+
+            let dials = cluster.brokers().dials();
+            for api in [ApiKey::ListOffsets, ApiKey::Metadata] {
+                let seen = requests(cluster, api);
+                sleep(secs(10)).await;
+                assert!((5..=90).contains(&seen.count()), "{api:?}: {}", seen.count());
+            }
+            assert!(
+                cluster.brokers().dials() <= dials + 2,
+                "{} new connections",
+                cluster.brokers().dials() - dials
+            );
+
+            assert!(!stored(cluster, 23).contains("k22="), "{}", stored(cluster, 23));
+        },
+    );
+}
+
+#[test]
+fn a_leader_that_does_not_list_its_offsets_delays_only_the_timers_of_its_partitions() {
+    run_on(
+        || with_long_poll(TestCluster::without_zookeeper(2)),
+        async |cluster| {
+            create_topics(cluster, 2);
+            (0..2).for_each(|partition| cluster.brokers().set_leader(&orders(partition), Some(partition)));
+            let _member = keeper(cluster, "a").await;
+
+            produce_to(cluster, 0, &["wake held 5"]);
+            produce_to(cluster, 1, &["wake free 6"]);
+            commit(cluster, &[]).await;
+
+            cluster.brokers().set_script(|request| {
+                let is_ignored = request.broker == 0 && request.api == ApiKey::ListOffsets.code();
+                if is_ignored { Fate::Ignore } else { Fate::Respond }
+            });
+            sleep(secs(9)).await;
+            assert_eq!(output(cluster), ["free"]);
+        },
+    );
 }

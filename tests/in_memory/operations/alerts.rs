@@ -1,5 +1,6 @@
 //! A table: each shipped alert in each kind of group. A cell causes the alert's event, and reads the series of its rule.
 
+use kafka_troupe::state::{Changelog, State, Timer};
 use kafka_troupe::{Flush, Outgoing, Output, metrics};
 
 use crate::harness::*;
@@ -11,7 +12,7 @@ const RULES: &str = include_str!("../../../docs/alerts.yml");
 /// feature that has the event. `M`: the member is failing instead, which `TroupeMemberFailing` shows.
 /// `-`: the kind of group has no such thing as a session, a lock, an owner node or a position, so the event shows
 /// in no series.
-const TABLE: [(&str, &str); 17] = [
+const TABLE: [(&str, &str); 21] = [
     ("TroupeMemberFailing", "FFFFFFFF"),
     ("TroupeMemberSuspended", "FFFFMMMM"),
     ("TroupeTopicMissing", "FFFFFFFF"),
@@ -22,6 +23,10 @@ const TABLE: [(&str, &str); 17] = [
     ("TroupeHandlerSlow", "FFFFFFFF"),
     ("TroupeWritesFailing", "FFFFFFFF"),
     ("TroupeTransactionsAborting", "RRRRFFRR"),
+    ("TroupeStateNearlyFull", "RRRRFFRR"),
+    ("TroupeStateNotRestored", "RRRRFFRR"),
+    ("TroupeTimersLate", "RRRRFFRR"),
+    ("TroupeChangelogLost", "RRRRFFRR"),
     ("TroupeSessionLost", "FFFFFF--"),
     ("TroupeResetSkippedRecords", "FFFFFF-F"),
     ("TroupeRecordsSkipped", "FFFFFFFF"),
@@ -81,6 +86,15 @@ impl Scrape {
             }
             "TroupeWritesFailing" => self.is_positive("troupe_output_failures_total"),
             "TroupeTransactionsAborting" => self.is_positive("troupe_transactions_aborted_total"),
+            "TroupeStateNearlyFull" => {
+                let limit = self.value("troupe_state_max_bytes");
+                self.value("troupe_state_bytes") > limit.map(|limit| 0.8 * limit)
+            }
+            "TroupeStateNotRestored" => self.is_positive("troupe_state_restoring"),
+            "TroupeTimersLate" => {
+                self.labelled("troupe_state_timer_overdue_seconds", "waits_for=\"retry\"") > Some(300.0)
+            }
+            "TroupeChangelogLost" => self.is_positive("troupe_state_changelog_lost"),
             "TroupeSessionLost" => {
                 self.is_positive("troupe_group_lost_sessions_total")
                     || self.is_positive("troupe_zookeeper_lost_sessions_total")
@@ -130,9 +144,37 @@ impl Handler<Flush> for Totals {
     }
 }
 
+const CHANGELOG: &str = "orders-state";
+const OF_STATE: [&str; 4] =
+    ["TroupeStateNearlyFull", "TroupeStateNotRestored", "TroupeTimersLate", "TroupeChangelogLost"];
+
+/// Sets a timer of about 150 bytes for each record, whose call then fails.
+struct Alarms(State);
+
+impl Actor for Alarms {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Alarms {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        Ok(self.0.wake_after("a", &record.offset(), Duration::ZERO)?)
+    }
+}
+
+impl Handler<Timer> for Alarms {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Timer, _: &mut Context<Self>) -> HandlerResult {
+        Err("no such customer".into())
+    }
+}
+
 /// Starts a member that is well until [`cause`] is called.
 async fn start_for(alert: &str, cluster: &TestCluster) -> Result<ConsumerHandle, String> {
-    let config = cluster.config("g").consumer_id("a").exactly_once(alert == "TroupeTransactionsAborting");
+    let has_transactions = alert == "TroupeTransactionsAborting" || OF_STATE.contains(&alert);
+    let config = cluster.config("g").consumer_id("a").exactly_once(has_transactions);
     let builder = cluster.builder(config.build().map_err(|errors| errors.to_string())?);
     let output = builder.output();
     let scripted =
@@ -149,6 +191,10 @@ async fn start_for(alert: &str, cluster: &TestCluster) -> Result<ConsumerHandle,
         "TroupeOutputDiscarded" => topic()
             .on_failure(retry(0).discard_rejected_totals())
             .handle_partitions(async move |_| anyhow::Ok(Totals(output.clone()))),
+        _ if OF_STATE.contains(&alert) => {
+            let changelog = Changelog::topic(CHANGELOG).max_bytes(500);
+            topic().handle_state(changelog, async |state| anyhow::Ok(Alarms(state)))
+        }
         _ => topic().handle_async(async move |record| output.emit(&record, Outgoing::to(OUT).value("1"))),
     };
 
@@ -176,6 +222,14 @@ async fn cause(alert: &str, kind: &str, cluster: &TestCluster, member: &Consumer
         }
         "TroupeWritesFailing" => brokers.refuse_produce(OUT, Some(ErrorCode::NotEnoughReplicas)),
         "TroupeTransactionsAborting" => once(cluster, ApiKey::EndTxn, Fate::Refuse(48)),
+        "TroupeChangelogLost" => {
+            cluster.delete_topic(CHANGELOG);
+            cluster.clone().compacted_topic(CHANGELOG, 1);
+        }
+        "TroupeStateNotRestored" => {
+            brokers.set_cleanup_policy(CHANGELOG, "delete");
+            cluster.expire_session(member).await;
+        }
         "TroupeOutputDiscarded" => brokers.set_max_message_bytes(OUT, 1),
         "TroupeSessionLost" if kind != "No group" => cluster.expire_session(member).await,
         _ => {}
@@ -191,13 +245,13 @@ async fn cause(alert: &str, kind: &str, cluster: &TestCluster, member: &Consumer
             sleep(secs(5)).await;
             brokers.cut("g");
         }
-        "TroupeRecordsLate" | "TroupeStreamNotPulled" => sleep(secs(300)).await,
+        "TroupeRecordsLate" | "TroupeStreamNotPulled" | "TroupeTimersLate" => sleep(secs(300)).await,
         _ => {}
     }
 }
 
 async fn outcome(alert: &str, kind: &str) -> char {
-    let cluster = cluster_of(kind).topic("orders", 1).topic(OUT, 1);
+    let cluster = cluster_of(kind).topic("orders", 1).topic(OUT, 1).compacted_topic(CHANGELOG, 1);
     cluster.brokers().set_group_config("g", &[("share.delivery.count.limit", "2")]);
     let Ok(member) = start_for(alert, &cluster).await else { return 'R' };
 

@@ -9,6 +9,7 @@
 //! - [`bottlenecks`]: the causes of a lasting lag, and the first screen of a member with many streams.
 //! - [`silence`]: a process that sends no events, and members that do not respond.
 //! - [`share`]: the page and the actions of a share group, on a real cluster.
+//! - [`durable_state`]: the size of durable state, and the question before its partition is resumed.
 //! - [`tables`]: the page of a table, whose member has no group.
 //! - [`browser`], [`fixture`], [`server`]: the driver, the data and the HTTP server.
 //!
@@ -18,6 +19,7 @@ mod actions;
 mod bottlenecks;
 mod browser;
 mod diagram;
+mod durable_state;
 mod fixture;
 mod rebalance;
 mod replicas;

@@ -284,3 +284,53 @@ tests:
           - exp_labels: {severity: critical, group: g, member: other}
             exp_annotations:
               summary: Another member does not claim its partitions, so nobody reads them. The log has the cause and the remedy.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_state_max_bytes{group="g",consumer_id="a",topic="t"}'
+        values: 1000x60
+      - series: 'troupe_state_bytes{group="g",consumer_id="a",topic="t",partition="0"}'
+        values: 400x40 500x20
+      - series: 'troupe_state_bytes{group="g",consumer_id="a",topic="t",partition="1"}'
+        values: 400x60
+      - series: 'troupe_state_restoring{group="g",consumer_id="a",topic="t",partition="0"}'
+        values: 0x60
+      - series: 'troupe_state_restoring{group="g",consumer_id="a",topic="t",partition="1"}'
+        values: 0x60
+      # What a restore has read does not count towards the limit yet.
+      - series: 'troupe_state_bytes{group="g",consumer_id="a",topic="t",partition="2"}'
+        values: 0x21 300x39
+      - series: 'troupe_state_restoring{group="g",consumer_id="a",topic="t",partition="2"}'
+        values: 0x21 1x39
+      - series: 'troupe_state_timer_overdue_seconds{group="g",consumer_id="a",topic="t",partition="0",waits_for="input"}'
+        values: 1x40 1+60x20
+      - series: 'troupe_state_changelog_lost{group="g",consumer_id="a",topic="t",partition="0"}'
+        values: 0x40 1x20
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeStateNearlyFull}
+      - {eval_time: 30m, alertname: TroupeStateNotRestored}
+      - {eval_time: 30m, alertname: TroupeTimersLate}
+      - {eval_time: 30m, alertname: TroupeChangelogLost}
+      - eval_time: 60m
+        alertname: TroupeStateNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, consumer_id: a, topic: t}
+            exp_annotations:
+              summary: The member's durable state is near Changelog::max_bytes. Raise that, or add members.
+      - eval_time: 60m
+        alertname: TroupeStateNotRestored
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: t, partition: "2"}
+            exp_annotations:
+              summary: A partition has waited ten minutes for its durable state. The dashboard shows the cause.
+      - eval_time: 60m
+        alertname: TroupeTimersLate
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: t, waits_for: input}
+            exp_annotations:
+              summary: A timer or an expiry of durable state is over five minutes late.
+      - eval_time: 60m
+        alertname: TroupeChangelogLost
+        exp_alerts:
+          - exp_labels: {severity: critical, group: g, topic: t}
+            exp_annotations:
+              summary: A changelog was deleted or recreated. Restarting its members loses their durable state.

@@ -37,7 +37,8 @@ pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
 #[cfg(feature = "state")]
-pub(crate) use partition::state::FailingTimer;
+pub(crate) use partition::state::{CommittedTimers, FailingTimer, NextTimer};
+pub(crate) use partition::state::{LONGEST_STANDSTILL, StateReport, describe_lost_changelog};
 pub(crate) use partition::{
     ActorStep, Binding, BlockingInput, DecoderWait, Delayed, DeliveryGate, GiveUpCounts, GiveUpLimit,
     HaltCause, KnownEnd, LetterNote, ListenerAnswer, ListenerStart, Outbox, OutputReport, ReadEpoch,

@@ -58,6 +58,13 @@ pub struct KafkaGroup {
     pub members: Vec<KafkaMember>,
 }
 
+impl KafkaGroup {
+    /// Whether each member has its assignment. Otherwise the members' partitions may be incomplete.
+    pub(crate) fn is_stable(&self) -> bool {
+        self.state == "Stable"
+    }
+}
+
 /// A member of a [`KafkaGroup`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

@@ -80,12 +80,22 @@ impl KafkaAdmin {
         topic: &str,
         key: &'static str,
     ) -> Result<Option<String>, AdminError> {
-        let request = describe(topic, key);
-        self.retry(key, async || {
+        let [value] = self.topic_settings(topic, [key]).await?;
+        Ok(value)
+    }
+
+    /// Like [`topic_setting`](Self::topic_setting), for several settings in one request.
+    pub(crate) async fn topic_settings<const N: usize>(
+        &self,
+        topic: &str,
+        keys: [&'static str; N],
+    ) -> Result<[Option<String>; N], AdminError> {
+        let request = describe(topic, &keys);
+        self.retry(keys.join(", "), async || {
             let request = &request;
             let request = |mut connection: Connection| async move { connection.call(request).await };
             let (_, response) = self.client.ask_any(self.client.candidates(), request).await?;
-            Ok(response.value(key).map(str::to_owned))
+            Ok(keys.map(|key| response.value(key).map(str::to_owned)))
         })
         .await
     }
@@ -181,13 +191,14 @@ impl KafkaAdmin {
     }
 }
 
-fn describe(topic: &str, key: &str) -> DescribeConfigsRequest {
-    DescribeConfigsRequest { resource_type: TOPIC, name: topic.into(), keys: Some(vec![key.into()]) }
+fn describe(topic: &str, keys: &[&str]) -> DescribeConfigsRequest {
+    let keys = keys.iter().map(|key| (*key).into()).collect();
+    DescribeConfigsRequest { resource_type: TOPIC, name: topic.into(), keys: Some(keys) }
 }
 
 /// Whether this broker reports the topic as compacted.
 pub(super) async fn is_compacted_at(connection: &mut Connection, topic: &str) -> bool {
-    let response = connection.call(&describe(topic, CLEANUP_POLICY)).await;
+    let response = connection.call(&describe(topic, &[CLEANUP_POLICY])).await;
     response.is_ok_and(|it| it.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact")))
 }
 

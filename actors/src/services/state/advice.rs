@@ -16,8 +16,10 @@ pub(super) enum Problem {
     WrongPolicy(String),
     /// A record of the changelog cannot be read, for this reason.
     Unreadable(String),
-    /// The state exceeds the member's limit.
-    TooLarge,
+    /// The state has at least this many bytes, for which the member's limit leaves no room.
+    TooLarge {
+        bytes: usize,
+    },
     Judged(Finding),
 }
 
@@ -37,6 +39,8 @@ pub(super) struct Place<'a> {
     pub(super) max_bytes: usize,
     /// The `host:port` of a broker.
     pub(super) server: &'a str,
+    /// The broker from which the changelog was read.
+    pub(super) leader: Option<i32>,
 }
 
 impl Place<'_> {
@@ -66,9 +70,9 @@ impl Place<'_> {
                 "changelog {changelog} cannot be read: {why}; pass the right topic to Changelog::topic, or run the release that \
                  wrote it; `troupe changelog {topic}` prints it"
             ),
-            Problem::TooLarge => format!(
-                "the member's durable state would exceed its limit of {max_bytes} bytes; raise Changelog::max_bytes, or add \
-                 members and resume the partition"
+            Problem::TooLarge { bytes } => format!(
+                "the member's durable state would exceed its limit of {max_bytes} bytes, because this partition needs at least \
+                 {bytes}; raise Changelog::max_bytes, or add members; the partition continues when it fits"
             ),
             Problem::Judged(finding) => self.explain_finding(finding),
         }
@@ -84,6 +88,8 @@ impl Place<'_> {
             "to rebuild the state, stop the group, run `{reset} --topic {topic} --to-earliest --execute`, and name a new changelog"
         );
 
+        let leader = self.leader.map_or_else(|| "its leader".to_owned(), |broker| format!("broker {broker}"));
+
         match finding {
             Finding::Foreign { group, topic: other_topic } => format!(
                 "changelog {changelog} belongs to group {group:?} and topic {other_topic:?}; name a changelog of its own, which \
@@ -93,6 +99,13 @@ impl Place<'_> {
             Finding::MissingSeals { committed, found } => format!(
                 "changelog {changelog} has lost data: the committed offset includes seal {committed}, and the changelog ends \
                  with seal {found}; {rebuild}"
+            ),
+            // A replica that was offline for longer than `delete.retention.ms` keeps keys that the others have deleted.
+            Finding::MissingEntries { counted, found } if found > counted => format!(
+                "changelog {changelog} has lost data, or has another writer: it has {found} entries, and its last mark counts \
+                 {counted}; the replica on {leader} may have missed deletions, so first make another replica the leader and \
+                 remove this one with kafka-reassign-partitions.sh, after which the partition continues by itself; if no replica \
+                 is whole, then {rebuild}"
             ),
             Finding::MissingEntries { counted, found } => format!(
                 "changelog {changelog} has lost data, or has another writer: it has {found} entries, and its last mark counts \
@@ -108,8 +121,9 @@ impl Place<'_> {
                  {next_offset} --execute`"
             ),
             Finding::AddedPartitions => format!(
-                "partitions were added to {topic}, so keys have moved away from their state; resume the topic to accept that, \
-                 or {rebuild}"
+                "partitions were added to {topic}, so keys have moved away from their state; resume the partition to accept \
+                 that, or copy {topic} into a new topic with {input_partitions} partitions, and start a new group with a new \
+                 changelog on that, as the guide to durable state shows; a rebuild from {topic} would leave those keys split"
             ),
         }
     }

@@ -1,12 +1,13 @@
-//! Reads what a restore must know about the changelog's topic.
+//! Reads what a member must know about the changelog's topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::{ErrorCode, TopicId};
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::{ErrorCode, TopicId, TopicPartition};
 
-use crate::clients::brokers::{Acl, ClusterClient, Topics};
+use crate::clients::brokers::{Acl, ClusterClient, Leaders, Topics};
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::tombstones::DEFAULT_RETENTION;
 
@@ -16,7 +17,6 @@ const BATCH_OVERHEAD: usize = 128;
 const HEADER_BYTES: usize = 24;
 
 /// The changelog's topic, as the brokers describe it.
-#[derive(Clone)]
 pub(super) struct TopicFacts {
     pub(super) id: Option<TopicId>,
     /// 0 if the topic does not exist.
@@ -25,6 +25,7 @@ pub(super) struct TopicFacts {
     pub(super) cleanup_policy: Option<String>,
     pub(super) delete_retention: Duration,
     max_message_bytes: Option<usize>,
+    leaders: Arc<Leaders>,
 }
 
 /// The most bytes of an entry's key and value.
@@ -46,11 +47,13 @@ impl TopicFacts {
         }
 
         let admin = KafkaAdmin::with(client.clone()).asking_once();
-        let setting = async |key| admin.topic_setting(topic, key).await.map_err(|error| error.to_string());
+        let settings =
+            admin.topic_settings(topic, ["cleanup.policy", "delete.retention.ms", "max.message.bytes"]);
+        let [cleanup_policy, retention_ms, max_message_bytes] =
+            settings.await.map_err(|error| error.to_string())?;
 
-        let cleanup_policy = setting("cleanup.policy").await?;
-        let retention_ms = setting("delete.retention.ms").await?.and_then(|millis| millis.parse().ok());
-        let max_message_bytes = setting("max.message.bytes").await?.and_then(|bytes| bytes.parse().ok());
+        let retention_ms = retention_ms.and_then(|millis| millis.parse().ok());
+        let max_message_bytes = max_message_bytes.and_then(|bytes| bytes.parse().ok());
 
         Ok(Self {
             id: leaders.topic_id(topic),
@@ -58,12 +61,23 @@ impl TopicFacts {
             cleanup_policy,
             delete_retention: retention_ms.map_or(DEFAULT_RETENTION, Duration::from_millis),
             max_message_bytes,
+            leaders,
         })
     }
 
+    /// The broker that leads a partition of the changelog.
+    pub(super) fn leader_of(&self, partition: &TopicPartition) -> Option<i32> {
+        self.leaders.of(partition).ok().map(|led| led.broker)
+    }
+
+    /// Whether the topic was deleted or recreated since it had this id.
+    pub(super) fn has_replaced(&self, id: Option<TopicId>) -> bool {
+        self.partitions == 0 || self.id.zip(id).is_some_and(|(current, earlier)| current != earlier)
+    }
+
     /// The lower of the topic's limit and the member's `troupe.output.record.max.bytes`.
-    pub(super) fn record_limit(&self, of_member: usize) -> RecordLimit {
-        let of_member = of_member.saturating_sub(HEADER_BYTES);
+    pub(super) fn record_limit(&self, config: &ConsumerConfig) -> RecordLimit {
+        let of_member = (config.output_record_max_bytes as usize).saturating_sub(HEADER_BYTES);
 
         match self.max_message_bytes.map(|bytes| bytes.saturating_sub(BATCH_OVERHEAD)) {
             Some(bytes) if bytes < of_member => {

@@ -24,7 +24,8 @@ pub enum StateError {
     #[error("the name of a map or a timer must have 1 to 255 bytes, and this one has {0}")]
     InvalidName(usize),
     /// The write would exceed [`Changelog::max_bytes`](super::Changelog::max_bytes). Its record is retried, whatever the
-    /// failure policy says, until you raise the limit or add members. The partition's expiries wait for that record.
+    /// failure policy says, until you raise the limit or add members. Without record time, the partition's expiries wait for
+    /// that record.
     #[error(
         "the member's durable state has reached its limit of {max_bytes} bytes; raise Changelog::max_bytes, or add members"
     )]
@@ -33,7 +34,8 @@ pub enum StateError {
         /// The limit.
         max_bytes: usize,
     },
-    /// The changelog would refuse the entry.
+    /// The changelog would refuse the entry. If the failure policy stops the partition for this, it continues by itself once the
+    /// changelog's `max.message.bytes` is high enough.
     #[error(
         "{entry} has {bytes} bytes, and only {limit} fit a record of the changelog; store less under one key, or raise {setting}"
     )]
@@ -57,7 +59,7 @@ pub enum StateError {
         /// The codec's error.
         why: String,
     },
-    /// A stored value or key has another type. In the call of a record or a timer, this stops the partition, and no record is
+    /// A stored value or key cannot be read as its type. In the call of a record or a timer, this stops the partition, and no record is
     /// skipped or dead-lettered for it.
     #[error("{entry} cannot be decoded: {why}; run a version of the application that can read it")]
     #[non_exhaustive]

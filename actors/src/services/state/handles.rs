@@ -15,7 +15,7 @@ use kafka_troupe_proto::state::{Entry, ShortBytes};
 use super::error::describe;
 use super::keys::sealed::Decode;
 use super::timer::other_key_type;
-use super::{Codec, Key, KeyBytes, Session, StateError};
+use super::{Codec, Key, KeyBytes, Session, StateError, Timer};
 use crate::base::clock;
 use crate::data::record::decoder::with_causes;
 
@@ -48,14 +48,20 @@ fn check_name(name: &str) -> Result<(), StateError> {
     if (1..=LONGEST_NAME).contains(&name.len()) { Ok(()) } else { Err(StateError::InvalidName(name.len())) }
 }
 
-/// The Unix milliseconds of the time `delay` from now.
-fn millis_after(delay: Duration) -> i64 {
-    clock::now().checked_add(delay).map_or(i64::MAX, clock::millis)
+/// The Unix milliseconds of the time `delay` after `now`.
+fn millis_after(now: SystemTime, delay: Duration) -> i64 {
+    now.checked_add(delay).map_or(i64::MAX, clock::millis)
+}
+
+/// Whether a call whose record time is `now` must not see this value.
+#[inline]
+fn has_expired(entry: &Entry, now: Option<i64>) -> bool {
+    entry.due().zip(now).is_some_and(|(expiry, now)| expiry <= now)
 }
 
 /// The durable state of one partition: its [maps](Self::map), its timers and its output. Keep it in the actor; clones are cheap.
 ///
-/// No method waits. Only the call of a record or a [`Timer`](super::Timer) may change anything, and its changes count only if it
+/// No method waits. Only the call of a record or a [`Timer`] may change anything, and its changes count only if it
 /// succeeds. The factory and the actor's other messages may read, and see the writes of all calls that have succeeded.
 #[derive(Clone)]
 pub struct State {
@@ -86,16 +92,20 @@ impl State {
         Ok(Map { session: self.session.clone(), name: name.into(), codec: Rc::new(codec), keys: PhantomData })
     }
 
-    /// The time by which timers fire: that of the system's clock, or in the testkit that of the test's clock.
+    /// The time from which delays and lifetimes count: that of the system's clock, or in the testkit that of the test's clock.
+    ///
+    /// With [record time](super::Changelog::record_time), it is the record's timestamp in the call of a record, and the timer's
+    /// time in the call of a timer.
     pub fn now(&self) -> SystemTime {
-        clock::now()
+        self.session.now()
     }
 
-    /// Sets the timer with this name and key, in place of an earlier one. The actor then receives a [`Timer`](super::Timer),
+    /// Sets the timer with this name and key, in place of an earlier one. The actor then receives a [`Timer`],
     /// also on another member and without further input.
     ///
     /// A timer fires after the partition has handled all input that existed at its `time`. Without a backlog, that is within
-    /// about a second. Timers fire in the order of their times.
+    /// about a second. Timers fire in the order of their times. With [record time](super::Changelog::record_time), they fire
+    /// between the records, by their timestamps.
     ///
     /// # Errors
     /// Fails outside a call, if the name is invalid, and if the state is full.
@@ -118,7 +128,7 @@ impl State {
         key: &(impl KeyBytes + ?Sized),
         delay: Duration,
     ) -> Result<(), StateError> {
-        self.write_timer(name, key, Some(millis_after(delay)))
+        self.write_timer(name, key, Some(millis_after(self.now(), delay)))
     }
 
     /// Deletes the timer with this name and key, if there is one.
@@ -138,8 +148,11 @@ impl State {
         self.session.require_call()?;
         check_name(name)?;
 
-        let entry = due.map(|due| Entry::new(&[], Some(due)));
-        self.session.write(entry_key(Kind::Timer, name, key), entry)
+        let key = entry_key(Kind::Timer, name, key);
+        match due {
+            Some(due) => self.session.set_timer(Timer::new(key, due)),
+            None => self.session.write(key, None),
+        }
     }
 
     /// Emits a record, which commits together with the call's writes.
@@ -180,7 +193,9 @@ impl<K: Key, V: 'static> Map<K, V> {
         let key = self.key(key);
         let layers = self.session.layers()?;
 
-        layers.get(&key, self.session.view()).map(|entry| self.decode(&key, entry)).transpose()
+        let stored = layers.get(&key, self.session.view());
+        let visible = stored.filter(|entry| !has_expired(entry, self.session.record_time()));
+        visible.map(|entry| self.decode(&key, entry)).transpose()
     }
 
     /// Sets the value of a key. It does not expire, even if the earlier value would have.
@@ -192,13 +207,13 @@ impl<K: Key, V: 'static> Map<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.put_until(self.key(key), value, None)
+        self.store(self.key(key), value, None)
     }
 
-    /// Like [`put`](Self::put), for a value that is deleted after `lifetime`.
+    /// Like [`put`](Self::put), for a value that is deleted after `lifetime`, which counts from [`State::now`].
     ///
     /// An expiry is a timer. So the value stays visible to the input that arrived during its lifetime, even if that input is
-    /// handled later.
+    /// handled later. After downtime, later input sees it too, unless you use [record time](super::Changelog::record_time).
     ///
     /// # Errors
     /// Those of `put`.
@@ -211,7 +226,24 @@ impl<K: Key, V: 'static> Map<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.put_until(self.key(key), value, Some(millis_after(lifetime)))
+        self.store(self.key(key), value, Some(millis_after(self.session.now(), lifetime)))
+    }
+
+    /// Like [`put_for`](Self::put_for), for a value that is deleted at `expiry`. Use this to change a value without extending
+    /// its life.
+    ///
+    /// # Errors
+    /// Those of `put`.
+    pub fn put_until<Q: KeyBytes + ?Sized>(
+        &self,
+        key: &Q,
+        value: &V,
+        expiry: SystemTime,
+    ) -> Result<(), StateError>
+    where
+        K: Borrow<Q>,
+    {
+        self.store(self.key(key), value, Some(clock::millis(expiry)))
     }
 
     /// Deletes a key, if it exists.
@@ -249,7 +281,7 @@ impl<K: Key, V: 'static> Map<K, V> {
     }
 
     #[inline]
-    fn put_until(&self, key: ShortBytes, value: &V, expires: Option<i64>) -> Result<(), StateError> {
+    fn store(&self, key: ShortBytes, value: &V, expires: Option<i64>) -> Result<(), StateError> {
         self.session.require_call()?;
 
         let encoded =
@@ -311,13 +343,19 @@ impl<K: Key, V: 'static> Iterator for Scan<K, V> {
             }
         };
 
-        let (encoded, entry) = layers.first(self.from.as_ref(), session.view())?;
-        let is_within =
-            encoded.starts_with(&self.prefix) && (Bound::Unbounded, self.to.as_ref()).contains(encoded);
-        if !is_within {
-            return None;
-        }
-        self.from = Bound::Excluded(encoded.clone());
+        let (encoded, entry) = loop {
+            let (encoded, entry) = layers.first(self.from.as_ref(), session.view())?;
+            let is_within =
+                encoded.starts_with(&self.prefix) && (Bound::Unbounded, self.to.as_ref()).contains(encoded);
+            if !is_within {
+                return None;
+            }
+
+            self.from = Bound::Excluded(encoded.clone());
+            if !has_expired(entry, session.record_time()) {
+                break (encoded, entry);
+            }
+        };
 
         let Some(key) = format::Key::parse(encoded).and_then(|parts| Decode::decode(parts.key)) else {
             return Some(Err(session.undecodable(other_key_type::<K>(encoded))));

@@ -5,21 +5,28 @@
 
 // From the bottom, each module using only those before it:
 //
-// - `keys`, `codec`, `error`, `timer` and `changelog` are plain public types.
-// - `stores` keeps a subscription's states within its limit, also between claims.
-// - `checking` reads the changelog's settings, and `setup` is what the streams of a subscription share.
+// - `keys`, `codec`, `error`, `timer` and `changelog` are plain public types, and `record_time` judges timestamps.
+// - `stores` keeps a subscription's states within its limit, also between claims, and `restore_limits` bounds their restores.
+// - `checking` reads the changelog's settings, and `former_groups` who else may write to it.
+// - `setup` is what the streams of a subscription share, and `reporting` tells the status what a store holds.
 // - `session` lends one state to one actor, and has what its driver does.
 // - `handles` is what the actor does.
-// - `advice` words why a partition stops, `reading` applies a changelog to a state, and `restoring` leads a claim to its session.
+// - `advice` words why a partition stops, `passes` applies a changelog's records to a state, and `reading` fetches them.
+// - `restoring` leads a claim to its session.
 
 mod advice;
 mod changelog;
 mod checking;
 mod codec;
 mod error;
+mod former_groups;
 mod handles;
 mod keys;
+mod passes;
 mod reading;
+mod record_time;
+mod reporting;
+mod restore_limits;
 mod restoring;
 mod session;
 mod setup;

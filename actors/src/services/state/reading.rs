@@ -1,88 +1,177 @@
-//! Applies the committed records of one partition of a changelog to a store.
+//! Reads the committed records of one partition of a changelog into a store, within the limits that all restores share.
 
+use std::mem::take;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::state::format::{Change, EXPIRES};
 use tokio::sync::SemaphorePermit;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::advice::Problem;
+use super::passes::Pass;
+use super::restore_limits::{Length, PlaceInLine, Verdict};
 use super::setup::{Member, StateSetup};
-use super::stores::Store;
+use super::stores::LentStore;
 use crate::data::record::{ReadOptions, Record};
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{LONGEST_STANDSTILL, OwnedPartition};
 use crate::services::admin::{
     KafkaAdmin, PartitionReadError, PartitionReadOptions, PartitionReader, ReadProgress, ReadUntil, StartAt,
 };
 
-/// How many records are applied before the thread's other partitions run.
+/// After so many records, or so much growth, a restore checks its limits and lets the thread's other partitions run.
 const RECORDS_PER_STEP: u32 = 2_048;
-/// A restore of fewer offsets needs no turn.
-const SHORT_RESTORE: u64 = 50_000;
+const BYTES_PER_STEP: usize = 256 << 10;
 /// A restore that gets no record for so long reports that, and lets another have its turn.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// How often a restore looks at the others while it waits for their memory.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const FETCH_BYTES: i32 = 2 << 20;
 /// How long a fetch waits for the end of an open transaction.
 const FETCH_WAIT: Duration = Duration::from_millis(100);
 
-/// Why a read has ended before the end of the changelog.
+/// Why an attempt of a restore has ended without a state.
 pub(super) enum Interruption {
     /// The store may not match the changelog any more, for this reason.
     Outdated(String),
     Problem(Problem),
 }
 
+/// Why a read has ended before the end of the changelog.
+pub(super) enum ReadError {
+    /// The restore has discarded its work, because all restores together held too much. It is now the first in their line.
+    GaveWay,
+    Interrupted(Interruption),
+}
+
+impl From<Interruption> for ReadError {
+    fn from(interruption: Interruption) -> Self {
+        Self::Interrupted(interruption)
+    }
+}
+
 /// One read of a changelog's partition, from the store's position to the high watermark.
 pub(super) struct Reading<'a> {
     setup: &'a StateSetup,
+    member: &'a Member,
     claim: &'a OwnedPartition,
+    place: &'a PlaceInLine<'a>,
+    store: &'a mut LentStore,
     reader: PartitionReader,
-    turn: Option<SemaphorePermit<'a>>,
+    pass: Pass,
+    is_from_beginning: bool,
+    turn: Option<Turn<'a>>,
     /// The reader's position at the last report.
     reported: Option<i64>,
 }
 
+/// The permission to fetch.
+struct Turn<'a> {
+    length: Length,
+    _permit: SemaphorePermit<'a>,
+}
+
+fn changelog_of(setup: &StateSetup, claim: &OwnedPartition) -> TopicPartition {
+    TopicPartition::new(&*setup.changelog.topic, claim.topic_partition.partition)
+}
+
+/// Finds the ends of the changelog's partition. The reader fetches nothing until it is polled.
+async fn start_reader(member: &Member, partition: TopicPartition, position: Option<i64>) -> PartitionReader {
+    // The last stable offset would not do: committed seals can follow the open transaction of a crashed member.
+    let mut options = PartitionReadOptions {
+        until: ReadUntil::HighWatermark,
+        read: ReadOptions::from(&*member.config),
+        fetch_bytes: FETCH_BYTES,
+        max_wait: FETCH_WAIT,
+        backoff: member.config.refresh_leader_backoff,
+        retry_in_background: true,
+        ..PartitionReadOptions::default()
+    };
+    options.read.read_committed = true;
+
+    let start = position.map_or(StartAt::Earliest, StartAt::Offset);
+    KafkaAdmin::with(member.client.clone()).read_partitions([(partition, start)], options).await
+}
+
+/// The records.
 impl<'a> Reading<'a> {
     pub(super) async fn start(
         setup: &'a StateSetup,
-        member: &Member,
+        member: &'a Member,
         claim: &'a OwnedPartition,
-        position: Option<i64>,
+        place: &'a PlaceInLine<'a>,
+        store: &'a mut LentStore,
     ) -> Self {
-        // The last stable offset would not do: committed seals can follow the open transaction of a crashed member.
-        let mut options = PartitionReadOptions {
-            until: ReadUntil::HighWatermark,
-            read: ReadOptions::from(&*member.config),
-            fetch_bytes: FETCH_BYTES,
-            max_wait: FETCH_WAIT,
-            backoff: member.config.refresh_leader_backoff,
-            retry_in_background: true,
-            ..PartitionReadOptions::default()
-        };
-        options.read.read_committed = true;
-
-        let partition = TopicPartition::new(&*setup.changelog.topic, claim.topic_partition.partition);
-        let start = position.map_or(StartAt::Earliest, StartAt::Offset);
-        let reader =
-            KafkaAdmin::with(member.client.clone()).read_partitions([(partition, start)], options).await;
-
-        Self { setup, claim, reader, turn: None, reported: None }
+        Self {
+            setup,
+            member,
+            claim,
+            place,
+            reader: start_reader(member, changelog_of(setup, claim), store.position).await,
+            pass: Pass::default(),
+            is_from_beginning: store.position.is_none(),
+            store,
+            turn: None,
+            reported: None,
+        }
     }
 
     /// Reads to the end. The store's position follows each record, so this may be cancelled at any time.
-    pub(super) async fn apply_to(mut self, store: &mut Store) -> Result<(), Interruption> {
-        let mut left_in_step = 0;
-
+    pub(super) async fn run(mut self) -> Result<(), ReadError> {
         loop {
-            if left_in_step == 0 {
-                self.check_size(store)?;
-                self.report(store);
-                self.wait_for_turn().await;
-                left_in_step = RECORDS_PER_STEP;
+            self.read_pass().await?;
+
+            let Some(next_pass) = take(&mut self.pass).finish(self.store) else { return Ok(()) };
+            self.pass = next_pass;
+
+            // The keys of the finished passes are final, so the state has at least their size.
+            let bytes = self.store.layers.size().bytes;
+            if !self.setup.stores.could_fit(bytes) {
+                return Err(Interruption::Problem(Problem::TooLarge { bytes }).into());
             }
 
+            self.turn = None;
+            self.reader = start_reader(self.member, changelog_of(self.setup, self.claim), None).await;
+        }
+    }
+
+    async fn read_pass(&mut self) -> Result<(), ReadError> {
+        loop {
+            self.check_memory().await?;
+            self.report();
+            self.wait_for_turn().await;
+            if self.turn.is_none() {
+                continue;
+            }
+
+            let bytes_per_step = BYTES_PER_STEP.min(self.setup.changelog.max_bytes / 64);
+            let bytes_at_next_step = self.store.layers.size().bytes + bytes_per_step;
+
+            for _ in 0..RECORDS_PER_STEP {
+                let Some(record) = self.next_record().await? else { return Ok(self.finish()?) };
+                if self.pass.ends_before(record.offset()) {
+                    return Ok(());
+                }
+
+                self.pass.apply(&record, self.store).map_err(|error| {
+                    let why = format!("the record at offset {} is refused, because {error}", record.offset());
+                    Interruption::Problem(Problem::Unreadable(why))
+                })?;
+
+                // A restore that has given up its turn asks for one again when records arrive.
+                if self.turn.is_none() || self.store.layers.size().bytes > bytes_at_next_step {
+                    break;
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Returns `None` at the end of the changelog.
+    #[inline]
+    async fn next_record(&mut self) -> Result<Option<Record>, ReadError> {
+        loop {
             // Most records are at hand, and need no timer.
             let next = match self.reader.next().now_or_never() {
                 Some(next) => Ok(next),
@@ -90,18 +179,10 @@ impl<'a> Reading<'a> {
             };
 
             match next {
-                Ok(Some(Ok(record))) => {
-                    apply(&record, store)?;
-                    left_in_step -= 1;
-                }
+                Ok(None) => return Ok(None),
+                Ok(Some(Ok(record))) => return Ok(Some(record)),
                 Ok(Some(Err(error))) => interruption(error).map_or(Ok(()), Err)?,
-                Ok(None) => return self.finish(store),
-                Err(_) => {
-                    self.report(store);
-                    self.turn = None;
-                    // The next record makes the restore ask for a turn again.
-                    left_in_step = 1;
-                }
+                Err(_) => self.stand_still().await?,
             }
         }
     }
@@ -114,34 +195,7 @@ impl<'a> Reading<'a> {
         self.progress().map(|progress| (progress.log_end - progress.position).max(0).unsigned_abs())
     }
 
-    /// Ends a restore early that cannot fit. The order of a seal's records can make a state briefly larger than it ever was,
-    /// but not twice as large.
-    fn check_size(&self, store: &Store) -> Result<(), Interruption> {
-        if store.layers.size().bytes / 2 > self.setup.changelog.max_bytes {
-            return Err(Interruption::Problem(Problem::TooLarge));
-        }
-        Ok(())
-    }
-
-    /// Lets the thread's other tasks run, and a long restore wait until few others are reading.
-    async fn wait_for_turn(&mut self) {
-        tokio::task::yield_now().await;
-        if self.turn.is_some() || self.remaining().is_none_or(|remaining| remaining < SHORT_RESTORE) {
-            return;
-        }
-
-        let mut turn = std::pin::pin!(self.setup.turns.acquire());
-        while self.turn.is_none() {
-            self.turn = timeout(PATIENCE, &mut turn).await.ok().and_then(Result::ok);
-
-            // A restore that stands still gives up its turn, so a wait for one is no standstill.
-            if let Some(restore) = &mut self.claim.state_report().restore {
-                restore.moved_at = Instant::now();
-            }
-        }
-    }
-
-    fn report(&mut self, store: &Store) {
+    fn report(&mut self) {
         let position = self.progress().map(|progress| progress.position);
         let has_moved = std::mem::replace(&mut self.reported, position) != position;
 
@@ -154,8 +208,8 @@ impl<'a> Reading<'a> {
         };
 
         let mut report = self.claim.state_report();
-        report.entries = store.layers.size().entries;
-        report.bytes = store.layers.size().bytes;
+        report.entries = self.store.layers.size().entries;
+        report.bytes = self.store.layers.size().bytes;
 
         if let Some(restore) = &mut report.restore {
             restore.remaining = self.remaining();
@@ -166,7 +220,7 @@ impl<'a> Reading<'a> {
         }
     }
 
-    fn finish(&mut self, store: &mut Store) -> Result<(), Interruption> {
+    fn finish(&mut self) -> Result<(), Interruption> {
         let Some(progress) = self.progress() else {
             return Err(Interruption::Outdated("the end of the changelog is unknown".to_owned()));
         };
@@ -174,27 +228,105 @@ impl<'a> Reading<'a> {
             return Err(Interruption::Outdated("the changelog has become shorter".to_owned()));
         }
 
-        store.position = store.position.max(Some(progress.position.min(progress.log_end)));
-        self.report(store);
+        self.store.position = self.store.position.max(Some(progress.position.min(progress.log_end)));
+        self.report();
         Ok(())
     }
 }
 
-#[inline]
-fn apply(record: &Record, store: &mut Store) -> Result<(), Interruption> {
-    match Change::parse(record.key(), record.value(), record.header(EXPIRES)) {
-        Ok(Change::Mark(mark)) => store.mark = Some(mark),
-        Ok(Change::Write { entry, .. }) => {
-            store.layers.restore(record.key().unwrap_or_default().into(), entry);
+/// The limits that all restores share.
+impl Reading<'_> {
+    /// Lets the others go first, because no record arrives.
+    async fn stand_still(&mut self) -> Result<(), ReadError> {
+        self.report();
+        self.turn = None;
+
+        // If a merely slow restore lost its place, all could discard their work in turn, and none would end.
+        let moved_at = self.claim.state_report().restore.as_ref().map(|restore| restore.moved_at);
+        if moved_at.is_some_and(|time| time.elapsed() >= LONGEST_STANDSTILL) {
+            self.place.move_to_end();
         }
-        Err(error) => {
-            let why = format!("the record at offset {} is refused, because {error}", record.offset());
-            return Err(Interruption::Problem(Problem::Unreadable(why)));
+        self.check_memory().await
+    }
+
+    /// Waits until few other restores of this one's length are fetching. Ends without a turn if the restore must free memory.
+    async fn wait_for_turn(&mut self) {
+        let length = Length::of(self.remaining());
+        if self.turn.as_ref().is_some_and(|turn| turn.length == length || turn.length == Length::Long) {
+            return;
+        }
+
+        let turns = self.setup.restore_limits.turns(length);
+        self.turn = turns.try_acquire().ok().map(|permit| Turn { length, _permit: permit });
+        if self.turn.is_some() {
+            return;
+        }
+
+        // Or each waiting restore would hold a fetch.
+        if let Some(position) = self.store.position.filter(|position| self.reported == Some(*position)) {
+            self.reader.seek(&self.setup.changelog.topic, self.claim.topic_partition.partition, position);
+        }
+
+        let mut acquiring = pin!(turns.acquire());
+        while self.turn.is_none() && self.verdict() != Verdict::GiveWay {
+            self.note_wait("it waits until other partitions have read their changelogs");
+
+            let permit = timeout(PATIENCE, &mut acquiring).await.ok().and_then(Result::ok);
+            self.turn = permit.map(|permit| Turn { length, _permit: permit });
         }
     }
 
-    store.position = Some(record.offset() + 1);
-    Ok(())
+    fn verdict(&self) -> Verdict {
+        self.place.hold(self.store.uncharged(), self.setup.stores.room_for_restores())
+    }
+
+    /// Keeps the entries of all restores within their bound.
+    async fn check_memory(&mut self) -> Result<(), ReadError> {
+        loop {
+            match self.verdict() {
+                Verdict::Continue => return Ok(()),
+                // The tail that follows an abort is short, and not worth the loss of a whole copy.
+                _ if self.store.was_complete && self.store.charge_if_room() => {}
+                Verdict::AwaitOthers => {
+                    self.note_wait("it waits until other restores have freed their memory");
+                    sleep(POLL_INTERVAL).await;
+                }
+                Verdict::Shrink if self.is_from_beginning => {
+                    // A quarter of the limit lets the pass read on for a while.
+                    let slack = self.setup.changelog.max_bytes / 4;
+                    self.pass.shrink(self.store, self.setup.stores.room_for_restores() - slack);
+                    return Ok(());
+                }
+                Verdict::Shrink | Verdict::GiveWay => {
+                    self.give_way().await;
+                    return Err(ReadError::GaveWay);
+                }
+            }
+        }
+    }
+
+    /// Discards the restore's work, and waits until it is the first in the line.
+    async fn give_way(&mut self) {
+        self.turn = None;
+        self.reader.leave(&changelog_of(self.setup, self.claim));
+        self.store.discard();
+
+        self.verdict();
+        self.report();
+
+        while !self.place.is_first() {
+            self.note_wait("it waits for the memory that earlier restores need");
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// A restore that stands still gives up its turn and its place, so a wait for those is no standstill.
+    fn note_wait(&self, why: &str) {
+        if let Some(restore) = &mut self.claim.state_report().restore {
+            restore.moved_at = Instant::now();
+            restore.obstacle = Some(why.to_owned());
+        }
+    }
 }
 
 /// What an error of the reader means for the restore. `None` if the reader keeps trying.

@@ -5,19 +5,24 @@
 //!
 //! ```text
 //! check the topic ──▶ read the tail, or all ──▶ judge the mark ──▶ session
-//!        ▲                                            │ a problem that a second attempt confirms
-//!        └──────────── resumed, or repaired ◀── stopped
+//!        ▲                     │ the mark is a former group's       │ a problem that a second attempt confirms
+//!        ├──────────── wait until that has released the partition   │
+//!        └──────────── resumed, or repaired ◀────────────────── stopped
 //! ```
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::state::{Claimant, Continuation, Finding, Mark, judge};
 use tokio::time::{Instant, sleep};
 
 use super::advice::{Place, Problem};
 use super::checking::TopicFacts;
-use super::reading::{Interruption, Reading};
+use super::former_groups::Ownership;
+use super::reading::{Interruption, ReadError, Reading};
+use super::reporting::report_store;
+use super::restore_limits::PlaceInLine;
 use super::session::{Session, mark_of};
 use super::setup::{Member, StateSetup};
 use super::stores::{LentStore, Owner};
@@ -42,10 +47,11 @@ pub(crate) async fn restore(
     halts_changed: &dyn Fn(),
 ) -> Session {
     let member = setup.start();
+    claim.state_report().max_bytes = setup.changelog.max_bytes;
     let store = setup.stores.borrow(claim.topic_partition.partition).await;
 
     let mut restoring =
-        Restoring { setup, member: &member, claim, registry, log, store, accepted: Vec::new() };
+        Restoring { setup, member: &member, claim, registry, log, store, accepted: Vec::new(), leader: None };
     let continuation = restoring.run(halts_changed).await;
 
     let store = restoring.store;
@@ -61,6 +67,8 @@ struct Restoring<'a> {
     store: LentStore,
     /// What an operator has accepted by resuming the partition.
     accepted: Vec<Finding>,
+    /// The broker that led the changelog's partition at the last attempt.
+    leader: Option<i32>,
 }
 
 impl Restoring<'_> {
@@ -83,10 +91,19 @@ impl Restoring<'_> {
                 }
             };
 
-            if last_problem.as_ref() == Some(&problem) {
-                self.stop(&problem, halts_changed).await;
-            } else {
+            // A waiting partition does not hold memory that the limit does not count.
+            self.store.charge_or_discard();
+            self.report();
+
+            let is_confirmed = last_problem.as_ref() == Some(&problem);
+            if !is_confirmed {
                 sleep(RETRY_DELAY).await;
+            }
+
+            // A second read would find the same size.
+            let lacks_room = matches!(problem, Problem::TooLarge { .. }) && !self.may_have_passed(&problem);
+            if is_confirmed || lacks_room {
+                self.stop(&problem, halts_changed).await;
             }
             last_problem = Some(problem);
         }
@@ -110,7 +127,7 @@ impl Restoring<'_> {
 
         self.store.owner = None;
         self.store.layers.keep_base();
-        self.store.uncommitted_marks.clear();
+        self.store.uncommitted.clear();
         self.store.charge();
         self.claim.begin_restore(self.store.was_complete);
     }
@@ -126,15 +143,24 @@ impl Restoring<'_> {
         let facts = self.topic_facts().await;
         let input_partitions = self.input_partitions();
         check_topic(&facts, input_partitions).map_err(Interruption::Problem)?;
+        self.leader = facts.leader_of(&self.changelog());
 
-        // The topic was repaired, or this claim has inherited the stop of its predecessor.
+        // The problem may have passed, or this claim has inherited the stop of its predecessor.
         if self.claim.is_stopped_for_state() {
             self.claim.gate.lift(&[HaltReason::Failed]);
             self.claim.begin_restore(self.store.was_complete);
             halts_changed();
         }
 
-        let was_empty = self.catch_up(&facts).await?;
+        let mut was_empty = self.catch_up(&facts).await?;
+        if let Some(former_group) = self.former_group() {
+            self.store.charge_or_discard();
+            self.wait_for_release(&former_group).await;
+
+            let facts = self.topic_facts().await;
+            was_empty = self.catch_up(&facts).await?;
+        }
+
         let continuation =
             match judge(self.store.mark.as_ref(), &self.claimant(input_partitions), &self.accepted) {
                 Ok(continuation) => continuation,
@@ -148,23 +174,75 @@ impl Restoring<'_> {
             };
 
         if !self.store.charge_if_room() {
-            return Err(Interruption::Problem(Problem::TooLarge));
+            return Err(Interruption::Problem(Problem::TooLarge { bytes: self.store.layers.size().bytes }));
         }
 
-        let record_limit = facts.record_limit(self.member.config.output_record_max_bytes as usize);
-        self.store.owner = Some(Owner { claim: Arc::downgrade(self.claim), input_partitions, record_limit });
+        self.store.owner = Some(Owner { claim: Arc::downgrade(self.claim), input_partitions });
+        self.store.committed_due = self.store.layers.first_due().map(|(due, _)| due);
+        self.report();
         self.claim.state_report().restore = None;
         Ok(continuation)
     }
 
+    fn report(&self) {
+        report_store(self.claim, &self.store, &self.setup.changelog, self.claim.committed_seal());
+    }
+
+    fn changelog(&self) -> TopicPartition {
+        TopicPartition::new(&*self.setup.changelog.topic, self.claim.topic_partition.partition)
+    }
+
     /// Asks the brokers about the changelog until they answer.
-    async fn topic_facts(&self) -> TopicFacts {
+    async fn topic_facts(&self) -> Arc<TopicFacts> {
         loop {
-            match self.setup.topic_facts(self.member).await {
+            match self.setup.topic_facts().await {
                 Ok(facts) => return facts,
                 Err(why) => self.note_obstacle(why),
             }
             sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// The earlier name under which this group has written the last mark, if it has.
+    fn former_group(&self) -> Option<String> {
+        let config = &self.member.config;
+        let writer = &self.store.mark.as_ref()?.group;
+
+        let is_former =
+            *writer != config.group_id && config.former_group_ids.iter().any(|former| former == writer);
+        is_former.then(|| writer.clone())
+    }
+
+    /// Waits until no member of `group` owns the partition. The brokers would let both groups write to the changelog.
+    async fn wait_for_release(&self, group: &str) {
+        let partition = &self.claim.topic_partition;
+        let mut has_waited = false;
+
+        loop {
+            match self.setup.former_groups.ownership(&self.member.client, group, partition).await {
+                Ownership::Released => break,
+                Ownership::Hidden(why) => {
+                    let message = "the partition continues although its former group may still own it; stop that group, or \
+                                   allow this member to describe it";
+                    log_failure!(self.log, warn, message, &why, %partition, former_group = group, why);
+                    break;
+                }
+                Ownership::Unknown(why) => self.note_obstacle(why),
+                Ownership::Owned if has_waited => {}
+                Ownership::Owned => {
+                    tracing::info!(%partition, former_group = group, "the partition waits until its former group has released it");
+                    has_waited = true;
+
+                    if let Some(restore) = &mut self.claim.state_report().restore {
+                        restore.former_group = Some(group.to_owned());
+                    }
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+
+        if has_waited {
+            self.claim.begin_restore(self.store.was_complete);
         }
     }
 
@@ -182,15 +260,17 @@ impl Restoring<'_> {
             self.discard("the copy in memory is older than the changelog's delete.retention.ms");
         }
 
-        let began = BootInstant::now();
-        let first_offset = self.store.position;
-        if first_offset.is_none() {
-            self.store.changelog_id = facts.id;
-            self.store.current_at = began;
-        }
+        let place = self.setup.restore_limits.join();
+        let (began, first_offset) = loop {
+            let began = BootInstant::now();
+            let first_offset = self.store.position;
 
-        let reading = Reading::start(self.setup, self.member, self.claim, first_offset).await;
-        reading.apply_to(&mut self.store).await?;
+            match self.read(facts, &place, began).await {
+                Ok(()) => break (began, first_offset),
+                Err(ReadError::GaveWay) => {}
+                Err(ReadError::Interrupted(interruption)) => return Err(interruption),
+            }
+        };
 
         if self.may_miss_tombstones(facts) {
             let why = "the restore has outlasted the changelog's delete.retention.ms; raise that setting";
@@ -204,6 +284,20 @@ impl Restoring<'_> {
         let took = BootInstant::now().since(began);
         tracing::info!(%partition, entries, from = first_offset, to = self.store.position, ?took, "the state is restored");
         Ok(first_offset.is_none())
+    }
+
+    async fn read(
+        &mut self,
+        facts: &TopicFacts,
+        place: &PlaceInLine<'_>,
+        began: BootInstant,
+    ) -> Result<(), ReadError> {
+        if self.store.position.is_none() {
+            self.store.changelog_id = facts.id;
+            self.store.current_at = began;
+        }
+
+        Reading::start(self.setup, self.member, self.claim, place, &mut self.store).await.run().await
     }
 
     fn may_miss_tombstones(&self, facts: &TopicFacts) -> bool {
@@ -225,7 +319,7 @@ impl Restoring<'_> {
     fn claimant(&self, input_partitions: i32) -> Claimant {
         let claim = self.claim;
         let own = Mark {
-            seal: claim.positions.progress(|progress| progress.seals().committed()),
+            seal: self.claim.committed_seal(),
             next_offset: claim.positions.acked(),
             entries: self.store.layers.size().entries,
             ..mark_of(claim, self.member, input_partitions)
@@ -251,17 +345,13 @@ impl Restoring<'_> {
             halts_changed();
         }
 
-        // A stopped partition does not hold memory that the limit does not count.
-        if !self.store.charge_if_room() {
-            self.store.discard();
-        }
-
         let recheck_at = problem.is_of_topic().then(|| Instant::now() + RECHECK_INTERVAL);
         while self.claim.is_stopped_for_state() {
-            if recheck_at.is_some_and(|time| Instant::now() >= time) {
+            sleep(POLL_INTERVAL).await;
+
+            if recheck_at.is_some_and(|time| Instant::now() >= time) || self.may_have_passed(problem) {
                 return;
             }
-            sleep(POLL_INTERVAL).await;
         }
 
         self.claim.begin_restore(self.store.was_complete);
@@ -272,6 +362,18 @@ impl Restoring<'_> {
         {
             tracing::warn!(partition = %self.claim.topic_partition, why, "the partition was resumed, and keeps its state");
             self.accepted.push(finding.clone());
+        }
+    }
+
+    /// Whether what the partition lacks may have been supplied: room, or a replica that is whole.
+    fn may_have_passed(&self, problem: &Problem) -> bool {
+        match problem {
+            Problem::TooLarge { bytes } => self.setup.stores.could_fit(*bytes),
+            Problem::Judged(Finding::MissingEntries { .. } | Finding::MissingSeals { .. }) => {
+                let leader = self.setup.known_facts().and_then(|facts| facts.leader_of(&self.changelog()));
+                leader.is_some() && leader != self.leader
+            }
+            _ => false,
         }
     }
 
@@ -286,6 +388,7 @@ impl Restoring<'_> {
             changelog: &self.setup.changelog.topic,
             max_bytes: self.setup.changelog.max_bytes,
             server: &server,
+            leader: self.leader,
         };
         place.explain(problem)
     }

@@ -3,6 +3,7 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use futures_util::future::LocalBoxFuture;
 use kafka_troupe_proto::group::start::TopicIdentity;
@@ -12,9 +13,14 @@ use kafka_troupe_proto::{Outgoing, TopicPartition};
 
 use super::checking::RecordLimit;
 use super::error::describe;
+use super::record_time::RecordTime;
+use super::reporting::report_store;
 use super::setup::{Member, StateSetup};
-use super::stores::LentStore;
-use super::{State, StateError, Timer};
+use super::stores::{Lack, LentStore, UncommittedSeal};
+use super::timer::is_value;
+use super::{Changelog, State, StateError, Timer};
+use crate::base::clock;
+use crate::base::failure_log::log_failure;
 use crate::data::lease::BootInstant;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 use crate::data::registry::OwnedPartition;
@@ -33,18 +39,23 @@ struct Shared {
     member: Arc<Member>,
     partition: TopicPartition,
     input_partitions: i32,
-    record_limit: RecordLimit,
+    record_limit: Cell<RecordLimit>,
+    /// `None` if calls follow the wall clock.
+    record_time: Option<RecordTime>,
     continuation: Continuation,
     /// `None` once the actor has ended.
     store: RefCell<Option<LentStore>>,
     /// Set while the actor runs.
     claim: RefCell<Option<Arc<OwnedPartition>>>,
     call: RefCell<Option<Call>>,
-    /// Calls have succeeded since the last seal.
-    is_holding: Cell<bool>,
+    /// The record time of the running call, in Unix milliseconds. `None` if it gets the wall clock.
+    call_time: Cell<Option<i64>>,
+    /// With record time: the earliest timer that the running or the last call of a timer has set.
+    follower: RefCell<Option<Timer>>,
+    unsealed: Cell<Unsealed>,
     is_seal_full: Cell<bool>,
-    /// Why the running call must be retried without a limit, if it fails.
-    lacks_room: Cell<Option<String>>,
+    /// Why a write of the running call was refused. For lack of room, the call is retried without a limit if it fails.
+    lack: Cell<Option<Lack>>,
     /// Why the partition must stop.
     undecodable: RefCell<Option<String>>,
 }
@@ -53,6 +64,16 @@ struct Shared {
 enum Call {
     Record(Record),
     Timer,
+}
+
+/// The calls that have succeeded since the last seal.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Unsealed {
+    Nothing,
+    /// Only calls of timers, or a mark is due without a call.
+    Timers,
+    /// At least one call of a record.
+    Records,
 }
 
 /// The mark of a claim, without its seal, offset and entries.
@@ -72,6 +93,12 @@ pub(super) fn mark_of(claim: &OwnedPartition, member: &Member, input_partitions:
     }
 }
 
+/// The bytes of keys and values at which a seal of this claim is due.
+#[inline]
+fn seal_bytes(claim: &OwnedPartition) -> usize {
+    SEAL_BYTES.min(claim.credit.unit_limit.bytes())
+}
+
 /// The life of the actor.
 impl Session {
     /// Takes a store that has an owner.
@@ -83,26 +110,35 @@ impl Session {
         continuation: Continuation,
     ) -> Self {
         let owner = store.owner.as_ref().expect("a restore ends by naming the store's owner");
+        let facts = setup.known_facts().expect("a restore begins by reading the changelog's settings");
+        let record_limit = facts.record_limit(&member.config);
 
         Self(Rc::new(Shared {
             setup: Arc::clone(setup),
             member,
             partition,
             input_partitions: owner.input_partitions,
-            record_limit: owner.record_limit,
+            record_limit: Cell::new(record_limit),
+            record_time: setup.changelog.grace.map(RecordTime::new),
             continuation,
             store: RefCell::new(Some(store)),
             claim: RefCell::default(),
             call: RefCell::default(),
-            is_holding: Cell::new(false),
+            call_time: Cell::new(None),
+            follower: RefCell::default(),
+            unsealed: Cell::new(Unsealed::Nothing),
             is_seal_full: Cell::new(false),
-            lacks_room: Cell::new(None),
+            lack: Cell::new(None),
             undecodable: RefCell::default(),
         }))
     }
 
     pub(crate) fn state(&self) -> State {
         State::new(self.clone())
+    }
+
+    pub(crate) fn changelog(&self) -> &Changelog {
+        &self.0.setup.changelog
     }
 
     pub(super) fn partition(&self) -> &TopicPartition {
@@ -136,9 +172,9 @@ impl Session {
             }
         }
 
-        claim.state_report().restore = None;
         self.0.claim.replace(Some(Arc::clone(claim)));
         self.review();
+        claim.state_report().restore = None;
 
         self.0.continuation.needs_mark
     }
@@ -179,8 +215,11 @@ impl Session {
         store.layers.commit(seals.committed());
         store.position = store.position.max(seals.committed_end());
 
-        while store.uncommitted_marks.front().is_some_and(|mark| mark.seal <= seals.committed()) {
-            store.mark = store.uncommitted_marks.pop_front();
+        let committed = store.uncommitted.partition_point(|seal| seal.mark.seal <= seals.committed());
+        let last_committed = store.uncommitted.drain(..committed).next_back();
+        if let Some(seal) = last_committed {
+            store.mark = Some(seal.mark);
+            store.committed_due = seal.first_due;
         }
 
         // Nobody else writes to the changelog under this claim's lease, and what the base lacks is being committed now.
@@ -188,10 +227,36 @@ impl Session {
             store.current_at = BootInstant::now();
         }
 
-        let size = store.layers.size();
-        let mut report = claim.state_report();
-        report.entries = size.entries;
-        report.bytes = size.bytes;
+        report_store(claim, store, self.changelog(), seals.committed());
+    }
+
+    /// Follows the changelog's settings, and reports if the changelog is gone.
+    pub(crate) fn review_changelog(&self) {
+        let claim = self.0.claim.borrow();
+        let store = self.0.store.borrow();
+        let (Some(claim), Some(store)) = (&*claim, &*store) else { return };
+        let Some(facts) = self.0.setup.known_facts() else { return };
+
+        self.0.record_limit.set(facts.record_limit(&self.0.member.config));
+
+        let is_lost = facts.has_replaced(store.changelog_id);
+        let newly_lost = claim.set_changelog_lost(is_lost);
+        if let Some(why) = newly_lost {
+            let partition = &self.0.partition;
+            log_failure!(self.0.setup.log, error, "the partition's state exists only in memory", &why, %partition, why);
+        }
+    }
+
+    /// Whether the last call has failed for lack of something that it would get now. This is true once for each such call.
+    pub(crate) fn take_supplied_lack(&self) -> bool {
+        let mut store = self.0.store.borrow_mut();
+        let Some(store) = &mut *store else { return false };
+
+        let is_supplied = |lack: &mut Lack| match *lack {
+            Lack::Room(bytes) => self.0.setup.stores.could_fit(bytes),
+            Lack::RecordSize(bytes) => bytes <= self.0.record_limit.get().bytes,
+        };
+        store.lack.take_if(is_supplied).is_some()
     }
 
     pub(crate) fn has_entries(&self) -> bool {
@@ -201,6 +266,37 @@ impl Session {
 
 /// Calls.
 impl Session {
+    /// Prepares the call of a record with this timestamp, which record time needs before each record. Returns the time up to
+    /// which timers must fire first, if there are any.
+    ///
+    /// In a backlog, most records follow the expiry of an earlier one's value. So this deletes expired values itself, if their
+    /// deletions can [join the next seal](Self::has_unsealed_record).
+    #[inline]
+    pub(crate) fn timers_before_record(&self, timestamp: i64) -> Option<i64> {
+        let record_time = self.0.record_time.as_ref()?;
+        let time = record_time.of_record(timestamp);
+        self.0.call_time.set(time);
+
+        let until = record_time.timers_before(time?);
+        let claim = self.0.claim.borrow();
+        let mut store = self.0.store.borrow_mut();
+        let (claim, store) = claim.as_ref().zip(store.as_mut())?;
+
+        loop {
+            let (_, key) = store.layers.first_due().filter(|(due, _)| *due <= until)?;
+            if !is_value(key) || !self.has_unsealed_record() || store.layers.open_bytes() >= seal_bytes(claim)
+            {
+                return Some(until);
+            }
+
+            // Only a write that adds bytes can fail.
+            let key = key.clone();
+            let _ = store.layers.write(key, None, |_| true);
+            store.layers.succeed();
+            store.charge();
+        }
+    }
+
     #[inline]
     pub(crate) fn begin_record(&self, record: Record) {
         self.0.call.replace(Some(Call::Record(record)));
@@ -209,6 +305,8 @@ impl Session {
     /// Begins the call of a timer by deleting it, so that the call may set it again.
     pub(crate) fn begin_timer(&self, timer: &Timer) {
         self.0.call.replace(Some(Call::Timer));
+        self.0.call_time.set(self.0.record_time.as_ref().map(|_| timer.due_millis()));
+        self.0.follower.take();
 
         // Only a write that adds bytes can fail.
         let _ = self.write(timer.entry.clone(), None);
@@ -220,6 +318,11 @@ impl Session {
         let _ = self.end_call(Ok(()));
     }
 
+    /// With record time: the earliest timer that the last call of a timer has set.
+    pub(crate) fn take_follower(&self) -> Option<Timer> {
+        self.0.follower.take()
+    }
+
     pub(crate) fn is_in_call(&self) -> bool {
         self.0.call.borrow().is_some()
     }
@@ -228,10 +331,10 @@ impl Session {
     #[inline]
     pub(crate) fn end_call(&self, result: HandlerResult) -> HandlerResult {
         // In neither case is the record at fault, and the handler's error may have lost that mark.
-        let result = match (&*self.0.undecodable.borrow(), self.0.lacks_room.take()) {
+        let result = match (&*self.0.undecodable.borrow(), result) {
             (Some(why), _) => Err(HandlerError::transient(why.clone())),
-            (None, Some(why)) if result.is_err() => Err(HandlerError::transient(why)),
-            _ => result,
+            (None, Err(error)) => Err(self.lack_of_room().map_or(error, HandlerError::transient)),
+            (None, Ok(())) => Ok(()),
         };
 
         match result {
@@ -249,29 +352,61 @@ impl Session {
         let (Some(claim), Some(store)) = (&*claim, &mut *store) else { return };
 
         store.layers.succeed();
-        let limit = SEAL_BYTES.min(claim.credit.unit_limit.bytes());
-        self.0.is_seal_full.set(store.layers.open_bytes() >= limit);
+        self.0.lack.set(None);
+        self.0.is_seal_full.set(store.layers.open_bytes() >= seal_bytes(claim));
 
-        let was_holding = self.0.is_holding.replace(true);
-        if matches!(call, Some(Call::Timer)) {
+        let Some(Call::Record(record)) = call else {
+            self.0.unsealed.set(self.0.unsealed.get().max(Unsealed::Timers));
             claim.positions.progress(Progress::timer_succeeded);
 
             if claim.positions.progress(|progress| progress.staged_memory()) >= TIMER_OUTPUT_BYTES {
                 self.0.is_seal_full.set(true);
             }
-        } else if !was_holding {
+            return;
+        };
+
+        store.lack = None;
+        if self.0.unsealed.replace(Unsealed::Records) == Unsealed::Nothing {
             claim.positions.progress(Progress::hold);
         }
+        if self.0.record_time.is_some() && self.0.call_time.get().is_none() {
+            self.report_untimed(claim, &record);
+        }
+    }
+
+    #[cold]
+    fn report_untimed(&self, claim: &OwnedPartition, record: &Record) {
+        claim.state_report().untimed_records += 1;
+
+        let why = match record.timestamp() {
+            Some(_) => {
+                "its timestamp is ahead by more than the grace; correct the producer's clock, or raise the grace"
+            }
+            None => {
+                "it has no timestamp; let the producer set one, or set message.timestamp.type=LogAppendTime"
+            }
+        };
+        log_failure!(
+            self.0.setup.log,
+            warn,
+            "a record got the wall clock instead of record time, so its result may depend on downtime",
+            why,
+            partition = %self.0.partition,
+            offset = record.offset(),
+            timestamp = record.timestamp(),
+            why
+        );
     }
 
     /// Drops the writes of the running call, if there is one. The driver drops the output of a record.
     pub(crate) fn abandon_call(&self) {
         let Some(call) = self.0.call.take() else { return };
-        self.0.lacks_room.take();
+        let lack = self.0.lack.take();
 
         if let Some(store) = &mut *self.0.store.borrow_mut() {
             store.layers.fail();
             store.charge();
+            store.lack = lack;
         }
         if let (Call::Timer, Some(claim)) = (call, &*self.0.claim.borrow()) {
             claim.positions.progress(Progress::timer_failed);
@@ -279,8 +414,17 @@ impl Session {
     }
 
     /// The error of a write of the running call for which there was no room.
-    pub(crate) fn take_lack_of_room(&self) -> Option<String> {
-        self.0.lacks_room.take()
+    #[cold]
+    pub(crate) fn lack_of_room(&self) -> Option<String> {
+        let Some(Lack::Room(_)) = self.0.lack.get() else { return None };
+        let full = StateError::Full { max_bytes: self.changelog().max_bytes };
+
+        let has_overdue = self.first_due().is_some_and(|due| due <= clock::millis(clock::now()));
+        if has_overdue && self.0.record_time.is_none() {
+            let prevention = "with Changelog::record_time, they would make room during a backlog";
+            return Some(format!("{full}; due timers and expiries wait for this record, and {prevention}"));
+        }
+        Some(full.to_string())
     }
 
     /// Why the partition must stop, if a call has met a value that it cannot decode. The call must have ended.
@@ -294,14 +438,21 @@ impl Session {
     /// Makes a seal due, even if no call has succeeded.
     pub(crate) fn hold(&self) {
         if let Some(claim) = &*self.0.claim.borrow() {
-            self.0.is_holding.set(true);
+            self.0.unsealed.set(self.0.unsealed.get().max(Unsealed::Timers));
             claim.positions.progress(Progress::hold);
         }
     }
 
     /// Whether work waits for a seal.
     pub(crate) fn is_holding(&self) -> bool {
-        self.0.is_holding.get()
+        self.0.unsealed.get() != Unsealed::Nothing
+    }
+
+    /// Whether the next seal has the call of a record. Only then may timers wait for that seal too: the unfinished record keeps
+    /// an offset reset from beginning, and gives their output its place before that of later records.
+    #[inline]
+    pub(crate) fn has_unsealed_record(&self) -> bool {
+        self.0.unsealed.get() == Unsealed::Records
     }
 
     /// Whether no further call should join the next seal.
@@ -313,7 +464,7 @@ impl Session {
     /// Releases the work of the successful calls: their output, each key that they have changed, and a mark.
     pub(crate) fn seal(&self) {
         self.0.is_seal_full.set(false);
-        if !self.0.is_holding.replace(false) {
+        if self.0.unsealed.replace(Unsealed::Nothing) == Unsealed::Nothing {
             return;
         }
         self.review();
@@ -324,7 +475,7 @@ impl Session {
 
         let record = || Outgoing::to(&*self.0.setup.changelog.topic).partition(self.0.partition.partition);
         let mut mark = mark_of(claim, &self.0.member, self.0.input_partitions);
-        mark.entries = store.layers.successful_entries();
+        mark.entries = store.layers.successful_size().entries;
 
         self.0.member.output.seal(claim, |progress| {
             progress.seal(|sealing| {
@@ -337,7 +488,9 @@ impl Session {
                 sealing.push(|out| format::write_mark(record(), &mark).encode(out));
             });
         });
-        store.uncommitted_marks.push_back(mark);
+
+        let first_due = store.layers.first_successful_due().map(|(due, _)| due);
+        store.uncommitted.push_back(UncommittedSeal { mark, first_due });
     }
 
     /// The earliest time of a timer or an expiry, in Unix milliseconds.
@@ -351,6 +504,12 @@ impl Session {
         let layers = self.layers().ok()?;
         let (due, entry) = layers.first_due()?;
         Some(Timer::new(entry.clone(), due))
+    }
+
+    /// Whether this timer is set, with its time.
+    pub(crate) fn has_timer(&self, timer: &Timer) -> bool {
+        let Ok(layers) = self.layers() else { return false };
+        layers.get(&timer.entry, View::Successful).and_then(Entry::due) == Some(timer.due_millis())
     }
 
     /// Waits until the partition has handled the input that exists now. Yields `false` if it is stopped or revoked before.
@@ -378,6 +537,17 @@ impl Session {
         }
     }
 
+    /// The time of the code that is running now, unless it gets the wall clock.
+    #[inline]
+    pub(super) fn record_time(&self) -> Option<i64> {
+        self.0.call_time.get().filter(|_| self.view() == View::OfCall)
+    }
+
+    #[inline]
+    pub(super) fn now(&self) -> SystemTime {
+        self.record_time().map_or_else(clock::now, clock::time_of)
+    }
+
     #[inline]
     pub(super) fn require_call(&self) -> Result<(), StateError> {
         if self.view() == View::OfCall {
@@ -399,24 +569,53 @@ impl Session {
         let store = store.as_mut().ok_or(StateError::Ended)?;
         let stores = &self.0.setup.stores;
 
-        let is_written = store.layers.write(key, entry, |bytes| stores.has_room(bytes));
+        let mut growth = 0;
+        let is_written = store.layers.write(key, entry, |bytes| {
+            growth = bytes;
+            stores.has_room(bytes)
+        });
+
         if !is_written {
-            let error = StateError::Full { max_bytes: stores.max_bytes };
-            self.0.lacks_room.set(Some(error.to_string()));
-            return Err(error);
+            let of_call = store.layers.size().bytes + growth;
+            self.0.lack.set(Some(Lack::Room(of_call.saturating_sub(store.layers.successful_size().bytes))));
+            return Err(StateError::Full { max_bytes: stores.max_bytes });
         }
 
         store.charge();
         Ok(())
     }
 
+    /// Sets a timer for the running call.
+    pub(super) fn set_timer(&self, timer: Timer) -> Result<(), StateError> {
+        let is_follower = self.0.record_time.is_some()
+            && matches!(*self.0.call.borrow(), Some(Call::Timer))
+            && self
+                .0
+                .follower
+                .borrow()
+                .as_ref()
+                .is_none_or(|earlier| timer.due_millis() < earlier.due_millis());
+        let follower = is_follower.then(|| timer.clone());
+
+        let entry = Entry::new(&[], Some(timer.due_millis()));
+        self.write(timer.entry, Some(entry))?;
+
+        if follower.is_some() {
+            self.0.follower.replace(follower);
+        }
+        Ok(())
+    }
+
     /// Refuses an entry now, which would otherwise abort every transaction of the member.
     #[inline]
     fn check_size(&self, key: &[u8], entry: &Entry) -> Result<(), StateError> {
-        let RecordLimit { bytes: limit, setting } = self.0.record_limit;
+        let RecordLimit { bytes: limit, setting } = self.0.record_limit.get();
         let bytes = key.len() + entry.value.len();
 
         if bytes > limit {
+            if self.0.lack.get().is_none() {
+                self.0.lack.set(Some(Lack::RecordSize(bytes)));
+            }
             return Err(StateError::TooLarge { entry: describe(key), bytes, limit, setting });
         }
         Ok(())

@@ -1,26 +1,30 @@
 //! What the streams of one subscription with durable state share.
 
 use std::fmt;
-use std::sync::{Arc, Once, OnceLock, Weak};
+use std::sync::{Arc, Mutex, Once, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
-use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::Changelog;
 use super::checking::TopicFacts;
+use super::former_groups::FormerGroups;
+use super::restore_limits::RestoreLimits;
 use super::stores::Stores;
+use crate::base::failure_log::FailureLog;
+use crate::base::shared_request::SharedRequest;
+use crate::base::sync::lock;
 use crate::base::tasks;
 use crate::clients::brokers::ClusterClient;
 use crate::services::writer::Output;
 
-/// How many long restores read at once. Each has a fetch in memory, and may briefly hold more than its final state.
-const CONCURRENT_RESTORES: usize = 4;
-/// How often the stores of partitions that have moved are checked for their age.
+/// How often the stores are checked for their age and their size.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+/// The share of `Changelog::max_bytes` from which the log warns.
+const NEARLY_FULL_PERCENT: usize = 80;
 
 /// Waits until a partition has handled the input that exists now. Yields `false` if it is stopped or revoked before.
 type CatchUp = dyn Fn(TopicPartition) -> LocalBoxFuture<'static, bool> + Send + Sync;
@@ -38,16 +42,13 @@ pub(crate) struct StateSetup {
     pub(crate) changelog: Changelog,
     member: OnceLock<Arc<Member>>,
     pub(super) stores: Arc<Stores>,
-    /// One permit for each long restore that may read.
-    pub(super) turns: Semaphore,
-    last_check: Mutex<Option<Check>>,
-    sweeping: Once,
-}
-
-/// One read of the changelog's settings.
-struct Check {
-    began: Instant,
-    facts: Result<TopicFacts, String>,
+    pub(super) restore_limits: RestoreLimits,
+    pub(super) former_groups: FormerGroups,
+    pub(super) log: FailureLog,
+    topic_request: SharedRequest<Result<Arc<TopicFacts>, String>>,
+    /// The last successful response to `topic_request`.
+    known_facts: Mutex<Option<Arc<TopicFacts>>>,
+    watching: Once,
 }
 
 impl StateSetup {
@@ -56,9 +57,12 @@ impl StateSetup {
             stores: Stores::new(changelog.max_bytes),
             changelog,
             member: OnceLock::new(),
-            turns: Semaphore::new(CONCURRENT_RESTORES),
-            last_check: Mutex::default(),
-            sweeping: Once::new(),
+            restore_limits: RestoreLimits::new(),
+            former_groups: FormerGroups::default(),
+            log: FailureLog::default(),
+            topic_request: SharedRequest::new(Duration::ZERO),
+            known_facts: Mutex::default(),
+            watching: Once::new(),
         }
     }
 
@@ -67,37 +71,73 @@ impl StateSetup {
         self.member.get_or_init(|| Arc::new(member));
     }
 
-    /// Returns the member, and begins to sweep the stores on this thread unless that has begun.
-    pub(super) fn start(&self) -> Arc<Member> {
-        self.sweeping.call_once(|| {
-            tasks::spawn_local(sweep(Arc::downgrade(&self.stores)));
-        });
+    fn member(&self) -> &Arc<Member> {
+        self.member.get().expect("a subscription with durable state runs only in a member")
+    }
 
-        Arc::clone(self.member.get().expect("a subscription with durable state runs only in a member"))
+    /// Returns the member, and begins to watch the stores and the changelog on this thread unless that has begun.
+    pub(super) fn start(self: &Arc<Self>) -> Arc<Member> {
+        let member = self.member();
+
+        self.watching.call_once(|| {
+            tasks::spawn_local(watch_stores(Arc::downgrade(self)));
+            tasks::spawn_local(watch_changelog(Arc::downgrade(self), member.config.metadata_max_age));
+        });
+        Arc::clone(member)
     }
 
     /// Describes the changelog's topic as it is now. The partitions of one rebalance share the requests.
-    pub(super) async fn topic_facts(&self, member: &Member) -> Result<TopicFacts, String> {
-        let asked_at = Instant::now();
-        let mut last_check = self.last_check.lock().await;
+    pub(super) async fn topic_facts(&self) -> Result<Arc<TopicFacts>, String> {
+        let read = async {
+            let facts = Arc::new(TopicFacts::read(&self.member().client, &self.changelog.topic).await?);
+            *lock(&self.known_facts) = Some(Arc::clone(&facts));
+            Ok(facts)
+        };
+        self.topic_request.response(Instant::now(), read).await
+    }
 
-        if let Some(check) = last_check.as_ref().filter(|check| check.began >= asked_at) {
-            return check.facts.clone();
-        }
-
-        let began = Instant::now();
-        let facts = TopicFacts::read(&member.client, &self.changelog.topic).await;
-        *last_check = Some(Check { began, facts: facts.clone() });
-        facts
+    /// Describes the changelog's topic as of the last refresh of the metadata.
+    pub(super) fn known_facts(&self) -> Option<Arc<TopicFacts>> {
+        lock(&self.known_facts).clone()
     }
 }
 
-async fn sweep(stores: Weak<Stores>) {
+/// Drops the stores of partitions that have moved long ago, and warns when the others come near the limit.
+async fn watch_stores(setup: Weak<StateSetup>) {
+    let mut was_nearly_full = false;
+
     loop {
         sleep(SWEEP_INTERVAL).await;
+        let Some(setup) = setup.upgrade() else { return };
+        setup.stores.drop_expired();
 
-        let Some(stores) = stores.upgrade() else { return };
-        stores.drop_expired();
+        let Changelog { topic: changelog, max_bytes, .. } = &setup.changelog;
+        let bytes = setup.stores.needed_bytes();
+        let is_nearly_full = bytes > max_bytes / 100 * NEARLY_FULL_PERCENT;
+
+        if is_nearly_full && !was_nearly_full {
+            tracing::warn!(
+                %changelog,
+                bytes,
+                max_bytes,
+                "the member's durable state is near its limit; raise Changelog::max_bytes, or add members"
+            );
+        }
+        was_nearly_full = is_nearly_full;
+    }
+}
+
+/// Keeps the [known facts](StateSetup::known_facts) current while the member has partitions.
+async fn watch_changelog(setup: Weak<StateSetup>, interval: Duration) {
+    loop {
+        sleep(interval).await;
+        let Some(setup) = setup.upgrade() else { return };
+
+        if setup.stores.is_any_lent()
+            && let Err(why) = setup.topic_facts().await
+        {
+            tracing::debug!(changelog = %setup.changelog.topic, why, "the changelog's settings were not refreshed");
+        }
     }
 }
 

@@ -14,7 +14,6 @@ use kafka_troupe_proto::TopicId;
 use kafka_troupe_proto::state::{Layers, Mark};
 use tokio::time::{Instant, sleep};
 
-use super::checking::RecordLimit;
 use crate::base::sync::lock;
 use crate::data::lease::BootInstant;
 use crate::data::registry::OwnedPartition;
@@ -32,9 +31,15 @@ pub(super) struct Store {
     pub(super) position: Option<i64>,
     /// The last mark before that offset.
     pub(super) mark: Option<Mark>,
-    /// The marks of the seals that the base lacks, oldest first. Like those seals, they outlive an actor: if it
+    /// The earliest due time in the base, once the store is restored.
+    pub(super) committed_due: Option<i64>,
+    /// The seals that the base lacks, oldest first. Like their writes, they outlive an actor: if it
     /// panics after seal 3, the next actor sees that seal commit, and must advance `mark` with `position`.
-    pub(super) uncommitted_marks: VecDeque<Mark>,
+    pub(super) uncommitted: VecDeque<UncommittedSeal>,
+    /// What the last call has failed for lack of. The partition may be stopped until that is supplied.
+    pub(super) lack: Option<Lack>,
+    /// A restore in several passes has not read all keys yet, so `position` and `mark` say nothing about the base.
+    pub(super) is_partial: bool,
     pub(super) changelog_id: Option<TopicId>,
     /// The base lacks no change from before this time, or its first restore began then.
     pub(super) current_at: BootInstant,
@@ -44,12 +49,27 @@ pub(super) struct Store {
     pub(super) owner: Option<Owner>,
 }
 
+/// What becomes true of the base when a seal commits.
+pub(super) struct UncommittedSeal {
+    pub(super) mark: Mark,
+    /// The earliest due time.
+    pub(super) first_due: Option<i64>,
+}
+
+/// Why a write was refused, if an operator or a rebalance can change that.
+#[derive(Clone, Copy)]
+pub(super) enum Lack {
+    /// The call needs this many bytes within the member's limit.
+    Room(usize),
+    /// The changelog must accept a key and a value of this many bytes.
+    RecordSize(usize),
+}
+
 /// The claim that has restored a store, and what it has found.
 pub(super) struct Owner {
     pub(super) claim: Weak<OwnedPartition>,
     /// The partition count of the input topic.
     pub(super) input_partitions: i32,
-    pub(super) record_limit: RecordLimit,
 }
 
 impl Store {
@@ -58,7 +78,10 @@ impl Store {
             layers: Layers::default(),
             position: None,
             mark: None,
-            uncommitted_marks: VecDeque::new(),
+            committed_due: None,
+            uncommitted: VecDeque::new(),
+            lack: None,
+            is_partial: false,
             changelog_id: None,
             current_at: BootInstant::now(),
             was_complete: false,
@@ -110,6 +133,31 @@ impl Stores {
 
         let charged = store.layers.size().bytes;
         LentStore { store, partition, charged, stores: Arc::clone(self) }
+    }
+
+    pub(super) fn is_any_lent(&self) -> bool {
+        !lock(&self.shelf).lent.is_empty()
+    }
+
+    /// The bytes that count towards the limit, without the stores of partitions that have moved.
+    pub(super) fn needed_bytes(&self) -> usize {
+        let shelf = lock(&self.shelf);
+        let spare = shelf.parked.values().filter(|parked| !parked.store.is_needed());
+        let spare_bytes: usize = spare.map(|parked| parked.store.layers.size().bytes).sum();
+
+        self.used.load(Relaxed).saturating_sub(spare_bytes)
+    }
+
+    /// Like [`has_room`](Self::has_room), but drops nothing.
+    pub(super) fn could_fit(&self, bytes: usize) -> bool {
+        self.needed_bytes().saturating_add(bytes) <= self.max_bytes
+    }
+
+    /// What all restores together may hold beside the stores that count. It is never less than the limit, so a state that fits
+    /// can be read.
+    pub(super) fn room_for_restores(&self) -> usize {
+        let free = self.max_bytes.saturating_sub(self.used.load(Relaxed));
+        self.max_bytes.saturating_add(free)
     }
 
     /// Whether `bytes` more fit. To make room, this drops the stores of partitions that have moved, the oldest first.
@@ -183,15 +231,27 @@ impl LentStore {
         }
     }
 
+    /// By how much a restore has grown the store beyond what counts towards the limit.
+    pub(super) fn uncharged(&self) -> usize {
+        self.store.layers.size().bytes.saturating_sub(self.charged)
+    }
+
     /// Like [`charge`](Self::charge), but returns `false` instead if the store has grown by more than fits.
     pub(super) fn charge_if_room(&mut self) -> bool {
-        let growth = self.store.layers.size().bytes.saturating_sub(self.charged);
+        let growth = self.uncharged();
         let has_room = growth == 0 || self.stores.has_room(growth);
 
         if has_room {
             self.charge();
         }
         has_room
+    }
+
+    /// Keeps what a restore has read only if a later one can continue with it, and if it fits the limit.
+    pub(super) fn charge_or_discard(&mut self) {
+        if self.store.is_partial || !self.charge_if_room() {
+            self.discard();
+        }
     }
 
     /// Empties the store, so that the next restore reads the whole changelog.
@@ -219,10 +279,7 @@ impl DerefMut for LentStore {
 
 impl Drop for LentStore {
     fn drop(&mut self) {
-        // An interrupted restore may have read more than fits.
-        if !self.charge_if_room() {
-            self.discard();
-        }
+        self.charge_or_discard();
 
         let store = std::mem::replace(&mut self.store, Store::new());
         let mut shelf = lock(&self.stores.shelf);

@@ -1,7 +1,7 @@
 //! The message of a durable timer.
 
 use std::fmt;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use actix::Message;
 use kafka_troupe_proto::state::ShortBytes;
@@ -10,13 +10,15 @@ use kafka_troupe_proto::state::format::{self, Kind};
 use super::error::describe;
 use super::keys::sealed::Decode;
 use super::{Key, StateError};
+use crate::base::clock;
 use crate::data::record::HandlerResult;
 
 /// Tells an actor that a time has come which it has passed to [`State::wake_at`](super::State::wake_at).
 ///
 /// The call may read, write and emit like that of a record. If it succeeds, all that commits together with the timer's
 /// deletion, so the timer takes effect once. Otherwise it is called again after a backoff, and the partition's later timers
-/// wait. The failure policy does not apply, but the subscription's timeout does.
+/// wait. With [record time](super::Changelog::record_time), so do its later records. The failure policy does not apply, but the
+/// subscription's timeout does.
 #[derive(Clone)]
 pub struct Timer {
     /// The encoded key of its entry.
@@ -36,8 +38,10 @@ impl Timer {
 
     /// The key for which the timer was set, such as `timer.key::<String>()`.
     ///
+    /// Only the key's bytes are stored, so read it as the type that has set it. `7_i64` read as a `u64` is 9223372036854775815.
+    ///
     /// # Errors
-    /// [`StateError::Undecodable`] if the key has another type.
+    /// [`StateError::Undecodable`] if the bytes cannot be a `K`, such as an integer of another width.
     pub fn key<K: Key>(&self) -> Result<K, StateError> {
         self.parts()
             .and_then(|parts| Decode::decode(parts.key))
@@ -46,7 +50,7 @@ impl Timer {
 
     /// The time for which the timer was set, in whole milliseconds. It fires no earlier.
     pub fn time(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_millis(self.due.max(0).unsigned_abs())
+        clock::time_of(self.due)
     }
 }
 
@@ -65,13 +69,24 @@ impl Timer {
 
     /// Whether this only deletes a value that has expired. The actor does not receive such a timer.
     pub(crate) fn is_expiry(&self) -> bool {
-        self.parts().is_none_or(|parts| parts.kind == Kind::Value)
+        is_value(&self.entry)
+    }
+
+    /// Whether both have the same name, key and time.
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        self.due == other.due && self.entry == other.entry
     }
 
     /// Names the timer to an operator. Every member computes the same number.
     pub(crate) fn number(&self) -> u32 {
         format::timer_number(&self.entry, self.due)
     }
+}
+
+/// Whether this encoded key is that of a map's value.
+#[inline]
+pub(super) fn is_value(entry: &[u8]) -> bool {
+    format::Key::parse(entry).is_none_or(|parts| parts.kind == Kind::Value)
 }
 
 /// The error for an entry whose key is no `K`.

@@ -82,7 +82,7 @@ pub use start::builder::{Builder, StartError};
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use status::Status as StatusDetails;
 pub use status::sessions::GroupMembership;
-pub use status::{StateStatus, Status, TableStatus};
+pub use status::{DueTimer, StateStatus, Status, TableStatus, TimerWait};
 
 use crate::actors::coordinator::{RebalanceCoordinator, Requirements, Selection};
 use crate::actors::fetcher_manager::FetcherManager;

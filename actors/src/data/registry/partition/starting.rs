@@ -35,6 +35,7 @@ impl OwnedPartition {
             source,
             declaration: self.credit.declaration,
             is_transactional: self.is_transactional(),
+            has_state: self.has_state(),
             position: Some(self.positions.delivered()).filter(|position| *position != NO_OFFSET),
             output_end: self.output_end(),
             read_from,

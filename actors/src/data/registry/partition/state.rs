@@ -3,24 +3,57 @@
 #![cfg_attr(not(feature = "state"), allow(dead_code, reason = "only that feature gives a claim a changelog"))]
 
 use std::sync::{Mutex, MutexGuard};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use kafka_troupe_proto::health::STATE_UNUSABLE;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::{STATE_UNUSABLE, times};
 use tokio::time::Instant;
 
 use super::{Halt, HaltCause, HaltReason, OwnedPartition, Retried};
 use crate::base::clock;
 use crate::base::sync::lock;
 
+/// How long a restore may stand still. It waits up to 20 s, with default settings, for a crashed member's transaction.
+pub(crate) const LONGEST_STANDSTILL: Duration = Duration::from_secs(30);
+
 /// What the status shows of a partition's durable state. Its stream writes it.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct StateReport {
     /// `None` once the state is restored.
     pub(crate) restore: Option<Restore>,
     /// The values and timers.
     pub(crate) entries: u64,
     pub(crate) bytes: usize,
+    /// The limit for all partitions of the subscription.
+    pub(crate) max_bytes: usize,
+    pub(crate) next_timer: Option<NextTimer>,
+    /// The next timer waits until the input that existed at its time is handled.
+    pub(crate) is_awaiting_input: bool,
     pub(crate) failing_timer: Option<FailingTimer>,
+    /// `None` until the changelog has been read.
+    pub(crate) committed: Option<CommittedTimers>,
+    /// The handled records that got the wall clock, although the subscription has record time.
+    pub(crate) untimed_records: u64,
+    /// Since when the changelog is not the one from which the state was restored.
+    pub(crate) changelog_lost: Option<SystemTime>,
+}
+
+/// The earliest timer or expiry.
+#[derive(Clone)]
+pub(crate) struct NextTimer {
+    /// The name of the timer or the map.
+    pub(crate) name: String,
+    pub(crate) is_expiry: bool,
+    /// From when it fires without further input, in Unix milliseconds.
+    pub(crate) fires_at: i64,
+}
+
+/// The timers and expiries that the changelog has after one committed seal.
+#[derive(Clone, Copy)]
+pub(crate) struct CommittedTimers {
+    pub(crate) seal: u64,
+    /// From when the earliest fires without further input, in Unix milliseconds.
+    pub(crate) first_fires_at: Option<i64>,
 }
 
 /// A restore that has not ended.
@@ -35,13 +68,19 @@ pub(crate) struct Restore {
     pub(crate) moved_at: Instant,
     /// Why the changelog cannot be read at present.
     pub(crate) obstacle: Option<String>,
+    /// The restore waits until the group with this name has released the partition.
+    pub(crate) former_group: Option<String>,
 }
 
-/// The timer whose last call has failed.
+/// The timer whose last call has failed, or that repeats without an end in sight.
 #[derive(Clone)]
 pub(crate) struct FailingTimer {
     /// Names the timer to an operator.
     pub(crate) number: u32,
+    /// The timer does not fail, but keeps setting one that is already due. This is the time of the latest, in Unix milliseconds.
+    pub(crate) repeats_at: Option<i64>,
+    /// The subscription has record time, so later records wait for the timer.
+    pub(crate) holds_up_records: bool,
     pub(crate) report: Retried,
     pub(crate) retry_at: Instant,
     /// An operator has given the timer up, so it is deleted without a further call.
@@ -57,7 +96,14 @@ pub(crate) struct WorkDone {
 
 impl Restore {
     fn beginning(has_copy: bool) -> Self {
-        Self { since: clock::now(), has_copy, remaining: None, moved_at: Instant::now(), obstacle: None }
+        Self {
+            since: clock::now(),
+            has_copy,
+            remaining: None,
+            moved_at: Instant::now(),
+            obstacle: None,
+            former_group: None,
+        }
     }
 }
 
@@ -66,7 +112,7 @@ impl StateReport {
     pub(super) fn renewed(&self) -> Self {
         let has_copy = true;
         let restore = self.restore.clone().unwrap_or_else(|| Restore::beginning(has_copy));
-        Self { restore: Some(restore), ..self.clone() }
+        Self { restore: Some(restore), is_awaiting_input: false, changelog_lost: None, ..self.clone() }
     }
 }
 
@@ -77,13 +123,43 @@ impl FailingTimer {
         let is_skipped = earlier.as_ref().is_some_and(|earlier| earlier.is_skipped);
 
         let report = Retried::after(earlier.map(|earlier| earlier.report), offset, why);
-        Self { number, report, retry_at: Instant::now(), is_skipped }
+        Self {
+            number,
+            repeats_at: None,
+            holds_up_records: false,
+            report,
+            retry_at: Instant::now(),
+            is_skipped,
+        }
+    }
+
+    /// Says what is wrong with the timer of this partition, and how to give it up.
+    pub(crate) fn describe(&self, partition: &TopicPartition) -> String {
+        let Retried { attempts, why, .. } = &self.report;
+        let trouble = match self.repeats_at {
+            Some(_) => why.clone(),
+            None => format!("a timer has failed {}: {why}", times(*attempts)),
+        };
+
+        format!(
+            "{trouble}; to give it up, use Skip timer in the dashboard, or call skip_timer({:?}, {}, {})",
+            partition.topic, partition.partition, self.number,
+        )
     }
 }
 
 /// The text of the halt of a partition whose state cannot be used.
 fn describe_stop(why: &str) -> String {
     format!("{STATE_UNUSABLE}: {why}")
+}
+
+/// What it means that a changelog is gone while its state is in use.
+pub(crate) fn describe_lost_changelog(changelog: &str) -> String {
+    format!(
+        "changelog {changelog} was deleted or recreated, so this member has the only copy of the state; a restart, a rebalance \
+         or an aborted transaction will lose it and stop the partition, and a rebuild then restores only what the input still \
+         has and repeats its output; first save what you need with ask_partition"
+    )
 }
 
 impl OwnedPartition {
@@ -96,7 +172,7 @@ impl OwnedPartition {
         let new_report = || {
             let has_copy = false;
             let restore = Some(Restore::beginning(has_copy));
-            Box::new(Mutex::new(StateReport { restore, entries: 0, bytes: 0, failing_timer: None }))
+            Box::new(Mutex::new(StateReport { restore, ..StateReport::default() }))
         };
 
         lock(self.actor.state.get_or_init(new_report))
@@ -111,9 +187,25 @@ impl OwnedPartition {
         self.has_state() && self.state_report().restore.is_some()
     }
 
+    /// Reports whether the changelog was deleted or recreated since the restore. Returns the explanation if that is new.
+    pub(crate) fn set_changelog_lost(&self, is_lost: bool) -> Option<String> {
+        let mut report = self.state_report();
+        if report.changelog_lost.is_some() == is_lost {
+            return None;
+        }
+
+        report.changelog_lost = is_lost.then(clock::now);
+        self.credit.changelog.as_deref().filter(|_| is_lost).map(describe_lost_changelog)
+    }
+
     /// The number of the last seal that a commit of this claim includes, or 0.
     pub(crate) fn seal_to_commit(&self) -> u64 {
         if self.has_state() { self.positions.progress(|progress| progress.seals().cut()) } else { 0 }
+    }
+
+    /// The number of the last committed seal, or 0.
+    pub(crate) fn committed_seal(&self) -> u64 {
+        if self.has_state() { self.positions.progress(|progress| progress.seals().committed()) } else { 0 }
     }
 
     /// Whether the claim that this one has replaced has since committed a seal, which the restore may have missed.
@@ -126,7 +218,7 @@ impl OwnedPartition {
         }
 
         let of_any_copy = self.commits.committed_seal();
-        self.positions.progress(|progress| progress.seals().committed() < of_any_copy)
+        self.committed_seal() < of_any_copy
     }
 
     /// Whether a timer may write and emit now. Ask this after entering the gate, which keeps a reset from beginning.
@@ -188,7 +280,6 @@ impl OwnedPartition {
     }
 
     pub(crate) fn has_committed(&self, work: WorkDone) -> bool {
-        let seal = self.positions.progress(|progress| progress.seals().committed());
-        seal >= work.seal && self.commits.committed() >= work.offset
+        self.committed_seal() >= work.seal && self.commits.committed() >= work.offset
     }
 }

@@ -21,6 +21,8 @@ use tokio::time::Instant;
 use super::CatchUpError;
 use super::listing::{ListLogs, Listing, Scope};
 use super::obstacles::Obstacle;
+use super::sharing::SharedListings;
+use super::timers::wait_for_timers;
 use crate::data::registry::{Halt, HaltReason, ListenerAnswer, OwnedPartition};
 use crate::system::consumer_system::ConsumerHandle;
 
@@ -44,6 +46,9 @@ pub(crate) struct Goal {
     allows_missing_topics: bool,
     /// How long a topic or a partition may be missing.
     patience: Duration,
+    shared: Option<SharedListings>,
+    /// For a job: the timers of durable state that could fire at this time, in Unix milliseconds, must be committed too.
+    timers_until: Option<i64>,
 }
 
 /// A log whose leader has responded to the last listing.
@@ -125,12 +130,25 @@ impl Goal {
             missing_since: None,
             allows_missing_topics: member.config.allow_missing_topics,
             patience: GRACE,
+            shared: None,
+            timers_until: None,
         }
     }
 
     /// Sets how long a topic or a partition may be missing.
     pub(super) fn with_patience(self, patience: Duration) -> Self {
         Self { patience, ..self }
+    }
+
+    /// Lets the goal of one partition share its requests with those of others.
+    #[cfg(feature = "state")]
+    pub(super) fn sharing(self, shared: SharedListings) -> Self {
+        Self { shared: Some(shared), ..self }
+    }
+
+    /// Gives the goal [waits for timers](Self::timer_waits) that could fire at this time, in Unix milliseconds.
+    pub(super) fn with_timers_until(self, time: i64) -> Self {
+        Self { timers_until: Some(time), ..self }
     }
 
     /// Makes the goal wait for a missing topic, and then fail, whatever `troupe.allow.missing.topics` says.
@@ -158,7 +176,8 @@ impl Goal {
 
     /// Asks for the bounds of the logs. Fails if the member has ended; any other failure becomes a [`Wait`].
     pub(super) async fn list(&mut self) -> Result<(), CatchUpError> {
-        let Ok(listing) = self.member.system.send(ListLogs(self.scope.clone())).await else {
+        let request = ListLogs { scope: self.scope.clone(), shared: self.shared.clone() };
+        let Ok(listing) = self.member.system.send(request).await else {
             return Err(self.member.why_ended().await);
         };
 
@@ -236,6 +255,15 @@ impl Goal {
         own.chain(missing).collect()
     }
 
+    /// What the member's own partitions wait for until their due timers are committed.
+    pub(super) fn timer_waits(&self) -> Vec<Wait> {
+        self.logs().filter_map(|(_, log)| self.wait_for_timers(&log.ok()?)).collect()
+    }
+
+    fn wait_for_timers(&self, log: &Log) -> Option<Wait> {
+        wait_for_timers(log.claim.as_ref()?, log.needed, self.timers_until?)
+    }
+
     /// The wait for a topic or a partition that does not exist, unless that is allowed.
     fn wait_for_missing(&self, listing: &Listing) -> Option<Wait> {
         if self.allows_missing_topics {
@@ -263,7 +291,11 @@ impl Goal {
                 None => offset_refusal.is_some(),
             };
 
-            let wait = self.wait_in_log(key, log, is_assigned);
+            let timer_wait = log.as_ref().ok().and_then(|log| self.wait_for_timers(log));
+            let record_wait = self.wait_in_log(key, log, is_assigned);
+            let awaits_only_timers = record_wait.is_none() && timer_wait.is_some();
+
+            let wait = record_wait.or(timer_wait);
             let is_stopped = matches!(wait, Some(Wait::Failed(_)));
             let is_finished = wait.is_none() && !is_uncommitted;
             if is_stopped || is_finished {
@@ -271,7 +303,10 @@ impl Goal {
             }
 
             let claim = self.member.registry.get(key);
-            match Obstacle::find(key, claim.as_deref(), offset_refusal) {
+            let of_timer =
+                || Obstacle::of_timer(claim.as_deref()?, awaits_only_timers).filter(|_| wait.is_some());
+
+            match Obstacle::find(key, claim.as_deref(), offset_refusal).or_else(of_timer) {
                 Some(obstacle) => obstacles.push(obstacle),
                 // only its commit is left, which the shutdown makes
                 None if wait.is_none() => {}
@@ -313,16 +348,7 @@ impl Goal {
             return wait_for_start_offset(claim);
         }
 
-        if let Some((reason, Halt { offset, why, .. })) = claim.halts().pop() {
-            let wait = match reason {
-                HaltReason::Paused | HaltReason::TopicPaused => Wait::Other(format!("{partition} is paused")),
-                HaltReason::Starting => wait_for_start_offset(claim)
-                    .filter(|_| claim.start.is_required())
-                    .unwrap_or_else(|| Wait::Other(format!("{partition} waits for on_assigned"))),
-                _ => {
-                    Wait::Failed(CatchUpError::Stopped { partition, offset: offset.unwrap_or(position), why })
-                }
-            };
+        if let Some(wait) = wait_for_halt(claim, position) {
             return Some(wait);
         }
 
@@ -358,6 +384,21 @@ impl Goal {
 
         claim.gate.is_halted() || claim.positions.has_unhandled() || claim.due_in().is_some()
     }
+}
+
+/// The wait of a claim at `position` that is paused, stopped or starting.
+pub(super) fn wait_for_halt(claim: &OwnedPartition, position: i64) -> Option<Wait> {
+    let partition = claim.topic_partition.clone();
+    let (reason, Halt { offset, why, .. }) = claim.halts().pop()?;
+
+    let wait = match reason {
+        HaltReason::Paused | HaltReason::TopicPaused => Wait::Other(format!("{partition} is paused")),
+        HaltReason::Starting => wait_for_start_offset(claim)
+            .filter(|_| claim.start.is_required())
+            .unwrap_or_else(|| Wait::Other(format!("{partition} waits for on_assigned"))),
+        _ => Wait::Failed(CatchUpError::Stopped { partition, offset: offset.unwrap_or(position), why }),
+    };
+    Some(wait)
 }
 
 /// The wait for a rebalance listener that may still move a partition, which has reached its goal without it.

@@ -15,7 +15,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::goal::Log;
 use super::obstacles::ObstacleTimer;
+use super::timers::FindDoubtfulOwner;
 use super::{CatchUpError, Goal, POLL_INTERVAL, Reminder, Scope, Wait, next_wait};
+use crate::base::clock;
 use crate::base::sync::lock;
 use crate::base::tasks::with_runtime;
 use crate::data::record::{HandlerError, HandlerResult};
@@ -34,6 +36,8 @@ impl ConsumerHandle {
     /// In a group, the job also waits until the other members have committed their partitions, and takes over those of a
     /// member that leaves or dies. It waits out the delays of retry topics, and any fault that can pass. For a deadline or
     /// for manual commits, use [`job`](Self::job).
+    ///
+    /// With durable state, each member also commits those timers and expiries of its partitions that could fire at its start.
     ///
     /// # Errors
     /// [`CatchUpError::Stopped`], [`CatchUpError::Missing`] or [`CatchUpError::Blocked`], once the member's other
@@ -250,9 +254,11 @@ impl<'a> MemberJob<'a> {
     /// A stage's ends are listed only after the stage before has finished, so they include the retries that it has added.
     async fn run(&mut self) -> Result<OwnOffsets, CatchUpError> {
         let mut offsets = OwnOffsets::Committed;
+        let began = clock::millis(clock::now());
 
         for stage in 0.. {
-            let mut goal = Goal::new(self.member, Scope::Stage(stage)).with_patience(self.job.patience);
+            let goal = Goal::new(self.member, Scope::Stage(stage));
+            let mut goal = goal.with_patience(self.job.patience).with_timers_until(began);
             let stage_offsets = self.finish(&mut goal).await?;
             if stage_offsets == OwnOffsets::ShortOfGoal {
                 offsets = OwnOffsets::ShortOfGoal;
@@ -284,13 +290,20 @@ impl<'a> MemberJob<'a> {
 
             self.commit().await?;
             let others = self.offsets_of_others(goal).await?;
+            let doubtful_owner = self.doubtful_owner(goal).await;
 
             // a rebalance may have brought further partitions meanwhile
             if !goal.waits().is_empty() {
                 continue;
             }
 
-            let wait = match (own_offsets(goal), unfinished_by_others(goal, &others)) {
+            let timer_waits = goal.timer_waits();
+            let own = match next_wait(&timer_waits)? {
+                Some(wait) => Err(Wait::Other(wait.to_string())),
+                None => own_offsets(goal),
+            };
+
+            let wait = match (own, unfinished_by_others(goal, &others).or(doubtful_owner)) {
                 (Err(wait), _) => wait,
                 (Ok(offsets), None) => return Ok(offsets),
                 // Two members whose commits both stay short of the goal would wait for each other for ever. So this one
@@ -354,6 +367,16 @@ impl<'a> MemberJob<'a> {
             Some((TopicPartition::new(owned.topic, owned.partition), committed))
         });
         Ok(offsets.collect_tree())
+    }
+
+    /// The wait for a partition with durable state whose timers no living member may fire.
+    async fn doubtful_owner(&self, goal: &Goal) -> Option<Wait> {
+        let unclaimed = goal.logs().filter(|(_, log)| log.as_ref().is_ok_and(|log| log.claim.is_none()));
+        let request = FindDoubtfulOwner(unclaimed.map(|(key, _)| key.clone()).collect());
+
+        // If the member has ended, the next listing reports that.
+        let reply = self.member.system.send(request).await;
+        reply.unwrap_or_else(|error| Some(error.to_string())).map(Wait::Other)
     }
 
     /// Whether a member that was dead at `since` has lost its partitions by now.

@@ -10,8 +10,10 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::group::start::TopicIdentity;
 
+use super::sharing::SharedListings;
 use crate::actors::coordinator::{Assignment, DescribeAssignment};
 use crate::actors::group_session::{DescribeMembership, MembershipState};
+use crate::actors::stream_queue::Handling;
 use crate::clients::brokers::{Acl, BrokerAddress, ClusterClient, LeaderConnection, Leaders, Listed};
 use crate::services::admin::KafkaAdmin;
 use crate::services::topic_metadata::PollNow;
@@ -26,12 +28,16 @@ pub(crate) enum Scope {
 }
 
 /// A log's start and high watermark, or why they are unknown.
-type Bounds = Result<Range<i64>, String>;
+pub(super) type Bounds = Result<Range<i64>, String>;
 
 /// Requests a [`Listing`] from the member's `ConsumerSystem`.
 #[derive(Message)]
 #[rtype(result = "Result<Listing, String>")]
-pub(super) struct ListLogs(pub(super) Scope);
+pub(super) struct ListLogs {
+    pub(super) scope: Scope,
+    /// The requests that a [`Scope::Partition`] shares with the other partitions of its topic.
+    pub(super) shared: Option<SharedListings>,
+}
 
 /// The bounds of the logs in a [`Scope`], and what the member knows about their partitions.
 #[derive(Default)]
@@ -52,13 +58,13 @@ pub(super) struct Listing {
 impl Handler<ListLogs> for ConsumerSystem {
     type Result = ResponseFuture<Result<Listing, String>>;
 
-    fn handle(&mut self, ListLogs(scope): ListLogs, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, ListLogs { scope, shared }: ListLogs, _: &mut Self::Context) -> Self::Result {
         let parts = Arc::clone(&self.parts);
         let tails = self.monitor.compacted_tails(&parts);
         let client = self.monitor.offsets_client();
 
         Box::pin(async move {
-            let listing = list(&parts, &client, &scope).await?;
+            let listing = list(&parts, &client, &scope, shared.as_ref()).await?;
             Ok(Listing { tails, ..listing })
         })
     }
@@ -70,7 +76,12 @@ struct LeaderRequest<'a> {
     keys: Vec<TopicPartition>,
 }
 
-async fn list(parts: &Parts, client: &ClusterClient, scope: &Scope) -> Result<Listing, String> {
+async fn list(
+    parts: &Parts,
+    client: &ClusterClient,
+    scope: &Scope,
+    shared: Option<&SharedListings>,
+) -> Result<Listing, String> {
     let Some(Assignment { mut topics, partitions }) = assignment(parts).await else {
         return Err("the member has not read its topics yet".to_owned());
     };
@@ -88,7 +99,12 @@ async fn list(parts: &Parts, client: &ClusterClient, scope: &Scope) -> Result<Li
         return Ok(listing);
     }
 
-    let leaders = client.clone().leaders(topics.clone(), BTreeSet::new()).await?;
+    let find_leaders = async { client.clone().leaders(topics.clone(), BTreeSet::new()).await };
+    let leaders = match shared {
+        Some(shared) => shared.leaders(find_leaders).await?,
+        None => find_leaders.await?,
+    };
+
     let mut keys = Vec::new();
     for topic in &topics {
         // either count can be stale
@@ -123,10 +139,35 @@ async fn list(parts: &Parts, client: &ClusterClient, scope: &Scope) -> Result<Li
         }
     }
 
-    let requests = by_leader.into_values().map(|request| ask_leader(client, request.leader, request.keys));
+    let requests = by_leader.into_values().map(async |request| match (shared, scope) {
+        (Some(shared), Scope::Partition(key)) => {
+            let ask = async {
+                let keys = claims_led_by(parts, &leaders, request.leader, key);
+                ask_leader(client, request.leader, keys).await.into_iter().collect_tree()
+            };
+            vec![(key.clone(), shared.bounds(request.leader.id, key, ask).await)]
+        }
+        _ => ask_leader(client, request.leader, request.keys).await,
+    });
     let responses = join_all(requests).await;
     listing.logs.extend(responses.into_iter().flatten());
     Ok(listing)
+}
+
+/// The partition `key`, and the member's other partitions of its topic that `leader` leads.
+fn claims_led_by(
+    parts: &Parts,
+    leaders: &Leaders,
+    leader: &BrokerAddress,
+    key: &TopicPartition,
+) -> Vec<TopicPartition> {
+    let is_led = |other: &TopicPartition| leaders.of(other).is_ok_and(|led| led.broker == leader.id);
+    let others = parts.registry.matching(|claim| {
+        let other = &claim.topic_partition;
+        other.topic == key.topic && other != key && is_led(other)
+    });
+
+    others.iter().map(|claim| claim.topic_partition.clone()).chain([key.clone()]).collect()
 }
 
 /// The member's topics and partitions, or `None` if it has not read its topics yet.
@@ -143,8 +184,13 @@ async fn assignment(parts: &Parts) -> Option<Assignment> {
 
 /// The stage of a retry topic, or 0 for any other topic.
 fn stage_of(parts: &Parts, topic: &str) -> usize {
-    let handler = parts.streams.of(topic, 0).and_then(|stream| parts.handlers.get(&stream.name));
-    handler.map_or(0, |handler| handler.handling().stage)
+    handling_of(parts, topic).map_or(0, |handling| handling.stage)
+}
+
+/// The settings of a topic's subscription, unless that is pulled.
+pub(super) fn handling_of<'a>(parts: &'a Parts, topic: &str) -> Option<&'a Handling> {
+    let handler = parts.streams.of(topic, 0).and_then(|stream| parts.handlers.get(&stream.name))?;
+    Some(handler.handling())
 }
 
 /// Describes what the application has named in `topic`, but does not exist if that has `count` partitions.

@@ -3,14 +3,18 @@
 //! | Module | Job |
 //! |---|---|
 //! | `listing` | asks the leaders for the ends of the logs |
+//! | `sharing` | lets the partitions with due timers share those requests |
 //! | `goal` | compares the member's positions with those ends |
 //! | `job` | also waits for commits, retries and other members, and then ends the member |
+//! | `timers` | makes a job wait for the timers of durable state |
 //! | `obstacles` | finds the faults that end a job |
 
 mod goal;
 mod job;
 mod listing;
 mod obstacles;
+mod sharing;
+mod timers;
 
 use std::time::Duration;
 
@@ -25,6 +29,8 @@ use crate::base::tasks::with_runtime;
 pub(crate) use goal::{Goal, POLL_INTERVAL, Wait};
 pub use job::Job;
 pub(crate) use listing::{ReadTopicSetting, Scope};
+#[cfg(feature = "state")]
+pub(crate) use sharing::SharedListings;
 
 /// The interval between the log lines of a long wait.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
@@ -69,7 +75,8 @@ pub enum CatchUpError {
         "a member of a share group has no position to catch up with; watch the lag in Status::share instead"
     )]
     ShareGroup,
-    /// A job cannot finish a partition until an operator acts, for example by creating a topic or granting an ACL.
+    /// A job cannot finish a partition until an operator acts, for example by creating a topic, granting an ACL or skipping a
+    /// timer that keeps failing.
     #[error("{partition} cannot be finished: {why}")]
     #[non_exhaustive]
     Blocked {
@@ -127,9 +134,19 @@ impl ConsumerHandle {
 
     /// Waits until this member alone has caught up with the logs of `scope`.
     async fn reach(&self, scope: Scope) -> Result<(), CatchUpError> {
+        self.reach_goal(Goal::new(self, scope)).await
+    }
+
+    /// Whether one of this member's own partitions catches up. The wait may begin a little later, to share its requests.
+    #[cfg(feature = "state")]
+    pub(crate) async fn catch_up_sharing(&self, partition: TopicPartition, shared: SharedListings) -> bool {
+        let goal = Goal::new(self, Scope::Partition(partition)).sharing(shared);
+        self.reach_goal(goal).await.is_ok()
+    }
+
+    async fn reach_goal(&self, mut goal: Goal) -> Result<(), CatchUpError> {
         self.require_positions()?;
 
-        let mut goal = Goal::new(self, scope);
         let mut reminder = Reminder::new();
 
         loop {

@@ -26,6 +26,10 @@ struct Standing {
     /// The offset of the record whose output is refused.
     input: Option<i64>,
     committed: Option<i64>,
+    /// The number of the timer that is the obstacle.
+    timer: Option<u32>,
+    /// The time that a repeating timer has reached.
+    timer_time: Option<i64>,
 }
 
 impl Obstacle {
@@ -40,6 +44,8 @@ impl Obstacle {
             partition: partition.clone(),
             input: output.as_ref().map(|report| report.offset),
             committed: claim.map(|claim| claim.commits.committed()),
+            timer: None,
+            timer_time: None,
         };
 
         let why = if let Some(report) = output {
@@ -48,6 +54,23 @@ impl Obstacle {
             refusal.clone()
         } else {
             why_unfetched(claim?)?
+        };
+        Some(Self { standing, why })
+    }
+
+    /// The timer that keeps failing or repeating, if that keeps the claim from its goal.
+    pub(super) fn of_timer(claim: &OwnedPartition, awaits_only_timers: bool) -> Option<Self> {
+        let timer = claim.failing_timer().filter(|timer| awaits_only_timers || timer.holds_up_records)?;
+        let partition = claim.topic_partition.clone();
+        let why = timer.describe(&partition);
+
+        // Further records may be committed meanwhile, which brings the timer no nearer to its end.
+        let standing = Standing {
+            partition,
+            input: None,
+            committed: None,
+            timer: Some(timer.number),
+            timer_time: timer.repeats_at,
         };
         Some(Self { standing, why })
     }

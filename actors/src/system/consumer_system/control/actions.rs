@@ -30,7 +30,7 @@ pub enum Action {
     DeadLetter(i64),
     /// Pauses the partition.
     Pause,
-    /// Ends the partition's pause, but not a stop at a record.
+    /// Ends the partition's pause, or its stop for its durable state, but not a stop at a record.
     Resume,
     /// Gives up the rejected total that holds up the partition at this offset.
     DiscardOutput(i64),
@@ -342,6 +342,10 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
         }
         Action::Resume if is_paused => {
             parts.registry.unpause(partition).ok_or(ActionError::NotOwned)?;
+            Ok(())
+        }
+        Action::Resume if claim.is_stopped_for_state() => {
+            claim.retry();
             Ok(())
         }
         Action::Resume if claim.gate.is_halted_as(HaltReason::TopicPaused) => {

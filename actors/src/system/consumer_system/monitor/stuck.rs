@@ -29,6 +29,8 @@ struct Moment {
 struct RunningCall {
     claim: Arc<OwnedPartition>,
     acked: i64,
+    /// The last committed seal of durable state. The calls of timers move only this.
+    seal: u64,
     /// What the partition's actor does, if it is not handling a record.
     step: Option<ActorStep>,
     since: Moment,
@@ -95,7 +97,8 @@ impl RunningCall {
     fn new(claim: Arc<OwnedPartition>, since: Moment) -> Self {
         let acked = claim.positions.acked();
         let step = claim.actor.running_step();
-        Self { claim, acked, step, since, is_stuck: false }
+        let seal = claim.committed_seal();
+        Self { claim, acked, seal, step, since, is_stuck: false }
     }
 
     /// The kind of fault and its cause.
@@ -114,8 +117,9 @@ impl RunningCall {
     /// Restarts the timer if the position has advanced, or another step has begun. Returns whether the handler is still busy.
     fn refresh(&mut self, now: Moment) -> bool {
         let is_with_handler = is_with_handler(&self.claim);
-        let has_moved =
-            self.claim.positions.acked() != self.acked || self.claim.actor.running_step() != self.step;
+        let has_moved = self.claim.positions.acked() != self.acked
+            || self.claim.committed_seal() != self.seal
+            || self.claim.actor.running_step() != self.step;
 
         if !is_with_handler || has_moved {
             self.log_end_of_wait();

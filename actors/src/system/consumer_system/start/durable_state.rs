@@ -11,6 +11,7 @@ use kafka_troupe_proto::producer::{TOPIC_NAME_RULE, is_topic_name};
 use super::builder::Builder;
 use crate::clients::brokers::ClusterClient;
 use crate::services::state::{Changelog, Member};
+use crate::system::consumer_system::catching_up::SharedListings;
 use crate::system::subscription::subscribed::{Subscribed, Topics, dead_letter_topics};
 
 /// Refuses a member whose state could differ from its offsets.
@@ -20,7 +21,7 @@ pub(super) fn check(all: &[Subscribed], config: &ConsumerConfig, has_listener: b
 
     for Subscribed { topics, state, .. } in all {
         let Some(setup) = state else { continue };
-        let Changelog { topic: changelog, max_bytes } = &setup.changelog;
+        let Changelog { topic: changelog, max_bytes, .. } = &setup.changelog;
 
         let why = if !config.exactly_once {
             "durable state needs transactions, or a crash would count records twice; set troupe.exactly.once=true in a group \
@@ -56,11 +57,13 @@ pub(super) fn connect(
 ) {
     for setup in all.iter().filter_map(|subscribed| subscribed.state.as_ref()) {
         let pending = builder.pending_handle();
+        let shared = SharedListings::new();
         let catch_up = move |key: TopicPartition| {
             let pending = pending.clone();
+            let shared = shared.clone();
             let caught_up = async move {
                 let Ok(member) = pending.get() else { return false };
-                member.partition_caught_up(&key.topic, key.partition).await.is_ok()
+                member.catch_up_sharing(key, shared).await
             };
             caught_up.boxed_local()
         };

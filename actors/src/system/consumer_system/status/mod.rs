@@ -18,7 +18,7 @@ use crate::actors::stream_queue::HandlerStatus;
 use crate::base::sync::lock;
 use crate::data::share_status::ShareStatus;
 use crate::services::writer::OutputStatus;
-pub use states::StateStatus;
+pub use states::{DueTimer, StateStatus, TimerWait};
 
 /// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later releases add
 /// fields.

@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use kafka_troupe_proto::health::{Fault, FaultKind, GRACE, times};
+use kafka_troupe_proto::health::{Fault, FaultKind, GRACE};
 
 use super::Status;
 use crate::base::clock::{self, millis};
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{LONGEST_STANDSTILL, OwnedPartition, StateReport, describe_lost_changelog};
 
-/// How long a restore may stand still. It waits up to 20 s, with default settings, for a crashed member's transaction.
-const LONGEST_STANDSTILL: Duration = Duration::from_secs(30);
 /// For so long, the member stays ready while it reads a changelog's tail, as after an abort.
 const QUICK_RESTORE: Duration = Duration::from_secs(1);
 
@@ -23,12 +21,64 @@ pub struct StateStatus {
     pub entries: u64,
     /// An estimate of their memory, which counts towards `Changelog::max_bytes`.
     pub bytes: usize,
+    /// `Changelog::max_bytes`, which limits the sum of `bytes` over the member's partitions of this topic.
+    pub max_bytes: usize,
     /// Whether the state is being restored. The partition has no actor meanwhile.
     pub is_restoring: bool,
     /// The offsets of the changelog that the restore has yet to read, once that is known.
     pub remaining_offsets: Option<u64>,
-    /// The number of the timer that keeps failing, for [`skip_timer`](crate::ConsumerHandle::skip_timer).
+    /// The number of the timer that keeps failing or repeating, for [`skip_timer`](crate::ConsumerHandle::skip_timer).
     pub failing_timer: Option<u32>,
+    /// The oldest timer or expiry that could have fired by now, and has not.
+    pub due_timer: Option<DueTimer>,
+    /// With `Changelog::record_time`: the handled records that got the wall clock, because their timestamps were missing or in
+    /// the future.
+    pub untimed_records: u64,
+    /// Whether the changelog was deleted or recreated since the restore, so that the state exists only in memory.
+    pub is_changelog_lost: bool,
+}
+
+/// A timer or an expiry of durable state that waits although its time has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DueTimer {
+    /// The name of the timer, or of the map whose value expires.
+    pub name: String,
+    /// Whether a value expires.
+    pub is_expiry: bool,
+    /// The time since it could have fired. With `Changelog::record_time`, that begins twice the grace after its own time.
+    pub overdue: Duration,
+    /// What keeps it from firing.
+    pub waits_for: TimerWait,
+}
+
+/// What a [`DueTimer`] waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TimerWait {
+    /// The end of its partition's pause or stop.
+    Resume,
+    /// Its retry, because its call has failed.
+    Retry,
+    /// The brokers, which have yet to store earlier output of the partition.
+    Output,
+    /// The input that existed at its time.
+    Input,
+    /// The actor, which is busy with other calls or has not started.
+    Actor,
+}
+
+impl TimerWait {
+    /// The name in metrics and on the dashboard, such as `input`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Resume => "resume",
+            Self::Retry => "retry",
+            Self::Output => "output",
+            Self::Input => "input",
+            Self::Actor => "actor",
+        }
+    }
 }
 
 /// Adds the claim's durable state to the status, if it has any.
@@ -40,14 +90,52 @@ pub(super) fn add_state(status: &mut Status, claim: &OwnedPartition) {
         changelog: changelog.to_string(),
         entries: report.entries,
         bytes: report.bytes,
+        max_bytes: report.max_bytes,
         is_restoring: report.restore.is_some(),
         remaining_offsets: report.restore.as_ref().and_then(|restore| restore.remaining),
         failing_timer: claim.failing_timer().map(|timer| timer.number),
+        due_timer: due_timer(claim, &report, status.taken_ms),
+        untimed_records: report.untimed_records,
+        is_changelog_lost: report.changelog_lost.is_some(),
     };
     status.states.insert(claim.topic_partition.clone(), state);
 
-    let faults = [slow_restore(claim, changelog, status.taken_ms), failing_timer(claim, status.taken_ms)];
+    let lost_changelog = report.changelog_lost.map(|since| {
+        Fault::new(FaultKind::ChangelogLost, describe_lost_changelog(changelog))
+            .at(claim.topic_partition.clone(), claim.positions.acked())
+            .lasting(millis(since), status.taken_ms)
+            .failing_if(false)
+    });
+    let faults = [
+        slow_restore(claim, changelog, status.taken_ms),
+        failing_timer(claim, status.taken_ms),
+        lost_changelog,
+    ];
     status.faults.extend(faults.into_iter().flatten());
+}
+
+fn due_timer(claim: &OwnedPartition, report: &StateReport, taken_ms: i64) -> Option<DueTimer> {
+    let timer = report.next_timer.as_ref().filter(|_| report.restore.is_none())?;
+    let overdue = u64::try_from(taken_ms.saturating_sub(timer.fires_at)).ok()?;
+
+    let waits_for = if claim.gate.is_halted() {
+        TimerWait::Resume
+    } else if report.failing_timer.as_ref().is_some_and(|failing| failing.repeats_at.is_none()) {
+        TimerWait::Retry
+    } else if claim.positions.is_full() {
+        TimerWait::Output
+    } else if report.is_awaiting_input {
+        TimerWait::Input
+    } else {
+        TimerWait::Actor
+    };
+
+    Some(DueTimer {
+        name: timer.name.clone(),
+        is_expiry: timer.is_expiry,
+        overdue: Duration::from_millis(overdue),
+        waits_for,
+    })
 }
 
 /// Whether a restore keeps the member from being ready.
@@ -57,6 +145,20 @@ pub(super) fn is_loading(status: &Status) -> bool {
 
 fn slow_restore(claim: &OwnedPartition, changelog: &str, taken_ms: i64) -> Option<Fault> {
     let restore = claim.state_report().restore.clone()?;
+    let fault = |kind, cause| {
+        let fault = Fault::new(kind, cause).at(claim.topic_partition.clone(), claim.positions.acked());
+        fault.lasting(millis(restore.since), taken_ms)
+    };
+
+    // The member must be ready, or a rolling deployment would never stop the members of the former group.
+    if let Some(group) = &restore.former_group {
+        let cause = format!(
+            "the former group {group:?} still owns the partition, and writes to {changelog}; the partition continues when \
+             the members of that group have stopped"
+        );
+        return Some(fault(FaultKind::FormerGroup, cause).failing_if(false));
+    }
+
     let lasted = clock::now().duration_since(restore.since).unwrap_or_default();
     if claim.is_stopped_for_state() || (restore.has_copy && lasted < QUICK_RESTORE) {
         return None;
@@ -70,27 +172,14 @@ fn slow_restore(claim: &OwnedPartition, changelog: &str, taken_ms: i64) -> Optio
         cause += &format!("; {obstacle}");
     }
 
-    let fault = Fault::new(FaultKind::StateRestoring, cause)
-        .at(claim.topic_partition.clone(), claim.positions.acked())
-        .lasting(millis(restore.since), taken_ms)
-        .failing_if(restore.moved_at.elapsed() >= LONGEST_STANDSTILL);
-    Some(fault)
+    Some(fault(FaultKind::StateRestoring, cause).failing_if(restore.moved_at.elapsed() >= LONGEST_STANDSTILL))
 }
 
 fn failing_timer(claim: &OwnedPartition, taken_ms: i64) -> Option<Fault> {
     let timer = claim.failing_timer()?;
     let partition = &claim.topic_partition;
 
-    let cause = format!(
-        "a timer has failed {}: {}; to give it up, use Skip timer in the dashboard, or call skip_timer({:?}, {}, {})",
-        times(timer.report.attempts),
-        timer.report.why,
-        partition.topic,
-        partition.partition,
-        timer.number,
-    );
-
-    let fault = Fault::new(FaultKind::TimerFailed, cause)
+    let fault = Fault::new(FaultKind::TimerFailed, timer.describe(partition))
         .at(partition.clone(), timer.report.offset)
         .lasting(millis(timer.report.since), taken_ms)
         .failing_if(timer.report.began.elapsed() >= GRACE);

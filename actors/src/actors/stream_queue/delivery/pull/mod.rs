@@ -214,8 +214,8 @@ impl KafkaStream {
                 Some(Ok(record))
             }
             ReadStep::Failed(error) => Some(Err(self.block_partition(error))),
-            // `FailedBefore` does not occur, because pulled streams count no failures.
-            ReadStep::Fenced | ReadStep::FailedBefore => None,
+            // The last two do not occur, because pulled streams count no failures and admit each record.
+            ReadStep::Fenced | ReadStep::FailedBefore | ReadStep::HeldBack => None,
             ReadStep::TurnOver => {
                 self.end_turn();
                 None
@@ -403,8 +403,8 @@ impl KafkaStream {
                         continue;
                     }
                     ReadStep::Failed(error) => return Poll::Ready(Some(Err(self.block_partition(error)))),
-                    // This does not occur, because pulled streams count no failures.
-                    ReadStep::FailedBefore => {
+                    // These do not occur, because pulled streams count no failures and admit each record.
+                    ReadStep::FailedBefore | ReadStep::HeldBack => {
                         reader.redeliver_record();
                         continue;
                     }

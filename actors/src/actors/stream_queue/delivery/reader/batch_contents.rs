@@ -152,7 +152,7 @@ impl ChunkReader {
         let mut collected = CollectedBatch { segments: Vec::new(), next: self.from, records: 0, bytes: 0 };
 
         while collected.records < max_records && collected.bytes < MAX_BATCH_BYTES {
-            let Some(OpenBatch { batch, cursor }) = self.open_batch.take() else {
+            let Some(OpenBatch { batch, cursor, .. }) = self.open_batch.take() else {
                 let has_decoded = self.decode_next(decompressor, &mut collected.next);
                 if has_decoded {
                     continue;
@@ -169,7 +169,7 @@ impl ChunkReader {
                 self.collect_prefix(batch, cursor, room, &mut collected);
                 break;
             } else {
-                self.open_batch = Some(OpenBatch { batch, cursor });
+                self.open_batch = Some(OpenBatch::new(batch, cursor));
                 break;
             }
         }
@@ -184,7 +184,7 @@ impl ChunkReader {
                 let cursor = batch.records();
                 let claim = Arc::clone(&self.chunk.partition);
                 let batch = Arc::new(SharedBatch { batch, from: claim.into() });
-                self.open_batch = Some(OpenBatch { batch, cursor });
+                self.open_batch = Some(OpenBatch::new(batch, cursor));
                 true
             }
             Some(Ok(batch)) => {
@@ -234,7 +234,8 @@ impl ChunkReader {
         collected.add(Arc::clone(&batch), start, records);
 
         // Nothing past an error is read.
-        self.open_batch = if self.pending_error.is_none() { Some(OpenBatch { batch, cursor }) } else { None };
+        self.open_batch =
+            if self.pending_error.is_none() { Some(OpenBatch::new(batch, cursor)) } else { None };
     }
 
     /// Acknowledges the delivered batch up to any unreadable or undecodable record, and returns its number of records.

@@ -55,7 +55,18 @@ pub(crate) struct ChunkReader {
 struct OpenBatch {
     batch: Arc<SharedBatch>,
     cursor: RecordCursor,
+    /// The record that the cursor has passed, but that was [not admitted](ChunkReader::step_if).
+    held_back: Option<RawRecord>,
 }
+
+impl OpenBatch {
+    fn new(batch: Arc<SharedBatch>, cursor: RecordCursor) -> Self {
+        Self { batch, cursor, held_back: None }
+    }
+}
+
+/// Decides by its timestamp whether a record may be delivered now.
+pub(crate) type Admit<'a> = &'a mut dyn FnMut(i64) -> bool;
 
 /// A batch that has failed, whose retry must not be longer.
 ///
@@ -87,6 +98,8 @@ pub(crate) enum ReadStep<T> {
     /// The next record or batch has [failed before](ChunkReader::stop_before). The reader's state is as if it had just
     /// been delivered and failed again.
     FailedBefore,
+    /// The next record was [not admitted](ChunkReader::step_if), and stays the next one.
+    HeldBack,
     /// The lease has expired and may be renewed.
     Fenced,
     /// The claim is closed or halted. The rest is refetched by the next owner, or after the halt.
@@ -196,6 +209,18 @@ impl ChunkReader {
         decompressor: &mut Decompressor,
         deliver: impl FnOnce(Record) -> T,
     ) -> ReadStep<T> {
+        self.step_if(decompressor, None, deliver)
+    }
+
+    /// Like [`step`](Self::step), but holds back a record that `admit` refuses. A reader that is given `admit` once needs it at
+    /// each step, and has no [fast path](Self::next_usual).
+    #[inline(always)]
+    pub(crate) fn step_if<T>(
+        &mut self,
+        decompressor: &mut Decompressor,
+        mut admit: Option<Admit<'_>>,
+        deliver: impl FnOnce(Record) -> T,
+    ) -> ReadStep<T> {
         if self.open_batch.is_none()
             && let Some(end) = self.open_first_batch(decompressor)
         {
@@ -210,8 +235,10 @@ impl ChunkReader {
                 Gate::Closed | Gate::Halted => return ReadStep::Closed,
             }
 
-            if let Some(OpenBatch { batch, cursor }) = &mut self.open_batch {
-                let raw = match cursor.next_usual() {
+            if let Some(OpenBatch { batch, cursor, held_back }) = &mut self.open_batch {
+                let earlier = if admit.is_some() { held_back.take() } else { None };
+                let usual = if earlier.is_some() { earlier } else { cursor.next_usual() };
+                let raw = match usual {
                     Some(raw) => Some(raw),
                     None => match next_unusual(cursor) {
                         Ok(raw) => raw,
@@ -226,6 +253,13 @@ impl ChunkReader {
                             self.advance_to(raw.offset + 1);
                             continue;
                         }
+                    }
+
+                    if let Some(admit) = &mut admit
+                        && !admit(raw.timestamp)
+                    {
+                        *held_back = Some(raw);
+                        return ReadStep::HeldBack;
                     }
 
                     self.held_record = Some(HeldRecord { offset: raw.offset, size: raw.size() });
@@ -257,7 +291,7 @@ impl ChunkReader {
             return None;
         }
 
-        let OpenBatch { batch, cursor } = self.open_batch.as_mut()?;
+        let OpenBatch { batch, cursor, .. } = self.open_batch.as_mut()?;
         // Clone before parsing, because an atomic operation waits for all earlier writes.
         let batch = Arc::clone(batch);
         let raw = cursor.next_usual()?;
@@ -303,7 +337,7 @@ impl ChunkReader {
                     let cursor = batch.records();
                     let claim = Arc::clone(&self.chunk.partition);
                     let batch = Arc::new(SharedBatch { batch, from: claim.into() });
-                    self.open_batch = Some(OpenBatch { batch, cursor });
+                    self.open_batch = Some(OpenBatch::new(batch, cursor));
 
                     self.turn.start();
                     return None;

@@ -17,7 +17,7 @@ use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{HandlerError, Record};
 
 /// The answer of a call, unless the decoder has prevented the call.
-pub(super) type CallOrDecodeError = Result<Answer, HandlerError>;
+pub(crate) type CallOrDecodeError = Result<Answer, HandlerError>;
 
 /// A running handler with its decoder, which receives records directly from a chunk.
 pub(crate) trait ChunkCallee: Callee {

@@ -304,6 +304,8 @@ impl Driver {
             ReadStep::Delivered(Ok(_)) => {}
             ReadStep::Delivered(Err(undecodable)) => self.failed(&undecodable),
             ReadStep::FailedBefore => self.failed_before(),
+            // The callee is waiting now, which ends this poll.
+            ReadStep::HeldBack => {}
             ReadStep::Fenced => match &self.reader {
                 Some(reader) => {
                     self.busy = None;

@@ -60,6 +60,8 @@ struct TrackedPartition {
     cause: Option<String>,
     /// The application has received records since then.
     has_delivered: bool,
+    /// When the partition's timers last committed since then. With record time, a record waits for all that precede it.
+    timers_committed_at: Option<Instant>,
     /// Set while the partition is overdue.
     report: Option<Report>,
 }
@@ -80,6 +82,8 @@ struct ClaimState {
     resets: u64,
     /// How often the positions were set, by a reset, a replay or the end of an actor.
     jumps: u64,
+    /// The number of the last committed seal of durable state, or 0.
+    seal: u64,
 }
 
 impl ClaimState {
@@ -87,8 +91,16 @@ impl ClaimState {
         let actor_restarts = claim.actor.restarts();
         let resets = claim.positions.resets();
         let jumps = claim.positions.jumps();
+        let seal = claim.committed_seal();
 
-        Self { claim: Arc::downgrade(claim), generation: claim.generation, actor_restarts, resets, jumps }
+        Self {
+            claim: Arc::downgrade(claim),
+            generation: claim.generation,
+            actor_restarts,
+            resets,
+            jumps,
+            seal,
+        }
     }
 
     /// Whether `claim` is another claim, or its position has been set since this state was taken.
@@ -215,6 +227,7 @@ impl TrackedPartition {
             since: clock::now(),
             cause: None,
             has_delivered: false,
+            timers_committed_at: None,
             report: None,
         }
     }
@@ -240,12 +253,21 @@ impl TrackedPartition {
         let has_restarted =
             if is_same_claim { self.claim.actor_restarts != before.actor_restarts } else { !has_returned };
 
+        if self.claim.seal > before.seal && is_same_claim {
+            self.timers_committed_at = Some(Instant::now());
+        }
+        let is_firing_timers =
+            self.timers_committed_at.is_some_and(|time| time.elapsed() < DEFAULT_CALL_LIMIT);
+
         let finished = claim.positions.finished();
         Sample {
             is_writing: positions.settled < finished,
             // the application has not asked for the deferrals of durable state, so they excuse nothing
             is_deferring: finished < positions.acked && !claim.has_state(),
-            is_resting: is_paused(claim) || claim.due_in().is_some() || !claim.gate.is_leased(),
+            is_resting: is_paused(claim)
+                || claim.due_in().is_some()
+                || !claim.gate.is_leased()
+                || is_firing_timers,
             is_fetching: stalls.is_waiting_without_stall(&claim.topic_partition),
             has_restarted,
             has_returned,
@@ -415,6 +437,7 @@ impl Settling {
             tracked.since = clock::now();
             tracked.cause = None;
             tracked.has_delivered = false;
+            tracked.timers_committed_at = None;
         } else {
             tracked.has_delivered |= has_handled || sample.is_writing;
             tracked.note_cause(failure, writes, sample.is_writing);

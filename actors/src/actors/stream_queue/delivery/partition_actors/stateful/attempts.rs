@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, Waker, ready};
 
+use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
-use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, LazyCall, OwnCall};
+use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, LazyCall, OwnCall, wrapping};
 use crate::actors::stream_queue::delivery::partition_actors::host::EndOfCall;
-use crate::actors::stream_queue::delivery::sequential::callee::ChunkCallee;
+use crate::actors::stream_queue::delivery::sequential::callee::{CallOrDecodeError, ChunkCallee};
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerResult, Record};
 use crate::data::registry::OwnedPartition;
@@ -16,11 +17,19 @@ use crate::services::state::{Session, Timer};
 pub(super) trait StateCallee: ChunkCallee {
     /// Begins the call of a timer.
     fn fire(&mut self, timer: Timer) -> Answer;
+
+    /// Decodes a record, and begins its call. `wrapped` is the result of [`wrapping::if_wanted`].
+    fn deliver(&mut self, record: Record, wrapped: Option<&Handling>) -> CallOrDecodeError;
 }
 
 impl<D: Decoder, H: Call<Record<D::Output>> + Call<Timer>> StateCallee for Decoding<'_, &D, H> {
     fn fire(&mut self, timer: Timer) -> Answer {
         self.handler.call(timer)
+    }
+
+    fn deliver(&mut self, record: Record, wrapped: Option<&Handling>) -> CallOrDecodeError {
+        let decoded = record.decode_with(self.decoder)?;
+        Ok(wrapping::call(self.handler, decoded, wrapped))
     }
 }
 

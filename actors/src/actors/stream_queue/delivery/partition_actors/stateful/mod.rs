@@ -6,13 +6,17 @@
 //! | `loading` | Restores the state, and runs the application's factory |
 //! | `attempts` | Makes each call an attempt, whose writes count only if it succeeds |
 //! | `timers` | Decides when a timer may fire |
+//! | `troubles` | Reports a timer that fails or repeats without end |
+//! | `record_time` | Holds a record back until the timers before its timestamp have fired |
 //!
 //! A seal needs neither the actor nor the lease, because it only hands the work of successful calls to the claim's outbox. So
 //! the driver also seals while a call is running, and when its actor ends.
 
 mod attempts;
 mod loading;
+mod record_time;
 mod timers;
+mod troubles;
 
 use std::any::Any;
 use std::pin::Pin;
@@ -20,6 +24,7 @@ use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
 use std::time::Duration;
 
+use kafka_troupe_proto::group::Decision;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::host::PartitionHost;
@@ -30,10 +35,11 @@ use crate::base::failure_log::log_failure;
 use crate::base::log_target;
 use crate::base::occupancy::Stay;
 use crate::data::record::HandlerResult;
-use crate::data::registry::{Gate, OwnedPartition, Round, TopicRegistry};
+use crate::data::registry::{Gate, HaltReason, OwnedPartition, Round, TopicRegistry};
 use crate::services::state::{Session, Timer};
 use attempts::StateCallee;
 pub(crate) use loading::{is_cancellable, launch, loader};
+use record_time::InRecordTime;
 use timers::Timers;
 
 /// How long the work of a successful call waits for that of further calls, while the partition has a backlog.
@@ -42,6 +48,8 @@ const SEAL_AFTER: Duration = Duration::from_millis(20);
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 /// How many timers fire before records and the actor's mailbox are served.
 const TIMERS_PER_BURST: u32 = 256;
+/// With record time: how often records and the timers between them take turns before the actor's mailbox is served.
+const BURSTS_PER_POLL: u32 = 32;
 
 /// The driver of one partition's actor with durable state.
 struct StateDriver {
@@ -59,9 +67,11 @@ struct StateDriver {
     needs_mark: bool,
 }
 
-/// Timers that fire in a row. The burst holds the gate until they are sealed.
+/// Timers that fire in a row. The burst holds the gate until they are sealed, or have joined the seal of a record.
 struct Burst {
     round: Round,
+    /// A record is held back for these timers.
+    precedes_record: bool,
     /// The timer whose call has not answered yet.
     calling: Option<Timer>,
     answer: Option<Later>,
@@ -82,7 +92,7 @@ impl StateDriver {
 
         Self {
             jumps: host.claim.positions.jumps(),
-            timers: Timers::new(&host.claim),
+            timers: Timers::new(&host.claim, &session),
             host,
             session,
             registry,
@@ -123,6 +133,8 @@ impl StateDriver {
         while self.review_timer.as_mut().poll(task).is_ready() {
             self.review_timer.as_mut().reset(Instant::now() + REVIEW_INTERVAL);
             self.session.review();
+            self.session.review_changelog();
+            self.continue_if_supplied();
         }
 
         let jumps = self.host.claim.positions.jumps();
@@ -131,7 +143,7 @@ impl StateDriver {
         }
 
         self.needs_mark = true;
-        self.timers = Timers::new(&self.host.claim);
+        self.timers = Timers::new(&self.host.claim, &self.session);
         if self.session.has_entries() {
             let partition = &self.host.claim.topic_partition;
             tracing::warn!(
@@ -141,6 +153,24 @@ impl StateDriver {
                 "the offset was reset; the partition keeps its durable state"
             );
         }
+    }
+
+    /// Ends a stop at a call that has failed for lack of room, or of a larger `max.message.bytes`, once that is supplied.
+    fn continue_if_supplied(&mut self) {
+        let claim = &self.host.claim;
+
+        // The other partitions of a stopped stream would stay behind, so that needs an operator.
+        let stops_stream = self.host.driver.handling().on_failure.give_up() == Decision::StopStream;
+        let is_stopped =
+            claim.is_stopped_for_state() || (claim.gate.is_halted_as(HaltReason::Failed) && !stops_stream);
+        if !is_stopped || !self.session.take_supplied_lack() {
+            return;
+        }
+
+        let partition = &claim.topic_partition;
+        tracing::info!(target: log_target::STATEFUL, %partition, "the partition continues, because its write fits now");
+        claim.retry();
+        self.host.driver.queue().do_send(HaltsChanged(vec![Arc::clone(claim)]));
     }
 
     /// Whether the input topic has more partitions than the state was restored for.
@@ -175,7 +205,10 @@ impl StateDriver {
             return Poll::Pending;
         }
 
-        let delivered = self.host.driver.poll(callee, task);
+        let delivered = match self.session.changelog().grace {
+            None => self.host.driver.poll(callee, task),
+            Some(_) => self.deliver_in_record_time(callee, task),
+        };
         if self.host.driver.is_actor_invalid() {
             return Poll::Ready(());
         }
@@ -187,9 +220,34 @@ impl StateDriver {
         delivered
     }
 
+    /// Delivers records, each after the timers that precede its timestamp. Ready when the stream has ended.
+    fn deliver_in_record_time(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) -> Poll<()> {
+        // The sequential driver wakes this task whenever it holds a record back.
+        for _ in 0..BURSTS_PER_POLL {
+            if self.timers.hold_up_record() || callee.is_waiting() {
+                break;
+            }
+
+            let mut in_record_time = InRecordTime::new(callee, &self.session);
+            let delivered = self.host.driver.poll(&mut in_record_time, task);
+            let awaited_timers = in_record_time.awaited_timers;
+
+            self.timers.fire_before_record(awaited_timers);
+            if awaited_timers.is_none() {
+                return delivered;
+            }
+
+            if !callee.is_waiting() {
+                self.begin_burst(callee, task);
+                ready!(self.finish_burst(callee, task));
+            }
+        }
+        Poll::Pending
+    }
+
     /// Whether a timer or a mark is due. Otherwise this makes `task` wake when a timer may be.
     fn wants_burst(&mut self, task: &mut Task<'_>) -> bool {
-        self.timers.poll_due(&self.session, task) || self.needs_mark
+        self.timers.poll_due(task) || self.needs_mark
     }
 
     /// Fires the due timers, until one does not answer at once.
@@ -199,13 +257,20 @@ impl StateDriver {
 
         // Entering a halted gate wakes all who watch it, and so would keep this task running.
         if gate.check(round) != Gate::Open || gate.enter(round) != Gate::Open {
+            // The sequential driver must see the gate too, and return its chunk.
+            self.timers.fire_before_record(None);
             return self.timers.wait_for_gate(task);
         }
         self.host.keep_gate();
 
         let _busy = self.host.driver.handling().meter.actor().begin_work();
-        self.burst = Some(Burst { round, calling: None, answer: None, _busy });
-        if !self.host.claim.may_fire_timers() {
+        let precedes_record = self.timers.hold_up_record();
+        self.burst = Some(Burst { round, precedes_record, calling: None, answer: None, _busy });
+
+        // An offset reset waits for a fetched record. If that waited for the reset, neither would continue.
+        let claim = &self.host.claim;
+        let may_fire = if precedes_record { !claim.positions.is_full() } else { claim.may_fire_timers() };
+        if !may_fire {
             return self.timers.wait_for_gate(task);
         }
 
@@ -234,8 +299,8 @@ impl StateDriver {
             return false;
         }
 
-        let Some(timer) = self.timers.next(&self.session) else { return false };
-        if timer.is_expiry() || self.timers.take_skip(&timer) {
+        let Some(timer) = self.timers.next() else { return false };
+        if timer.is_expiry() || self.timers.troubles.take_skip(&timer) {
             self.session.delete(&timer);
             return true;
         }
@@ -257,7 +322,7 @@ impl StateDriver {
         let Some(timer) = burst.calling.take() else { return false };
 
         let Err(error) = result else {
-            self.timers.succeeded();
+            self.timers.succeeded(&timer);
             return true;
         };
 
@@ -272,7 +337,7 @@ impl StateDriver {
             %partition,
             why
         );
-        self.timers.failed(&timer, why);
+        self.timers.troubles.failed(&timer, why);
         false
     }
 
@@ -285,8 +350,14 @@ impl StateDriver {
             self.timer_answered(result);
         }
 
-        self.seal();
-        self.burst = None;
+        // With a timer between each two records, a seal for each burst would more than double the changelog.
+        let precedes_record = self.burst.take().is_some_and(|burst| burst.precedes_record);
+        let joins_records =
+            precedes_record && self.session.has_unsealed_record() && !self.timers.hold_up_record();
+        if !joins_records {
+            self.seal();
+        }
+
         self.host.leave_gate();
         Poll::Ready(())
     }
@@ -330,7 +401,7 @@ impl StateDriver {
 impl Drop for StateDriver {
     fn drop(&mut self) {
         // A handler that unwraps the error of an undecodable value or of a full state must not get its record given up either.
-        let unusable = self.session.take_undecodable().or_else(|| self.session.take_lack_of_room());
+        let unusable = self.session.take_undecodable().or_else(|| self.session.lack_of_room());
         if let Some(why) = unusable {
             self.stop(&why);
             self.host.driver.release();
@@ -339,7 +410,7 @@ impl Drop for StateDriver {
         if let Some(burst) = &mut self.burst {
             burst.answer = None;
             if let Some(timer) = burst.calling.take().filter(|_| !self.host.claim.gate.is_closed()) {
-                self.timers.failed(&timer, format!("{timer}: the actor has panicked or stopped"));
+                self.timers.troubles.failed(&timer, format!("{timer}: the actor has panicked or stopped"));
             }
         }
         self.session.end();

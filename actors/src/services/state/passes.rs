@@ -1,0 +1,76 @@
+//! Applies the records of a changelog to a store, in several passes if the state was once too large to be held.
+//!
+//! Suppose that the changelog puts the keys `a` to `z` and then deletes most of them, and that only half fit. The first pass
+//! forgets `n` to `z` when it runs out of room, and ends with the few of `a` to `m` that remain. The second pass reads the same
+//! offsets again, and applies only the keys from `n` on.
+
+use kafka_troupe_proto::state::ShortBytes;
+use kafka_troupe_proto::state::format::{Change, EXPIRES, FormatError};
+
+use super::stores::Store;
+use crate::data::record::Record;
+
+/// One read of the changelog's offsets. The default covers all keys.
+#[derive(Default)]
+pub(super) struct Pass {
+    /// Earlier passes have read the keys below this one.
+    floor: ShortBytes,
+    /// The keys from this one on are left to later passes.
+    ceiling: Option<ShortBytes>,
+    /// The offset at which the first pass has ended. All passes must see the same state.
+    end: Option<i64>,
+}
+
+impl Pass {
+    /// Whether the pass ends before the record at `offset`.
+    #[inline]
+    pub(super) fn ends_before(&self, offset: i64) -> bool {
+        self.end.is_some_and(|end| offset >= end)
+    }
+
+    /// Applies a record, and moves the store's position past it.
+    #[inline]
+    pub(super) fn apply(&self, record: &Record, store: &mut Store) -> Result<(), FormatError> {
+        match Change::parse(record.key(), record.value(), record.header(EXPIRES))? {
+            Change::Mark(mark) => store.mark = Some(mark),
+            Change::Write { entry, .. } => {
+                let key = ShortBytes::from(record.key().unwrap_or_default());
+                if !store.is_partial || self.covers(&key) {
+                    store.layers.restore(&key, entry);
+                }
+            }
+        }
+
+        store.position = Some(record.offset() + 1);
+        Ok(())
+    }
+
+    fn covers(&self, key: &ShortBytes) -> bool {
+        *key >= self.floor && self.ceiling.as_ref().is_none_or(|ceiling| key < ceiling)
+    }
+
+    /// Leaves the highest keys to later passes, until the store has at most `bytes`. One key of this pass stays, so that each
+    /// pass makes progress. The restore must have begun at the beginning of the changelog.
+    pub(super) fn shrink(&mut self, store: &mut Store, bytes: usize) {
+        while store.layers.size().bytes > bytes
+            && let Some(forgotten) = store.layers.forget_highest(&self.floor)
+        {
+            self.ceiling = Some(forgotten);
+            store.is_partial = true;
+        }
+    }
+
+    /// Ends the pass. Returns the next one, for which the store is rewound, unless all keys are read.
+    pub(super) fn finish(self, store: &mut Store) -> Option<Self> {
+        let end = self.end.or(store.position);
+
+        let Some(floor) = self.ceiling else {
+            store.position = end;
+            store.is_partial = false;
+            return None;
+        };
+
+        store.position = None;
+        Some(Self { floor, ceiling: None, end })
+    }
+}

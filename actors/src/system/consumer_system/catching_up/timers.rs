@@ -1,0 +1,89 @@
+//! Makes a job wait until the timers of durable state that could fire at its start are committed.
+//!
+//! Committed offsets say nothing about timers. So each member waits for those of its own partitions, and for proof that the
+//! owners of the others are alive.
+
+use std::sync::Arc;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+
+use super::goal::{Wait, wait_for_halt};
+use super::listing::handling_of;
+use crate::actors::group_session::DescribeMembership;
+use crate::data::registry::OwnedPartition;
+use crate::services::admin::{AdminError, KafkaAdmin};
+use crate::system::consumer_system::{ConsumerSystem, Parts};
+
+/// What a claim waits for until it has committed the timers that could fire at `time`, in Unix milliseconds. That includes those
+/// which its records before the offset `goal` have set.
+pub(super) fn wait_for_timers(claim: &OwnedPartition, goal: i64, time: i64) -> Option<Wait> {
+    if !claim.has_state() {
+        return None;
+    }
+    let partition = &claim.topic_partition;
+
+    // In this order, the report is at least as new as the commit of those records.
+    let has_committed_records = claim.commits.committed() >= goal || claim.has_committed(claim.work_done());
+    let seal = claim.committed_seal();
+    let report = claim.state_report().clone();
+
+    let committed = report.committed.filter(|committed| report.restore.is_none() && committed.seal == seal);
+    let has_no_due_timer =
+        committed.is_some_and(|committed| committed.first_fires_at.is_none_or(|first| first > time));
+    if has_committed_records && has_no_due_timer {
+        return None;
+    }
+
+    let other = || Wait::Other(format!("{partition} has not committed its due timers yet"));
+    Some(wait_for_halt(claim, claim.positions.handled()).unwrap_or_else(other))
+}
+
+/// Asks whether a partition with durable state, among these that the member has not claimed, may belong to a dead member. The
+/// reply says why the job must wait.
+#[derive(Message)]
+#[rtype(result = "Option<String>")]
+pub(super) struct FindDoubtfulOwner(pub(super) Vec<TopicPartition>);
+
+impl Handler<FindDoubtfulOwner> for ConsumerSystem {
+    type Result = ResponseFuture<Option<String>>;
+
+    fn handle(
+        &mut self,
+        FindDoubtfulOwner(mut unclaimed): FindDoubtfulOwner,
+        _: &mut Self::Context,
+    ) -> Self::Result {
+        let parts = Arc::clone(&self.parts);
+        unclaimed.retain(|key| {
+            handling_of(&parts, &key.topic).is_some_and(|handling| handling.changelog.is_some())
+        });
+
+        Box::pin(async move { doubtful_owner(&parts, &unclaimed).await })
+    }
+}
+
+/// A group is stable only after each of its members has responded to this member's join, so a member that was killed before has
+/// lost its partitions by then.
+async fn doubtful_owner(parts: &Parts, unclaimed: &[TopicPartition]) -> Option<String> {
+    let first = unclaimed.first()?;
+    let doubt = |key| Some(format!("{key} may have due timers, and no member is known to fire them yet"));
+
+    let admin = KafkaAdmin::with(parts.client()).asking_once();
+    let group = match admin.consumers(&parts.config.group_id).await {
+        Ok(Some(group)) if group.is_stable() => group,
+        Ok(_) => return doubt(first),
+        Err(error @ AdminError::Refused { .. }) => {
+            tracing::warn!(%error, "the job leaves the timers of other members to them, although they may have crashed");
+            return None;
+        }
+        Err(error) => return Some(format!("the owner of {first} is unknown: {error}")),
+    };
+
+    let membership = parts.group_session.send(DescribeMembership).await;
+    let Some(own) = membership.ok().and_then(|membership| membership.identity) else {
+        return doubt(first);
+    };
+
+    let others = || group.members.iter().filter(|member| *member.id != *own.member_id);
+    doubt(unclaimed.iter().find(|key| !others().any(|member| member.partitions.contains(key)))?)
+}

@@ -1,0 +1,85 @@
+//! The page of a member with durable state, whose group was reset to an earlier offset, on a real broker.
+
+use actix::prelude::*;
+use kafka_troupe::decoder::Json;
+use kafka_troupe::state::{Changelog, Map, State, StateError, Timer};
+use kafka_troupe::web::Dashboard;
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, Subscription};
+use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
+
+use crate::dashboard::actions::{click, unlock};
+use crate::dashboard::browser::Browser;
+use crate::dashboard::server::Server;
+
+/// The name of the input and of the group.
+const NAME: &str = "dashboard-durable";
+const CHANGELOG: &str = "dashboard-durable-state";
+
+/// Stores the offset of each record.
+struct Offsets(Map<i64, bool>);
+
+impl Actor for Offsets {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Offsets {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        Ok(self.0.put(&record.offset(), &true)?)
+    }
+}
+
+impl Handler<Timer> for Offsets {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Timer, _: &mut Context<Self>) -> HandlerResult {
+        unreachable!("nothing sets a timer")
+    }
+}
+
+async fn start(cluster: &Cluster) -> ConsumerHandle {
+    let config = ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap().as_str()).group_id(NAME);
+    let config = config.exactly_once(true).property("auto.offset.reset", "earliest");
+
+    let load = async |state: State| Ok::<_, StateError>(Offsets(state.map("offsets", Json::new())?));
+    let subscribed =
+        Subscription::topic(NAME).handle_state(Changelog::topic(CHANGELOG).max_bytes(1_100), load);
+    ConsumerSystem::builder(config.build().unwrap()).subscription(subscribed).start().await.unwrap()
+}
+
+#[actix::test]
+async fn the_page_shows_the_size_of_the_state_and_asks_before_records_count_twice() {
+    let cluster = Cluster::shared(KafkaVersion::V4_1_1);
+    cluster.create_topic(NAME, 1, 1).unwrap();
+    cluster.create_topic_with(CHANGELOG, 1, 1, &[("cleanup.policy", "compact")]).unwrap();
+    cluster.produce(NAME, vec![ProduceRecord::value("order"); 10]).unwrap();
+
+    start(cluster).await.run_to_end().await.unwrap();
+    cluster.client().commit_offset(NAME, NAME, 0, 4).unwrap();
+
+    let member = start(cluster).await;
+    let server = Server::start(Dashboard::new([member.clone()]).with_actions("s3cret").unwrap(), None);
+    let browser = Browser::visit(&server).await;
+
+    browser.until_text("#held", &["at offset 4 failed"]).await;
+    unlock(&browser, "s3cret").await;
+    browser.until_text("#held", &["Resume"]).await;
+
+    click(&browser, "#held [data-action=resume]").await;
+    let question = browser.client.get_alert_text().await.unwrap();
+    assert!(question.contains("count those twice"), "{question}");
+    browser.client.dismiss_alert().await.unwrap();
+    assert!(!member.health().await.is_ready(), "the operator has not confirmed");
+
+    click(&browser, "#held [data-action=resume]").await;
+    browser.client.accept_alert().await.unwrap();
+    browser.until_text("#tiles", &["healthy"]).await;
+
+    click(&browser, ".cell").await;
+    browser.until_text("#detail", &["10 entries", "91%"]).await;
+
+    assert!(member.shutdown().await.is_complete());
+    assert_eq!(cluster.client().committed_offsets(NAME, NAME).unwrap()[&0], 10);
+    browser.end(server).await;
+}
