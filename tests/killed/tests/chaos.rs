@@ -248,6 +248,13 @@ fn durable_state_ends_with_exact_counts() {
 }
 
 #[test]
+fn results_in_record_time_do_not_depend_on_downtime() {
+    let faults = "--faults downtime,kill-member-in-commit";
+    run(&format!("--coordination classic --exactly-once --state --record-time 10 --whole-round {faults}"))
+        .unwrap();
+}
+
+#[test]
 #[ignore = "long run: more groups"]
 fn durable_state_ends_with_exact_counts_in_kip_848_groups() {
     run_exactly_once("--coordination consumer --kafka 4.4.0 --state");

@@ -72,6 +72,8 @@ pub enum Fault {
     SlowHandlers,
     /// Handlers panic
     PanickingHandlers,
+    /// No member runs for many lifetimes of a value, while the input continues; only with record time
+    Downtime,
     /// A member of a share group restarts gracefully
     RestartMember,
     /// All connections of a share group are reset eight times, which can use up a slow job's deliveries
@@ -105,6 +107,7 @@ impl Fault {
                 mode == Mode::Share
             }
             _ if mode == Mode::Share => false,
+            Self::Downtime => args.record_time.is_some(),
             Self::CutMemberFromZookeeper | Self::CutZookeeperFollower | Self::KillZookeeperLeader => {
                 mode.uses_zookeeper()
             }
@@ -166,6 +169,7 @@ impl Fault {
                 cluster.broker(broker).stop()?;
                 restart(world, cluster.broker(broker))
             }
+            Self::Downtime => stop_all(world, Duration::from_secs(random.u64(20..40))),
             Self::PauseMember => pause(world, member),
             Self::IsolateMember => isolate(world, member),
             Self::CutMemberFromCoordinator => cut_member(&[servers.broker_links(member)[COORDINATOR]]),
@@ -277,6 +281,19 @@ fn pause(world: &World<'_>, member: usize) -> Result {
         wait_for_takeover(world, member)
     })?;
     Ok(process.program()?.resume()?)
+}
+
+/// Kills all members but the first, which is only paused because no fault restarts it.
+fn stop_all(world: &World<'_>, downtime: Duration) -> Result {
+    let mut processes = Vec::from_iter(world.members.iter().map(lock));
+    let [first, others @ ..] = &mut processes[..] else { return Ok(()) };
+
+    first.program()?.pause()?;
+    others.iter_mut().try_for_each(|process| process.kill())?;
+    world.sleep(downtime)?;
+
+    others.iter_mut().try_for_each(|process| process.start(world))?;
+    Ok(first.program()?.resume()?)
 }
 
 /// The member's requests, including its commits, arrive after its successors have committed.

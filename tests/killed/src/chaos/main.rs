@@ -67,6 +67,9 @@ struct Args {
     /// Count the records in durable state, with timers and the log cleaner, and require exact counts
     #[arg(long, requires = "exactly_once")]
     state: bool,
+    /// Give that state record time with this grace, which must cover how long a fault can hide a record, and add downtime
+    #[arg(long, value_name = "SECONDS", requires = "state")]
+    record_time: Option<u64>,
     /// Inject only these faults
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<Fault>,

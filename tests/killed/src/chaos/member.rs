@@ -35,6 +35,8 @@ pub struct Args {
     plain_commits: bool,
     #[arg(long)]
     state: bool,
+    #[arg(long)]
+    record_time: Option<u64>,
 }
 
 /// How a member's handlers behave. They read it from a file before each call.
@@ -252,7 +254,7 @@ async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
     }
     let (journal, other) = (Arc::clone(&worker.journal), Arc::clone(&worker.journal));
     let builder = if args.state {
-        builder.subscription(state::subscribe(worker, &changelog))
+        builder.subscription(state::subscribe(worker, &changelog, args.record_time.map(Duration::from_secs)))
     } else {
         builder
             .rebalance_listener(worker.clone().start())

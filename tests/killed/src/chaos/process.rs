@@ -55,6 +55,7 @@ impl Slot {
         command.extend(world.args.detached_output.then(|| "--detached-output".into()));
         command.extend(world.args.plain_commits.then(|| "--plain-commits".into()));
         command.extend(world.args.state.then(|| "--state".into()));
+        command.extend(world.args.record_time.map(|grace| format!("--record-time={grace}").into()));
         self.program = Some(Process::start(command, &world.folder.join(format!("{name}.log")))?);
         (self.started, self.memory) = (Instant::now(), Vec::new());
         world.log(format_args!("  started {name} ({})", self.coordination));

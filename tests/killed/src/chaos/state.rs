@@ -1,4 +1,7 @@
 //! `--state`: each member counts its records and timers in durable state, and the changelog must end with the exact counts.
+//!
+//! With `--record-time`, it also counts two things that downtime would otherwise change. The input's timestamps tell what they
+//! must be.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,6 +25,13 @@ const RECORDS_PER_TIMER: i64 = 10;
 const TIMER_DELAY: Duration = Duration::from_secs(2);
 /// The key of the count of timers.
 const FIRED: &str = "fired";
+/// With record time: the key of the count of records whose key had not passed within [`LIFETIME`].
+const PASSED: &str = "passed";
+const LIFETIME: Duration = Duration::from_secs(3);
+/// With record time: the key of the sum, over all records, of the timers that had fired before each.
+const FIRED_BEFORE: &str = "fired-before";
+/// The map of the keys that have passed.
+const SEEN: &str = "seen";
 
 pub fn changelog(group: &str) -> String {
     format!("state-{group}")
@@ -38,12 +48,19 @@ pub fn create_changelog(cluster: &Cluster, group: &str) -> Result {
     Ok(cluster.create_topic_with(&changelog(group), PARTITIONS.try_into()?, 3, &configs)?)
 }
 
-pub fn subscribe(worker: Worker, changelog: &str) -> Subscribed {
-    Subscription::topic(TOPIC).handle_state(Changelog::topic(changelog), async move |state: State| {
+/// `grace` is that of record time.
+pub fn subscribe(worker: Worker, changelog: &str, grace: Option<Duration>) -> Subscribed {
+    let changelog = match grace {
+        Some(grace) => Changelog::topic(changelog).record_time(grace),
+        None => Changelog::topic(changelog),
+    };
+
+    Subscription::topic(TOPIC).handle_state(changelog, async move |state: State| {
         worker.journal.started(state.partition())?;
 
         let counts = state.map("counts", Json::new())?;
-        Ok::<_, HandlerError>(Counting { worker: worker.clone(), state, counts })
+        let seen = grace.map(|_| state.map(SEEN, Json::new())).transpose()?;
+        Ok::<_, HandlerError>(Counting { worker: worker.clone(), state, counts, seen })
     })
 }
 
@@ -51,12 +68,24 @@ struct Counting {
     worker: Worker,
     state: State,
     counts: Map<String, i64>,
+    /// `None` without record time.
+    seen: Option<Map<i64, bool>>,
 }
 
 impl Counting {
-    fn add_one(&self, key: &str) -> std::result::Result<(), StateError> {
+    fn add(&self, key: &str, amount: i64) -> std::result::Result<(), StateError> {
         let count = self.counts.get(key)?.unwrap_or(0);
-        self.counts.put(key, &(count + 1))
+        self.counts.put(key, &(count + amount))
+    }
+
+    fn count_in_record_time(&self, key: i64) -> std::result::Result<(), StateError> {
+        let Some(seen) = &self.seen else { return Ok(()) };
+
+        if seen.get(&key)?.is_none() {
+            seen.put_for(&key, &true, LIFETIME)?;
+            self.add(PASSED, 1)?;
+        }
+        self.add(FIRED_BEFORE, self.counts.get(FIRED)?.unwrap_or(0))
     }
 }
 
@@ -69,7 +98,10 @@ impl Handler<Record> for Counting {
 
     /// The writes come first, so that an injected panic must undo them.
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-        self.add_one(&(record.offset() % KEYS).to_string())?;
+        let key = record.offset() % KEYS;
+        self.add(&key.to_string(), 1)?;
+        self.count_in_record_time(key)?;
+
         if record.offset() % RECORDS_PER_TIMER == 0 {
             self.state.wake_after("count", &record.offset(), TIMER_DELAY)?;
         }
@@ -82,7 +114,7 @@ impl Handler<Timer> for Counting {
     type Result = HandlerResult;
 
     fn handle(&mut self, _: Timer, _: &mut Context<Self>) -> HandlerResult {
-        Ok(self.add_one(FIRED)?)
+        Ok(self.add(FIRED, 1)?)
     }
 }
 
@@ -98,8 +130,9 @@ struct Stored {
 
 /// Checks that the changelog counts each input before `ends` once, and that each timer has fired once or is still set. Returns
 /// a summary.
-pub fn check(cluster: &Cluster, group: &str, ends: &[i64]) -> Result<String> {
+pub fn check(cluster: &Cluster, group: &str, ends: &[i64], grace: Option<Duration>) -> Result<String> {
     let mut partitions = read(cluster, group)?;
+    let inputs = if grace.is_some() { cluster.java_consume(TOPIC, &[])? } else { Vec::new() };
     let mut fired_in_all = 0;
 
     for (partition, &end) in (0..).zip(ends) {
@@ -111,6 +144,15 @@ pub fn check(cluster: &Cluster, group: &str, ends: &[i64]) -> Result<String> {
         for offset in 0..end {
             *expected.entry((offset % KEYS).to_string()).or_insert(0) += 1;
         }
+        if let Some(grace) = grace {
+            let own = inputs.iter().filter(|input| input.partition == partition && input.offset < end);
+            let times: Option<Vec<_>> = own.map(|input| input.timestamp).collect();
+            let times = times.ok_or("an input has no timestamp")?;
+
+            expected.insert(PASSED.to_owned(), count_passed(&times));
+            expected.insert(FIRED_BEFORE.to_owned(), count_fired_before(&times, grace));
+        }
+
         if *counts != expected {
             return Err(
                 format!("wrong counts: partition {partition} has {counts:?} for {end} records").into()
@@ -139,6 +181,29 @@ pub fn check(cluster: &Cluster, group: &str, ends: &[i64]) -> Result<String> {
     ))
 }
 
+/// The count of [`PASSED`] for a partition whose records have these timestamps.
+fn count_passed(times: &[i64]) -> i64 {
+    let mut expiries = BTreeMap::new();
+    let mut passed = 0;
+
+    for (offset, &time) in (0..).zip(times) {
+        let expiry = expiries.entry(offset % KEYS).or_insert(0);
+        if time >= *expiry {
+            *expiry = time + LIFETIME.as_millis() as i64;
+            passed += 1;
+        }
+    }
+    passed
+}
+
+/// The count of [`FIRED_BEFORE`] for a partition whose records have these timestamps, which ascend.
+fn count_fired_before(times: &[i64], grace: Duration) -> i64 {
+    let setters = Vec::from_iter(times.iter().step_by(RECORDS_PER_TIMER as usize));
+    let distance = (TIMER_DELAY + grace).as_millis() as i64;
+
+    times.iter().map(|time| setters.partition_point(|set_at| **set_at + distance <= *time) as i64).sum()
+}
+
 /// Reads the changelog with Java's consumer.
 fn read(cluster: &Cluster, group: &str) -> Result<BTreeMap<i32, Stored>> {
     let mut partitions = BTreeMap::<i32, Stored>::new();
@@ -154,6 +219,7 @@ fn read(cluster: &Cluster, group: &str) -> Result<BTreeMap<i32, Stored>> {
             Change::Write { key, entry } if key.kind == Kind::Timer => {
                 stored.timers.insert(key.key.to_vec(), entry.is_some());
             }
+            Change::Write { key, .. } if key.name == SEEN.as_bytes() => {}
             Change::Write { key, entry } => {
                 let entry = entry.ok_or("a count was deleted")?;
                 stored

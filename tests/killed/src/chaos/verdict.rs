@@ -92,8 +92,9 @@ pub fn finish(world: &World<'_>) -> Result {
     }
     committed?;
     for group in groups.iter().filter(|_| world.args.state) {
-        let summary = state::check(cluster, &group.name, &ends)
-            .map_err(|why| format!("group {}: {why}", group.name))?;
+        let summary =
+            state::check(cluster, &group.name, &ends, world.args.record_time.map(Duration::from_secs))
+                .map_err(|why| format!("group {}: {why}", group.name))?;
         println!("{}: {summary}", group.name);
     }
     lock(&world.tally).print();

@@ -85,6 +85,8 @@ pub enum Choice {
     Supervised,
     /// That actor also panics and stops outside any call.
     UnrelatedEnds,
+    /// The timers of durable state follow the timestamps of the records.
+    RecordTime,
 
     SlowCalls,
     HungCalls,
@@ -166,6 +168,7 @@ impl Choice {
             TransientTimeouts => Some(Timeouts),
             KeepRetrying => Some(StopPartition),
             Aborts => Some(Transactions),
+            RecordTime => Some(DurableState),
             Supervised | UnrelatedEnds => Some(SharedActor),
             _ => None,
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 use tracing::field::Field;
@@ -38,6 +38,8 @@ pub struct Journal {
     pub failed: BTreeSet<Id>,
     /// When each successful call with an input began.
     pub successes: BTreeMap<Id, Vec<Instant>>,
+    /// What `State::now` was in the last call with each input.
+    pub record_times: BTreeMap<Id, SystemTime>,
     /// The inputs whose results are in the application's database.
     pub stored: BTreeSet<Id>,
     /// The inputs that an offset reset has reported, or that the operator has given up.

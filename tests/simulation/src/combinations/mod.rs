@@ -98,6 +98,8 @@ pub struct Scene {
     chance: Chance,
     trace: Trace,
     cluster: TestCluster,
+    /// When the test's clock showed one second.
+    began: Instant,
     calm_at: Instant,
     journal: Mutex<Journal>,
     mirror: OnceLock<Mirror>,
@@ -200,6 +202,7 @@ impl Scene {
             plan,
             chance,
             trace: run.trace(),
+            began: Instant::now(),
             calm_at: Instant::now() + TROUBLED,
             journal: journal.into(),
             mirror: OnceLock::new(),
@@ -312,6 +315,9 @@ impl Scene {
         let values: Vec<_> = offsets.map(|offset| Id(partition.partition, offset).to_string()).collect();
 
         let keyed = values.iter().map(|value| (chance.one_of(&["hot", "hot", "a", "b"]), value.as_str()));
+        if self.has(RecordTime) {
+            return keyed.for_each(|(key, value)| durable_state::append_dated(self, partition, key, value));
+        }
         self.brokers().append_keyed(partition, &keyed.collect::<Vec<_>>());
     }
 

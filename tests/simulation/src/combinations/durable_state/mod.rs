@@ -6,17 +6,19 @@
 mod verdict;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::decoder::Utf8;
+use kafka_troupe::proto::kafka::records::NewRecord;
 use kafka_troupe::state::{Changelog, Map, State, Timer};
-use kafka_troupe::{HandlerError, HandlerResult, Record, Subscribed, Subscription};
+use kafka_troupe::{HandlerError, HandlerResult, Record, Subscribed, Subscription, TopicPartition};
 use tokio::time::sleep;
 use troupe_ways::CHANGELOG;
 
-use super::Choice::FailingCalls;
-use super::Id;
+use super::Choice::{FailingCalls, RecordTime};
 use super::application::{Application, Attempt};
+use super::{Id, Scene};
 pub use verdict::{await_timers, check};
 
 /// The map with a list for each record key. An item such as `1@17/40` says that attempt 40 has handled `1@17`.
@@ -30,8 +32,31 @@ fn sets_timer(Id(_, offset): Id) -> bool {
     offset % 4 == 1
 }
 
+/// The grace of record time.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// With record time, the delay of an input's timer follows from its offset, so that the verdict knows it.
+fn delay_in_record_time(Id(_, offset): Id) -> Duration {
+    Duration::from_millis(offset.unsigned_abs() * 700 % 3_000)
+}
+
+/// Appends an input whose timestamp is the present time.
+pub fn append_dated(scene: &Scene, partition: &TopicPartition, key: Option<&str>, value: &str) {
+    let timestamp = 1_000 + scene.began.elapsed().as_millis() as i64;
+    let record = NewRecord {
+        key: key.map(str::as_bytes),
+        value: Some(value.as_bytes()),
+        timestamp,
+        ..NewRecord::default()
+    };
+    scene.brokers().append_record(partition, &record);
+}
+
 pub fn subscribe(app: Arc<Application>, topic: Subscription) -> Subscribed {
-    topic.handle_state(Changelog::topic(CHANGELOG), async move |state: State| {
+    let changelog = Changelog::topic(CHANGELOG);
+    let changelog = if app.scene.has(RecordTime) { changelog.record_time(GRACE) } else { changelog };
+
+    topic.handle_state(changelog, async move |state: State| {
         app.query().await;
 
         let calls = state.map(CALLS, Utf8)?;
@@ -57,11 +82,17 @@ impl Ledger {
         let scene = &self.app.scene;
         let input = Id::of(&record);
         let attempt = Attempt::begin(&self.app, vec![record.clone()]);
+        scene.journal().record_times.insert(input, self.state.now());
 
         let key = String::from_utf8_lossy(record.key().unwrap_or_default());
         self.append(&key, input, attempt.number)?;
         if sets_timer(input) {
-            self.state.wake_after(REMINDER, &input.to_string(), scene.chance.millis(0, 3_000))?;
+            let delay = if scene.has(RecordTime) {
+                delay_in_record_time(input)
+            } else {
+                scene.chance.millis(0, 3_000)
+            };
+            self.state.wake_after(REMINDER, &input.to_string(), delay)?;
         }
 
         attempt.emit(false)?;

@@ -3,13 +3,13 @@
 //! The changelog is read as the manual describes its format, and without Troupe's own restore.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep};
 use troupe_ways::CHANGELOG;
 
-use super::{CALLS, FIRED, REMINDER, sets_timer};
-use crate::combinations::Choice::Emits;
+use super::{CALLS, FIRED, GRACE, REMINDER, delay_in_record_time, sets_timer};
+use crate::combinations::Choice::{Emits, RecordTime};
 use crate::combinations::journal::{self, Call};
 use crate::combinations::{Id, RECOVERY_TIMEOUT, Scene};
 
@@ -112,12 +112,32 @@ pub fn check(scene: &Scene) -> Result<(), String> {
             ));
         }
 
-        // a job leaves its timers for the next run
+        // a job leaves its later timers for the next run
         let pending = usize::from(state.pending_timers.contains(&input));
         let fired = attempts_with(input, &state.timer_calls).len();
         let set = if sets_timer(input) { written.len() } else { 0 };
         if pending + fired != set {
             return Err(format!("wrong timers: {input} has {set} set, {pending} pending and {fired} fired"));
+        }
+    }
+
+    if scene.has(RecordTime) { check_order(&state, &journal.record_times) } else { Ok(()) }
+}
+
+/// Checks that no record has overtaken a timer whose time is before its own by the grace. Attempts are numbered in their order.
+fn check_order(state: &Committed, times: &BTreeMap<Id, SystemTime>) -> Result<(), String> {
+    for setter in state.record_calls.iter().filter(|call| sets_timer(call.input)) {
+        let due = times[&setter.input] + delay_in_record_time(setter.input);
+        let fired = attempts_with(setter.input, &state.timer_calls).pop();
+
+        let overtakes = |call: &&Call| {
+            let is_later = call.input.0 == setter.input.0 && call.attempt > setter.attempt;
+            is_later
+                && times[&call.input] >= due + GRACE
+                && fired.is_none_or(|attempt| attempt > call.attempt)
+        };
+        if let Some(Call { input, .. }) = state.record_calls.iter().find(overtakes) {
+            return Err(format!("overtaken timer: {input} was handled before the timer of {}", setter.input));
         }
     }
     Ok(())

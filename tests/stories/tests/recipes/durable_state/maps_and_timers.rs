@@ -219,7 +219,7 @@ fn summing(group: Group) -> Simulation {
 
 recipe! {
     /// durable-state.md: a call's writes, timers, output and offset take effect together or not at all.
-    maps_and_timers,
+    together_or_not_at_all,
     Recipe {
         simulation: summing,
         usual_group: Group::Cooperative,
