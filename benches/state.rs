@@ -1,4 +1,4 @@
-//! Durable state beside Kafka Streams and goka: counts the records of each key, checks the changelog, and restores it.
+//! Durable state beside Kafka Streams and goka: runs a job, checks its changelog, and restores that.
 //!
 //! `cargo bench --bench state` builds the contenders in `benches/peers`, runs each as a process against a real broker, and prints
 //! Markdown tables. Results are kept in `benches/RESULTS.md`.
@@ -28,6 +28,12 @@ const TICK: Duration = Duration::from_millis(10);
 
 #[derive(Parser)]
 struct Arguments {
+    /// Print only these tables
+    #[arg(long, value_delimiter = ',', default_values = ["counts", "restores", "jobs", "bound"])]
+    tables: Vec<Table>,
+    /// The records of each job in the table of jobs
+    #[arg(long, value_delimiter = ',', default_values_t = [500_000, 5_000_000])]
+    sizes: Vec<u64>,
     /// The records of each input; a multiple of each number of keys
     #[arg(long, default_value_t = 10_000_000)]
     records: u64,
@@ -49,6 +55,34 @@ struct Arguments {
     /// What `cargo bench` adds
     #[arg(long, hide = true)]
     bench: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum Table {
+    /// Counting, beside the other contenders
+    Counts,
+    /// How a restore grows with the keys
+    Restores,
+    /// Lifetimes, timers and a queue, beside a count and Kafka Streams' window store
+    Jobs,
+    /// The memory of a member whose partitions each nearly fill its default limit
+    Bound,
+}
+
+/// What a contender does with each record. `benches/peers/state/src/jobs.rs` describes each.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Job {
+    Count,
+    Lifetimes,
+    Timers,
+    Queue,
+}
+
+impl Job {
+    /// The first argument of a contender.
+    fn task(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -211,25 +245,37 @@ impl<'a> Input<'a> {
         succeed(Contender::Troupe.command().args([task, &self.cluster.bootstrap(), topic]).args(sizes))
     }
 
-    fn measure(&self, contender: Contender) -> Result<Figures> {
+    /// Returns the name of a new group, whose changelog exists unless the contender creates it.
+    fn new_group(&self, contender: Contender) -> Result<String> {
         let group = format!("state-{:08x}", fastrand::u32(..));
-        let changelog = contender.changelog(&group);
+
         if contender == Contender::Troupe {
+            let changelog = contender.changelog(&group);
             self.cluster.create_topic_with(&changelog, PARTITIONS, 1, &[("cleanup.policy", "compact")])?;
         }
+        Ok(group)
+    }
 
-        let arguments = ["count", &self.cluster.bootstrap(), &self.topic, &group, &self.records.to_string()];
-        let counting = Running::start(contender.command().args(arguments))?;
-        counting.line("warm")?;
-        let cpu_when_warm = counting.cpu_time()?;
+    fn start(&self, contender: Contender, task: &str, group: &str) -> Result<Running> {
+        let arguments = [task, &self.cluster.bootstrap(), &self.topic, group, &self.records.to_string()];
+        Running::start(contender.command().args(arguments))
+    }
+
+    fn measure(&self, contender: Contender, job: Job) -> Result<Figures> {
+        let group = self.new_group(contender)?;
+        let changelog = contender.changelog(&group);
+
+        let running = self.start(contender, &job.task(), &group)?;
+        running.line("warm")?;
+        let cpu_when_warm = running.cpu_time()?;
         let took = self.wait_for_commits(&group)?;
 
-        let cpu_time = counting.cpu_time()? - cpu_when_warm;
-        let megabytes = counting.peak_megabytes()?;
-        counting.shut_down()?;
-        self.run_task("verify", &changelog)?;
+        let cpu_time = running.cpu_time()? - cpu_when_warm;
+        let megabytes = running.peak_megabytes()?;
+        running.shut_down()?;
+        self.run_task(&format!("verify-{}", job.task()), &changelog)?;
 
-        let restoring = Running::start(contender.command().args(arguments))?;
+        let restoring = self.start(contender, &job.task(), &group)?;
         let measured_records = (self.records - self.records / 5) as f64;
         let figures = Figures {
             cpu_micros: cpu_time.as_secs_f64() * 1e6 / measured_records,
@@ -242,7 +288,7 @@ impl<'a> Input<'a> {
 
         restoring.shut_down()?;
         self.cluster.delete_topic(&changelog)?;
-        eprintln!("{} keys, {contender:?}: {figures:.2?}", self.keys);
+        eprintln!("{} keys, {job:?}, {contender:?}: {figures:.2?}", self.keys);
         Ok(figures)
     }
 
@@ -282,13 +328,20 @@ fn cell(runs: &[Figures], decimals: usize, figure: impl Fn(&Figures) -> f64) -> 
     }
 }
 
-/// Runs the contenders in turn, for several rounds. Returns the runs of each.
-fn rounds(input: &Input<'_>, contenders: &[Contender], count: u32) -> Result<Vec<Vec<Figures>>> {
-    let mut all = Vec::from_iter(contenders.iter().map(|_| Vec::new()));
+/// One line of a table.
+#[derive(Clone, Copy)]
+struct Row {
+    contender: Contender,
+    job: Job,
+}
+
+/// Runs the rows in turn, for several rounds. Returns the runs of each.
+fn rounds(input: &Input<'_>, rows: &[Row], count: u32) -> Result<Vec<Vec<Figures>>> {
+    let mut all = Vec::from_iter(rows.iter().map(|_| Vec::new()));
 
     for _ in 0..count {
-        for (contender, runs) in contenders.iter().zip(&mut all) {
-            runs.push(input.measure(*contender)?);
+        for (row, runs) in rows.iter().zip(&mut all) {
+            runs.push(input.measure(row.contender, row.job)?);
         }
     }
 
@@ -313,7 +366,8 @@ fn print_comparison(cluster: &Cluster, arguments: &Arguments) -> Result {
             contenders.retain(|contender| *contender != Contender::Goka);
         }
 
-        for (contender, runs) in contenders.iter().zip(rounds(&input, &contenders, arguments.rounds)?) {
+        let rows = Vec::from_iter(contenders.iter().map(|&contender| Row { contender, job: Job::Count }));
+        for (contender, runs) in contenders.iter().zip(rounds(&input, &rows, arguments.rounds)?) {
             let cells = [
                 cell(&runs, 2, |run| run.cpu_micros),
                 cell(&runs, 0, |run| run.thousands_per_second),
@@ -333,7 +387,9 @@ fn print_restores(cluster: &Cluster, arguments: &Arguments) -> Result {
 
     for &keys in &arguments.restore {
         let input = Input::fill(cluster, keys, keys)?;
-        let runs = rounds(&input, &[Contender::Troupe], arguments.rounds)?.remove(0);
+        let runs =
+            rounds(&input, &[Row { contender: Contender::Troupe, job: Job::Count }], arguments.rounds)?
+                .remove(0);
 
         let millions = keys as f64 / 1e6;
         let cells = [
@@ -343,6 +399,72 @@ fn print_restores(cluster: &Cluster, arguments: &Arguments) -> Result {
             cell(&runs, 0, |run| run.restore_megabytes / millions),
         ];
         println!("| {keys} | {} |", cells.join(" | "));
+    }
+    Ok(())
+}
+
+fn print_jobs(cluster: &Cluster, arguments: &Arguments) -> Result {
+    const COUNTED_KEYS: u64 = 10_000;
+    let of_troupe = |job| Row { contender: Contender::Troupe, job };
+
+    let mut with_new_keys = vec![of_troupe(Job::Lifetimes), of_troupe(Job::Timers)];
+    if arguments.only.contains(&Contender::Streams) {
+        with_new_keys.push(Row { contender: Contender::Streams, job: Job::Lifetimes });
+    }
+
+    println!(
+        "\n| Records | Job | Contender | CPU, µs/record | Peak MB | Restore, s |\n|---|---|---|---|---|---|"
+    );
+    for &records in &arguments.sizes {
+        let with_few_keys = [Job::Count, Job::Queue].map(of_troupe);
+
+        for (keys, rows) in [(COUNTED_KEYS, &with_few_keys[..]), (records, &with_new_keys)] {
+            let input = Input::fill(cluster, keys, records)?;
+
+            for (row, runs) in rows.iter().zip(rounds(&input, rows, arguments.rounds)?) {
+                let cells = [
+                    cell(&runs, 2, |run| run.cpu_micros),
+                    cell(&runs, 0, |run| run.megabytes),
+                    cell(&runs, 1, |run| run.restore_seconds),
+                ];
+                println!("| {records} | {:?} | {} | {} |", row.job, row.contender.title(), cells.join(" | "));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn print_bound(cluster: &Cluster, arguments: &Arguments) -> Result {
+    /// A key counts with 107 bytes, so each partition takes 80% of the default limit.
+    const KEYS: u64 = 16_000_000;
+    const LIMIT_MEGABYTES: f64 = (256 << 20) as f64 / 1e6;
+
+    let input = Input::fill(cluster, KEYS, KEYS)?;
+    let group = input.new_group(Contender::Troupe)?;
+    let writer = input.start(Contender::Troupe, "count", &group)?;
+    writer.line("warm")?;
+    input.wait_for_commits(&group)?;
+    writer.shut_down()?;
+
+    let nothing = Input::fill(cluster, 1, 0)?;
+    let empty = nothing.start(Contender::Troupe, "restore", &nothing.new_group(Contender::Troupe)?)?;
+    empty.line("settled")?;
+    let empty_megabytes = empty.peak_megabytes()?;
+    empty.shut_down()?;
+
+    println!(
+        "\n| Stopped partitions | Seconds | Peak MB | Of an empty member | The difference in limits |\n|---|---|---|---|---|"
+    );
+    for _ in 0..arguments.rounds {
+        let began = Instant::now();
+        let restoring = input.start(Contender::Troupe, "restore", &group)?;
+        let stopped = restoring.line("settled")?;
+
+        let seconds = began.elapsed().as_secs_f64();
+        let megabytes = restoring.peak_megabytes()?;
+        let limits = (megabytes - empty_megabytes) / LIMIT_MEGABYTES;
+        println!("| {stopped} | {seconds:.0} | {megabytes:.0} | {empty_megabytes:.0} | {limits:.2} |");
+        restoring.shut_down()?;
     }
     Ok(())
 }
@@ -366,6 +488,10 @@ fn main() -> Result {
     let broker = Cluster::builder().kafka(KafkaVersion::V4_4_0).broker_property("-XX:TieredStopAtLevel", "4");
     let cluster = broker.broker_property("broker.session.timeout.ms", "40000").start()?;
 
-    print_comparison(&cluster, &arguments)?;
-    print_restores(&cluster, &arguments)
+    arguments.tables.iter().try_for_each(|table| match table {
+        Table::Counts => print_comparison(&cluster, &arguments),
+        Table::Restores => print_restores(&cluster, &arguments),
+        Table::Jobs => print_jobs(&cluster, &arguments),
+        Table::Bound => print_bound(&cluster, &arguments),
+    })
 }

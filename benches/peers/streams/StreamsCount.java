@@ -1,5 +1,6 @@
 import java.io.IOException;
 import java.nio.file.Files;
+import java.time.Duration;
 import java.util.Properties;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
@@ -13,10 +14,12 @@ import org.apache.kafka.streams.processor.api.ProcessorContext;
 import org.apache.kafka.streams.processor.api.Record;
 import org.apache.kafka.streams.state.KeyValueStore;
 import org.apache.kafka.streams.state.Stores;
+import org.apache.kafka.streams.state.WindowStore;
 
 /**
- * Counts the records of each key with Kafka Streams, exactly once and in memory. Its arguments are {@code count BOOTSTRAP TOPIC
- * GROUP RECORDS}, and benches/state.rs describes what it prints.
+ * Runs a job with Kafka Streams, exactly once and in memory. Its arguments are {@code JOB BOOTSTRAP TOPIC GROUP RECORDS}, and
+ * benches/state.rs describes what it prints. The job {@code count} counts the records of each key, and {@code lifetimes} keeps each
+ * new key in a window store.
  */
 final class StreamsCount {
     private static final String STORE = "counts";
@@ -26,13 +29,22 @@ final class StreamsCount {
     private static long handled;
 
     public static void main(String[] arguments) throws IOException {
-        long warmUp = Long.parseLong(arguments[4]) / 5;
-        var store = Stores.keyValueStoreBuilder(Stores.inMemoryKeyValueStore(STORE), Serdes.ByteArray(), Serdes.Long());
+        long records = Long.parseLong(arguments[4]);
+        long warmUp = records / 5;
 
         Topology topology = new Topology()
-            .addSource("input", Serdes.ByteArray().deserializer(), Serdes.ByteArray().deserializer(), arguments[2])
-            .addProcessor("count", () -> new Counter(warmUp), "input")
-            .addStateStore(store.withCachingEnabled(), "count");
+            .addSource("input", Serdes.ByteArray().deserializer(), Serdes.ByteArray().deserializer(), arguments[2]);
+
+        if (arguments[0].equals("count")) {
+            var store = Stores.keyValueStoreBuilder(Stores.inMemoryKeyValueStore(STORE), Serdes.ByteArray(), Serdes.Long());
+            topology.addProcessor("job", () -> new Counter(warmUp), "input").addStateStore(store.withCachingEnabled(), "job");
+        } else {
+            Duration lifetime = Duration.ofMillis(records / 2);
+            Duration length = lifetime.dividedBy(Deduplicator.WINDOWS_PER_LIFETIME);
+            var windows = Stores.inMemoryWindowStore(STORE, lifetime.plus(length), length, false);
+            var store = Stores.windowStoreBuilder(windows, Serdes.ByteArray(), Serdes.Long());
+            topology.addProcessor("job", () -> new Deduplicator(warmUp, lifetime), "input").addStateStore(store, "job");
+        }
 
         KafkaStreams streams = new KafkaStreams(topology, properties(arguments[1], arguments[3]));
         streams.setGlobalStateRestoreListener(new RestoreTimer());
@@ -79,6 +91,48 @@ final class StreamsCount {
         public void process(Record<byte[], byte[]> record) {
             Long count = counts.get(record.key());
             counts.put(record.key(), count == null ? 1 : count + 1);
+
+            if (++handled == warmUp) {
+                System.out.println("warm");
+            }
+        }
+    }
+
+    /**
+     * Stores the time of each new key. A lookup visits each window within the lifetime, so a window for each timestamp would take
+     * far longer than these few. A cache would not help, because no key is written twice.
+     */
+    private static final class Deduplicator implements Processor<byte[], byte[], Void, Void> {
+        private static final int WINDOWS_PER_LIFETIME = 2;
+
+        private final long warmUp;
+        private final long lifetime;
+        private WindowStore<byte[], Long> seen;
+
+        Deduplicator(long warmUp, Duration lifetime) {
+            this.warmUp = warmUp;
+            this.lifetime = lifetime.toMillis();
+        }
+
+        @Override
+        public void init(ProcessorContext<Void, Void> context) {
+            seen = context.getStateStore(STORE);
+        }
+
+        @Override
+        public void process(Record<byte[], byte[]> record) {
+            long time = record.timestamp();
+            long length = lifetime / WINDOWS_PER_LIFETIME;
+            long start = time - time % length;
+
+            boolean isNew = true;
+            for (int earlier = 0; earlier <= WINDOWS_PER_LIFETIME && isNew; earlier++) {
+                Long seenAt = seen.fetch(record.key(), start - earlier * length);
+                isNew = seenAt == null || seenAt + lifetime <= time;
+            }
+            if (isNew) {
+                seen.put(record.key(), time, start);
+            }
 
             if (++handled == warmUp) {
                 System.out.println("warm");

@@ -2,12 +2,15 @@
 //!
 //! | Task | Further arguments | Does |
 //! |---|---|---|
-//! | `count` | `GROUP RECORDS` | Counts the records of each key in the changelog `GROUP-changelog` |
+//! | `count`, `lifetimes`, `timers`, `queue` | `GROUP RECORDS` | Runs that job with the changelog `GROUP-changelog` |
+//! | `restore` | `GROUP RECORDS` | Restores counts with the default limit |
 //! | `fill` | `KEYS RECORDS` | Writes the input |
-//! | `verify` | `KEYS RECORDS` | Checks the changelog of any contender |
+//! | `verify-JOB` | `KEYS RECORDS` | Checks the changelog of any contender |
 
-mod counting;
+mod jobs;
 mod topics;
+
+use jobs::{Job, Place};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -20,12 +23,20 @@ fn main() -> Result {
     };
     let records = records.parse()?;
 
+    let place = Place { bootstrap, topic, group: fourth };
+
     actix::System::new().block_on(async {
         match task.as_str() {
-            "count" => counting::run(bootstrap, topic, fourth, records).await,
+            "count" => place.run(Job::Count, records).await,
+            "lifetimes" => place.run(Job::Lifetimes, records).await,
+            "timers" => place.run(Job::Timers, records).await,
+            "queue" => place.run(Job::Queue, records).await,
+            "restore" => place.restore(records).await,
             "fill" => topics::fill(bootstrap, topic, fourth.parse()?, records).await,
-            "verify" => topics::verify(bootstrap, topic, fourth.parse()?, records).await,
-            _ => Err("expected count, fill or verify".into()),
+            "verify-count" => topics::verify_counts(bootstrap, topic, fourth.parse()?, records).await,
+            "verify-lifetimes" | "verify-timers" => topics::verify_writes(bootstrap, topic, records).await,
+            "verify-queue" => topics::verify_queues(bootstrap, topic).await,
+            _ => Err(format!("there is no task {task}").into()),
         }
     })
 }
