@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// All modules, from the bottom. A module may import only those before it.
 const ORDER: &str = "
-    base::platform base::sync base::clock base::random base::deadline base::process base::tasks base::retry
+    base::platform base::sync base::clock base::random base::deadline base::process base::tasks base::retry base::shared_request
     base::pacing base::panics base::occupancy base::actor_meter base::mailbox base::supervise base::failure_log base::log_target
     data::hazards data::start_offset
     data::lease data::membership data::traces data::registry data::record data::observed data::share_status

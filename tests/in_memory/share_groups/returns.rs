@@ -89,26 +89,6 @@ fn slow_jobs_spread_over_members_that_steady_traffic_keeps_quick() {
 }
 
 #[test]
-fn a_member_that_gets_its_own_returns_back_earns_its_limit_with_them() {
-    run(async |cluster| {
-        let script = Script::on("next", Action::Block);
-        after_quick_run(cluster, &[], topic().handle(script.factory())).await;
-        sleep(secs(5)).await;
-        assert_eq!(locked(cluster), 8);
-
-        // as setbacks, the 392 jobs would keep the limit at 8 for the jobs behind them
-        produce_batch(cluster, &["held"; 100]);
-        script.set("next", Action::Sleep(Duration::ZERO));
-        script.set("held", Action::Sleep(secs(100)));
-        script.unblock();
-
-        until_promptly("a held job", || script.seen.count() > 16_400).await;
-        sleep(millis(150)).await;
-        assert!(locked(cluster) > 8, "{}", locked(cluster));
-    });
-}
-
-#[test]
 fn a_member_returns_the_lowest_offsets_once_and_keeps_its_first_limit() {
     run(async |cluster| {
         let (log, _guard) = Log::begin();

@@ -10,13 +10,21 @@ use super::*;
 /// Appends these jobs, and uses up all but the last of their two deliveries.
 async fn produce_last_deliveries(cluster: &TestCluster, jobs: &[&str]) {
     cluster.brokers().set_group_config("g", &[(LIMIT, "2")]);
+    produce_redelivered(cluster, jobs, 1).await;
+}
+
+/// Appends these jobs, and uses up so many of their deliveries.
+async fn produce_redelivered(cluster: &TestCluster, jobs: &[&str], deliveries: usize) {
     produce_batch(cluster, jobs);
 
-    let script = Script::always(Action::Block);
-    let member = builder(cluster, "first", &[]).subscription(window(8).handle(script.factory()));
-    let member = member.start().await.unwrap();
-    script.seen.reaches(jobs.len()).await;
-    cluster.kill(&member).await;
+    for delivery in 0..deliveries {
+        let script = Script::always(Action::Block);
+        let member = builder(cluster, &format!("earlier{delivery}"), &[]);
+        let member = member.subscription(window(8).handle(script.factory())).start().await.unwrap();
+
+        script.seen.reaches(jobs.len()).await;
+        cluster.kill(&member).await;
+    }
 }
 
 /// Starts a member with eight places whose `subscription` finds the last deliveries `jobs`, and ten ordinary jobs behind
@@ -74,15 +82,16 @@ fn ordinary_jobs_wait_for_the_limited_retries_of_a_last_delivery_that_fails_in_t
 }
 
 #[test]
-fn no_call_is_taken_for_hung_if_the_application_has_turned_that_report_off() {
+fn a_call_is_taken_for_hung_only_after_ten_minutes_if_that_report_is_turned_off() {
     run(async |cluster| {
         produce_last_deliveries(cluster, &["slow", "second"]).await;
 
-        let script = Script::on("slow", Action::Sleep(secs(300)));
+        let script = Script::on("slow", Action::Block);
         start(cluster, &[("troupe.handler.stuck.ms", "0")], window(8).handle(script.factory())).await;
-        sleep(secs(290)).await;
+        sleep(secs(590)).await;
         assert_eq!(locked(cluster), 1);
-        script.done.reaches(2).await;
+        sleep(secs(30)).await;
+        assert_eq!(locked(cluster), 2);
     });
 }
 
@@ -114,20 +123,28 @@ fn a_hung_ordinary_job_delays_only_the_first_of_many_last_deliveries() {
 }
 
 #[test]
-fn a_skip_of_the_call_in_the_only_place_leaves_the_waiting_jobs_to_other_members() {
+fn a_skip_that_leaves_no_free_place_leaves_the_waiting_jobs_to_other_members() {
     run(async |cluster| {
         produce_instant(cluster, 0, 100);
-        produce_batch(cluster, &["hung", "behind", "behind", "behind"]);
+        produce_batch(cluster, &["failing", "hung", "hung", "behind", "behind"]);
 
         let script = Script::on("hung", Action::Block);
-        let handle = start(cluster, &[], topic().handle(script.factory())).await;
-        faults(&handle).await;
-        assert_eq!(locked(cluster), 4);
+        script.set("failing", Action::FailTransiently);
+        let handle = start(cluster, &[], window(2).handle(script.factory())).await;
+        sleep(secs(40)).await;
+        assert_eq!(locked(cluster), 5);
 
         let other = Script::default();
         builder(cluster, "b", &[]).subscription(topic().handle(other.factory())).start().await.unwrap();
-        handle.skip("orders", 0, 100).await.unwrap();
+        handle.skip("orders", 0, 101).await.unwrap();
         other.done.reaches(3).await;
+
+        // the member fetches again when the call has ended
+        script.unblock();
+        let done = script.done.count();
+        sleep(secs(1)).await;
+        produce_instant(cluster, 0, 1_000);
+        script.done.reaches(done + 2).await;
     });
 }
 
@@ -174,19 +191,22 @@ fn a_second_last_delivery_waits_until_the_first_is_given_up_and_ordinary_jobs_pa
 }
 
 #[test]
-fn ordinary_jobs_are_reached_behind_many_last_deliveries_that_wait_for_a_hung_one() {
+fn ordinary_jobs_are_reached_behind_many_isolated_ones_that_can_afford_a_crash() {
     let (log, _guard) = Log::begin();
 
     for (timeout, limit) in [(None, 210), (Some(15), 15)] {
         run(async |cluster| {
-            let mut jobs = topic().on_failure(to_dead(3).backoff(secs(500), secs(500)));
+            let mut jobs = window(8).on_failure(to_dead(3).backoff(secs(500), secs(500)));
             if let Some(timeout) = timeout {
                 jobs = jobs.timeout(secs(timeout));
             }
 
+            produce_redelivered(cluster, &[&["hung"][..], &["neighbour"; 7]].concat(), 3).await;
+            produce_batch(cluster, &["new"; 10]);
+
             let script = Script::on("hung", Action::Block);
-            let last_deliveries = [&["hung"][..], &["neighbour"; 7]].concat();
-            behind_last_deliveries(cluster, &last_deliveries, jobs, &script).await;
+            start(cluster, &[], jobs.handle(script.factory())).await;
+            script.seen.reaches(1).await;
 
             sleep(secs(limit + 3)).await;
             assert_eq!(
@@ -197,6 +217,37 @@ fn ordinary_jobs_are_reached_behind_many_last_deliveries_that_wait_for_a_hung_on
         });
     }
     assert_mentions(&log.warnings().concat(), &["wait for this one, which may hang", "waiting_partition"]);
+}
+
+#[test]
+fn each_last_delivery_that_waits_for_a_hung_one_doubles_the_time_until_the_next_fetch() {
+    run(async |cluster| {
+        let jobs = topic().timeout(secs(10)).on_failure(to_dead(3).backoff(secs(500), secs(500)));
+        let last_deliveries = [&["hung"][..], &["neighbour"; 7]].concat();
+        behind_last_deliveries(cluster, &last_deliveries, jobs, &Script::on("hung", Action::Block)).await;
+
+        // the fetches are at 10, 30, 70 and 150 s
+        sleep(secs(140)).await;
+        assert_eq!(locked(cluster), 4);
+    });
+}
+
+#[test]
+fn a_transient_failure_in_time_gives_the_retry_of_a_last_delivery_its_own_time() {
+    run(async |cluster| {
+        produce_last_deliveries(cluster, &["failing", "neighbour"]).await;
+
+        let jobs = window(8).timeout(secs(3)).handle_async(async |job| {
+            sleep(secs(2)).await;
+            if job.text() == "failing" { Err(HandlerError::transient("an outage")) } else { Ok(()) }
+        });
+        start(cluster, &[], jobs).await;
+        until_promptly("the first job", || locked(cluster) == 1).await;
+
+        sleep(secs(25)).await;
+        assert_eq!(locked(cluster), 1);
+        until("the neighbour", || records(cluster)[1] == (Accepted, 2)).await;
+    });
 }
 
 #[test]

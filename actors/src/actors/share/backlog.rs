@@ -158,6 +158,8 @@ struct State {
     unstored_bytes: usize,
     /// A record has stopped the whole subscription.
     is_stopped: bool,
+    /// An operator has found all places taken by stuck calls, and no driver has asked for work since.
+    has_no_place: bool,
     /// A shutdown has begun: nothing more is fetched, and the acquired records are still handled.
     is_draining: bool,
     finished: FinishedCount,
@@ -210,7 +212,7 @@ impl State {
     /// The records that count against the demand, or [`NO_ROOM`] if nothing may be fetched.
     fn held_records(&self) -> usize {
         let queued_bytes = self.runs.bytes(|key| self.delivers(key));
-        if queued_bytes >= self.max_queued_bytes || self.is_isolating() {
+        if queued_bytes >= self.max_queued_bytes || self.is_isolating() || self.has_no_place {
             return NO_ROOM;
         }
 
@@ -373,7 +375,6 @@ impl State {
         {
             excess -= run.records.len();
             self.demand.count_returned(run.records.len());
-            self.returns.add(&run);
             returns.push(run);
         }
 
@@ -543,7 +544,7 @@ impl Backlog {
             return;
         }
 
-        if runs.iter().any(|run| run.lock.delivery > 1 && !state.returns.has_come_back(run)) {
+        if runs.iter().any(|run| run.lock.delivery > 1) {
             state.demand.set_back();
         }
 
@@ -552,7 +553,7 @@ impl Backlog {
             for partition in state.partitions.values_mut() {
                 partition.is_probed = false;
             }
-        } else if !state.demand.is_probe_in_flight() {
+        } else if !state.demand.is_probe_in_flight() && !state.isolation.has_active(now()) {
             state.isolation.end_crash_loop();
         }
 
@@ -588,6 +589,7 @@ impl Backlog {
         for slice in slices {
             self.flush(&mut lock(&slice));
         }
+        self.release_unreachable();
 
         let mut state = self.state();
         if state.isolation.is_in_use() {
@@ -604,6 +606,37 @@ impl Backlog {
             let offsets = run.offsets();
             run.lock.note_returned(offsets.clone());
             self.finish([FinishedRange { lock: run.lock, offsets, ack: Ack::Release, bytes: 0 }]);
+        }
+    }
+
+    /// Releases the queued records that can afford that, if no handler will begin them.
+    fn release_unreachable(&self) {
+        let mut state = self.state();
+        if !state.has_no_place {
+            return;
+        }
+
+        let mut runs = state.isolation.take_releasable();
+        runs.extend(std::iter::from_fn(|| state.runs.take(0, usize::MAX)));
+
+        let retries = std::mem::take(&mut state.retries);
+        let (kept, retries): (VecDeque<_>, VecDeque<_>) =
+            retries.into_iter().partition(|job| job.locked().lock.is_last);
+        state.retries = kept;
+
+        let queued = state.queued - retries.len() - runs.iter().map(|run| run.records.len()).sum::<usize>();
+        state.set_queued(queued);
+        drop(state);
+
+        let released = |run: RecordRun| FinishedRange {
+            offsets: run.offsets(),
+            lock: run.lock,
+            ack: Ack::Release,
+            bytes: 0,
+        };
+        self.finish(runs.into_iter().map(released));
+        for job in retries {
+            self.finish_job(&job, Ack::Release);
         }
     }
 
@@ -642,6 +675,10 @@ impl Backlog {
     /// Takes a retry, or new records for the free places or for a millisecond. Otherwise `waker` is woken later.
     pub(super) fn take(&self, stream: u32, free_places: usize, waker: &Waker) -> Option<Work> {
         let mut state = self.state();
+        if std::mem::take(&mut state.has_no_place) {
+            state.wake_fetchers();
+        }
+
         let Some(work) = state.take(free_places) else {
             state.idle_drivers.insert(stream, waker.clone());
             return None;
@@ -757,7 +794,7 @@ impl Backlog {
         } else if stalled.has_retry_limit {
             state.isolation.backs_off(&stalled.lock, &stalled.offsets, now());
         } else {
-            state.isolation.waits_without_end(&stalled.lock, &stalled.offsets);
+            state.isolation.waits_without_end(&stalled.lock, &stalled.offsets, now());
         }
 
         let Some(stall_id) = job.stall_id() else {
@@ -870,22 +907,13 @@ impl Backlog {
         });
     }
 
-    /// Releases the queued records that can afford that, because no handler will begin them.
-    pub(crate) fn release_queued(&self) {
+    /// Ends the fetches and releases the queued records, until a driver has a free place again.
+    pub(crate) fn give_up_places(&self) {
         let mut state = self.state();
-        let runs = Vec::from_iter(std::iter::from_fn(|| state.runs.take(0, usize::MAX)));
+        state.has_no_place = true;
 
-        let queued = state.queued - runs.iter().map(|run| run.records.len()).sum::<usize>();
-        state.set_queued(queued);
-        drop(state);
-
-        let released = |run: RecordRun| FinishedRange {
-            offsets: run.offsets(),
-            lock: run.lock,
-            ack: Ack::Release,
-            bytes: 0,
-        };
-        self.finish(runs.into_iter().map(released));
+        // A stuck call may have ended just now.
+        state.wake_drivers();
     }
 
     /// The stalled records by partition, oldest first.

@@ -15,8 +15,8 @@
 //! * A fetch beside an overdue record can bring another isolated one. That one can only wait, and a crash would use up its
 //!   delivery. The time until a record is overdue therefore doubles with each such fetch. With 30 s at first, jobs of 100 s
 //!   cause fetches after 30 s and 90 s, and no later job is overdue.
-//! * That time doubles at most twice, because the ordinary records behind many isolated ones would never be fetched. With a
-//!   timeout it does not double, because no call is slower than that.
+//! * For records that can still afford a crash, that time doubles at most twice, and not at all with a timeout. Otherwise the
+//!   ordinary records behind many of them would never be fetched. Each last delivery doubles it, because a crash would drop that.
 //!
 //! # What ends each wait
 //! `max_wait` is `troupe.handler.stuck.ms`.
@@ -41,6 +41,8 @@ use crate::data::record::locked::Lock;
 
 /// How long a record waits for other calls, if `troupe.handler.stuck.ms` is 0.
 const DEFAULT_MAX_WAIT: Duration = Duration::from_secs(30);
+/// The time of a call if that setting is 0. The application's calls may then be long, but no operator hears of a hung one.
+const UNREPORTED_CALL_TIME: Duration = Duration::from_secs(600);
 
 /// What else a subscription is doing when an isolated record could begin.
 pub(super) struct OtherWork {
@@ -63,7 +65,7 @@ pub(super) struct Isolation {
     call_time: Duration,
     /// The time after which a record is overdue: `call_time`, or a multiple of it during a crash loop.
     overdue_after: Duration,
-    /// The limit of `overdue_after`. A record that outlasts it is taken for hung, and delays no further fetch.
+    /// From this value of `overdue_after` on, only a last delivery that waits delays the next fetch.
     longest_overdue_after: Duration,
     /// Since when other calls have delayed the waiting records.
     delayed_since: Option<Duration>,
@@ -121,9 +123,8 @@ impl BegunRecord {
 impl Isolation {
     /// `stuck_time` is `troupe.handler.stuck.ms`, and `timeout` is that of the subscription's calls.
     pub(super) fn new(stuck_time: Duration, timeout: Option<Duration>) -> Self {
-        // An application that has turned the report off allows its calls any time, so none of them is taken for hung.
         let max_wait = if stuck_time.is_zero() { DEFAULT_MAX_WAIT } else { stuck_time };
-        let untimed_call = if stuck_time.is_zero() { Duration::MAX } else { stuck_time };
+        let untimed_call = if stuck_time.is_zero() { UNREPORTED_CALL_TIME } else { stuck_time };
 
         let call_time = timeout.unwrap_or(untimed_call);
         let longest_overdue_after = timeout.unwrap_or(untimed_call.saturating_mul(4));
@@ -215,7 +216,7 @@ impl Isolation {
                 );
             }
 
-            if self.overdue_after < self.longest_overdue_after {
+            if run.lock.is_last || self.overdue_after < self.longest_overdue_after {
                 self.overdue_after = self.overdue_after.saturating_mul(2);
                 record.fetches_from = now.saturating_add(self.overdue_after);
             }
@@ -275,7 +276,14 @@ impl Isolation {
     pub(super) fn begin_retry(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>, now: Duration) {
         let overdue_at = now.saturating_add(self.overdue_after);
         if let Some(record) = self.latest_among(lock, offsets) {
-            if record.stage == Stage::Backoff {
+            // Unlimited retries keep their time only until the record yields, or it would never become overdue.
+            let has_failed_in_time = match record.stage {
+                Stage::Backoff => true,
+                Stage::Waiting => now < record.overdue_at.min(record.yields_from),
+                Stage::Running | Stage::Finished => false,
+            };
+
+            if has_failed_in_time {
                 record.overdue_at = overdue_at;
                 record.fetches_from = overdue_at;
             }
@@ -305,6 +313,12 @@ impl Isolation {
         self.waiting.pop_front()
     }
 
+    /// Takes the waiting records that are not on their last delivery.
+    pub(super) fn take_releasable(&mut self) -> Vec<RecordRun> {
+        let last_deliveries = self.waiting.iter().take_while(|run| run.lock.is_last).count();
+        self.waiting.drain(last_deliveries..).collect()
+    }
+
     fn latest_among(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) -> Option<&mut BegunRecord> {
         self.latest.as_mut().filter(|record| record.is_among(lock, offsets))
     }
@@ -320,9 +334,13 @@ impl Isolation {
     }
 
     /// Notes that these records have begun a wait that nothing limits.
-    pub(super) fn waits_without_end(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) {
-        if let Some(record) = self.latest_among(lock, offsets) {
-            record.stage = Stage::Waiting;
+    pub(super) fn waits_without_end(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>, now: Duration) {
+        let Some(record) = self.latest_among(lock, offsets) else { return };
+        record.stage = Stage::Waiting;
+
+        if now < record.overdue_at {
+            record.overdue_at = record.yields_from;
+            record.fetches_from = record.yields_from;
         }
     }
 

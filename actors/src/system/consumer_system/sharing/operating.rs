@@ -112,7 +112,7 @@ impl Share {
 
         let stuck_after = self.member.parts.config.handler_stuck;
         if self.streams.iter().all(|stream| stream.calls.are_all_stuck(self.member.window, stuck_after)) {
-            self.member.backlog.release_queued();
+            self.member.backlog.give_up_places();
         }
     }
 
