@@ -15,6 +15,7 @@
 mod backlog;
 mod fetcher;
 mod isolation;
+mod job;
 mod member;
 mod probe_permit;
 mod returns;

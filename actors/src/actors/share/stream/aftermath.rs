@@ -21,7 +21,8 @@ use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
 use super::{HandlerInstance, Stream};
-use crate::actors::share::backlog::{Backlog, Job, JobState, Work};
+use crate::actors::share::backlog::Backlog;
+use crate::actors::share::job::{Job, JobState, Work};
 use crate::actors::share::{Phase, StalledRecord, Stop};
 use crate::actors::stream_queue::{
     Advice, Cause, Ending, INTERRUPTED, PARTITION_STOPPED, PassedOver, Postponed,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::actors::share::StalledRecord;
-use crate::actors::share::backlog::Job;
+use crate::actors::share::job::Job;
 use crate::base::clock;
 use crate::base::sync::lock;
 use crate::data::record::Record;

@@ -15,7 +15,8 @@ use tokio::time::{Sleep, sleep};
 use super::HandlerInstance;
 use super::aftermath::FollowUp;
 use super::calls::NOT_BUSY;
-use crate::actors::share::backlog::{Backlog, Job, JobState, Work};
+use crate::actors::share::backlog::Backlog;
+use crate::actors::share::job::{Job, JobState, Work};
 use crate::actors::share::slice::Slice;
 use crate::actors::stream_queue::{
     Blame, Called as _, Cancelled, Ending, Pending, PendingOutcome, RecordCallee, RecordDriver,
