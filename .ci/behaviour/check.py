@@ -23,7 +23,14 @@ DIFFERENCES = Path(".ci/behaviour/differences.toml")
 PACKAGE = Path(".ci/behaviour/package.toml")
 RELEASED = Path("released")
 STORIES_LIBRARY = "tests/stories/src/lib.rs"
-KINDS = ("corrected result", "wording", "hidden internal", "prevents a loss", "releases conflict")
+KINDS = (
+    "corrected result",
+    "wording",
+    "hidden internal",
+    "prevents a loss",
+    "releases conflict",
+    "agreed change",
+)
 SUITE_TIMEOUT_SECONDS = 3600
 
 PASSES = "passes"

@@ -71,7 +71,7 @@ impl Keeper {
             }
             ["read", key] => self.obey(&format!("emit {key}={}", self.count(key)?))?,
             ["now"] => {
-                self.obey(&format!("emit now={}", self.state.now().duration_since(UNIX_EPOCH)?.as_secs()))?
+                self.obey(&format!("emit now={}", self.state.now().duration_since(UNIX_EPOCH)?.as_secs()))?;
             }
             ["fill", key, bytes] => self.counts.put(key, &"0".repeat(bytes.parse()?))?,
             ["insist", key, bytes] => self.counts.put(key, &"0".repeat(bytes.parse()?)).unwrap(),
