@@ -171,6 +171,23 @@ fn a_paused_or_stopped_partition_returns_nothing() {
 }
 
 #[test]
+fn transient_errors_keep_the_jobs_that_run_after_a_pause_from_being_given_up() {
+    run(async |cluster| {
+        let script = Script::on("next", Action::FailTransiently);
+        let jobs = topic().on_failure(retry(0).then(Then::Skip)).handle(script.factory());
+        let handle = after_quick_run(cluster, &[], jobs).await;
+        handle.pause([orders(0)]).await.unwrap();
+
+        sleep(secs(60)).await;
+        assert_eq!(locked(cluster), 400);
+
+        script.set("next", Action::Sleep(Duration::ZERO));
+        handle.resume([orders(0)]).await.unwrap();
+        assert!(settled(cluster).await.iter().all(|(state, _)| *state == Accepted));
+    });
+}
+
+#[test]
 fn an_explicit_limit_returns_nothing() {
     run(async |cluster| {
         let script = Script::on("next", Action::Block);

@@ -8,7 +8,7 @@
 //! only ends the fetches, because a record that stays locked would block its partition for the whole group.
 //!
 //! A quick subscription holds many records in advance. If they wait for too long, it *returns* most of them to the
-//! brokers, as its [`Demand`] decides.
+//! brokers. Its [`Demand`] decides how many, and `returns.rs` how fast.
 //!
 //! Records near their delivery limit wait apart from the others, in the [`Isolation`].
 

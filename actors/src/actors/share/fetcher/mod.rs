@@ -5,7 +5,8 @@
 //!   (`holdings.rs`).
 //! - *Supervision*: the `ShareSession` starts another after a panic. The locks end with the connection.
 //! - *Talks to*: its broker, and the backlog, from which it reserves room before each fetch. It also tells the backlog
-//!   what its probes have found, and which results the broker has confirmed.
+//!   what its probes have found, and which results the broker has confirmed. At each tick it lets the backlog end its timed
+//!   waits and return records, which works even while a handler blocks its thread.
 //!
 //! # Rules
 //! * One request is in flight. A renewal goes first, and acknowledgements go with a fetch if one is due.
