@@ -29,6 +29,7 @@ groups:
         annotations:
           summary: Another member does not claim its partitions, so nobody reads them. The log has the cause and the remedy.
       - alert: TroupeRecordsLate
+        # The first series has the topic's delay, troupe_topic_delay_seconds, subtracted already.
         # The second clause covers records without timestamps, as in Kafka 0.8 and 0.9. The third covers share groups, whose
         # members know the lag but not its age: it fires when a partition has had lag, and no accepted record, for five minutes.
         expr: |
@@ -40,7 +41,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A record has waited for over five minutes.
+          summary: A record has waited for over five minutes, beyond any delay of its topic.
       - alert: TroupeStreamNotPulled
         expr: max by (group, topic) (troupe_partition_unpulled_seconds) > 300
         labels: {severity: warning}

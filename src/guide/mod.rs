@@ -16,7 +16,7 @@
 //! | To | Read |
 //! |---|---|
 //! | Write results | [Writing to a database](self::database) · [Producing](self::producing) · [Exactly once](self::exactly_once) |
-//! | Keep state | [Durable state](self::durable_state) · [State per partition](self::state) |
+//! | Keep state | [Durable state](self::durable_state) · [Joins](self::joins) · [State per partition](self::state) |
 //! | Read a topic as a table, a job or a queue | [Reading without a group, tables and jobs](self::tables) · [Share groups](self::share_groups) |
 //! | Use a schema registry | [The schema registry](self::schema_registry) · [Protobuf](self::protobuf) · [JSON Schema](self::json_schema) · [Avro](self::avro) |
 //! | Test, secure and trace a service | [Testing](self::testing) · [Security](self::security) · [Tracing](self::tracing) |
@@ -90,6 +90,8 @@ guides! {
     guarantees: "guarantees.md",
     /// The ways to consume: closures, actors, batches, concurrency and pulled streams.
     handlers: "handlers.md",
+    /// Several topics in one actor with durable state.
+    joins: "joins.md",
     /// The formats and limits of the files that you supply.
     input_files: "input-files.md",
     /// JSON keys and values that are checked against the schemas of a registry.

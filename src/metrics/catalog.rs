@@ -189,7 +189,7 @@ catalog! {
         HANDLER_RETRIES_TOTAL: Counter "troupe_handler_retries_total" [stream]
             "Failed attempts after which the failure policy scheduled a retry";
         PARTITION_LAG_SECONDS: Gauge "troupe_partition_lag_seconds" [topic, partition]
-            "Age of the first unacknowledged record by its timestamp; 0 without lag";
+            "Age of the first unacknowledged record by its timestamp, minus any delay; 0 without lag";
         PARTITION_LAG_AGE_SECONDS: Gauge "troupe_partition_lag_age_seconds" [topic, partition]
             "Age of the end offset that the lag is computed from, not of any record; at most 10 while the \
              leader responds";
@@ -304,7 +304,9 @@ catalog! {
         TRANSACTIONS_ABORTED_TOTAL: Counter "troupe_transactions_aborted_total" []
             "Transactions that were aborted, and whose inputs were delivered again";
         PARTITION_RETRY_DUE_SECONDS: Gauge "troupe_partition_retry_due_seconds" [topic, partition]
-            "Time until the next record of a retry topic is due; absent unless it waits";
+            "Time until the next record of a retry topic or a delayed topic is due; absent unless it waits";
+        TOPIC_DELAY_SECONDS: Gauge "troupe_topic_delay_seconds" [topic]
+            "Delay of a retry topic or a delayed topic, which troupe_partition_lag_seconds does not count";
     }
 
     "occasional" {
@@ -342,7 +344,7 @@ catalog! {
         STATE_RESTORE_REMAINING_OFFSETS: Gauge "troupe_state_restore_remaining_offsets" [topic, partition]
             "Offsets of the changelog that the restore has yet to read; absent without a restore";
         STATE_TIMER_OVERDUE_SECONDS: Gauge "troupe_state_timer_overdue_seconds" [topic, partition, waits_for]
-            "Time since the oldest due timer or expiry could have fired; it waits for input, retry, resume, output or actor; \
+            "Time since the oldest due timer or expiry could have fired; it waits for source, input, retry, resume, output or actor; \
              absent if none is due";
         STATE_UNTIMED_RECORDS_TOTAL: Counter "troupe_state_untimed_records_total" [topic, partition]
             "Records that got the wall clock instead of record time, because their timestamps were missing or in the future";

@@ -60,6 +60,9 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
             to.gauge(series, &[("topic", &partition.topic), ("partition", &number)], age.as_secs_f64());
         }
     }
+    for (topic, delay) in &details.retry_delays {
+        to.gauge(catalog::TOPIC_DELAY_SECONDS, &[("topic", topic)], delay.as_secs_f64());
+    }
     for handler in &details.handlers {
         to.counter(catalog::HANDLER_ERRORS_TOTAL, &[("stream", &handler.stream)], handler.errors);
         to.counter(catalog::HANDLER_RETRIES_TOTAL, &[("stream", &handler.stream)], handler.retries);

@@ -44,6 +44,7 @@ pub(super) enum Section {
     Stuck,
     Retried,
     Changelog,
+    Sources,
     Letters,
     Commits,
     Listener,
@@ -67,6 +68,7 @@ impl Section {
             | Unacknowledged | OutputUnstored | OutputRejected | TotalRejected | NoProgress
             | StateRestoring | TimerFailed | FormerGroup => Self::Retried,
             ChangelogLost => Self::Changelog,
+            SourceStalled => Self::Sources,
             LetterUnstored | LetterRejected => Self::Letters,
             CommitFailed => Self::Commits,
             Listener => Self::Listener,
@@ -217,7 +219,7 @@ impl Fault {
         let times = times(self.attempts);
 
         match self.section {
-            Section::Member => cause.clone(),
+            Section::Member | Section::Sources => cause.clone(),
             Section::Unfetched => {
                 format!("{partition} has not been fetched from offset {offset} for {seconds} s: {cause}")
             }

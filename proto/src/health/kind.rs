@@ -100,4 +100,7 @@ fault_kinds! {
     /// The changelog was deleted or recreated, so the partition's durable state exists only in memory. The member still works,
     /// and so does not fail, but a restart loses that state.
     ChangelogLost = "changelog_lost",
+    /// The timers of a topic with `fed_by` wait for a source that has made no progress for 15 s. This does not make the member
+    /// fail, because the source may belong to another.
+    SourceStalled = "source_stalled",
 }

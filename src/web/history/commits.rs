@@ -50,7 +50,7 @@ impl Commits {
         let Some(at) = group.read else { return };
 
         for (topic, partitions) in &mut group.topics {
-            // the records of a retry topic are meant to wait
+            // the records of a retry topic or a delayed topic are meant to wait
             let delay = group.retry_delays.get(topic).copied().unwrap_or(0);
 
             for (number, partition) in partitions {

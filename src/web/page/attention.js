@@ -4,6 +4,7 @@
 import { showsRecordOf } from './actions.js';
 import { bottlenecksOf } from './bottlenecks.js';
 import { byId, clock, count, counted, el, fine, isSeen, keep, letter, linkTo, span, text } from './dom.js';
+import { durableWarnings } from './durable.js';
 import { now } from './live.js';
 import { readers, risksOf } from './share.js';
 
@@ -75,6 +76,7 @@ function problemsOf(view) {
     ...ofPartitions(view),
     ...ofFaults(view),
     ...ofMembers(view),
+    ...ofDurableState(view),
     ...bottlenecksOf(view),
     ...ofGivenUpRecords(view),
     ...ofGroup(view),
@@ -96,7 +98,7 @@ function reassurance({ group, members, partitions }) {
   const isGroupKnown = group.has('read') || group.has('groupless');
 
   if (isGroupKnown && unseenMembers === 0 && unknown === 0) {
-    const active = partitions.some(of => of.it.has('due')) ? 'active or waiting for a retry' : 'active';
+    const active = partitions.some(of => of.it.has('due')) ? 'active or delayed' : 'active';
     return { is: 'good', key: 'all', words: `No problems: all partitions are ${active}, no handler is stuck, and all sessions are connected.` };
   }
 
@@ -224,6 +226,16 @@ function ofFaults(view) {
     }
   }
   return [...byKind.values()].flatMap(entries => summarised(entries, 'Many faults are of one kind'));
+}
+
+/**
+ * Each warning about durable state once, with a link to a partition that has it.
+ * @param {View} view
+ * @returns {Entry[]}
+ */
+function ofDurableState(view) {
+  const entries = view.partitions.flatMap(of => durableWarnings(of.topic, of.it).map(warning => ({ ...warning, to: linkTo(of) })));
+  return [...new Map(entries.map(entry => [entry.key, entry])).values()];
 }
 
 /**

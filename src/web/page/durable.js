@@ -1,5 +1,5 @@
 // @ts-check
-// What the details of a partition show of its durable state.
+// What the page shows of a partition's durable state.
 
 import { bytes, count, span } from './dom.js';
 
@@ -14,6 +14,37 @@ const WAITS = {
   output: 'earlier output to be stored',
   actor: 'the actor',
 };
+
+/** For how many seconds a timer may wait for a source before that needs attention. */
+const LONG_WAIT = 15;
+
+/**
+ * What needs attention about a partition's durable state, although its member is healthy. Warnings with one key are the same.
+ * @param {string} topic
+ * @param {Map<string, any>} partition
+ * @returns {{is: 'bad' | 'warn', key: string, words: string}[]}
+ */
+export function durableWarnings(topic, partition) {
+  /** @type {ReturnType<typeof durableWarnings>} */
+  const warnings = [];
+  const durable = partition.get('durable');
+  if (!durable) return warnings;
+
+  if (durable.get('changelog_lost')) {
+    warnings.push({ is: 'bad', key: `changelog ${topic}`, words: `The changelog of ${topic} was deleted or recreated, so a restart loses its state` });
+  }
+
+  const share = durable.get('member_bytes') / durable.get('max_bytes');
+  if (durable.get('max_bytes') > 0 && share > NEARLY_FULL) {
+    const words = `The durable state of ${topic} takes ${Math.floor(100 * share)}% of a member's limit; raise Changelog::max_bytes, or add members`;
+    warnings.push({ is: 'warn', key: `full ${topic}`, words });
+  }
+
+  if (durable.has('source') && durable.get('overdue') >= LONG_WAIT) {
+    warnings.push({ is: 'warn', key: `source ${topic}`, words: `The timers of ${topic} wait for ${durable.get('source')}` });
+  }
+  return warnings;
+}
 
 /**
  * The rows of title, value and mark.
@@ -31,7 +62,7 @@ export function durableFacts(durable) {
 
   if (durable.has('remaining')) rows.push(['Restore', `${count(durable.get('remaining'))} offsets left`]);
   if (durable.has('timer')) {
-    const wait = WAITS[durable.get('waits_for')] ?? durable.get('waits_for');
+    const wait = durable.get('source') ?? WAITS[durable.get('waits_for')] ?? durable.get('waits_for');
     rows.push(['Due timer', `${durable.get('timer')} has waited ${span(durable.get('overdue') * 1000)} for ${wait}`, 'warn']);
   }
 

@@ -122,7 +122,7 @@ function lagTile(group, partitions) {
   const unowned = sum(known.filter(it => !it.has('member') && !it.has('share')), 'lag');
   const bound = sum(elsewhere, 'lag') ? '≤ ' : '';
   const behind = Math.max(0, ...here.map(it => it.get('behind') ?? 0));
-  // records that wait for a retry are expected to pile up
+  // records that wait for a retry or a delay are expected to pile up
   const isDue = it => !it.has('due');
   const delayed = sum(here.filter(it => !isDue(it)), 'lag');
   const whole = sum(known.filter(isDue), 'trend');
@@ -133,7 +133,7 @@ function lagTile(group, partitions) {
     ofPeers.length && `${short(sum(ofPeers, 'lag'))} on peers, ${ageOf(ofPeers)}`,
     elsewhere.length && `${bound}${short(sum(elsewhere, 'lag'))} elsewhere, ${ageOf(elsewhere)}`,
     behind > 0 && `oldest record here: ${span(behind * 1000)}`,
-    delayed && `${short(delayed)} waiting for a retry`,
+    delayed && `${short(delayed)} waiting for a retry or a delay`,
     unowned && `${short(unowned)} unowned`,
     known.length < partitions.length && `unknown for ${count(partitions.length - known.length)} of ${count(partitions.length)}`,
   ]);

@@ -217,7 +217,7 @@ function facts(it) {
   const thread = it.get('thread');
   if (thread) all.push(['Thread', thread.startsWith(`${member}-`) ? thread.slice(member.length + 1) : thread]);
   if (it.has('since')) all.push(['Since', `${clock(it.get('since'))}, for ${span(now() - it.get('since'))}`]);
-  if (it.has('due')) all.push(['State', `delayed: waiting for a retry that is due in ${span(it.get('due') - now())}`]);
+  if (it.has('due')) all.push(['State', `delayed: its next record is due in ${span(it.get('due') - now())}`]);
   else if (state === 'unknown') all.push(['State', 'unknown: it is read in a process that this page cannot see']);
   else all.push(['State', state || 'active', state ? 'bad' : '']);
   if (state && !['unknown', 'standstill'].includes(state) && share?.has('reporter')) all.push(['In member', share.get('reporter'), '', view.marks.get(share.get('reporter'))]);

@@ -27,6 +27,9 @@ pub(in crate::web) struct Durable {
     overdue: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     waits_for: Option<String>,
+    /// The partition of a source for which it waits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source: Option<String>,
     /// The records that got the wall clock instead of record time.
     untimed: u64,
     /// The state exists only in memory.
@@ -48,6 +51,7 @@ impl Durable {
             timer: timer.map(title_of),
             overdue: timer.map(|timer| timer.overdue.as_secs()),
             waits_for: timer.map(|timer| timer.waits_for.as_str().to_owned()),
+            source: timer.and_then(|timer| timer.source.as_deref()).map(shown),
             untimed: state.untimed_records,
             changelog_lost: state.is_changelog_lost,
         }

@@ -77,7 +77,7 @@ pub(super) struct Group {
     /// The peers' dashboards by name; absent without `with_peers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) peers: Option<BTreeMap<String, other_processes::Peer>>,
-    /// The delay of each retry topic in milliseconds.
+    /// The delay of each retry topic and delayed topic in milliseconds.
     #[serde(skip)]
     pub(super) retry_delays: BTreeMap<String, i64>,
     /// `group` is the id of a member without a group.

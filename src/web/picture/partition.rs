@@ -131,7 +131,7 @@ pub(in crate::web) enum LagCause {
 pub(in crate::web) enum State {
     #[default]
     Active,
-    /// Its next record is a retry that is not due.
+    /// Its next record is not due.
     Delayed,
     Rebalancing,
     Unowned,
@@ -223,7 +223,7 @@ pub(super) fn add_deliveries(topics: &mut Topics, status: &StatusSnapshot, detai
     }
 }
 
-/// Marks the partitions whose next retry is not due, unless they have another state.
+/// Marks the partitions whose next record is not due, unless they have another state.
 pub(super) fn add_delays(topics: &mut Topics, details: &[Status], taken_ms: i64) {
     for (key, left) in details.iter().flat_map(|member| &member.delayed) {
         let partition = topics.get_mut(&*key.topic).and_then(|all| all.get_mut(&key.partition));

@@ -55,6 +55,9 @@ pub(in crate::web) fn problems(observation: &Observation) -> Problems {
             let Some(key) = &fault.partition else { continue };
             note(format!("{} {}, changelog", key.topic, key.partition), &fault.cause, true);
         }
+        for fault in faults.iter().filter(|fault| fault.kind == FaultKind::SourceStalled) {
+            note("timers".into(), &fault.cause, true);
+        }
         for actor in its.iter().flat_map(|details| &details.actor_metrics) {
             let panic = actor.last_panic.as_ref().map(|panic| format!("panicked: {}", panic.message));
             note(format!("actor {}", actor.name), &panic.unwrap_or_default(), false);

@@ -377,3 +377,37 @@ fn the_advised_copy_of_a_grown_input_reunites_each_key_in_its_order() {
         );
     });
 }
+
+#[test]
+fn a_changelog_that_is_deleted_under_traffic_is_reported_as_lost() {
+    run_with_state(async |cluster| {
+        let member = keeper(cluster, "a").await;
+        commit(cluster, &["add a"]).await;
+
+        cluster.brokers().delete_topic(CHANGELOG);
+        produce(cluster, &["add a"]);
+
+        let why = fault_with(&member, "was deleted").await;
+        assert_mentions(&why, &["to rebuild the state"]);
+        assert!(state_status(&member, 0).await.unwrap().is_changelog_lost);
+    });
+}
+
+#[test]
+fn the_growth_of_the_input_is_no_crash_of_a_handler() {
+    run_with_state(async |cluster| {
+        let (log, _guard) = Log::begin();
+        create_topics(cluster, 2);
+        let member = keeper(cluster, "a").await;
+        commit(cluster, &["add a"]).await;
+
+        create_topics(cluster, 3);
+        sleep(secs(25)).await;
+        assert_kinds(&member, &[FaultKind::StateUnusable]).await;
+
+        member.resume_topic("orders").await.unwrap();
+        sleep(secs(3)).await;
+        assert!(member.health().await.is_ready());
+        assert_eq!(log.count("restarting the handler"), 0);
+    });
+}

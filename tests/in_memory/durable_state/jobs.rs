@@ -113,3 +113,48 @@ fn a_failing_timer_that_became_due_after_the_start_does_not_block_a_job() {
         assert_eq!(committed(cluster, 0), Some(2));
     });
 }
+
+#[test]
+fn the_rerun_of_one_static_member_commits_the_timers_of_a_dead_one() {
+    run_with_state(async |cluster| {
+        create_topics(cluster, 2);
+        let member = async |id| {
+            let properties = [ON, ("group.instance.id", id), ("session.timeout.ms", "30000")];
+            builder(cluster, id, &properties).subscription(keeping()).start().await.unwrap()
+        };
+
+        let members = [member("a").await, member("b").await];
+        settled(cluster, 2).await;
+        (0..2).for_each(|partition| produce_to(cluster, partition, &["wake overdue 3"]));
+        commit(cluster, &[]).await;
+
+        for member in &members {
+            cluster.kill(member).await;
+        }
+        sleep(secs(5)).await;
+
+        // The return of a static member causes no rebalance.
+        member("a").await.run_to_end().await.unwrap();
+        assert_eq!(output(cluster).len(), 2);
+    });
+}
+
+#[test]
+fn a_job_that_waits_for_an_operator_outlasts_a_missing_changelog() {
+    for (patience, is_finished) in [(None, false), (Some(secs(10)), false), (Some(secs(60)), true)] {
+        run_in(Group::Cooperative, async |cluster| {
+            produce(cluster, &["add a"]);
+            let job = keeper(cluster, "a").await.job();
+            let job = if let Some(limit) = patience { job.wait_for_operator(limit) } else { job };
+
+            let create_late = async {
+                sleep(secs(12)).await;
+                create_topics(cluster, 1);
+            };
+            let (result, ()) = tokio::join!(job.run(), create_late);
+
+            assert_eq!(result.is_ok(), is_finished, "{patience:?}: {result:?}");
+            assert!(matches!(result, Ok(_) | Err(CatchUpError::Stopped { .. })), "{result:?}");
+        });
+    }
+}

@@ -96,6 +96,10 @@ impl Keeper {
         if key.starts_with("loud") {
             self.obey("shout 5000")?;
         }
+        if key.starts_with("blocking") {
+            // The first poll moves the clock, and no other task runs meanwhile.
+            futures_util::FutureExt::now_or_never(tokio::time::advance(millis(10)));
+        }
         if key.starts_with("clock") {
             self.obey("now")?;
         }

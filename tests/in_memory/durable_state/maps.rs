@@ -120,6 +120,14 @@ fn typed_maps_are_scanned_in_the_order_of_their_keys_after_a_restore() {
 
         let letters = state.map::<String, DeadLetter>("nn", Protobuf::new())?;
         assert_eq!(Vec::from_iter(letters.scan("b/").map(|entry| entry.unwrap().1.reason)), ["b/1", "b/2"]);
+
+        let views = state.map::<(String, u64), u32>("views", Json::new())?;
+        for page in ["page", "page1", "page10"] {
+            views.put(&(page.to_owned(), 7), &1)?;
+        }
+        assert_eq!(Vec::from_iter(views.scan("page1").map(|entry| entry.unwrap().0.0)), ["page1"]);
+        assert_eq!(views.scan("").count(), 3);
+
         assert!(matches!(state.map::<u32, u32>("", Json::new()), Err(StateError::InvalidName(0))));
         Ok(())
     }

@@ -3,6 +3,7 @@
 mod changelogs;
 mod combinations;
 mod jobs;
+mod joins;
 mod keeper;
 mod maps;
 mod memory;

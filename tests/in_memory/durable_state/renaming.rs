@@ -77,3 +77,75 @@ fn without_permission_to_describe_the_former_group_the_member_warns_and_continue
     });
     assert_mentions(&log.warnings().concat(), &["its former group may still own it"]);
 }
+
+#[test]
+fn the_new_name_waits_through_a_cooperative_rebalance_of_the_former() {
+    run_with_state(async |cluster| {
+        create_topics(cluster, 2);
+        let slow = || Style::Async.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default());
+        let old = async || {
+            let config = cluster.config("old").exactly_once(true).build().unwrap();
+            cluster.builder(config).subscription(slow()).start().await.unwrap()
+        };
+
+        let _first = old().await;
+        commit_in_old_group(cluster, "add a").await;
+        let new = start(cluster, &[ON, FORMER], slow()).await;
+
+        // Between the two rounds, the group is stable and the moving partition is in no assignment.
+        (0..2).for_each(|partition| produce_to(cluster, partition, &["sleep 9000; emit once"]));
+        let _second = old().await;
+        sleep(secs(40)).await;
+
+        assert_eq!(output(cluster), ["once", "once"]);
+        assert!(new.status().await.unwrap().states.values().all(|state| state.is_restoring));
+    });
+}
+
+#[test]
+fn a_former_member_that_returns_while_the_factory_runs_is_waited_for_again() {
+    for leaves_again in [false, true] {
+        run_with_state(async |cluster| {
+            create_topics(cluster, 2);
+            let old = old_member(cluster).await;
+            commit_in_old_group(cluster, "add a").await;
+            old.shutdown().await;
+
+            let slow_factory = topic().handle_state(Changelog::topic(CHANGELOG), async |state| {
+                sleep(secs(12)).await;
+                Keeper::new(state, &Switch::default())
+            });
+            let new = start(cluster, &[ON, FORMER], slow_factory).await;
+            sleep(secs(2)).await;
+
+            let returned = old_member(cluster).await;
+            commit_in_old_group(cluster, "add a; emit once").await;
+            sleep(secs(if leaves_again { 0 } else { 20 })).await;
+            returned.shutdown().await;
+
+            sleep(secs(40)).await;
+            assert_eq!([counts(&new, 0).await, counts(&new, 1).await], ["a=2", "a=2"]);
+            assert_eq!(output(cluster), ["once", "once"]);
+        });
+    }
+}
+
+#[test]
+fn the_new_name_continues_after_what_the_former_has_given_up() {
+    run_with_state(async |cluster| {
+        let skipping = topic().on_failure(retry(0).then(Then::Skip));
+        let skipping = Style::Sync.subscribe(skipping, Changelog::topic(CHANGELOG), &Switch::default());
+        let config = cluster.config("old").exactly_once(true).build().unwrap();
+        let old = cluster.builder(config).subscription(skipping).start().await.unwrap();
+
+        for input in ["add a", "flaky"] {
+            produce(cluster, &[input]);
+            cluster.group("old").until_committed("orders").await;
+        }
+        old.shutdown().await;
+
+        let new = start(cluster, &[ON, FORMER], keeping()).await;
+        commit(cluster, &["add a"]).await;
+        assert_eq!(counts(&new, 0).await, "a=2");
+    });
+}

@@ -313,3 +313,21 @@ fn a_leader_that_does_not_list_its_offsets_delays_only_the_timers_of_its_partiti
         },
     );
 }
+
+#[test]
+fn many_slow_timers_do_not_keep_the_other_partitions_of_their_stream_waiting() {
+    run_with_state(async |cluster| {
+        create_topics(cluster, 2);
+        let _member = keeper(cluster, "a").await;
+        let timers = Vec::from_iter((0..600).map(|number| format!("wake blocking-{number} 5"))).join("; ");
+        commit(cluster, &[&timers]).await;
+
+        until_promptly("the first timers", || !output(cluster).is_empty()).await;
+        let fired = output(cluster).len();
+        produce_to(cluster, 1, &["emit other"]);
+
+        until("all output", || output(cluster).len() == 601).await;
+        let position = output(cluster).iter().position(|line| line == "other").unwrap();
+        assert!(position < 300, "{fired} timers had fired, and the record came after {position}");
+    });
+}

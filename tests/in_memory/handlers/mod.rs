@@ -3,6 +3,7 @@
 mod batches;
 mod co_partitioned;
 mod decoders;
+mod delays;
 mod fairness;
 mod functions;
 mod in_flight;

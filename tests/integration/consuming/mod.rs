@@ -1,5 +1,6 @@
 //! The application's side: handlers, streams, subscriptions, listeners and shutdown.
 
+mod delays;
 mod filters;
 mod handlers;
 mod kinds;

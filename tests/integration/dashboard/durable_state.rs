@@ -75,6 +75,7 @@ async fn the_page_shows_the_size_of_the_state_and_asks_before_records_count_twic
     click(&browser, "#held [data-action=resume]").await;
     browser.client.accept_alert().await.unwrap();
     browser.until_text("#tiles", &["healthy"]).await;
+    browser.until_text("#attention", &["takes 91% of a member's limit"]).await;
 
     click(&browser, ".cell").await;
     browser.until_text("#detail", &["10 entries", "91%"]).await;

@@ -3,6 +3,7 @@
 //! `cargo test --workspace` builds the examples. Before `cargo one`, run `cargo build --workspace --examples`.
 
 mod carts;
+mod checkout;
 mod databases;
 mod debezium;
 mod enrich;

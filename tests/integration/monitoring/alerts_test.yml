@@ -36,7 +36,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: g, topic: t}
             exp_annotations:
-              summary: A record has waited for over five minutes.
+              summary: "A record has waited for over five minutes, beyond any delay of its topic."
   - interval: 1m
     input_series:
       - series: 'troupe_handler_errors_total{group="g",consumer_id="a"}'
@@ -145,10 +145,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: g, topic: t}
             exp_annotations:
-              summary: A record has waited for over five minutes.
+              summary: "A record has waited for over five minutes, beyond any delay of its topic."
           - exp_labels: {severity: warning, group: q, topic: t}
             exp_annotations:
-              summary: A record has waited for over five minutes.
+              summary: "A record has waited for over five minutes, beyond any delay of its topic."
   # a reset at the start precedes the first scrape
   - interval: 1m
     input_series:

@@ -1,5 +1,6 @@
 //! Fetch settings, derived from the validated configuration.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,8 +45,10 @@ pub struct FetchSettings {
     pub isolation: IsolationLevel,
     /// The actor that checks for deleted or recreated topics when partitions fail. Empty without `bootstrap.servers`.
     pub metadata: Slot<TopicMetadata>,
-    /// The topics that are always reset to their earliest offset.
+    /// The retry topics, which are always read committed, and reset to their earliest offset.
     pub(crate) retry_topics: Vec<Arc<str>>,
+    /// The topics with `Subscription::fed_by`, which are reset in the same way.
+    pub(crate) fed_topics: BTreeSet<Arc<str>>,
     /// `metadata.max.age.ms` (5000): the interval at which leaders are refreshed while nothing fails.
     pub(crate) leader_max_age: Duration,
     /// `troupe.fetch.adaptive.max.bytes` (50 MiB): the size to which a response may grow for a distant broker.
@@ -80,6 +83,7 @@ impl From<&ConsumerConfig> for FetchSettings {
             isolation: config.isolation_level,
             metadata: Slot::default(),
             retry_topics: Vec::new(),
+            fed_topics: BTreeSet::new(),
             leader_max_age: config.metadata_max_age,
             adaptive_max_bytes: bytes(config.fetch_adaptive_max_bytes),
             adaptive_connection: config.fetch_adaptive_connection,

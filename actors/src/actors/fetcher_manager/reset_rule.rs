@@ -1,6 +1,7 @@
 //! Chooses a partition's reset policy, and converts it to a ListOffsets timestamp.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::config::OffsetReset;
@@ -36,9 +37,17 @@ pub(super) fn reset_rule(settings: &FetchSettings, appeared: bool, doubt: Doubt)
 }
 
 impl ResetRule {
-    /// Every record in a retry topic is the group's own unfinished work, so none may be skipped.
-    pub(super) const RETRY_TOPIC: Self =
-        Self { reset: OffsetReset::Smallest, why: "no valid offset in a retry topic: reset" };
+    /// The rule of a retry topic or a fed topic. Their records are the group's own unfinished work, so none may be skipped.
+    pub(super) fn of_unfinished_work(settings: &FetchSettings, topic: &Arc<str>) -> Option<Self> {
+        let why = if settings.retry_topics.contains(topic) {
+            "no valid offset in a retry topic: reset"
+        } else if settings.fed_topics.contains(topic) {
+            "no valid offset in a fed topic: reset"
+        } else {
+            return None;
+        };
+        Some(Self { reset: OffsetReset::Smallest, why })
+    }
 
     /// Returns the ListOffsets timestamp as of `now`, or `None` if the policy forbids a reset.
     pub(super) fn time(&self, now: Duration) -> Option<i64> {

@@ -44,6 +44,8 @@ pub(crate) struct GroupSessionParts {
     pub membership: Arc<Membership>,
     /// Whether the lease needs accepted commits as well as heartbeats.
     pub needs_commits: bool,
+    /// The topics with `Subscription::fed_by`. Each member should get its part of their state.
+    pub fed_topics: crate::clients::brokers::Topics,
     pub events: Inbox<MembershipEvent>,
     pub guard: ExitGuard,
 }

@@ -30,7 +30,7 @@ pub(super) fn machine(parts: &GroupSessionParts) -> MembershipMachine {
         member_id = new_member_id().into();
     }
 
-    MembershipMachine::new(settings, member_id)
+    MembershipMachine::new(settings, member_id).spreading(parts.fed_topics.clone())
 }
 
 /// A member id for KIP-848 or a share group. It ignores `consumer.id`, because two processes with one id would read the

@@ -43,6 +43,7 @@ impl Member {
             lease: Arc::clone(&self.lease),
             membership: Arc::clone(&self.membership),
             needs_commits: false,
+            fed_topics: Default::default(),
             events: Arc::new(move |event| {
                 if let MembershipEvent::Granted { session: epoch, grant } = &event {
                     session.do_send(Revoked { session: *epoch, grant: grant.number });

@@ -28,6 +28,10 @@ pub(crate) struct Handling {
     pub(crate) has_policy: bool,
     /// The number of the retry topic that the stream reads, or 0 for the subscribed topic.
     pub(crate) stage: usize,
+    /// How old a record of the subscribed topics must be before it is delivered.
+    pub(crate) delay: Option<Duration>,
+    /// The topics whose handlers forward records to the subscribed topic, if the application has declared that.
+    pub(crate) sources: Option<Arc<[Arc<str>]>>,
     /// The time limit of one call.
     pub(crate) timeout: Option<Duration>,
     /// Dropping a call's future would not end the call, so `timeout` cannot apply.
@@ -149,10 +153,15 @@ impl Handling {
         ))
     }
 
-    /// The delay of the retry topic that the stream reads.
+    /// The delay of the topics that the stream reads, be they subscribed or a retry topic.
     pub(crate) fn delay(&self) -> Option<Duration> {
-        let index = self.stage.checked_sub(1)?;
+        let Some(index) = self.stage.checked_sub(1) else { return self.delay };
         let (_topic, delay) = self.on_failure.stages().get(index)?;
         Some(*delay)
+    }
+
+    /// Like [`delay`](Self::delay), but `None` in a retry topic.
+    pub(crate) fn subscribed_delay(&self) -> Option<Duration> {
+        self.delay.filter(|_| self.stage == 0)
     }
 }

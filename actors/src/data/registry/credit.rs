@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::*};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use actix::{Message, Recipient};
 use kafka_troupe_proto::FailurePolicy;
@@ -61,6 +62,8 @@ pub struct Credit {
     pub(crate) hazards: Arc<Hazards>,
     /// The changelog of those actors, if they have durable state.
     pub(crate) changelog: Option<Arc<str>>,
+    /// How old a record must be before the stream delivers it.
+    pub(crate) delay: Option<Duration>,
     /// The policy of the stream's handler, which the writer applies to totals.
     pub(crate) failure_policy: FailurePolicy,
     /// The stream's handler is an actor of the application, which has ended.
@@ -103,6 +106,7 @@ impl Credit {
             declaration: Declaration::None,
             hazards: Arc::default(),
             changelog: None,
+            delay: None,
             failure_policy: FailurePolicy::default(),
             has_lost_actor: AtomicBool::new(false),
             unit_limit: UnitLimit::default(),

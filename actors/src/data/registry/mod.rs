@@ -37,11 +37,11 @@ pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
 #[cfg(feature = "state")]
-pub(crate) use partition::state::{CommittedTimers, FailingTimer, NextTimer};
+pub(crate) use partition::state::{AwaitedSource, CommittedTimers, FailingTimer, NextTimer};
 pub(crate) use partition::state::{LONGEST_STANDSTILL, StateReport, describe_lost_changelog};
 pub(crate) use partition::{
-    ActorStep, Binding, BlockingInput, DecoderWait, Delayed, DeliveryGate, GiveUpCounts, GiveUpLimit,
-    HaltCause, KnownEnd, LetterNote, ListenerAnswer, ListenerStart, Outbox, OutputReport, ReadEpoch,
+    ActorStep, Binding, BlockingInput, DecoderWait, Delayed, DeliveryGate, DueWait, GiveUpCounts,
+    GiveUpLimit, HaltCause, LetterNote, ListenerAnswer, ListenerStart, Outbox, OutputReport, ReadEpoch,
     Rejection, Retried, TakenOutput, Unanswered,
 };
 pub use partition::{

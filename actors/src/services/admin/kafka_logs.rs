@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
-use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
+use kafka_troupe_proto::kafka::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use kafka_troupe_proto::{Compression, TopicPartition};
@@ -90,12 +90,22 @@ impl KafkaAdmin {
         topic: &str,
         keys: [&'static str; N],
     ) -> Result<[Option<String>; N], AdminError> {
-        let request = describe(topic, &keys);
+        let response = self.describe_settings(topic, &keys).await?;
+        Ok(keys.map(|key| response.value(key).map(str::to_owned)))
+    }
+
+    /// Requests settings of a topic. The response has an error if the topic is missing or the ACL DescribeConfigs is.
+    pub(crate) async fn describe_settings(
+        &self,
+        topic: &str,
+        keys: &[&'static str],
+    ) -> Result<DescribeConfigsResponse, AdminError> {
+        let request = describe(topic, keys);
         self.retry(keys.join(", "), async || {
             let request = &request;
             let request = |mut connection: Connection| async move { connection.call(request).await };
             let (_, response) = self.client.ask_any(self.client.candidates(), request).await?;
-            Ok(keys.map(|key| response.value(key).map(str::to_owned)))
+            Ok(response)
         })
         .await
     }

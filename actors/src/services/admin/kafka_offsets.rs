@@ -57,6 +57,24 @@ impl KafkaAdmin {
         self.retry_for_group(what, group, || self.fetch_stored(group, None)).await
     }
 
+    /// Like [`stored`](Self::stored) for a caller that asks often: this reuses a connection to a known coordinator.
+    #[cfg(feature = "state")]
+    pub(crate) async fn stored_at(
+        &self,
+        coordinator: &crate::clients::brokers::BrokerAddress,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, Committed>, AdminError> {
+        let request = &OffsetFetchRequest { group: group.into(), topics: None };
+        let fetch = async || {
+            let response =
+                self.client.ask(coordinator, async |mut connection| connection.call(request).await).await?;
+            let is_listing = true;
+            found(group, is_listing, response)
+        };
+
+        self.retry_for_group(format!("offsets of group {group:?} in kafka"), group, fetch).await
+    }
+
     async fn fetch_committed(
         &self,
         group: &str,

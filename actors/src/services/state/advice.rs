@@ -8,12 +8,18 @@ use kafka_troupe_proto::state::Finding;
 pub(super) enum Problem {
     /// The changelog does not exist.
     Missing,
+    /// The changelog was deleted while the member had its state.
+    Deleted,
     /// The changelog has only this many partitions.
     TooFewPartitions(usize),
     /// The brokers do not report the changelog's settings.
     UnknownPolicy,
     /// The changelog has this `cleanup.policy`.
     WrongPolicy(String),
+    /// The brokers do not report the settings of the input, which is a fed topic.
+    UnknownInputPolicy,
+    /// The input is a fed topic, and is compacted.
+    CompactedInput,
     /// A record of the changelog cannot be read, for this reason.
     Unreadable(String),
     /// The state has at least this many bytes, for which the member's limit leaves no room.
@@ -24,9 +30,9 @@ pub(super) enum Problem {
 }
 
 impl Problem {
-    /// Whether the problem lies in the topic's settings, which are cheap to check again.
+    /// Whether the problem lies in a topic's settings, which are cheap to check again.
     pub(super) fn is_of_topic(&self) -> bool {
-        matches!(self, Self::Missing | Self::TooFewPartitions(_) | Self::UnknownPolicy | Self::WrongPolicy(_))
+        !matches!(self, Self::Unreadable(_) | Self::TooLarge { .. } | Self::Judged(_))
     }
 }
 
@@ -48,11 +54,16 @@ impl Place<'_> {
         let Self { changelog, input_partitions, max_bytes, .. } = self;
         let server = quoted(self.server);
         let topic = format!("--bootstrap-server {server} --topic {changelog}");
+        let input = &self.input.topic;
 
         match problem {
             Problem::Missing => format!(
                 "changelog {changelog} does not exist; create it with `troupe topics create {topic} --partitions \
                  {input_partitions} --config cleanup.policy=compact`"
+            ),
+            Problem::Deleted => format!(
+                "changelog {changelog} was deleted, and a new one would lack the state; {}",
+                self.rebuild()
             ),
             Problem::TooFewPartitions(count) => format!(
                 "changelog {changelog} has {count} partitions, and its input has {input_partitions}; grow it with \
@@ -66,6 +77,15 @@ impl Place<'_> {
                 "changelog {changelog} has cleanup.policy={policy}, so retention would delete state; correct that with \
                  `kafka-configs.sh {topic} --alter --add-config cleanup.policy=compact`"
             ),
+            Problem::UnknownInputPolicy => format!(
+                "the brokers do not report the cleanup.policy of {input}, which must not be compacted; allow that with \
+                 `kafka-acls.sh --bootstrap-server {server} --topic {input} --add --operation DescribeConfigs \
+                 --allow-principal User:NAME`"
+            ),
+            Problem::CompactedInput => format!(
+                "{input} is compacted, so a forwarded record can replace an earlier one with its key; correct that with \
+                 `kafka-configs.sh --bootstrap-server {server} --topic {input} --alter --add-config cleanup.policy=delete`"
+            ),
             Problem::Unreadable(why) => format!(
                 "changelog {changelog} cannot be read: {why}; pass the right topic to Changelog::topic, or run the release that \
                  wrote it; `troupe changelog {topic}` prints it"
@@ -78,23 +98,34 @@ impl Place<'_> {
         }
     }
 
+    fn servers(&self) -> String {
+        format!("--bootstrap-server {}", quoted(self.server))
+    }
+
+    /// The beginning of the command that resets the group's offsets.
+    fn reset(&self) -> String {
+        format!("troupe groups reset {} --group {}", self.servers(), quoted(self.group))
+    }
+
+    fn rebuild(&self) -> String {
+        let command = format!("{} --topic {} --to-earliest --execute", self.reset(), self.input.topic);
+        format!("to rebuild the state, stop the group, run `{command}`, and name a new changelog")
+    }
+
     fn explain_finding(&self, finding: &Finding) -> String {
         let Self { input, input_partitions, changelog, .. } = self;
         let TopicPartition { topic, partition, .. } = input;
 
-        let servers = format!("--bootstrap-server {}", quoted(self.server));
-        let reset = format!("troupe groups reset {servers} --group {}", quoted(self.group));
-        let rebuild = format!(
-            "to rebuild the state, stop the group, run `{reset} --topic {topic} --to-earliest --execute`, and name a new changelog"
-        );
-
+        let servers = self.servers();
+        let reset = self.reset();
+        let rebuild = self.rebuild();
         let leader = self.leader.map_or_else(|| "its leader".to_owned(), |broker| format!("broker {broker}"));
 
         match finding {
             Finding::Foreign { group, topic: other_topic } => format!(
                 "changelog {changelog} belongs to group {group:?} and topic {other_topic:?}; name a changelog of its own, which \
                  `troupe topics create {servers} --topic NAME --partitions {input_partitions} --config cleanup.policy=compact` \
-                 creates, or if the group was renamed, set troupe.former.group.ids"
+                 creates, or if the group was renamed, set troupe.former.group.ids; if this member has the former name, stop it"
             ),
             Finding::MissingSeals { committed, found } => format!(
                 "changelog {changelog} has lost data: the committed offset includes seal {committed}, and the changelog ends \

@@ -1,4 +1,4 @@
-//! Reads what a member must know about the changelog's topic.
+//! Reads what a member must know about the changelog's topic, and about a fed input.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::{ErrorCode, TopicId, TopicPartition};
 
+use super::advice::Problem;
 use crate::clients::brokers::{Acl, ClusterClient, Leaders, Topics};
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::tombstones::DEFAULT_RETENTION;
@@ -24,6 +25,8 @@ pub(super) struct TopicFacts {
     /// `None` without the ACL DescribeConfigs.
     pub(super) cleanup_policy: Option<String>,
     pub(super) delete_retention: Duration,
+    /// Why the input, which is a fed topic, may lose records.
+    pub(super) problem_of_input: Option<Problem>,
     max_message_bytes: Option<usize>,
     leaders: Arc<Leaders>,
 }
@@ -38,7 +41,11 @@ pub(super) struct RecordLimit {
 
 impl TopicFacts {
     /// Asks the brokers. The error says why they have not answered.
-    pub(super) async fn read(client: &ClusterClient, topic: &Arc<str>) -> Result<Self, String> {
+    pub(super) async fn read(
+        client: &ClusterClient,
+        topic: &Arc<str>,
+        fed_topic: Option<&str>,
+    ) -> Result<Self, String> {
         let leaders = client.clone().leaders(Topics::from([Arc::clone(topic)]), BTreeSet::new()).await?;
         if let Some(error) =
             leaders.refusal(topic).filter(|error| *error != ErrorCode::UnknownTopicOrPartition)
@@ -55,11 +62,17 @@ impl TopicFacts {
         let retention_ms = retention_ms.and_then(|millis| millis.parse().ok());
         let max_message_bytes = max_message_bytes.and_then(|bytes| bytes.parse().ok());
 
+        let problem_of_input = match fed_topic {
+            Some(input) => check_fed_topic(&admin, input).await?,
+            None => None,
+        };
+
         Ok(Self {
             id: leaders.topic_id(topic),
             partitions: leaders.partitions_of(topic),
             cleanup_policy,
             delete_retention: retention_ms.map_or(DEFAULT_RETENTION, Duration::from_millis),
+            problem_of_input,
             max_message_bytes,
             leaders,
         })
@@ -86,4 +99,16 @@ impl TopicFacts {
             _ => RecordLimit { bytes: of_member, setting: "troupe.output.record.max.bytes" },
         }
     }
+}
+
+/// Finds out whether the cleaner may drop a forwarded record, such as an order in favour of its payment.
+async fn check_fed_topic(admin: &KafkaAdmin, topic: &str) -> Result<Option<Problem>, String> {
+    let response =
+        admin.describe_settings(topic, &["cleanup.policy"]).await.map_err(|error| error.to_string())?;
+    if response.results.iter().any(|result| result.error != ErrorCode::None) {
+        return Ok(Some(Problem::UnknownInputPolicy));
+    }
+
+    let is_compacted = response.value("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+    Ok(is_compacted.then_some(Problem::CompactedInput))
 }

@@ -10,14 +10,14 @@ use tokio::time::Instant;
 use crate::base::shared_request::SharedRequest;
 use crate::base::sync::lock;
 use crate::clients::brokers::ClusterClient;
-use crate::services::admin::{AdminError, KafkaAdmin, KafkaGroup};
+use crate::services::admin::{AdminError, KafkaAdmin, KafkaGroup, KafkaMember};
 
 /// The least time between two descriptions of one group.
 const DESCRIBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether a former group owns a partition.
 pub(super) enum Ownership {
-    /// One of its members has the partition, or may get it in a running rebalance.
+    /// One of its members subscribes to the topic, or may do so after a running rebalance.
     Owned,
     Released,
     /// The brokers have not answered, for this reason.
@@ -56,6 +56,25 @@ impl FormerGroups {
     }
 }
 
+/// The assignments do not show this. Between the two rounds of a cooperative rebalance, the group is stable and a moving partition
+/// is in no assignment, while its old owner still commits.
 fn may_own(group: &KafkaGroup, input: &TopicPartition) -> bool {
-    group.members.iter().any(|member| !group.is_stable() || member.partitions.contains(input))
+    let reads_topic =
+        |member: &KafkaMember| member.topics.contains(&input.topic) || member.partitions.contains(input);
+    group.members.iter().any(|member| !group.is_stable() || reads_topic(member))
+}
+
+/// The offset that `group` has committed. `None` if it has none, or the brokers refuse to say.
+pub(super) async fn committed_offset(
+    client: &ClusterClient,
+    group: &str,
+    input: &TopicPartition,
+) -> Result<Option<i64>, String> {
+    let admin = KafkaAdmin::with(client.clone()).of_groups_in_kafka().asking_once();
+
+    match admin.committed(group, Some(std::slice::from_ref(input))).await {
+        Ok(offsets) => Ok(offsets.get(input).map(|committed| committed.offset)),
+        Err(AdminError::Refused { .. }) => Ok(None),
+        Err(error) => Err(error.to_string()),
+    }
 }

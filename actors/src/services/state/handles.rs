@@ -259,8 +259,15 @@ impl<K: Key, V: 'static> Map<K, V> {
     }
 
     /// Iterates over the entries whose keys begin with these bytes, in the order of the keys. `scan("")` yields all.
+    ///
+    /// If the keys are pairs that begin with text or bytes, any other prefix is a whole first part: `scan("page1")` yields
+    /// `("page1", 7)`, and not `("page10", 7)`.
     pub fn scan(&self, prefix: impl AsRef<[u8]>) -> Scan<K, V> {
-        let prefix = self.key(prefix.as_ref());
+        let mut encoded = Vec::new();
+        let is_leading = false;
+        K::encode_prefix(prefix.as_ref(), is_leading, &mut encoded);
+
+        let prefix = self.key(&encoded);
         Scan { map: self.clone(), from: Bound::Included(prefix.clone()), to: Bound::Unbounded, prefix }
     }
 

@@ -6,7 +6,7 @@
 /// -1 comes before 0. A `u32` and a `u64` with the same value are therefore different keys.
 ///
 /// Pairs are ordered by their first parts, and then by their second parts. So all windows of one customer are
-/// `windows.range((customer.clone(), 0)..=(customer, u64::MAX))`. A part may itself be a pair.
+/// `windows.scan(&customer)`, and its first ten are `windows.range((customer.clone(), 0)..(customer, 10))`. A part may itself be a pair.
 pub trait KeyBytes: Encode {}
 
 /// The type of a map's keys: `String`, `Vec<u8>`, an integer of 32, 64 or 128 bits, or a pair such as `(String, u64)`.
@@ -25,6 +25,12 @@ pub(super) mod sealed {
 
         /// Reads what `encode_leading` has written, and removes that from `bytes`.
         fn decode_leading(bytes: &mut &[u8]) -> Option<Self>;
+
+        /// Appends the bytes with which each key begins that a scan for `prefix` yields. The key `is_leading` as the first part
+        /// of a pair.
+        fn encode_prefix(prefix: &[u8], _is_leading: bool, out: &mut Vec<u8>) {
+            out.extend_from_slice(prefix);
+        }
     }
 }
 use sealed::{Decode, Encode};
@@ -74,6 +80,10 @@ impl Decode for String {
     fn decode_leading(bytes: &mut &[u8]) -> Option<Self> {
         Self::from_utf8(Vec::decode_leading(bytes)?).ok()
     }
+
+    fn encode_prefix(prefix: &[u8], is_leading: bool, out: &mut Vec<u8>) {
+        Vec::encode_prefix(prefix, is_leading, out);
+    }
 }
 
 impl Key for Vec<u8> {}
@@ -97,6 +107,15 @@ impl Decode for Vec<u8> {
                 ZERO => part.push(0),
                 _ => return None,
             }
+        }
+    }
+
+    /// A first part must match whole, or the windows of `page1` would include those of `page10`.
+    fn encode_prefix(prefix: &[u8], is_leading: bool, out: &mut Vec<u8>) {
+        if is_leading && !prefix.is_empty() {
+            encode_leading_bytes(prefix, out);
+        } else {
+            out.extend_from_slice(prefix);
         }
     }
 }
@@ -158,6 +177,11 @@ impl<A: Decode, B: Decode> Decode for (A, B) {
     fn decode_leading(bytes: &mut &[u8]) -> Option<Self> {
         let first = A::decode_leading(bytes)?;
         Some((first, B::decode_leading(bytes)?))
+    }
+
+    fn encode_prefix(prefix: &[u8], _is_leading: bool, out: &mut Vec<u8>) {
+        let is_leading = true;
+        A::encode_prefix(prefix, is_leading, out);
     }
 }
 

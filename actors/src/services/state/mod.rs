@@ -38,7 +38,7 @@ pub use codec::Codec;
 pub use error::StateError;
 pub use handles::{Map, Scan, State};
 pub use keys::{Key, KeyBytes};
-pub(crate) use restoring::restore;
+pub(crate) use restoring::Restore;
 pub(crate) use session::Session;
 pub(crate) use setup::{Member, StateSetup};
 pub use timer::Timer;

@@ -13,13 +13,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use actix::ArbiterHandle;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::state::{Claimant, Continuation, Finding, Mark, judge};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::advice::{Place, Problem};
 use super::checking::TopicFacts;
-use super::former_groups::Ownership;
+use super::former_groups::{Ownership, committed_offset};
 use super::reading::{Interruption, ReadError, Reading};
 use super::reporting::report_store;
 use super::restore_limits::PlaceInLine;
@@ -27,6 +29,7 @@ use super::session::{Session, mark_of};
 use super::setup::{Member, StateSetup};
 use super::stores::{LentStore, Owner};
 use crate::base::failure_log::{FailureLog, log_failure};
+use crate::base::tasks;
 use crate::data::lease::BootInstant;
 use crate::data::registry::{HaltReason, OwnedPartition, TopicRegistry};
 use crate::services::admin::tombstones::longest_lag;
@@ -38,24 +41,62 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a restore looks for a resume, or for the end of a commit.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns the state of a claim, however long that takes. `halts_changed` tells the stream of a stop and of its end.
-pub(crate) async fn restore(
-    setup: &Arc<StateSetup>,
-    claim: &Arc<OwnedPartition>,
-    registry: &TopicRegistry,
-    log: &FailureLog,
-    halts_changed: &dyn Fn(),
-) -> Session {
-    let member = setup.start();
-    claim.state_report().max_bytes = setup.changelog.max_bytes;
-    let store = setup.stores.borrow(claim.topic_partition.partition).await;
+/// The restore of one claim's state.
+pub(crate) struct Restore {
+    pub(crate) setup: Arc<StateSetup>,
+    pub(crate) claim: Arc<OwnedPartition>,
+    pub(crate) registry: Arc<TopicRegistry>,
+    pub(crate) log: FailureLog,
+    /// Tells the stream of a stop and of its end.
+    pub(crate) halts_changed: Box<dyn Fn() + Send>,
+}
 
-    let mut restoring =
-        Restoring { setup, member: &member, claim, registry, log, store, accepted: Vec::new(), leader: None };
-    let continuation = restoring.run(halts_changed).await;
+/// A restored store, and how its claim continues.
+struct Restored {
+    store: LentStore,
+    continuation: Continuation,
+}
 
-    let store = restoring.store;
-    Session::new(setup, member, claim.topic_partition.clone(), store, continuation)
+impl Restore {
+    /// Returns the state, however long that takes. `None` if the member's threads have ended.
+    pub(crate) async fn run(self) -> Option<Session> {
+        let setup = Arc::clone(&self.setup);
+        let member = setup.start();
+        let partition = self.claim.topic_partition.clone();
+
+        let Restored { store, continuation } = match setup.restore_thread() {
+            Some(thread) => self.run_on(thread, Arc::clone(&member)).await?,
+            None => self.run_here(&member).await,
+        };
+        Some(Session::new(&setup, member, partition, store, continuation))
+    }
+
+    /// Dropping the future cancels the restore.
+    async fn run_on(self, thread: &ArbiterHandle, member: Arc<Member>) -> Option<Restored> {
+        let (mut sender, receiver) = oneshot::channel();
+
+        tasks::spawn_in(thread, move || {
+            Box::pin(async move {
+                tokio::select! {
+                    biased;
+                    () = sender.closed() => {}
+                    restored = self.run_here(&member) => drop(sender.send(restored)),
+                }
+            })
+        });
+        receiver.await.ok()
+    }
+
+    async fn run_here(&self, member: &Member) -> Restored {
+        let Self { setup, claim, registry, log, halts_changed } = self;
+        claim.state_report().max_bytes = setup.changelog.max_bytes;
+        let store = setup.stores.borrow(claim.topic_partition.partition).await;
+
+        let mut restoring =
+            Restoring { setup, member, claim, registry, log, store, accepted: Vec::new(), leader: None };
+        let continuation = restoring.run(halts_changed).await;
+        Restored { store: restoring.store, continuation }
+    }
 }
 
 struct Restoring<'a> {
@@ -142,6 +183,7 @@ impl Restoring<'_> {
     async fn attempt(&mut self, halts_changed: &dyn Fn()) -> Result<Continuation, Interruption> {
         let facts = self.topic_facts().await;
         let input_partitions = self.input_partitions();
+        self.check_copy(&facts)?;
         check_topic(&facts, input_partitions).map_err(Interruption::Problem)?;
         self.leader = facts.leader_of(&self.changelog());
 
@@ -153,15 +195,17 @@ impl Restoring<'_> {
         }
 
         let mut was_empty = self.catch_up(&facts).await?;
+        let mut former_offset = None;
         if let Some(former_group) = self.former_group() {
             self.store.charge_or_discard();
             self.wait_for_release(&former_group).await;
+            former_offset = self.offset_of(&former_group).await;
 
             let facts = self.topic_facts().await;
             was_empty = self.catch_up(&facts).await?;
         }
 
-        let continuation =
+        let mut continuation =
             match judge(self.store.mark.as_ref(), &self.claimant(input_partitions), &self.accepted) {
                 Ok(continuation) => continuation,
                 // Only a read of the whole changelog shows whether the copy or the changelog is at fault.
@@ -173,6 +217,13 @@ impl Restoring<'_> {
                 Err(finding) => return Err(Interruption::Problem(Problem::Judged(finding))),
             };
 
+        // A record that the former group has given up has left no mark. After the input was recreated, the start is 0.
+        if let Some(start) = &mut continuation.start_at
+            && self.store.mark.as_ref().is_some_and(|mark| mark.next_offset == *start)
+        {
+            *start = former_offset.unwrap_or(0).max(*start);
+        }
+
         if !self.store.charge_if_room() {
             return Err(Interruption::Problem(Problem::TooLarge { bytes: self.store.layers.size().bytes }));
         }
@@ -180,8 +231,19 @@ impl Restoring<'_> {
         self.store.owner = Some(Owner { claim: Arc::downgrade(self.claim), input_partitions });
         self.store.committed_due = self.store.layers.first_due().map(|(due, _)| due);
         self.report();
+        self.claim.set_changelog_lost(false);
         self.claim.state_report().restore = None;
         Ok(continuation)
+    }
+
+    /// Reports if the changelog of the copy in memory is gone. Under traffic, that aborts a transaction before an actor sees it.
+    fn check_copy(&self, facts: &TopicFacts) -> Result<(), Interruption> {
+        let is_lost = self.store.mark.is_some() && facts.has_replaced(self.store.changelog_id);
+        if is_lost {
+            self.claim.set_changelog_lost(true);
+        }
+
+        if is_lost && facts.partitions == 0 { Err(Interruption::Problem(Problem::Deleted)) } else { Ok(()) }
     }
 
     fn report(&self) {
@@ -243,6 +305,17 @@ impl Restoring<'_> {
 
         if has_waited {
             self.claim.begin_restore(self.store.was_complete);
+        }
+    }
+
+    /// Asks for the committed offset of a former group until the brokers answer.
+    async fn offset_of(&self, group: &str) -> Option<i64> {
+        loop {
+            match committed_offset(&self.member.client, group, &self.claim.topic_partition).await {
+                Ok(offset) => return offset,
+                Err(why) => self.note_obstacle(why),
+            }
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -399,7 +472,7 @@ fn check_topic(facts: &TopicFacts, input_partitions: i32) -> Result<(), Problem>
         (0, _) => Err(Problem::Missing),
         (count, _) if count < input_partitions as usize => Err(Problem::TooFewPartitions(count)),
         (_, None) => Err(Problem::UnknownPolicy),
-        (_, Some("compact")) => Ok(()),
+        (_, Some("compact")) => facts.problem_of_input.clone().map_or(Ok(()), Err),
         (_, Some(policy)) => Err(Problem::WrongPolicy(policy.to_owned())),
     }
 }

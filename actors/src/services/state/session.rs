@@ -7,12 +7,14 @@ use std::time::SystemTime;
 
 use futures_util::future::LocalBoxFuture;
 use kafka_troupe_proto::group::start::TopicIdentity;
+use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use kafka_troupe_proto::progress::{Caller, Progress};
 use kafka_troupe_proto::state::{Continuation, Entry, Layers, Mark, ShortBytes, View, format};
 use kafka_troupe_proto::{Outgoing, TopicPartition};
 
 use super::checking::RecordLimit;
 use super::error::describe;
+use super::former_groups::Ownership;
 use super::record_time::RecordTime;
 use super::reporting::report_store;
 use super::setup::{Member, StateSetup};
@@ -24,6 +26,7 @@ use crate::base::failure_log::log_failure;
 use crate::data::lease::BootInstant;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 use crate::data::registry::OwnedPartition;
+use crate::services::admin::KafkaAdmin;
 
 /// The bytes of keys and values at which a seal is due. Each seal must fit a transaction.
 const SEAL_BYTES: usize = 256 << 10;
@@ -40,6 +43,7 @@ struct Shared {
     partition: TopicPartition,
     input_partitions: i32,
     record_limit: Cell<RecordLimit>,
+    is_input_compacted: Cell<bool>,
     /// `None` if calls follow the wall clock.
     record_time: Option<RecordTime>,
     continuation: Continuation,
@@ -119,6 +123,7 @@ impl Session {
             partition,
             input_partitions: owner.input_partitions,
             record_limit: Cell::new(record_limit),
+            is_input_compacted: Cell::new(false),
             record_time: setup.changelog.grace.map(RecordTime::new),
             continuation,
             store: RefCell::new(Some(store)),
@@ -150,9 +155,40 @@ impl Session {
         self.0.input_partitions
     }
 
+    /// Whether the input is a fed topic that has become compacted since the restore.
+    pub(crate) fn is_input_compacted(&self) -> bool {
+        self.0.is_input_compacted.get()
+    }
+
     /// Where the partition must start, because the group has no offset.
     pub(crate) fn start_at(&self) -> Option<i64> {
         self.0.continuation.start_at
+    }
+
+    /// Checks that the former group, if that has written the last mark, has not returned since the restore. Only this group's first
+    /// mark keeps it away, and the application's factory may have taken long.
+    pub(crate) async fn check_former_group(&self) -> Result<(), String> {
+        let Shared { setup, member, partition, store, .. } = &*self.0;
+        let restored = store.borrow().as_ref().and_then(|store| Some((store.mark.clone()?, store.position?)));
+        let Some((mark, position)) = restored.filter(|(mark, _)| mark.group != member.config.group_id) else {
+            return Ok(());
+        };
+
+        match setup.former_groups.ownership(&member.client, &mark.group, partition).await {
+            Ownership::Owned => return Err(format!("the former group {:?} has returned", mark.group)),
+            Ownership::Unknown(why) => return Err(why),
+            Ownership::Released | Ownership::Hidden(_) => {}
+        }
+
+        let changelog = TopicPartition::new(&*setup.changelog.topic, partition.partition);
+        let end = KafkaAdmin::with(member.client.clone()).offset_at(&changelog, LATEST).await?;
+        if end > position {
+            return Err(format!(
+                "the former group {:?} has written to the changelog since the restore",
+                mark.group
+            ));
+        }
+        Ok(())
     }
 
     /// Lets the actor run under `claim`, which differs from the restored one after a [start offset](Self::start_at). Returns
@@ -198,9 +234,12 @@ impl Session {
         }
 
         // Only another restore gives the next actor its start offset, without which `auto.offset.reset` would decide.
-        if let Some(mut store) = self.0.store.take()
-            && self.start_at().is_some()
-        {
+        // It also waits for a former group that has returned.
+        let Some(mut store) = self.0.store.take() else { return };
+        let is_of_former_group =
+            store.mark.as_ref().is_some_and(|mark| mark.group != self.0.member.config.group_id);
+
+        if self.start_at().is_some() || is_of_former_group {
             store.owner = None;
         }
     }
@@ -238,6 +277,7 @@ impl Session {
         let Some(facts) = self.0.setup.known_facts() else { return };
 
         self.0.record_limit.set(facts.record_limit(&self.0.member.config));
+        self.0.is_input_compacted.set(self.0.setup.is_input_compacted());
 
         let is_lost = facts.has_replaced(store.changelog_id);
         let newly_lost = claim.set_changelog_lost(is_lost);
@@ -419,10 +459,17 @@ impl Session {
         let Some(Lack::Room(_)) = self.0.lack.get() else { return None };
         let full = StateError::Full { max_bytes: self.changelog().max_bytes };
 
+        if self.0.setup.fed_topic.is_some() {
+            return Some(format!("{full}; a join needs room for its longest backlog or stopped source"));
+        }
+
         let has_overdue = self.first_due().is_some_and(|due| due <= clock::millis(clock::now()));
         if has_overdue && self.0.record_time.is_none() {
             let prevention = "with Changelog::record_time, they would make room during a backlog";
             return Some(format!("{full}; due timers and expiries wait for this record, and {prevention}"));
+        }
+        if self.0.record_time.is_some() {
+            return Some(format!("{full}; in a backlog, all partitions can have their most entries at once"));
         }
         Some(full.to_string())
     }

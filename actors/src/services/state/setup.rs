@@ -4,12 +4,14 @@ use std::fmt;
 use std::sync::{Arc, Mutex, Once, OnceLock, Weak};
 use std::time::Duration;
 
+use actix::ArbiterHandle;
 use futures_util::future::LocalBoxFuture;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use tokio::time::{Instant, sleep};
 
 use super::Changelog;
+use super::advice::Problem;
 use super::checking::TopicFacts;
 use super::former_groups::FormerGroups;
 use super::restore_limits::RestoreLimits;
@@ -40,7 +42,10 @@ pub(crate) struct Member {
 /// The durable state of one subscription.
 pub(crate) struct StateSetup {
     pub(crate) changelog: Changelog,
+    /// The input, if it has `Subscription::fed_by`.
+    pub(crate) fed_topic: Option<Arc<str>>,
     member: OnceLock<Arc<Member>>,
+    restore_thread: OnceLock<ArbiterHandle>,
     pub(super) stores: Arc<Stores>,
     pub(super) restore_limits: RestoreLimits,
     pub(super) former_groups: FormerGroups,
@@ -52,11 +57,13 @@ pub(crate) struct StateSetup {
 }
 
 impl StateSetup {
-    pub(crate) fn new(changelog: Changelog) -> Self {
+    pub(crate) fn new(changelog: Changelog, fed_topic: Option<Arc<str>>) -> Self {
         Self {
             stores: Stores::new(changelog.max_bytes),
             changelog,
+            fed_topic,
             member: OnceLock::new(),
+            restore_thread: OnceLock::new(),
             restore_limits: RestoreLimits::new(),
             former_groups: FormerGroups::default(),
             log: FailureLog::default(),
@@ -69,6 +76,18 @@ impl StateSetup {
     /// Names the member that has the subscription.
     pub(crate) fn connect(&self, member: Member) {
         self.member.get_or_init(|| Arc::new(member));
+    }
+
+    /// Moves all restores from the threads of their streams to this one.
+    ///
+    /// An allocator keeps freed memory for the thread that has allocated it. So if twelve streams each read a state and discarded
+    /// it, the process would keep all twelve, although the restores never held more than two at once.
+    pub(crate) fn set_restore_thread(&self, thread: ArbiterHandle) {
+        self.restore_thread.get_or_init(|| thread);
+    }
+
+    pub(super) fn restore_thread(&self) -> Option<&ArbiterHandle> {
+        self.restore_thread.get()
     }
 
     fn member(&self) -> &Arc<Member> {
@@ -89,7 +108,10 @@ impl StateSetup {
     /// Describes the changelog's topic as it is now. The partitions of one rebalance share the requests.
     pub(super) async fn topic_facts(&self) -> Result<Arc<TopicFacts>, String> {
         let read = async {
-            let facts = Arc::new(TopicFacts::read(&self.member().client, &self.changelog.topic).await?);
+            let facts =
+                TopicFacts::read(&self.member().client, &self.changelog.topic, self.fed_topic.as_deref());
+            let facts = Arc::new(facts.await?);
+
             *lock(&self.known_facts) = Some(Arc::clone(&facts));
             Ok(facts)
         };
@@ -99,6 +121,11 @@ impl StateSetup {
     /// Describes the changelog's topic as of the last refresh of the metadata.
     pub(super) fn known_facts(&self) -> Option<Arc<TopicFacts>> {
         lock(&self.known_facts).clone()
+    }
+
+    /// Whether the input is a fed topic that was compacted at the last refresh of the metadata.
+    pub(super) fn is_input_compacted(&self) -> bool {
+        self.known_facts().is_some_and(|facts| facts.problem_of_input == Some(Problem::CompactedInput))
     }
 }
 

@@ -162,6 +162,7 @@ impl ConsumerSystem {
             lease: Arc::clone(lease),
             membership: Arc::clone(&parts.membership),
             needs_commits: parts.commits_automatically(),
+            fed_topics: parts.fed_topics.topics(),
             events: parts.coordinator.inbox(),
             guard,
         };
@@ -285,6 +286,7 @@ impl ConsumerSystem {
         settings.cluster = Arc::clone(&parts.brokers);
         settings.metadata = parts.metadata.clone();
         settings.retry_topics = parts.writing.delays.keys().cloned().collect();
+        settings.fed_topics = parts.fed_topics.topics();
 
         let store = ResetStore::slot(parts.committer.clone());
         let arbiter = parts.fetching.clone();

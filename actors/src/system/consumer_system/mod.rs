@@ -106,6 +106,7 @@ use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 use crate::services::writer::Writer;
 use crate::system::group_view::GroupReader;
+use crate::system::subscription::fed_topics::FedTopics;
 use control::actions::Actions;
 use control::key_sampling::KeySampling;
 use life::StopGuard;
@@ -139,6 +140,7 @@ pub(crate) struct Parts {
     consumer_id: ConsumerId,
     subscription: Subscription,
     co_partitioned: Vec<CoPartitioned>,
+    fed_topics: Arc<FedTopics>,
     /// The partitions and start offsets that the application has chosen. Empty in a group.
     selection: Arc<Selection>,
     pub(crate) registry: Arc<TopicRegistry>,
@@ -208,6 +210,20 @@ impl Parts {
     /// The stream that delivers the claim's records.
     fn stream_of(&self, claim: &OwnedPartition) -> Option<&StreamHandle> {
         self.streams.of(&claim.topic_partition.topic, claim.thread.index())
+    }
+
+    /// The delay of each retry topic and delayed topic. The topics of a filter count while the member has partitions of them.
+    fn delays(&self) -> OrderedMap<Arc<str>, Duration> {
+        let mut delays = OrderedMap::new();
+
+        for (topic, _) in self.streams.named() {
+            let delay = self.streams.of(&topic, 0).and_then(|stream| stream.credit.delay);
+            delays.extend(delay.map(|delay| (topic, delay)));
+        }
+        for claim in self.registry.matching(|claim| claim.credit.delay.is_some()) {
+            delays.extend(claim.credit.delay.map(|delay| (Arc::clone(&claim.topic_partition.topic), delay)));
+        }
+        delays
     }
 
     /// A new handle to the member's cluster client.

@@ -36,10 +36,28 @@ impl<D: Decoder> Subscription<D> {
         <H as Handler<Timer>>::Result: 'static,
     {
         let handling = self.handling_with(&changelog);
-        let setup = Arc::new(StateSetup::new(changelog));
+        let fed_topic = self.topics.name().filter(|_| handling.sources.is_some()).map(Arc::from);
+        let setup = Arc::new(StateSetup::new(changelog, fed_topic));
 
         let handler = HandlerFactory::with_state(self.decoder, handling, Arc::clone(&setup), load);
         Subscribed { state: Some(setup), ..Subscribed::new(self.topics, self.streams).handled_by(handler) }
+    }
+
+    /// Declares that other subscriptions of the member forward the records of these topics, the *sources*, to this topic. That lets
+    /// one actor of [`handle_state`](Self::handle_state) join them. `kafka_troupe::guide::joins` has an example.
+    ///
+    /// A timer or an expiry then fires only after the actor has handled what was forwarded from all records that the sources held
+    /// at its time, whichever member reads them. So a payment of 11:59 still prevents a timeout at 12:00 if the group was down
+    /// until 12:05. One stopped or paused partition of a source holds up every timer.
+    ///
+    /// This topic starts at its beginning, whatever `auto.offset.reset` says, and must not be compacted. A job ends only after the
+    /// actor has handled what was forwarded.
+    ///
+    /// The start refuses any other handler than `handle_state`, [record time](Changelog::record_time) and a cycle. It also refuses
+    /// a source that the member does not subscribe to by name, or that has retry topics, a delay or `handle_partitions`.
+    pub fn fed_by(mut self, sources: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.handling.sources = Some(sources.into_iter().map(|source| Arc::from(source.into())).collect());
+        self
     }
 
     fn handling_with(&self, changelog: &Changelog) -> Handling {
@@ -49,6 +67,17 @@ impl<D: Decoder> Subscription<D> {
         if self.flush_after.is_some() {
             handling.refusal =
                 Some("durable state is written within 20 ms, and needs no flush; remove flush_after");
+        }
+        if handling.delay.is_some() {
+            handling.refusal = Some(
+                "each timer would wait for the delayed records; remove delay, and use State::wake_after",
+            );
+        }
+        if handling.sources.is_some() && changelog.grace.is_some() {
+            handling.refusal = Some(
+                "forwarded records are not in the order of their timestamps, so fed_by cannot have record time; remove \
+                 record_time, forward each timestamp in a header, and pass deadlines to State::wake_at",
+            );
         }
         handling
     }

@@ -34,6 +34,7 @@
 
 #[cfg(feature = "state")]
 mod durable_state;
+pub(crate) mod fed_topics;
 mod forward;
 mod mailing;
 mod per_partition;
@@ -157,6 +158,26 @@ impl<D: Decoder> Subscription<D> {
         self
     }
 
+    /// Delivers each record only when it is this old, by its timestamp. The records of a partition keep their order, and a batch
+    /// is due with its newest record. A waiting record holds up neither health, a rebalance, a shutdown nor other partitions.
+    ///
+    /// A record without a timestamp, as before Kafka 0.10, or dated in the future waits one delay from when its partition's owner
+    /// first saw it. The topic's `retention.ms` must be well above the delay.
+    ///
+    /// The start refuses a delay above 365 days, in a share group, with `handle_state`, in a source of `fed_by`, and with
+    /// [`pull`](Self::pull) or [`pull_with_acks`](Self::pull_with_acks).
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use kafka_troupe::{Record, Subscription};
+    /// # async fn send_welcome(_: Record) -> anyhow::Result<()> { Ok(()) }
+    /// let signups = Subscription::topic("signups").delay(Duration::from_secs(900)).handle_async(send_welcome);
+    /// ```
+    pub fn delay(mut self, age: Duration) -> Self {
+        self.handling.delay = Some(age);
+        self
+    }
+
     /// Sets how many records a stream's handler processes concurrently (default [`InFlight::one`]). This helps async
     /// handlers and actors behind a mailbox; [`InFlight`] describes the effect on ordering. `start` rejects a higher
     /// limit for batches; gathered ones have [`Gather::in_flight`].
@@ -178,9 +199,15 @@ impl<D: Decoder> Subscription<D> {
             tracing::warn!(%topics, "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use handle_async or pull_with_replies (which has no timeout)");
         }
 
+        let refusal = if handling.sources.is_some() {
+            Some(fed_topics::NEEDS_STATE)
+        } else {
+            handling.delay.map(|_| "a pulled stream has no delay; use pull_with_replies or handle_async")
+        };
+
         let decoder: Arc<dyn Decoder<Output = D::Output>> = Arc::new(decoder);
         let decoder = Some((Box::new(decoder) as _, std::any::type_name::<D::Output>()));
-        Subscribed { decoder, ..Subscribed::new(topics, streams) }
+        Subscribed { decoder, refusal, ..Subscribed::new(topics, streams) }
     }
 
     /// Like [`pull`](Self::pull), but only [`KafkaStream::ack`](crate::KafkaStream::ack) or a record's

@@ -4,11 +4,8 @@ use std::time::Duration;
 
 use kafka_troupe_proto::producer::{TOPIC_NAME_RULE, is_topic_name};
 
-use super::subscribed::{Subscribed, Topics, dead_letter_topics};
+use super::subscribed::{LONGEST_DELAY, Subscribed, Topics, dead_letter_topics};
 use crate::actors::stream_queue::{Handling, Mode};
-
-/// The longest delay that a retry topic may have.
-const LONGEST_DELAY: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Adds a subscription for each retry topic, with the streams, decoder and handler of the one that names it.
 pub(crate) fn subscribe(all: &mut Vec<Subscribed>, uses_zookeeper: bool) -> Result<(), String> {

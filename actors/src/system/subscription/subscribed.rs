@@ -4,6 +4,7 @@ use std::any::Any;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::zk::registration::Subscription;
@@ -16,6 +17,9 @@ use crate::actors::stream_queue::{ExistingActor, HandlerFactory, Handling, Mode,
 use crate::base::actor_meter::NamedMeter;
 #[cfg(feature = "state")]
 use crate::services::state::StateSetup;
+
+/// The longest delay that a subscription or a retry topic may have.
+pub(super) const LONGEST_DELAY: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// A complete [`Subscription`](crate::Subscription), which has a handler or is pulled.
 #[derive(Debug)]
@@ -30,6 +34,8 @@ pub struct Subscribed {
     pub(crate) decoder: Option<(Box<dyn Any + Send + Sync>, &'static str)>,
     /// Only `ack()` or a token acknowledges a pulled record.
     pub(crate) needs_acks: bool,
+    /// Why the start must refuse the pulled streams.
+    pub(super) refusal: Option<&'static str>,
     /// Set if the handler can serve a share group.
     #[cfg(feature = "share")]
     pub(crate) share: Option<Launch>,
@@ -46,6 +52,7 @@ impl Subscribed {
             handler: None,
             decoder: None,
             needs_acks: false,
+            refusal: None,
             #[cfg(feature = "share")]
             share: None,
             #[cfg(feature = "state")]
@@ -125,7 +132,10 @@ pub(crate) fn check(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), Stri
     }
     check_topics(all, uses_zookeeper)?;
 
-    for Subscribed { topics, streams, handler, .. } in all {
+    for Subscribed { topics, streams, handler, refusal, .. } in all {
+        if let Some(why) = refusal {
+            return Err(format!("{topics}: {why}"));
+        }
         if let Some(handler) = handler {
             check_handling(topics, handler.handling())?;
         }
@@ -144,6 +154,10 @@ pub(crate) fn check(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), Stri
 fn check_handling(topics: &Topics, handling: &Handling) -> Result<(), String> {
     if let Some(why) = handling.refusal {
         return Err(format!("{topics}: {why}"));
+    }
+
+    if handling.delay.is_some_and(|delay| delay > LONGEST_DELAY) {
+        return Err(format!("{topics}: its delay exceeds 365 days; set a shorter one"));
     }
 
     if handling.timeout.is_some_and(|limit| limit.is_zero()) {

@@ -61,6 +61,27 @@ pub fn assign(
     ids.zip(shares).collect_tree()
 }
 
+/// Like [`assign`], but cooperative-sticky divides each of the `spread` topics evenly by itself, as the others always do. Otherwise
+/// it evens out only the totals, and a further member may get no partition of such a topic.
+pub(crate) fn assign_spreading(
+    assignor: Assignor,
+    members: &[Subscriber],
+    partitions: &BTreeMap<Arc<str>, i32>,
+    spread: &BTreeSet<Arc<str>>,
+) -> BTreeMap<Arc<str>, BTreeSet<TopicPartition>> {
+    let mut others = partitions.clone();
+    let spread = spread.iter().filter(|_| assignor == Assignor::CooperativeSticky);
+    let apart = Vec::from_iter(spread.filter_map(|topic| others.remove_entry(topic)));
+
+    let mut shares = assign(assignor, members, &others);
+    for topic in apart {
+        for (member, share) in assign(assignor, members, &BTreeMap::from([topic])) {
+            shares.entry(member).or_default().extend(share);
+        }
+    }
+    shares
+}
+
 /// A topic with at least one partition and one subscriber.
 struct Topic {
     name: Arc<str>,

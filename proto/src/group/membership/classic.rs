@@ -17,7 +17,7 @@ use super::{Effect, Partitions, Request, Response, Round, TopicInfo, Topics, Tra
 use crate::TopicPartition;
 use crate::collections::CollectTree;
 use crate::config::Assignor;
-use crate::group::broker_assignor::{Subscriber, assign};
+use crate::group::broker_assignor::{Subscriber, assign_spreading};
 use crate::kafka::consumer_protocol::NO_GENERATION;
 use crate::kafka::error_code::ErrorCode;
 
@@ -271,7 +271,7 @@ impl Classic {
             if !denied.is_empty() {
                 common.out.push(Effect::Unassignable(denied));
             }
-            assignments = assign(assignor, members, &counts);
+            assignments = assign_spreading(assignor, members, &counts, &common.spread_topics);
         }
 
         watch.counts = counts;

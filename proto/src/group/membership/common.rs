@@ -66,6 +66,8 @@ pub(super) struct Common {
     pub member_id: Arc<str>,
     /// The subscription.
     pub topics: Topics,
+    /// The topics that a classic leader divides evenly, whatever else the members have.
+    pub spread_topics: Topics,
     /// What the group coordinator supports. It is read before each session, because brokers get upgraded.
     pub broker: Option<Capabilities>,
     pub session: Option<Session>,
@@ -90,6 +92,7 @@ impl Common {
             settings: Arc::new(settings),
             member_id,
             topics: Topics::new(),
+            spread_topics: Topics::new(),
             broker: None,
             session: None,
             tracks: Default::default(),

@@ -87,6 +87,12 @@ impl MembershipMachine {
         }
     }
 
+    /// Makes the machine divide each of these topics evenly among the members whenever it leads a classic group.
+    pub fn spreading(mut self, topics: Topics) -> Self {
+        self.common.spread_topics = topics;
+        self
+    }
+
     /// When the machine needs its next [`Input::Tick`].
     pub fn wake_at(&self) -> Option<u64> {
         self.common.wake_at

@@ -23,7 +23,8 @@ pub struct RecordTimes {
 }
 
 impl RecordTimes {
-    /// Learns the timestamps of `records`, which were fetched at `from` while the log ended at `end`.
+    /// Learns the timestamps of `records`, which were fetched at `from` while the log ended at `end`. The longer before `now` a
+    /// record was written, the less precisely its timestamp is kept.
     pub fn fetched(&mut self, mut records: &[u8], from: i64, end: i64, acked: i64, now: i64) {
         // the offsets from `from` on are fetched again, and may hold other records now
         let kept = self.marks.partition_point(|(end, _)| *end < from);
@@ -82,7 +83,8 @@ impl RecordTimes {
 }
 
 fn are_close(earlier: i64, time: i64, now: i64, coarseness: u64) -> bool {
-    let resolution = RESOLUTION_MS.max(now.abs_diff(time) / 50).saturating_mul(coarseness);
+    let age = now.saturating_sub(time).max(0).unsigned_abs();
+    let resolution = RESOLUTION_MS.max(age / 50).saturating_mul(coarseness);
     (earlier < 0) == (time < 0) && earlier.abs_diff(time) <= resolution
 }
 
@@ -102,22 +104,36 @@ fn timestamp(entry: &[u8], magic: i8) -> Option<i64> {
 pub struct LaterBatch {
     /// The bytes before the batch.
     pub position: usize,
+    /// An offset after those of the earlier batches, and not after the first of this one.
     pub base_offset: i64,
-    /// The highest timestamp in the batch.
+    /// The highest timestamp in the batch, or `i64::MAX` if that is unknown.
     pub timestamp: i64,
 }
 
-/// Finds the first batch of magic 2 that ends after the offset `from` and has a timestamp later than `time`.
+/// Finds the first batch that ends after the offset `from` and may have been written after `time`. That includes each batch
+/// or message without a timestamp.
 #[doc(hidden)]
 pub fn first_later(records: &[u8], from: i64, time: i64) -> Option<LaterBatch> {
     const MAX_TIMESTAMP_AT: usize = 35;
     let mut position = 0;
+    let mut earlier_end = 0;
+
     while let Ok(Shallow::Entry(entry)) = shallow(&records[position..]) {
-        let latest = int64(records, position + MAX_TIMESTAMP_AT).filter(|_| entry.magic == 2);
-        if let Some(timestamp) = latest.filter(|it| *it > time && entry.next_offset > from) {
-            return Some(LaterBatch { position, base_offset: entry.base_offset, timestamp });
+        let is_batch = entry.magic == 2;
+        let bytes = &records[position..];
+
+        // The broker gives a compressed message of Kafka 0.10 the highest timestamp of its records.
+        let stated = if is_batch { int64(bytes, MAX_TIMESTAMP_AT) } else { timestamp(bytes, entry.magic) };
+        let timestamp = stated.filter(|stated| *stated >= 0).unwrap_or(i64::MAX);
+
+        if timestamp > time && entry.next_offset > from {
+            // A compressed message has the offset of its last record, and does not show that of its first.
+            let base_offset = if is_batch { entry.base_offset } else { earlier_end };
+            return Some(LaterBatch { position, base_offset, timestamp });
         }
+
         position += entry.size;
+        earlier_end = entry.next_offset;
     }
     None
 }
@@ -170,6 +186,20 @@ mod tests {
             let mut times = RecordTimes::default();
             times.fetched(&message, 0, 1, 0, 10);
             assert_eq!(times.age(0, 1, 10), age);
+        }
+    }
+
+    #[test]
+    fn a_batch_or_a_message_without_a_timestamp_may_be_later_than_any_time() {
+        let later =
+            |records: &[u8], from| first_later(records, from, 9).map(|it| (it.base_offset, it.timestamp));
+
+        assert_eq!(later(&batches(0, [9, 10]), 0), Some((1, 10)));
+        assert_eq!(later(&batches(0, [9, -1]), 0), Some((1, i64::MAX)));
+        for (magic, timestamp) in [(0, i64::MAX), (1, 10)] {
+            let message =
+                write_messages(magic, &[NewRecord { timestamp: 10, ..NewRecord::default() }]).unwrap();
+            assert_eq!([later(&message, 0), later(&message, 1)], [Some((0, timestamp)), None]);
         }
     }
 

@@ -32,7 +32,7 @@ impl LastingLags {
         let mut before = std::mem::take(&mut self.0);
 
         for (topic, partitions) in &mut group.topics {
-            // the records of a retry topic are meant to wait
+            // the records of a retry topic or a delayed topic are meant to wait
             let delay = group.retry_delays.get(topic).copied().unwrap_or(0);
             let patience = LASTING_MS.saturating_add(delay);
 

@@ -123,6 +123,7 @@ impl Cell {
         let (mut topic, worker) = (Subscription::topic(&*self.name), seen.clone());
         match self.feature {
             "A topic filter" => topic = Subscription::matching(TopicFilter::white_list(&self.name).unwrap()),
+            "A delay" => topic = topic.delay(SOON),
             "A start at a time" => config = config.property("auto.offset.reset", "by_duration:PT1H"),
             "`read_committed`" => config = config.property("isolation.level", "read_committed"),
             "State per partition" | "A rebalance listener" | "Rebalance closures" => {}

@@ -13,6 +13,7 @@ mod exactly_once;
 mod failures;
 mod guarantees;
 mod handlers;
+mod joins;
 mod migration;
 mod operations;
 mod producing;

@@ -180,9 +180,8 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> Classified {
         let was_read = old != NO_OFFSET || recalled.is_some();
 
         let appeared = claim.log.has_appeared() || recalled == Some(Recalled::Recreated);
-        let is_retry_topic = settings.retry_topics.contains(&claim.topic_partition.topic);
-        let rule =
-            if is_retry_topic { ResetRule::RETRY_TOPIC } else { reset_rule(settings, appeared, doubt) };
+        let rule = ResetRule::of_unfinished_work(settings, &claim.topic_partition.topic)
+            .unwrap_or_else(|| reset_rule(settings, appeared, doubt));
         let time = if doubt == Doubt::NewLeader { None } else { rule.time(clock::since_1970()) };
 
         let awaits_last_owner =

@@ -1,7 +1,7 @@
-//! Withholds the turns of a partition whose output is not stored yet, or whose next record in a retry topic is not due.
+//! Withholds the turns of a partition whose output is not stored yet, or whose next record is not due.
 //!
-//! A record in a retry topic is due at its timestamp plus the topic's delay. The batch headers show that, so a chunk is
-//! cut before the first batch that is not due, and the drivers know nothing of delays. Before a turn, the retries of
+//! A record in a retry topic or a delayed topic is due at its timestamp plus the topic's delay. The batch headers show that, so a
+//! chunk is cut before the first batch that is not due, and the drivers know nothing of delays. Before a turn, the retries of
 //! other groups and the records that a dead letter replaces are given up, so that the drivers omit them.
 
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::kafka::records::first_later;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::actors::stream_queue::failure::not_ready::{AwaitDecoder, until_ready};
 use crate::actors::stream_queue::turns::output_room::room_for_output;
@@ -18,10 +18,12 @@ use crate::actors::stream_queue::{FetchedChunk, HandlerFactory, StreamQueue};
 use crate::base::clock;
 use crate::base::mailbox::Address;
 use crate::base::tasks;
-use crate::data::registry::{Delayed, KnownEnd};
+use crate::data::registry::{Delayed, DueWait, OwnedPartition};
 
 /// An offset past the first unfinished record, so that [`room_for_output`] makes no exception for it.
 const ANY_LATER_RECORD: i64 = i64::MAX;
+/// The least time between two looks at the end of a waiting partition's log.
+const SHORTEST_LOOK: Duration = Duration::from_secs(1);
 
 impl StreamQueue {
     /// Returns the part of `chunk` that may be delivered now, and puts the rest back.
@@ -41,13 +43,16 @@ impl StreamQueue {
             return Some(chunk);
         };
         let Some(delay) = handling.delay() else { return Some(chunk) };
+        let is_retry_topic = handling.stage > 0;
 
         let mut due = self.admit_due(chunk, delay, ctx)?;
-        self.exclude_foreign_retries(&mut due);
+        if is_retry_topic {
+            self.exclude_foreign_retries(&mut due);
+        }
         Some(due)
     }
 
-    /// Returns the batches of a retry topic's chunk that are due. If there is none, the partition waits for the first.
+    /// Returns the batches of a chunk that are due. If there is none, the partition waits for the first.
     fn admit_due(
         &mut self,
         mut chunk: FetchedChunk,
@@ -57,15 +62,10 @@ impl StreamQueue {
         let claim = Arc::clone(&chunk.partition);
         let now = Instant::now();
 
-        // The writer's clock may be ahead, so timestamps do not decide alone. If the log had the offsets up to 99 at
-        // noon, they are due at noon plus the delay at the latest.
-        let earlier_end = claim.problems.delayed().map(|delayed| delayed.known_end);
-        let due_until = match earlier_end {
-            Some(end) if end.seen_at + delay <= now => end.offset,
-            _ => 0,
-        };
+        let mut delayed = claim.problems.delayed();
+        delayed.note_end(claim.log.high_watermark().max(chunk.next_offset), delay, now);
 
-        let from = due_until.max(chunk.fetch_offset);
+        let from = delayed.due_until().max(chunk.fetch_offset);
         let latest_due_timestamp = clock::millis(clock::now()) - delay.as_millis() as i64;
         let Some(not_due) = first_later(&chunk.records, from, latest_due_timestamp) else {
             return Some(chunk);
@@ -77,19 +77,14 @@ impl StreamQueue {
             return Some(chunk);
         }
 
-        // An earlier look at the log stays in force while it covers this chunk.
-        let log_end = claim.log.high_watermark().max(chunk.next_offset);
-        let known_end = match earlier_end {
-            Some(end) if chunk.fetch_offset < end.offset && now < end.seen_at + delay => end,
-            _ => KnownEnd { offset: log_end, seen_at: now },
-        };
-
         let wait_by_timestamp = Duration::from_millis(not_due.timestamp.abs_diff(latest_due_timestamp));
-        let longest_wait = known_end.seen_at + delay - now;
+        let longest_wait = delayed.latest_due_time(from).map_or(delay, |time| time - now);
         let until = now + wait_by_timestamp.min(longest_wait);
 
-        claim.problems.set_delayed(Delayed { until, known_end });
-        self.hold_back(&chunk, sleep_until(until), ctx);
+        delayed.wait = Some(DueWait { offset: chunk.fetch_offset, until });
+        drop(delayed);
+
+        self.hold_back(&chunk, watch_log_until(until, claim, chunk.next_offset, delay), ctx);
         None
     }
 
@@ -114,6 +109,18 @@ impl StreamQueue {
             drop(wait);
         });
     }
+}
+
+/// Sleeps, and meanwhile notes how the log grows beyond `fetched`. Otherwise a record without a timestamp would begin its delay
+/// only after those before it have ended theirs.
+async fn watch_log_until(until: Instant, claim: Arc<OwnedPartition>, fetched: i64, delay: Duration) {
+    let interval = Delayed::step(delay).max(SHORTEST_LOOK);
+
+    while Instant::now() + interval < until {
+        sleep(interval).await;
+        claim.problems.delayed().note_end(claim.log.high_watermark().max(fetched), delay, Instant::now());
+    }
+    sleep_until(until).await;
 }
 
 impl Handler<AwaitDecoder> for StreamQueue {

@@ -189,7 +189,13 @@ impl StreamQueue {
 
         let delay = restart_delay(&self.known, &failed, &mut entry.budget);
         let is_explained = claim.actor_failure().is_some();
-        self.note_restart(failed, delay, is_explained);
+
+        // An actor with durable state is ended on purpose when its state must be judged again.
+        let is_intended =
+            claim.is_restoring() && failed.is_empty() && matches!(self.last_ending, Ending::Unknown);
+        if !is_intended {
+            self.note_restart(failed, delay, is_explained);
+        }
 
         let has_restarted = claim.restart_delivery();
         if has_restarted {

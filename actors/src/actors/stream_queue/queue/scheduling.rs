@@ -49,10 +49,17 @@ impl StreamQueue {
         }
     }
 
-    /// Divides the stream's bytes among the partitions that can have turns at once, after its claims have changed.
+    /// How many partitions need queued records at the same time, if the stream's bytes must be divided among them.
+    fn concurrent_partitions(&self) -> Option<usize> {
+        // Each partition of a delayed topic waits with its next record, which shows when it is due.
+        let has_delay = self.parts.handler.as_ref()?.handling().subscribed_delay().is_some();
+        if has_delay { Some(usize::MAX) } else { self.places() }
+    }
+
+    /// Divides the stream's bytes among the partitions that need them at the same time, after its claims have changed.
     /// Otherwise the first 16 of 64 slow partitions would take all 16 MiB, and the other places would stay empty.
     pub(crate) fn divide_bytes_soon(&mut self, ctx: &mut Context<Self>) {
-        let Some(places) = self.places() else { return };
+        let Some(places) = self.concurrent_partitions() else { return };
         if self.will_divide_bytes {
             return;
         }
@@ -160,8 +167,12 @@ impl StreamQueue {
 
         let bytes = largest.queue.bytes();
         tracing::debug!(partition = %largest.topic_partition, bytes, why = "troupe.queued.max.bytes", "evicting queued records to make room for other partitions");
-        self.next_eviction =
-            Instant::now() + Duration::from_secs_f64(bytes as f64 / EVICTED_BYTES_PER_SECOND);
+
+        // A partition that waits for its delay is not fetched before it is due, so it cannot be evicted over and over.
+        if largest.due_in().is_none() {
+            self.next_eviction =
+                Instant::now() + Duration::from_secs_f64(bytes as f64 / EVICTED_BYTES_PER_SECOND);
+        }
 
         if is_sequential {
             largest.positions.rewind();

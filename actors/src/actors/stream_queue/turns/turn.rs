@@ -48,7 +48,7 @@ impl Turn {
     }
 }
 
-/// The turns of records that have left their chunks. The stream grants no such turn, so it cannot yield between them.
+/// The turns of timers, and of records that have left their chunks. The stream grants no such turn, so it cannot yield between them.
 #[derive(Default)]
 pub(crate) struct OwnTurns {
     ends: Tick,
@@ -57,9 +57,13 @@ pub(crate) struct OwnTurns {
 }
 
 impl OwnTurns {
+    pub(crate) fn is_over(&self) -> bool {
+        clock::tick() >= self.ends
+    }
+
     /// Ready during a turn. Between two turns, the thread runs its timers, its I/O and its other tasks.
     pub(crate) fn poll(&mut self, task: &mut Task<'_>) -> Poll<()> {
-        if clock::tick() >= self.ends {
+        if self.is_over() {
             let yielding = self.yielding.get_or_insert_with(|| tasks::spawn_local(yield_now()));
             // The task fails only if the runtime ends.
             let _ = ready!(yielding.poll_unpin(task));

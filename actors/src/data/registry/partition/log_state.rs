@@ -162,10 +162,13 @@ impl LogState {
         lock(&self.end).as_of.elapsed()
     }
 
-    /// Notes the timestamps of the records that were fetched at `from`.
-    pub(crate) fn note_times(&self, records: &[u8], from: i64, acked: i64) {
+    /// Notes the timestamps of the records that were fetched at `from`. They are meant to wait for `delay`.
+    pub(crate) fn note_times(&self, records: &[u8], from: i64, acked: i64, delay: Duration) {
         let end = self.high_watermark();
-        lock(&self.times).fetched(records, from, end, acked, clock::millis(clock::now()));
+
+        // The precision follows a record's lateness. By its age, a record that is punctual after a day could seem 29 minutes late.
+        let punctual = clock::millis(clock::now()) - delay.as_millis() as i64;
+        lock(&self.times).fetched(records, from, end, acked, punctual);
     }
 
     /// The age of the record at `acked`, or zero at the end of the log; `None` if that is unknown.

@@ -9,7 +9,7 @@
 //! | [`LogState`] | the log's topic id, end offset and leader epochs | rebalance coordinator, fetchers |
 //! | [`Commits`] | the committed offsets, and commits with an unknown outcome | offset committer |
 //! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
-//! | [`Problems`] | failed fetches, retried records | whoever meets one |
+//! | [`Problems`] | failed fetches, retried and delayed records | whoever meets one |
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
 //! | [`ListenerStart`] | whether the rebalance listener has chosen the start, or may still do so | rebalance listener |
 //!
@@ -19,6 +19,7 @@
 mod actor;
 mod blocking_inputs;
 mod commits;
+mod delayed;
 mod evidence;
 mod gate;
 mod give_up_counts;
@@ -61,6 +62,7 @@ use tokio::time::Instant;
 pub(crate) use actor::{ActorStep, PartitionActor};
 pub(crate) use blocking_inputs::{BlockingInput, NamedInputs, Rejection};
 pub(crate) use commits::{Commits, Unanswered};
+pub(crate) use delayed::{Delayed, DueWait};
 pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
@@ -75,7 +77,7 @@ use overtakers::Overtakers;
 pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;
-pub(crate) use problems::{DecoderWait, Delayed, KnownEnd, Problems, Retried, SkippedByReset};
+pub(crate) use problems::{DecoderWait, Problems, Retried, SkippedByReset};
 
 use super::{Claim, Credit, QueueLoad};
 use crate::base::clock;
@@ -570,11 +572,19 @@ impl OwnedPartition {
         self.positions.held_by_output().is_some()
     }
 
-    /// The time until the next record of a retry topic is due, if that record waits.
+    /// The time until the next record of a retry topic or a delayed topic is due, if that record waits.
     #[doc(hidden)]
     pub fn due_in(&self) -> Option<Duration> {
-        let delayed = self.problems.delayed()?;
-        delayed.until.checked_duration_since(Instant::now())
+        self.problems.due_wait()?.until.checked_duration_since(Instant::now())
+    }
+
+    /// How long the first unacknowledged record has waited beyond its topic's delay, by its timestamp. `None` if that is unknown.
+    pub(crate) fn time_lag(&self) -> Option<Duration> {
+        let acked = self.positions.acked();
+        let age = self.log.time_lag(acked)?;
+
+        let is_due = self.problems.due_wait().is_none_or(|wait| acked < wait.offset);
+        Some(if is_due { age.saturating_sub(self.credit.delay.unwrap_or_default()) } else { Duration::ZERO })
     }
 
     /// Waits up to `limit` until the output that is released now is stored, or will not be.

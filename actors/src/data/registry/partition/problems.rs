@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::SystemTime;
 
 use tokio::time::Instant;
 
-use super::{Halt, HaltCause, OwnedPartition};
+use super::{Delayed, DueWait, Halt, HaltCause, OwnedPartition};
 use crate::base::clock;
 use crate::base::sync::lock;
 
@@ -37,7 +37,7 @@ struct Details {
     /// are stale.
     retries: Mutex<BTreeMap<i64, Retried>>,
     /// Set once a record of a retry topic has had to wait until it was due.
-    delayed: Mutex<Option<Delayed>>,
+    delayed: Mutex<Delayed>,
     /// The records whose decoder is not ready, by offset.
     decoder_waits: Mutex<BTreeMap<i64, WaitingRecord>>,
 }
@@ -113,21 +113,6 @@ impl Retried {
             stopped: None,
         }
     }
-}
-
-/// The last wait of a retry topic's partition for a record that was not due.
-#[derive(Clone, Copy)]
-pub(crate) struct Delayed {
-    pub(crate) until: Instant,
-    /// Bounds the waits of the records before this offset, whatever their timestamps say.
-    pub(crate) known_end: KnownEnd,
-}
-
-/// An offset, and a time at which the log already had all records before it.
-#[derive(Clone, Copy)]
-pub(crate) struct KnownEnd {
-    pub(crate) offset: i64,
-    pub(crate) seen_at: Instant,
 }
 
 /// A dead letter that is not written yet.
@@ -321,16 +306,17 @@ impl Problems {
     pub(super) fn clear_retries(&self) {
         if let Some(details) = self.details.get() {
             lock(&details.retries).clear();
-            *lock(&details.delayed) = None;
+            *lock(&details.delayed) = Delayed::default();
         }
     }
 
-    pub(crate) fn delayed(&self) -> Option<Delayed> {
-        *lock(&self.details.get()?.delayed)
+    /// The partition's present wait for a record that is not due.
+    pub(crate) fn due_wait(&self) -> Option<DueWait> {
+        lock(&self.details.get()?.delayed).wait.filter(|wait| wait.until >= Instant::now())
     }
 
-    pub(crate) fn set_delayed(&self, delayed: Delayed) {
-        *lock(&self.details().delayed) = Some(delayed);
+    pub(crate) fn delayed(&self) -> MutexGuard<'_, Delayed> {
+        lock(&self.details().delayed)
     }
 
     /// The first retry at or after `acked`. Earlier ones are removed here, so that a success costs no lock.

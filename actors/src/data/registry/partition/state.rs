@@ -29,6 +29,8 @@ pub(crate) struct StateReport {
     pub(crate) next_timer: Option<NextTimer>,
     /// The next timer waits until the input that existed at its time is handled.
     pub(crate) is_awaiting_input: bool,
+    /// Set while that wait is for a source of `Subscription::fed_by`.
+    pub(crate) awaited_source: Option<AwaitedSource>,
     pub(crate) failing_timer: Option<FailingTimer>,
     /// `None` until the changelog has been read.
     pub(crate) committed: Option<CommittedTimers>,
@@ -36,6 +38,17 @@ pub(crate) struct StateReport {
     pub(crate) untimed_records: u64,
     /// Since when the changelog is not the one from which the state was restored.
     pub(crate) changelog_lost: Option<SystemTime>,
+}
+
+/// What keeps the sources of a fed topic from being forwarded.
+#[derive(Clone)]
+pub(crate) struct AwaitedSource {
+    /// `None` if the brokers have not answered, or a source is missing.
+    pub(crate) partition: Option<TopicPartition>,
+    /// For example, `payments-2, which is committed up to offset 10 of 25`.
+    pub(crate) description: String,
+    /// Since when it has made no progress, once that has lasted too long.
+    pub(crate) stalled_since: Option<SystemTime>,
 }
 
 /// The earliest timer or expiry.
@@ -112,7 +125,15 @@ impl StateReport {
     pub(super) fn renewed(&self) -> Self {
         let has_copy = true;
         let restore = self.restore.clone().unwrap_or_else(|| Restore::beginning(has_copy));
-        Self { restore: Some(restore), is_awaiting_input: false, changelog_lost: None, ..self.clone() }
+
+        let mut renewed = Self { restore: Some(restore), changelog_lost: None, ..self.clone() };
+        renewed.end_wait_for_input();
+        renewed
+    }
+
+    pub(crate) fn end_wait_for_input(&mut self) {
+        self.is_awaiting_input = false;
+        self.awaited_source = None;
     }
 }
 
@@ -246,6 +267,11 @@ impl OwnedPartition {
     /// Whether [`stop_for_state`](Self::stop_for_state) is in force with this explanation.
     pub(crate) fn is_stopped_for_state_with(&self, why: &str) -> bool {
         self.halt_for_state().is_some_and(|halt| halt.why == describe_stop(why))
+    }
+
+    /// For how long [`stop_for_state`](Self::stop_for_state) has been in force, if it is.
+    pub(crate) fn stopped_for_state(&self) -> Option<Duration> {
+        Some(clock::now().duration_since(self.halt_for_state()?.since).unwrap_or_default())
     }
 
     fn halt_for_state(&self) -> Option<Halt> {

@@ -44,8 +44,8 @@ pub(crate) struct Goal {
     /// Since when every successful listing has lacked a topic or a partition that the application has named.
     missing_since: Option<Instant>,
     allows_missing_topics: bool,
-    /// How long a topic or a partition may be missing.
-    patience: Duration,
+    /// How long a topic or a partition may be missing, and durable state unusable, if the application has said so.
+    patience: Option<Duration>,
     shared: Option<SharedListings>,
     /// For a job: the timers of durable state that could fire at this time, in Unix milliseconds, must be committed too.
     timers_until: Option<i64>,
@@ -129,14 +129,14 @@ impl Goal {
             listing_due: began,
             missing_since: None,
             allows_missing_topics: member.config.allow_missing_topics,
-            patience: GRACE,
+            patience: None,
             shared: None,
             timers_until: None,
         }
     }
 
-    /// Sets how long a topic or a partition may be missing.
-    pub(super) fn with_patience(self, patience: Duration) -> Self {
+    /// Sets how long a topic or a partition may be missing, and durable state unusable.
+    pub(super) fn with_patience(self, patience: Option<Duration>) -> Self {
         Self { patience, ..self }
     }
 
@@ -261,7 +261,16 @@ impl Goal {
     }
 
     fn wait_for_timers(&self, log: &Log) -> Option<Wait> {
-        wait_for_timers(log.claim.as_ref()?, log.needed, self.timers_until?)
+        let claim = log.claim.as_ref()?;
+        let wait = wait_for_timers(&self.member.registry, claim, log.needed, self.timers_until?)?;
+        Some(self.with_time_for_operator(claim, wait))
+    }
+
+    /// Turns the stop of a claim whose durable state cannot be used into a wait, while the patience lasts.
+    fn with_time_for_operator(&self, claim: &OwnedPartition, wait: Wait) -> Wait {
+        let has_patience =
+            claim.stopped_for_state().zip(self.patience).is_some_and(|(lasted, limit)| lasted < limit);
+        if has_patience { Wait::Other(wait.to_string()) } else { wait }
     }
 
     /// The wait for a topic or a partition that does not exist, unless that is allowed.
@@ -272,7 +281,8 @@ impl Goal {
         let error = CatchUpError::Missing(listing.missing.clone()?);
 
         // a topic may have been created just now, or be about to be recreated
-        let is_overdue = self.missing_since.is_some_and(|since| since.elapsed() >= self.patience);
+        let is_overdue =
+            self.missing_since.is_some_and(|since| since.elapsed() >= self.patience.unwrap_or(GRACE));
         if is_overdue { Some(Wait::Failed(error)) } else { Some(Wait::Other(error.to_string())) }
     }
 
@@ -349,7 +359,7 @@ impl Goal {
         }
 
         if let Some(wait) = wait_for_halt(claim, position) {
-            return Some(wait);
+            return Some(self.with_time_for_operator(claim, wait));
         }
 
         // Under `read_committed`, the claim's high watermark is the last stable offset. If that lies before the goal,
@@ -371,7 +381,7 @@ impl Goal {
     /// Whether a broker has accepted the claim's position.
     ///
     /// That takes a fetch since the wait began. An earlier fetch is enough if the next one may be held back: the claim
-    /// is halted, has records that are not handled yet, or waits for the delay of a retry topic.
+    /// is halted, has records that are not handled yet, or waits for its delay.
     fn is_confirmed(&self, claim: &OwnedPartition) -> bool {
         if claim.commits.incarnation.is_outdated() || claim.gate.is_closed() {
             return false;

@@ -34,10 +34,11 @@ impl ConsumerHandle {
     /// `main`, in place of [`run_until_terminated`](Self::run_until_terminated), whose signals end the job early.
     ///
     /// In a group, the job also waits until the other members have committed their partitions, and takes over those of a
-    /// member that leaves or dies. It waits out the delays of retry topics, and any fault that can pass. For a deadline or
-    /// for manual commits, use [`job`](Self::job).
+    /// member that leaves or dies. It waits out delays, also those of retry topics, and any fault that can pass. For a deadline
+    /// or for manual commits, use [`job`](Self::job).
     ///
     /// With durable state, each member also commits those timers and expiries of its partitions that could fire at its start.
+    /// With `fed_by`, the job ends only after the actors have handled what was forwarded.
     ///
     /// # Errors
     /// [`CatchUpError::Stopped`], [`CatchUpError::Missing`] or [`CatchUpError::Blocked`], once the member's other
@@ -50,7 +51,7 @@ impl ConsumerHandle {
 
     /// Returns a job like that of [`run_to_end`](Self::run_to_end), which can have a deadline and its own commits.
     pub fn job(&self) -> Job {
-        Job { member: self.clone(), limit: None, patience: GRACE, commit: None }
+        Job { member: self.clone(), limit: None, patience: None, commit: None }
     }
 }
 
@@ -66,8 +67,8 @@ impl ConsumerHandle {
 pub struct Job {
     member: ConsumerHandle,
     limit: Option<Duration>,
-    /// See [`Job::wait_for_operator`].
-    patience: Duration,
+    /// Set by [`Job::wait_for_operator`].
+    patience: Option<Duration>,
     /// The closure of [`Job::commit_with`]. It is locked, because the members that were added to `member` call it too.
     commit: Option<tokio::sync::Mutex<ManualCommit>>,
 }
@@ -83,8 +84,11 @@ impl Job {
     /// Sets how long the job waits for an operator before it ends with [`CatchUpError::Missing`] or
     /// [`CatchUpError::Blocked`] (default 15 s). Raise this if its topics or their ACLs may be created after it has started.
     /// With `Duration::MAX`, only [`within`](Self::within) ends that wait.
+    ///
+    /// The job then also waits so long before it ends with [`CatchUpError::Stopped`] for durable state that cannot be used, such
+    /// as a missing changelog.
     pub fn wait_for_operator(mut self, limit: Duration) -> Self {
-        self.patience = limit;
+        self.patience = Some(limit);
         self
     }
 
@@ -210,6 +214,7 @@ enum OwnOffsets {
 struct MemberJob<'a> {
     job: &'a Job,
     member: &'a ConsumerHandle,
+    began: Instant,
     reminder: Reminder,
     obstacle_timer: ObstacleTimer,
     /// The cause to report if the job misses its deadline; `None` once the member has finished.
@@ -230,8 +235,9 @@ impl<'a> MemberJob<'a> {
         let part = Self {
             job,
             member,
+            began: Instant::now(),
             reminder: Reminder::new(),
-            obstacle_timer: ObstacleTimer::new(job.patience),
+            obstacle_timer: ObstacleTimer::new(job.patience.unwrap_or(GRACE)),
             waits_for: Some("the brokers have not responded yet".to_owned()),
             transaction: Arc::default(),
         };
@@ -249,9 +255,9 @@ impl<'a> MemberJob<'a> {
         part
     }
 
-    /// Finishes the subscribed topics, and then each stage of retry topics.
+    /// Finishes the subscribed topics, and then each stage of retry topics and fed topics.
     ///
-    /// A stage's ends are listed only after the stage before has finished, so they include the retries that it has added.
+    /// A stage's ends are listed only after the stage before has finished, so they include the records that it has added.
     async fn run(&mut self) -> Result<OwnOffsets, CatchUpError> {
         let mut offsets = OwnOffsets::Committed;
         let began = clock::millis(clock::now());
@@ -372,7 +378,15 @@ impl<'a> MemberJob<'a> {
     /// The wait for a partition with durable state whose timers no living member may fire.
     async fn doubtful_owner(&self, goal: &Goal) -> Option<Wait> {
         let unclaimed = goal.logs().filter(|(_, log)| log.as_ref().is_ok_and(|log| log.claim.is_none()));
-        let request = FindDoubtfulOwner(unclaimed.map(|(key, _)| key.clone()).collect());
+        let unclaimed = Vec::from_iter(unclaimed.map(|(key, _)| key.clone()));
+        if unclaimed.is_empty() {
+            return None;
+        }
+
+        let session_timeout = self.session_timeout().await;
+        let have_sessions_expired =
+            session_timeout.is_some_and(|timeout| self.began.elapsed() > timeout + RECHECK_INTERVAL);
+        let request = FindDoubtfulOwner { unclaimed, have_sessions_expired };
 
         // If the member has ended, the next listing reports that.
         let reply = self.member.system.send(request).await;
@@ -381,11 +395,12 @@ impl<'a> MemberJob<'a> {
 
     /// Whether a member that was dead at `since` has lost its partitions by now.
     async fn has_outlasted_sessions(&self, since: Instant) -> bool {
-        let Ok(status) = self.member.status().await else { return false };
-        let Some(session) = status.snapshot.session else { return false };
+        self.session_timeout().await.is_some_and(|timeout| since.elapsed() >= timeout * 2)
+    }
 
-        let timeout = Duration::from_millis(session.negotiated_timeout_ms.into());
-        !timeout.is_zero() && since.elapsed() >= timeout * 2
+    async fn session_timeout(&self) -> Option<Duration> {
+        let session = self.member.status().await.ok()?.snapshot.session?;
+        Some(Duration::from_millis(session.negotiated_timeout_ms.into())).filter(|timeout| !timeout.is_zero())
     }
 }
 

@@ -14,7 +14,7 @@ use super::sharing::SharedListings;
 use crate::actors::coordinator::{Assignment, DescribeAssignment};
 use crate::actors::group_session::{DescribeMembership, MembershipState};
 use crate::actors::stream_queue::Handling;
-use crate::clients::brokers::{Acl, BrokerAddress, ClusterClient, LeaderConnection, Leaders, Listed};
+use crate::clients::brokers::{Acl, BrokerAddress, ClusterClient, LeaderConnection, Leaders, Listed, Topics};
 use crate::services::admin::KafkaAdmin;
 use crate::services::topic_metadata::PollNow;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
@@ -22,8 +22,9 @@ use crate::system::consumer_system::{ConsumerSystem, Parts};
 /// Which logs to list.
 #[derive(Clone)]
 pub(crate) enum Scope {
-    /// Stage 0 is the subscribed topics. Stage n is the nth retry topic of each failure policy.
+    /// Stage n is the nth retry topic of each failure policy, and the fed topics of that stage. Stage 0 is all others.
     Stage(usize),
+    Topics(Topics),
     Partition(TopicPartition),
 }
 
@@ -51,7 +52,7 @@ pub(super) struct Listing {
     pub(super) offset_refusals: OrderedMap<TopicPartition, String>,
     /// The member's partitions; `None` during a rebalance.
     pub(super) assigned: Option<BTreeSet<TopicPartition>>,
-    /// Whether the member has retry topics after those of the scope.
+    /// Whether the member has retry topics or fed topics after those of the scope.
     pub(super) has_later_stage: bool,
 }
 
@@ -76,7 +77,7 @@ struct LeaderRequest<'a> {
     keys: Vec<TopicPartition>,
 }
 
-async fn list(
+pub(super) async fn list(
     parts: &Parts,
     client: &ClusterClient,
     scope: &Scope,
@@ -93,6 +94,7 @@ async fn list(
             listing.has_later_stage = topics.iter().any(|topic| stage_of(parts, topic) > *stage);
             topics.retain(|topic| stage_of(parts, topic) == *stage);
         }
+        Scope::Topics(chosen) => topics.retain(|topic| chosen.contains(topic)),
         Scope::Partition(key) => topics.retain(|topic| *topic == key.topic),
     }
     if topics.is_empty() {
@@ -182,9 +184,10 @@ async fn assignment(parts: &Parts) -> Option<Assignment> {
     Some(assignment)
 }
 
-/// The stage of a retry topic, or 0 for any other topic.
+/// The stage of a retry topic or a fed topic, or 0 for any other topic.
 fn stage_of(parts: &Parts, topic: &str) -> usize {
-    handling_of(parts, topic).map_or(0, |handling| handling.stage)
+    let of_retries = handling_of(parts, topic).map_or(0, |handling| handling.stage);
+    of_retries.max(parts.fed_topics.stage_of(topic))
 }
 
 /// The settings of a topic's subscription, unless that is pulled.

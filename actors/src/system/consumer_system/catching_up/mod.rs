@@ -4,16 +4,22 @@
 //! |---|---|
 //! | `listing` | asks the leaders for the ends of the logs |
 //! | `sharing` | lets the partitions with due timers share those requests |
+//! | `sources` | lets those timers wait for the sources of a fed topic |
+//! | `forwarding` | compares the group's offsets with the ends of those sources |
 //! | `goal` | compares the member's positions with those ends |
 //! | `job` | also waits for commits, retries and other members, and then ends the member |
 //! | `timers` | makes a job wait for the timers of durable state |
 //! | `obstacles` | finds the faults that end a job |
 
+#[cfg(feature = "state")]
+mod forwarding;
 mod goal;
 mod job;
 mod listing;
 mod obstacles;
 mod sharing;
+#[cfg(feature = "state")]
+mod sources;
 mod timers;
 
 use std::time::Duration;
@@ -31,6 +37,8 @@ pub use job::Job;
 pub(crate) use listing::{ReadTopicSetting, Scope};
 #[cfg(feature = "state")]
 pub(crate) use sharing::SharedListings;
+#[cfg(feature = "state")]
+pub(crate) use sources::SourceWait;
 
 /// The interval between the log lines of a long wait.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
@@ -96,7 +104,7 @@ pub enum CatchUpError {
 impl ConsumerHandle {
     /// Waits until this member and its [added](Self::subscribe) members have handled every record that their partitions
     /// hold now, and have stored its output. A record that was skipped, dead-lettered or moved to a retry topic counts as
-    /// handled.
+    /// handled. A topic with `fed_by` follows its sources, so what this member has forwarded to its own partitions is handled too.
     ///
     /// The wait outlasts the first join, rebalances, pauses and outages, so wrap it in a timeout if you need a limit. With
     /// `read_committed` it also outlasts the transactions that are open now. Other members' partitions do not count, and after a
@@ -108,7 +116,7 @@ impl ConsumerHandle {
     /// [`CatchUpError::Ended`].
     pub async fn caught_up(&self) -> Result<(), CatchUpError> {
         let members = self.with_added().await;
-        let waits = members.iter().map(|member| member.reach(Scope::Stage(0)));
+        let waits = members.iter().map(Self::reach_subscribed);
 
         try_join_all(waits).await?;
         Ok(())
@@ -130,6 +138,17 @@ impl ConsumerHandle {
         }
 
         Err(CatchUpError::NotOwned(partition))
+    }
+
+    /// Waits until this member alone has caught up with its subscribed topics, each fed topic after its sources.
+    async fn reach_subscribed(&self) -> Result<(), CatchUpError> {
+        let mut outcome = self.reach(Scope::Stage(0)).await;
+
+        // A failure is reported once all other partitions have caught up.
+        for topics in self.fed_topics.in_stages(self.fed_topics.topics()) {
+            outcome = outcome.and(self.reach(Scope::Topics(topics)).await);
+        }
+        outcome
     }
 
     /// Waits until this member alone has caught up with the logs of `scope`.

@@ -11,13 +11,18 @@ use kafka_troupe_proto::TopicPartition;
 use super::goal::{Wait, wait_for_halt};
 use super::listing::handling_of;
 use crate::actors::group_session::DescribeMembership;
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{OwnedPartition, TopicRegistry};
 use crate::services::admin::{AdminError, KafkaAdmin};
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
 /// What a claim waits for until it has committed the timers that could fire at `time`, in Unix milliseconds. That includes those
 /// which its records before the offset `goal` have set.
-pub(super) fn wait_for_timers(claim: &OwnedPartition, goal: i64, time: i64) -> Option<Wait> {
+pub(super) fn wait_for_timers(
+    registry: &TopicRegistry,
+    claim: &OwnedPartition,
+    goal: i64,
+    time: i64,
+) -> Option<Wait> {
     if !claim.has_state() {
         return None;
     }
@@ -35,22 +40,30 @@ pub(super) fn wait_for_timers(claim: &OwnedPartition, goal: i64, time: i64) -> O
         return None;
     }
 
+    // A source can stop at a record that has arrived after the job's start.
+    let source = report.awaited_source.and_then(|source| registry.get(source.partition.as_ref()?));
+    let halt_of = |claim: &OwnedPartition| wait_for_halt(claim, claim.positions.handled());
+
     let other = || Wait::Other(format!("{partition} has not committed its due timers yet"));
-    Some(wait_for_halt(claim, claim.positions.handled()).unwrap_or_else(other))
+    Some(halt_of(claim).or_else(|| halt_of(source.as_deref()?)).unwrap_or_else(other))
 }
 
 /// Asks whether a partition with durable state, among these that the member has not claimed, may belong to a dead member. The
 /// reply says why the job must wait.
 #[derive(Message)]
 #[rtype(result = "Option<String>")]
-pub(super) struct FindDoubtfulOwner(pub(super) Vec<TopicPartition>);
+pub(super) struct FindDoubtfulOwner {
+    pub(super) unclaimed: Vec<TopicPartition>,
+    /// A member that was dead at the job's start has lost its session by now.
+    pub(super) have_sessions_expired: bool,
+}
 
 impl Handler<FindDoubtfulOwner> for ConsumerSystem {
     type Result = ResponseFuture<Option<String>>;
 
     fn handle(
         &mut self,
-        FindDoubtfulOwner(mut unclaimed): FindDoubtfulOwner,
+        FindDoubtfulOwner { mut unclaimed, have_sessions_expired }: FindDoubtfulOwner,
         _: &mut Self::Context,
     ) -> Self::Result {
         let parts = Arc::clone(&self.parts);
@@ -58,13 +71,17 @@ impl Handler<FindDoubtfulOwner> for ConsumerSystem {
             handling_of(&parts, &key.topic).is_some_and(|handling| handling.changelog.is_some())
         });
 
-        Box::pin(async move { doubtful_owner(&parts, &unclaimed).await })
+        Box::pin(async move { doubtful_owner(&parts, &unclaimed, have_sessions_expired).await })
     }
 }
 
 /// A group is stable only after each of its members has responded to this member's join, so a member that was killed before has
-/// lost its partitions by then.
-async fn doubtful_owner(parts: &Parts, unclaimed: &[TopicPartition]) -> Option<String> {
+/// lost its partitions by then. With static members, only time proves that: they return without a rebalance, and outlast one.
+async fn doubtful_owner(
+    parts: &Parts,
+    unclaimed: &[TopicPartition],
+    have_sessions_expired: bool,
+) -> Option<String> {
     let first = unclaimed.first()?;
     let doubt = |key| Some(format!("{key} may have due timers, and no member is known to fire them yet"));
 
@@ -78,6 +95,10 @@ async fn doubtful_owner(parts: &Parts, unclaimed: &[TopicPartition]) -> Option<S
         }
         Err(error) => return Some(format!("the owner of {first} is unknown: {error}")),
     };
+
+    if !have_sessions_expired && group.members.iter().any(|member| member.instance.is_some()) {
+        return doubt(first);
+    }
 
     let membership = parts.group_session.send(DescribeMembership).await;
     let Some(own) = membership.ok().and_then(|membership| membership.identity) else {

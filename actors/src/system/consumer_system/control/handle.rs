@@ -31,6 +31,7 @@ use crate::system::consumer_system::{
     Builder, ConsumerSystem, GetStatus, Group, Offsets, Seek, SeekError, StartError, Status,
 };
 use crate::system::group_view::GroupViewError;
+use crate::system::subscription::fed_topics::FedTopics;
 use crate::system::subscription::subscribed::Subscribed;
 
 /// A system that returns no status in this time is hung: it waits only 1 s for a child and 2 s for an added member.
@@ -47,6 +48,7 @@ pub struct ConsumerHandle {
     pub(crate) streams: Arc<Streams>,
     /// The subscriptions without a handler, whose records the application pulls.
     pub(crate) pulled: Arc<[Subscribed]>,
+    pub(crate) fed_topics: Arc<FedTopics>,
     pub(crate) life: Arc<Life>,
     pub(crate) config: Arc<ConsumerConfig>,
     pub(crate) ports: Ports,

@@ -1,4 +1,4 @@
-//! Watches the topics that a member names: those that it subscribes to, and its retry and dead-letter topics.
+//! Watches the topics that a member names: those that it subscribes to or delays, and its retry and dead-letter topics.
 //!
 //! A member without the partitions of a subscribed topic would look healthy. A missing dead-letter topic, or one that deletes
 //! its records early, would show only with the first bad record. Co-partitioned topics that are separated would
@@ -110,18 +110,21 @@ impl NamedTopics {
         });
     }
 
-    /// Looks up the retry and dead-letter topics, now and from then on.
+    /// Looks up the delayed, retry and dead-letter topics, now and from then on.
     pub(super) fn watch_letter_topics(parts: &Parts, ctx: &mut Ctx) {
         let for_letters = lock(&parts.writing.setup.state).letters.topics.clone();
-        let for_retries = parts.writing.delays.keys().cloned();
-        let topics: BTreeSet<Arc<str>> =
-            for_letters.iter().map(|topic| topic.as_str().into()).chain(for_retries).collect_tree();
-        if topics.is_empty() || parts.is_stopping() {
+        let mut topics: BTreeSet<Arc<str>> =
+            for_letters.iter().map(|topic| topic.as_str().into()).collect_tree();
+        topics.extend(parts.delays().keys().cloned());
+
+        let has_delay = parts.handlers.values().any(|handler| handler.handling().delay.is_some());
+        if (topics.is_empty() && !has_delay) || parts.is_stopping() {
             return;
         }
 
-        // a member of a ZooKeeper group can join before it has read the brokers
-        if parts.brokers.brokers().iter().all(Vec::is_empty) {
+        // A delayed filter may not have matched a topic yet, and a member of a ZooKeeper group can join before it has read the
+        // brokers.
+        if topics.is_empty() || parts.brokers.brokers().iter().all(Vec::is_empty) {
             ctx.run_later(CHECK_INTERVAL / 5, |system, ctx| Self::watch_letter_topics(&system.parts, ctx));
             return;
         }
@@ -148,14 +151,15 @@ impl NamedTopics {
         }));
     }
 
-    /// Reports a change in the existence of a retry or dead-letter topic, and checks its settings when that is due.
+    /// Reports a change in the existence of a dead-letter topic, and checks the settings of any topic when that is due.
     fn note_topic(&mut self, parts: &Arc<Parts>, exists: bool, topic: Arc<str>, ctx: &mut Ctx) {
-        let delay = parts.writing.delays.get(&topic).copied();
+        let is_for_letters =
+            lock(&parts.writing.setup.state).letters.topics.iter().any(|name| **name == *topic);
 
         if !exists {
             self.settings_read.remove(&topic);
-            // a retry topic is a subscribed one, and is reported as that
-            if delay.is_some() {
+            // any other topic is a subscribed one, and is reported as that
+            if !is_for_letters {
                 return;
             }
 
@@ -173,35 +177,47 @@ impl NamedTopics {
 
         if self.settings_read.get(&topic).is_none_or(|at| at.elapsed() >= SETTINGS_INTERVAL) {
             self.settings_read.insert(Arc::clone(&topic), Instant::now());
-            ctx.spawn(fut::wrap_future(check_settings(Arc::clone(parts), topic, delay)));
+            ctx.spawn(fut::wrap_future(check_settings(Arc::clone(parts), topic, is_for_letters)));
         }
     }
 }
 
-/// Reports a topic that could delete a record before it is used. `delay` is set for a retry topic.
-async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, delay: Option<Duration>) {
+/// Reports a topic that could delete a record before it is used.
+async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, is_for_letters: bool) {
     let brokers = KafkaAdmin::with(parts.client());
+    let is_retry_topic = parts.writing.delays.contains_key(&topic);
     let is_compacted = brokers.is_compacted(&topic).await == Ok(true);
 
-    let Some(delay) = delay else {
-        if is_compacted {
-            tracing::error!(target: log_target::NAMED_TOPICS, %topic, "the dead-letter topic is compacted, so it keeps only the last letter of each key; set cleanup.policy=delete");
-        }
-        return;
-    };
+    let report = |message: &str| tracing::error!(target: log_target::NAMED_TOPICS, %topic, "{message}");
+    if is_compacted && is_for_letters {
+        report(
+            "the dead-letter topic is compacted, so it keeps only the last letter of each key; set cleanup.policy=delete",
+        );
+    }
+
+    let Some(&delay) = parts.delays().get(&topic) else { return };
+    let kind = if is_retry_topic { "retry topic" } else { "delayed topic" };
 
     let retention = brokers.topic_setting(&topic, "retention.ms").await.ok().flatten();
     match retention.and_then(|text| text.parse::<i64>().ok()) {
-        Some(retention_ms) if (0..=delay.as_millis() as i64).contains(&retention_ms) => {
-            tracing::error!(target: log_target::NAMED_TOPICS, %topic, retention_ms, ?delay, "the retry topic can delete records before they are due; raise its retention.ms well above the delay");
-        }
+        Some(retention_ms) if (0..=delay.as_millis() as i64).contains(&retention_ms) => tracing::error!(
+            target: log_target::NAMED_TOPICS,
+            %topic,
+            retention_ms,
+            ?delay,
+            "the {kind} can delete records before they are due; raise its retention.ms well above the delay"
+        ),
         Some(_) => {}
-        None => {
-            tracing::info!(target: log_target::NAMED_TOPICS, %topic, "the retention of the retry topic was not checked, which needs Kafka 1.1 and the ACL DescribeConfigs");
-        }
+        None => tracing::info!(
+            target: log_target::NAMED_TOPICS,
+            %topic,
+            "the retention of the {kind} was not checked, which needs Kafka 1.1 and the ACL DescribeConfigs"
+        ),
     }
 
     if is_compacted {
-        tracing::error!(target: log_target::NAMED_TOPICS, %topic, "the retry topic is compacted, so a record can replace an earlier one that waits; set cleanup.policy=delete");
+        report(&format!(
+            "the {kind} is compacted, so a record can replace an earlier one that waits; set cleanup.policy=delete"
+        ));
     }
 }

@@ -37,6 +37,9 @@ fn refusal(subscribed: &Subscribed) -> Option<&'static str> {
         Mode::Batches | Mode::Gathered(_) => {
             "batches keep the order of each partition, and a share group has none; handle single records with InFlight::window"
         }
+        _ if handling.delay.is_some() => {
+            "delayed records would wait under locks, and each restart would use up one of their deliveries; remove delay"
+        }
         _ if !handling.on_failure.stages().is_empty() => {
             "a retry topic's records wait in order, and in a share group they would wait under locks, which each restart \
              loses; remove retry_topics and retry in place"

@@ -18,6 +18,7 @@ use super::durable_state;
 use super::first_join::{self, StartGuard};
 use super::ports::{Arbiters, Ports};
 use super::selecting;
+use super::source_offsets::{Join, OnOutage};
 use super::stored_offsets;
 use super::writing::Writing;
 use crate::actors::coordinator::{Requirements, Selection};
@@ -50,6 +51,7 @@ use crate::system::consumer_system::life::{Life, RuntimeGuard, StopGuard};
 use crate::system::consumer_system::sharing;
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle};
 use crate::system::stream_runtime::StreamRuntime;
+use crate::system::subscription::fed_topics::FedTopics;
 use crate::system::subscription::subscribed::{self, Subscribed};
 use crate::system::subscription::{Subscription, retry_topics};
 
@@ -373,7 +375,7 @@ impl Builder {
     /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at most 30 s),
     /// or if the broker or the group refuses a setting.
     pub async fn start(self) -> Result<ConsumerHandle, StartError> {
-        let starting = Box::pin(self.begin()).await?;
+        let starting = Box::pin(self.begin(OnOutage::Fail)).await?;
         starting.joined().await
     }
 
@@ -383,20 +385,22 @@ impl Builder {
     /// If the join fails, the member ends. [`ConsumerHandle::joined`] and [`ConsumerHandle::run_until_terminated`]
     /// return the error. If no server responds, the member keeps trying, unless a caller is waiting in `joined`.
     ///
+    /// With `Subscription::fed_by`, this returns only once the brokers have confirmed the offsets of the sources.
+    ///
     /// # Errors
     /// Returns [`StartError`] if there is no runtime, a subscription is invalid, or a security setting is unusable.
     pub async fn spawn(self) -> Result<ConsumerHandle, StartError> {
-        let starting = Box::pin(self.begin()).await?;
+        let starting = Box::pin(self.begin(OnOutage::KeepTrying)).await?;
         Ok(starting.hand_over())
     }
 
     /// Checks the settings, and starts the member's threads and its `ConsumerSystem`. The first join is still to come.
-    async fn begin(mut self) -> Result<StartGuard, StartError> {
+    async fn begin(mut self, on_outage: OnOutage) -> Result<StartGuard, StartError> {
         for notice in self.config.unreported() {
             tracing::warn!(target: log_target::BUILDER, "{notice}");
         }
 
-        self.prepare_subscriptions().map_err(StartError::Subscription)?;
+        let fed_topics = Arc::new(self.prepare_subscriptions().map_err(StartError::Subscription)?);
         if !self.ports.threads.are_own() && !System::is_registered() {
             return Err(StartError::OutsideTestkit);
         }
@@ -407,8 +411,12 @@ impl Builder {
         connect.prepare().await.map_err(StartError::Security)?;
 
         let client = ClusterClient::new(&brokers, connect.clone());
+        for join in Vec::from_iter(self.subscribed.iter().filter_map(Join::of)) {
+            join.check(&client, &self.config, on_outage).await?;
+        }
+
         #[cfg(feature = "state")]
-        durable_state::connect(&self, &self.subscribed, &self.config, &client);
+        durable_state::connect(&self, &self.subscribed, &fed_topics, &self.config, &client);
 
         let writing = Writing::new(&self.config, self.output.get(), &self.subscribed, client)
             .map_err(StartError::Output)?;
@@ -444,6 +452,7 @@ impl Builder {
             config: Arc::clone(&config),
             subscription: subscribed::registered(&self.subscribed),
             co_partitioned: self.co_partitioned,
+            fed_topics: Arc::clone(&fed_topics),
             selection: Arc::new(self.selection),
             registry: Arc::clone(&registry),
             holder: ClientHolder::new(Arc::clone(&lease)),
@@ -510,6 +519,7 @@ impl Builder {
             consumer_id,
             streams,
             pulled,
+            fed_topics,
             life,
             config,
             ports: self.ports,
@@ -528,7 +538,7 @@ impl Builder {
     }
 
     /// Checks that the subscriptions fit the other settings, and adds the subscriptions of their retry topics.
-    fn prepare_subscriptions(&mut self) -> Result<(), String> {
+    fn prepare_subscriptions(&mut self) -> Result<FedTopics, String> {
         let uses_zookeeper = self.config.zookeeper().is_some();
 
         subscribed::check(&self.subscribed, uses_zookeeper)?;
@@ -556,10 +566,10 @@ impl Builder {
             set.prepare(&self.subscribed, &mut self.config)?;
         }
 
-        Ok(())
+        FedTopics::prepare(&self.subscribed, &mut self.config)
     }
 
-    /// Starts the threads of the rebalance closures, of the handlers and of the member's own actors.
+    /// Starts the threads of the rebalance closures, of restores, of the handlers and of the member's own actors.
     fn start_threads(
         &mut self,
         system: &System,
@@ -567,6 +577,8 @@ impl Builder {
         meter: &ActorMeter,
     ) -> io::Result<(StreamLayout, Arbiters)> {
         self.start_closures(system, life)?;
+        #[cfg(feature = "state")]
+        durable_state::start_threads(&self.subscribed, |name| self.ports.arbiter_for(name, system, life))?;
         let layout = self.lay_out(system, life, meter)?;
         let arbiters = self.ports.threads.start(life)?;
 
@@ -690,6 +702,7 @@ impl Builder {
             credit.has_handler = true;
             credit.has_overtaking_calls = handler.handling().mode.lets_records_overtake();
             credit.changelog.clone_from(&handler.handling().changelog);
+            credit.delay = handler.handling().delay();
             credit.failure_policy = handler.handling().on_failure.clone();
         }
 

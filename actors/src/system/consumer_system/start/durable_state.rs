@@ -1,8 +1,10 @@
 //! Checks the subscriptions with durable state, and connects them to their member.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 
+use actix::ArbiterHandle;
 use futures_util::FutureExt as _;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
@@ -11,7 +13,8 @@ use kafka_troupe_proto::producer::{TOPIC_NAME_RULE, is_topic_name};
 use super::builder::Builder;
 use crate::clients::brokers::ClusterClient;
 use crate::services::state::{Changelog, Member};
-use crate::system::consumer_system::catching_up::SharedListings;
+use crate::system::consumer_system::catching_up::{SharedListings, SourceWait};
+use crate::system::subscription::fed_topics::FedTopics;
 use crate::system::subscription::subscribed::{Subscribed, Topics, dead_letter_topics};
 
 /// Refuses a member whose state could differ from its offsets.
@@ -52,17 +55,29 @@ pub(super) fn check(all: &[Subscribed], config: &ConsumerConfig, has_listener: b
 pub(super) fn connect(
     builder: &Builder,
     all: &[Subscribed],
+    fed_topics: &FedTopics,
     config: &ConsumerConfig,
     client: &ClusterClient,
 ) {
     for setup in all.iter().filter_map(|subscribed| subscribed.state.as_ref()) {
         let pending = builder.pending_handle();
         let shared = SharedListings::new();
+        let sources = setup.fed_topic.as_ref().map(|topic| SourceWait::new(fed_topics, topic));
+
         let catch_up = move |key: TopicPartition| {
             let pending = pending.clone();
             let shared = shared.clone();
+            let sources = sources.clone();
+
             let caught_up = async move {
                 let Ok(member) = pending.get() else { return false };
+
+                // Only afterwards does the partition's log have all that the timer must wait for.
+                if let Some(sources) = sources
+                    && !sources.until_forwarded(member, &key).await
+                {
+                    return false;
+                }
                 member.catch_up_sharing(key, shared).await
             };
             caught_up.boxed_local()
@@ -75,4 +90,17 @@ pub(super) fn connect(
             catch_up: Box::new(catch_up),
         });
     }
+}
+
+/// Gives each subscription with durable state and several streams one thread for its restores. `start` gets the thread's name.
+pub(super) fn start_threads(
+    all: &[Subscribed],
+    start: impl Fn(String) -> io::Result<ArbiterHandle>,
+) -> io::Result<()> {
+    for Subscribed { topics, streams, state, .. } in all {
+        if let Some(setup) = state.as_ref().filter(|_| *streams > 1) {
+            setup.set_restore_thread(start(format!("restores of {topics}"))?);
+        }
+    }
+    Ok(())
 }

@@ -9,5 +9,6 @@ pub(super) mod first_join;
 pub(super) mod ports;
 mod rebalance_closures;
 mod selecting;
+mod source_offsets;
 mod stored_offsets;
 pub(super) mod writing;

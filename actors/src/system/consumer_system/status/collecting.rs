@@ -178,8 +178,8 @@ fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
         status.rebalance_events = Some(coordinator_meter.kept::<EventCounter>().events());
     }
 
-    let delays = parts.writing.delays.iter();
-    status.retry_delays = delays.map(|(topic, delay)| (topic.to_string(), *delay)).collect_tree();
+    let delays = parts.delays();
+    status.retry_delays = delays.iter().map(|(topic, delay)| (topic.to_string(), *delay)).collect_tree();
 
     for claim in &claims {
         add_partition(&mut status, parts, monitor, claim);
@@ -188,10 +188,8 @@ fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
         if let Some(stream) = parts.stream_of(claim) {
             status.partition_streams.insert(key.clone(), stream.name.clone());
         }
-        if let Some(age) = claim.log.time_lag(claim.positions.acked()) {
-            // a record of a retry topic is meant to wait for its delay
-            let delay = parts.writing.delays.get(&key.topic).copied().unwrap_or_default();
-            status.time_lags.insert(key.clone(), age.saturating_sub(delay));
+        if let Some(lag) = claim.time_lag() {
+            status.time_lags.insert(key.clone(), lag);
         }
         if let Some(left) = claim.due_in() {
             status.delayed.insert(key.clone(), left);

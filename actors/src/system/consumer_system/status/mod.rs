@@ -60,7 +60,8 @@ pub struct Status {
     /// 10 s while the partition's leader responds.
     pub lag_ages: BTreeMap<TopicPartition, Duration>,
     /// For each owned partition, the age of its first unacknowledged record by that record's timestamp, or zero without
-    /// lag. Absent while the lag is unknown, and for records without timestamps. A retry topic's delay does not count.
+    /// lag. Absent while the lag is unknown, and for records without timestamps. The delay of a retry topic or a subscription
+    /// does not count.
     pub time_lags: BTreeMap<TopicPartition, Duration>,
     /// The duration, errors and retries of each stream's handler calls. They stay 0 for a pulled stream.
     pub handlers: Vec<HandlerStatus>,
@@ -78,9 +79,9 @@ pub struct Status {
     pub lost_zookeeper_sessions: Option<u64>,
     /// What the member has written. `None` if it writes nothing, or while its writer is not responding.
     pub output: Option<OutputStatus>,
-    /// The owned partitions of retry topics whose next record is not due, with the time that is left.
+    /// The owned partitions of retry topics and delayed topics whose next record is not due, with the time that is left.
     pub delayed: BTreeMap<TopicPartition, Duration>,
-    /// The delay of each retry topic that the member reads.
+    /// The delay of each retry topic and delayed topic that the member reads.
     #[doc(hidden)]
     pub retry_delays: BTreeMap<String, Duration>,
     /// The owned partitions whose records the application has not pulled for over `troupe.handler.stuck.ms` + 15 s, with the

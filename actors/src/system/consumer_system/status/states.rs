@@ -34,7 +34,7 @@ pub struct StateStatus {
     /// With `Changelog::record_time`: the handled records that got the wall clock, because their timestamps were missing or in
     /// the future.
     pub untimed_records: u64,
-    /// Whether the changelog was deleted or recreated since the restore, so that the state exists only in memory.
+    /// Whether the changelog was deleted or recreated since the restore, so that the state exists only in memory, or is gone.
     pub is_changelog_lost: bool,
 }
 
@@ -50,6 +50,8 @@ pub struct DueTimer {
     pub overdue: Duration,
     /// What keeps it from firing.
     pub waits_for: TimerWait,
+    /// With [`TimerWait::Source`]: which partition is awaited and how far it has come, in words for people.
+    pub source: Option<String>,
 }
 
 /// What a [`DueTimer`] waits for.
@@ -62,6 +64,8 @@ pub enum TimerWait {
     Retry,
     /// The brokers, which have yet to store earlier output of the partition.
     Output,
+    /// The records that a source of `Subscription::fed_by` held at its time, and that are not forwarded yet.
+    Source,
     /// The input that existed at its time.
     Input,
     /// The actor, which is busy with other calls or has not started.
@@ -75,6 +79,7 @@ impl TimerWait {
             Self::Resume => "resume",
             Self::Retry => "retry",
             Self::Output => "output",
+            Self::Source => "source",
             Self::Input => "input",
             Self::Actor => "actor",
         }
@@ -100,7 +105,8 @@ pub(super) fn add_state(status: &mut Status, claim: &OwnedPartition) {
     };
     status.states.insert(claim.topic_partition.clone(), state);
 
-    let lost_changelog = report.changelog_lost.map(|since| {
+    // The stop of a restore explains the loss itself.
+    let lost_changelog = report.changelog_lost.filter(|_| report.restore.is_none()).map(|since| {
         Fault::new(FaultKind::ChangelogLost, describe_lost_changelog(changelog))
             .at(claim.topic_partition.clone(), claim.positions.acked())
             .lasting(millis(since), status.taken_ms)
@@ -110,8 +116,28 @@ pub(super) fn add_state(status: &mut Status, claim: &OwnedPartition) {
         slow_restore(claim, changelog, status.taken_ms),
         failing_timer(claim, status.taken_ms),
         lost_changelog,
+        stalled_source(status, claim, &report),
     ];
     status.faults.extend(faults.into_iter().flatten());
+}
+
+/// The fault of a source that holds up the claim's timers, unless `status` has it from another partition of the topic.
+fn stalled_source(status: &Status, claim: &OwnedPartition, report: &StateReport) -> Option<Fault> {
+    let source = report.awaited_source.as_ref()?;
+    let since = source.stalled_since?;
+
+    let subject = format!("the timers of {} wait for", claim.topic_partition.topic);
+    if status
+        .faults
+        .iter()
+        .any(|fault| fault.kind == FaultKind::SourceStalled && fault.cause.starts_with(&subject))
+    {
+        return None;
+    }
+
+    // The source's owner fails if it is at fault. Otherwise one bad record would make the whole group unready.
+    let fault = Fault::new(FaultKind::SourceStalled, format!("{subject} {}", source.description));
+    Some(fault.lasting(millis(since), status.taken_ms).failing_if(false))
 }
 
 fn due_timer(claim: &OwnedPartition, report: &StateReport, taken_ms: i64) -> Option<DueTimer> {
@@ -124,17 +150,21 @@ fn due_timer(claim: &OwnedPartition, report: &StateReport, taken_ms: i64) -> Opt
         TimerWait::Retry
     } else if claim.positions.is_full() {
         TimerWait::Output
+    } else if report.awaited_source.is_some() {
+        TimerWait::Source
     } else if report.is_awaiting_input {
         TimerWait::Input
     } else {
         TimerWait::Actor
     };
+    let source = report.awaited_source.as_ref().filter(|_| waits_for == TimerWait::Source);
 
     Some(DueTimer {
         name: timer.name.clone(),
         is_expiry: timer.is_expiry,
         overdue: Duration::from_millis(overdue),
         waits_for,
+        source: source.map(|source| source.description.clone()),
     })
 }
 

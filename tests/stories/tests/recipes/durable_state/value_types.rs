@@ -20,26 +20,29 @@ struct Cart {
     coupon: Option<String>,
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(untagged)]
-enum StoredCart {
-    Old(Vec<String>),
-    New(Cart),
+struct Carts {
+    old: Map<String, Vec<String>>,
+    new: Map<String, Cart>,
+    /// This is a member of the second deployment.
+    moves_values: bool,
 }
 
-impl From<StoredCart> for Cart {
-    fn from(stored: StoredCart) -> Self {
-        match stored {
-            StoredCart::Old(items) => Self { items, coupon: None },
-            StoredCart::New(cart) => cart,
+impl Carts {
+    fn read(&self, customer: &str) -> Result<Cart, StateError> {
+        match self.new.get(customer)? {
+            Some(cart) => Ok(cart),
+            None => Ok(Cart { items: self.old.get(customer)?.unwrap_or_default(), coupon: None }),
         }
     }
-}
 
-struct Carts {
-    carts: Map<String, StoredCart>,
-    /// This is a member of the second deployment.
-    writes_new_form: bool,
+    fn write(&self, customer: &str, cart: &Cart) -> Result<(), StateError> {
+        if !self.moves_values && self.new.get(customer)?.is_none() {
+            return self.old.put(customer, &cart.items);
+        }
+
+        self.old.delete(customer)?;
+        self.new.put(customer, cart)
+    }
 }
 
 impl Actor for Carts {
@@ -51,11 +54,13 @@ impl Handler<Record> for Carts {
 
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
         let customer = str::from_utf8(record.key().unwrap_or_default())?;
-        let mut cart = self.carts.get(customer)?.map(Cart::from).unwrap_or_default();
+        let mut cart = self.read(customer)?;
         cart.items.push(record.text().into_owned());
 
-        let stored = if self.writes_new_form { StoredCart::New(cart) } else { StoredCart::Old(cart.items) };
-        Ok(self.carts.put(customer, &stored)?)
+        if self.moves_values {
+            cart.coupon = Some("10%".to_owned());
+        }
+        Ok(self.write(customer, &cart)?)
     }
 }
 
@@ -74,9 +79,11 @@ fn changing(group: Group) -> Simulation {
         // The processes take turns, so partitions move from the first deployment to the second, and back.
         let processes = AtomicUsize::new(0);
         run.members(2, cluster.config("carts").exactly_once(true), move |builder, _| {
-            let writes_new_form = processes.fetch_add(1, Relaxed) % 2 == 1;
+            let moves_values = processes.fetch_add(1, Relaxed) % 2 == 1;
             let load = async move |state: State| {
-                Ok::<_, StateError>(Carts { carts: state.map("carts", Json::new())?, writes_new_form })
+                let old = state.map("carts", Json::new())?;
+                let new = state.map("carts-2", Json::new())?;
+                Ok::<_, StateError>(Carts { old, new, moves_values })
             };
             builder.subscription(Subscription::topic("orders").handle_state(Changelog::topic("state"), load))
         });
@@ -91,11 +98,17 @@ fn changing(group: Group) -> Simulation {
 
         let mut found = BTreeMap::new();
         for record in cluster.records("state") {
-            let Some(customer) = record.key.as_deref().unwrap().strip_prefix(b"\x01\x05carts") else {
-                continue;
-            };
-            let stored: StoredCart = serde_json::from_str(&record.text()).unwrap();
-            found.insert(customer.to_vec(), Cart::from(stored).items);
+            let key = record.key.as_deref().unwrap();
+
+            if let Some(customer) = key.strip_prefix(b"\x01\x07carts-2") {
+                let cart: Cart = serde_json::from_str(&record.text()).unwrap();
+                assert!(cart.coupon.is_some(), "the first deployment has dropped the new field");
+                found.insert(customer.to_vec(), cart.items);
+            } else if let Some(customer) =
+                key.strip_prefix(b"\x01\x05carts").filter(|_| record.value.is_some())
+            {
+                found.insert(customer.to_vec(), serde_json::from_str(&record.text()).unwrap());
+            }
         }
         assert_eq!(found, expected);
     })

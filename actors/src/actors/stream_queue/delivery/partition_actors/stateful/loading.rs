@@ -17,7 +17,7 @@ use crate::actors::stream_queue::{HaltsChanged, PartitionClaim};
 use crate::base::tasks;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, HandlerResult, Record};
-use crate::services::state::{Session, State, StateSetup, Timer, restore};
+use crate::services::state::{Restore, Session, State, StateSetup, Timer};
 
 /// The application's factory, whose actor is hidden in the function that starts it.
 pub(crate) type LoadState =
@@ -73,6 +73,7 @@ where
         let load = Arc::clone(&load);
         let loading = async move {
             let actor = load(session.state()).await.map_err(Into::into)?;
+            session.check_former_group().await?;
             Ok(starter(actor, decoder, session))
         };
         loading.boxed_local()
@@ -110,13 +111,22 @@ pub(crate) fn launch(parts: DriverParts, setup: &Arc<StateSetup>, load: &Arc<Loa
 async fn restore_and_run(parts: DriverParts, setup: Arc<StateSetup>, load: Arc<LoadState>) {
     let Some(claim) = parts.claim.clone() else { return };
 
-    let halts_changed = || parts.queue.do_send(HaltsChanged(vec![Arc::clone(&claim)]));
-    let restoring = restore(&setup, &claim, &parts.registry, &parts.handling.log, &halts_changed);
+    let queue = parts.queue.clone();
+    let changed = Arc::clone(&claim);
+    let restore = Restore {
+        setup,
+        claim: Arc::clone(&claim),
+        registry: Arc::clone(&parts.registry),
+        log: parts.handling.log.clone(),
+        halts_changed: Box::new(move || queue.do_send(HaltsChanged(vec![Arc::clone(&changed)]))),
+    };
+
     let session = tokio::select! {
         biased;
-        () = claim.gate.closed() => return,
-        session = Box::pin(restoring) => session,
+        () = claim.gate.closed() => None,
+        session = Box::pin(restore.run()) => session,
     };
+    let Some(session) = session else { return };
 
     let load_actor = |handle: PartitionClaim| {
         if let Some(offset) = session.start_at() {

@@ -31,6 +31,7 @@ use super::host::PartitionHost;
 use crate::actors::stream_queue::HaltsChanged;
 use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::parts::DriverParts;
+use crate::actors::stream_queue::turns::turn::OwnTurns;
 use crate::base::failure_log::log_failure;
 use crate::base::log_target;
 use crate::base::occupancy::Stay;
@@ -60,6 +61,8 @@ struct StateDriver {
     seal_timer: Option<Pin<Box<Sleep>>>,
     review_timer: Pin<Box<Sleep>>,
     timers: Timers,
+    /// Keeps timers from holding the stream's thread, because the stream grants them no turns.
+    turns: OwnTurns,
     burst: Option<Burst>,
     /// How often the claim's positions had been set at the last poll.
     jumps: u64,
@@ -98,6 +101,7 @@ impl StateDriver {
             registry,
             seal_timer: None,
             review_timer: Box::pin(sleep(REVIEW_INTERVAL)),
+            turns: OwnTurns::default(),
             burst: None,
             needs_mark,
         }
@@ -173,10 +177,13 @@ impl StateDriver {
         self.host.driver.queue().do_send(HaltsChanged(vec![Arc::clone(claim)]));
     }
 
-    /// Whether the input topic has more partitions than the state was restored for.
-    fn has_topic_grown(&self) -> bool {
+    /// Whether the input topic has more partitions than the state was restored for, or is a fed topic that has become compacted.
+    fn has_topic_changed(&self) -> bool {
         let count = self.registry.partition_count(&self.host.claim.topic_partition.topic);
-        count.is_some_and(|count| i64::from(count.get()) > i64::from(self.session.input_partitions()))
+        let has_grown =
+            count.is_some_and(|count| i64::from(count.get()) > i64::from(self.session.input_partitions()));
+
+        has_grown || self.session.is_input_compacted()
     }
 
     fn deliver(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) -> Poll<()> {
@@ -184,8 +191,8 @@ impl StateDriver {
         let is_turn_of_records = self.burst.is_some();
         ready!(self.finish_burst(callee, task));
 
-        // After the topic has grown, the next actor's load stops the partition.
-        if self.host.claim.gate.is_closed() || self.has_topic_grown() {
+        // After a change of the topic, the next restore stops the partition.
+        if self.host.claim.gate.is_closed() || self.has_topic_changed() {
             return self.host.driver.finish_record(callee, task);
         }
 
@@ -252,6 +259,10 @@ impl StateDriver {
 
     /// Fires the due timers, until one does not answer at once.
     fn begin_burst(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) {
+        if self.turns.poll(task).is_pending() {
+            return;
+        }
+
         let gate = &self.host.claim.gate;
         let round = gate.round();
 
@@ -280,7 +291,7 @@ impl StateDriver {
 
         for _ in 0..TIMERS_PER_BURST {
             let has_fired = self.fire_next(callee);
-            if !has_fired {
+            if !has_fired || self.turns.is_over() {
                 break;
             }
         }
@@ -414,6 +425,11 @@ impl Drop for StateDriver {
             }
         }
         self.session.end();
+
+        if self.has_topic_changed() && !self.host.claim.gate.is_closed() {
+            let has_copy = true;
+            self.host.claim.begin_restore(has_copy);
+        }
         self.host.retire_actor();
     }
 }

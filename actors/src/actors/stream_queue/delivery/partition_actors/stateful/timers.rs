@@ -50,7 +50,7 @@ struct CatchingUp {
 
 impl Timers {
     pub(super) fn new(claim: &Arc<OwnedPartition>, session: &Session) -> Self {
-        claim.state_report().is_awaiting_input = false;
+        claim.state_report().end_wait_for_input();
 
         Self {
             claim: Arc::clone(claim),
@@ -118,7 +118,7 @@ impl Timers {
             self.caught_up_until = self.caught_up_until.max(catching_up.until);
         }
         self.catching_up = None;
-        self.claim.state_report().is_awaiting_input = false;
+        self.claim.state_report().end_wait_for_input();
     }
 
     /// The first timer or expiry, if it may fire now.

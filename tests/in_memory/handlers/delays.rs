@@ -1,0 +1,257 @@
+//! `Subscription::delay`. The test's clock begins at second 1.
+
+use kafka_troupe::testkit::TestRecord;
+
+use crate::harness::*;
+
+const DELAY: Duration = Duration::from_secs(60);
+
+/// A record's value, and the second of the test's clock at which it was handled.
+type Call = (String, u64);
+
+struct Scene<'a> {
+    cluster: &'a TestCluster,
+    began: Instant,
+    calls: Recorder<Call>,
+}
+
+impl<'a> Scene<'a> {
+    fn new(cluster: &'a TestCluster) -> Self {
+        Self { cluster, began: Instant::now(), calls: Recorder::default() }
+    }
+
+    fn work(&self) -> Work {
+        let began = self.began;
+        let calls = self.calls.clone();
+
+        Arc::new(move |record: &Record| {
+            calls.push((record.text().into_owned(), 1 + began.elapsed().as_secs()));
+            Ok(())
+        })
+    }
+
+    async fn start(&self, id: &str, delay: Duration) -> ConsumerHandle {
+        let subscribed = with_closure(topic().delay(delay), self.work());
+        builder(self.cluster, id, &[]).subscription(subscribed).start().await.unwrap()
+    }
+
+    fn produce(&self, partition: i32, value: &str, timestamp: i64) {
+        self.cluster.produce("orders", TestRecord::value(value).partition(partition).timestamp(timestamp));
+    }
+
+    async fn take(&self, count: usize) -> String {
+        let calls = self.calls.take(count).await;
+        Vec::from_iter(calls.iter().map(|(value, second)| format!("{value}@{second}"))).join(" ")
+    }
+}
+
+#[test]
+fn each_handler_gets_a_partly_due_fetch_once_and_in_order() {
+    for handler in SyncWay::handlers().filter(|handler| handler.way != Way::State) {
+        run_way(handler.way, async |cluster| {
+            let scene = Scene::new(cluster);
+            sleep(secs(69)).await;
+            for (value, second) in [("a", 1), ("b", 5), ("c", 20), ("older", 2), ("d", 30)] {
+                scene.produce(0, value, second * 1_000);
+            }
+
+            let member = start(cluster, &[], handler.subscribe(topic().delay(DELAY), scene.work())).await;
+            assert_eq!(scene.take(5).await, "a@70 b@70 c@80 older@80 d@90", "{handler:?}");
+            assert_eq!(shut_down(cluster, &member).await, Some(5));
+            assert_eq!(scene.calls.unread(), []);
+        });
+    }
+}
+
+#[test]
+fn a_waiting_partition_holds_up_neither_others_nor_health_nor_a_rebalance_nor_a_shutdown() {
+    in_each(owning_groups(), async |cluster| {
+        let scene = Scene::new(cluster);
+        cluster.create_topic("orders", 2);
+        sleep(secs(3_699)).await;
+        scene.produce(0, "waits", 3_600_000);
+
+        let first = scene.start("a", secs(3_600)).await;
+        sleep(secs(100)).await;
+        scene.produce(1, "due", 1_000);
+        assert_eq!(scene.calls.next().await.0, "due");
+
+        let status = first.status().await.unwrap();
+        assert_eq!((Health::of(&status), status.time_lags[&orders(0)]), (Health::Healthy, Duration::ZERO));
+        assert!((secs(3_300)..=secs(3_400)).contains(&status.delayed[&orders(0)]), "{:?}", status.delayed);
+
+        let second = scene.start("b", secs(3_600)).await;
+        settled(cluster, 2).await;
+        for member in [first, second] {
+            assert!(timeout(secs(1), member.shutdown()).await.unwrap().is_complete());
+        }
+        assert_eq!(scene.calls.unread(), []);
+    });
+}
+
+#[test]
+fn a_record_without_a_usable_timestamp_waits_one_delay_from_when_it_was_seen() {
+    for timestamp in [-1, i64::MAX] {
+        run_timed(async |cluster| {
+            let scene = Scene::new(cluster);
+            sleep(secs(99)).await;
+            scene.produce(0, "100", timestamp);
+
+            // The later records arrive while the first waits, and must not begin their delays after it.
+            let _member = scene.start("a", DELAY).await;
+            for second in [110, 120, 130] {
+                sleep(secs(10)).await;
+                scene.produce(0, &second.to_string(), timestamp);
+            }
+
+            sleep(DELAY).await;
+            for (written, handled) in scene.calls.take(4).await {
+                let waited = handled - written.parse::<u64>().unwrap();
+                assert!((60..=75).contains(&waited), "{timestamp}: {written} at {handled}");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_retry_has_the_delay_of_its_own_topic_and_a_letter_in_the_delayed_topic_is_handled() {
+    run_timed(async |cluster| {
+        let scene = Scene::new(cluster);
+        cluster.create_topic("retries", 1);
+
+        let calls = scene.work();
+        let work = move |record: &Record| {
+            calls(record)?;
+            if record.topic() == "orders" { Err("not yet".into()) } else { Ok(()) }
+        };
+        let policy = retry(0).retry_topics([("retries", secs(5))]);
+        let first =
+            start(cluster, &[], with_closure(topic().delay(DELAY).on_failure(policy), Arc::new(work))).await;
+
+        scene.produce(0, "a", 1_000);
+        sleep(DELAY).await;
+        assert_eq!(scene.take(2).await, "a@61 a@66");
+        first.shutdown().await;
+
+        // Another group, which subscribes to that topic, must not omit the first group's retry.
+        let other = cluster.builder(cluster.config("other").build().unwrap());
+        let retries = with_closure(Subscription::topic("retries").delay(DELAY), scene.work());
+        let _other = other.subscription(retries).start().await.unwrap();
+        assert_eq!(scene.take(1).await, "a@121");
+    });
+}
+
+#[test]
+fn waiting_records_beyond_the_memory_are_punctual_and_fetched_once() {
+    run_timed(async |cluster| {
+        let scene = Scene::new(cluster);
+        cluster.create_topic("orders", 16);
+        sleep(secs(99)).await;
+
+        // Each partition could fill the stream alone.
+        for second in 41..100 {
+            for partition in 0..16 {
+                scene.produce(partition, &format!("{second:<1000}"), second * 1_000);
+            }
+        }
+
+        let (log, _guard) = Log::begin();
+        let subscribed = with_closure(topic().delay(DELAY), scene.work());
+        let limits = [("troupe.queued.max.bytes", "200000"), ("fetch.message.max.bytes", "100000")];
+        let _member = start(cluster, &limits, subscribed).await;
+        sleep(DELAY).await;
+
+        for (written, handled) in scene.calls.take(59 * 16).await {
+            assert_eq!(handled, written.trim().parse::<u64>().unwrap() + 60);
+        }
+        assert_eq!(log.count("evicting"), 0);
+    });
+}
+
+#[test]
+fn large_batches_that_fill_the_stream_do_not_hold_up_a_due_partition() {
+    run_timed(async |cluster| {
+        let scene = Scene::new(cluster);
+        cluster.create_topic("orders", 49);
+        sleep(secs(99)).await;
+
+        (0..48).for_each(|partition| scene.produce(partition, &" ".repeat(900_000), 100_000));
+        let _member = scene.start("a", DELAY).await;
+        sleep(secs(2)).await;
+
+        scene.produce(48, "due", 1_000);
+        let (value, second) = scene.calls.next().await;
+        assert!(value == "due" && second < 110, "{second}");
+    });
+}
+
+#[test]
+fn the_time_lag_counts_only_from_when_a_record_is_due() {
+    run_timed(async |cluster| {
+        let scene = Scene::new(cluster);
+        let day = secs(86_400);
+        sleep(day + secs(999)).await;
+
+        // By their age, these timestamps would be too close to be kept apart.
+        scene.produce(0, "punctual", 1_000);
+        scene.produce(0, "hangs", 1_000_000);
+
+        let handler = topic().delay(day).handle_async(async |record| {
+            if record.text() == "hangs" {
+                std::future::pending::<()>().await;
+            }
+            anyhow::Ok(())
+        });
+        let member = start(cluster, &[], handler).await;
+        sleep(secs(20)).await;
+
+        let status = member.status().await.unwrap();
+        assert_eq!((status.time_lags[&orders(0)].as_secs(), status.retry_delays["orders"]), (20, day));
+    });
+}
+
+#[test]
+fn a_job_waits_out_the_delay() {
+    run_timed(async |cluster| {
+        let scene = Scene::new(cluster);
+        scene.produce(0, "a", 1_000);
+
+        scene.start("a", DELAY).await.run_to_end().await.unwrap();
+        assert_eq!((scene.take(1).await.as_str(), committed(cluster, 0)), ("a@61", Some(1)));
+    });
+}
+
+#[test]
+fn a_topic_that_can_delete_waiting_records_is_reported_also_under_a_filter() {
+    for subscription in [topic(), Subscription::matching(TopicFilter::white_list("ord.*").unwrap())] {
+        run_timed(async |cluster| {
+            let (log, _guard) = Log::begin();
+            cluster.brokers().set_topic_config("orders", "retention.ms", "60000");
+
+            let _member = start(cluster, &[], subscription.delay(DELAY).handle(recording().1)).await;
+            sleep(secs(20)).await;
+            assert_eq!(log.count("the delayed topic can delete records before they are due"), 1);
+        });
+    }
+}
+
+#[test]
+fn the_start_refuses_a_delay_that_it_could_not_keep() {
+    let cases = [
+        (Group::Cooperative, topic().delay(DELAY).pull(), "use pull_with_replies"),
+        (Group::Cooperative, topic().delay(DELAY).pull_with_acks(), "use pull_with_replies"),
+        (Group::Cooperative, topic().delay(Duration::MAX).handle(recording().1), "365 days"),
+        (
+            Group::Share,
+            topic().delay(DELAY).handle(recording().1),
+            "remove delay, or set troupe.coordination=kafka",
+        ),
+    ];
+
+    for (kind, subscribed, advice) in cases {
+        run_in(kind, async |cluster| {
+            let refusal = builder(cluster, "a", &[]).subscription(subscribed).start().await.unwrap_err();
+            assert_mentions(&refusal.to_string(), &["topic orders", advice]);
+        });
+    }
+}
