@@ -21,6 +21,7 @@ use super::standstill::Stall;
 use super::subscribing::consume;
 use super::{
     DEAD_LETTERS, INPUT, Id, LIMIT, MAX_MESSAGE_BYTES, OUTPUT, PARTNER, RECOVERY_TIMEOUT, RETRIES, Scene,
+    waits,
 };
 use crate::INJECTED_PANIC;
 
@@ -62,6 +63,8 @@ pub struct Attempt {
 
 impl Attempt {
     pub fn begin(app: &Arc<Application>, records: Vec<Record>) -> Self {
+        waits::check_records(&app.scene, &records);
+
         let mut journal = app.scene.journal();
         journal.attempts += 1;
         app.scene.trace.log(format_args!("attempt {} with {records:?}", journal.attempts));

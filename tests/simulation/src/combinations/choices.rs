@@ -87,6 +87,10 @@ pub enum Choice {
     UnrelatedEnds,
     /// The timers of durable state follow the timestamps of the records.
     RecordTime,
+    /// Those timers wait for a further topic, whose handler is slow.
+    FedBy,
+    /// The subscription delays its records.
+    Delay,
 
     SlowCalls,
     HungCalls,
@@ -168,7 +172,7 @@ impl Choice {
             TransientTimeouts => Some(Timeouts),
             KeepRetrying => Some(StopPartition),
             Aborts => Some(Transactions),
-            RecordTime => Some(DurableState),
+            RecordTime | FedBy => Some(DurableState),
             Supervised | UnrelatedEnds => Some(SharedActor),
             _ => None,
         }
@@ -197,6 +201,7 @@ impl Choice {
             (RetryTopics, CoPartitioned) => true,
             (DurableState, RetryTopics | NoGroup | Replies | RebalanceClosures | ByPartition) => true,
             (Closure | GatheredBatches | PartitionActor | Pull | DurableState | Replies, SharedActor) => true,
+            (RecordTime, FedBy) | (Pull | DurableState, Delay) => true,
             (delivery, DurableState) => DELIVERIES.contains(&delivery),
             _ => {
                 self != other
@@ -264,6 +269,15 @@ pub fn add_by_name(chosen: &mut BTreeSet<Choice>, seed: u64) {
 
     for &choice in BY_NAME.iter().filter(|&&choice| !(is_attached && choice == ByPartition)) {
         if choice.fits(chosen) && chooses(seed, &format!("{choice:?}"), 2) {
+            chosen.insert(choice);
+        }
+    }
+}
+
+/// Adds a source or a delay, if the seed chooses that and it goes with the other choices.
+pub fn add_waits(chosen: &mut BTreeSet<Choice>, seed: u64) {
+    for (choice, once_in) in [(FedBy, 2), (Delay, 3)] {
+        if choice.fits(chosen) && chooses(seed, &format!("{choice:?}"), once_in) {
             chosen.insert(choice);
         }
     }

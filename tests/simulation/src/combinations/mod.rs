@@ -18,6 +18,7 @@ mod program;
 mod standstill;
 mod subscribing;
 mod summing;
+mod waits;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -29,6 +30,7 @@ use kafka_troupe::testkit::{Process, Run, TestCluster};
 use kafka_troupe_actors::Record;
 use kafka_troupe_actors::testkit::{Generation, MemoryBrokers, StoredRecord};
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::records::NewRecord;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing_subscriber::filter::LevelFilter;
@@ -178,6 +180,10 @@ fn create_cluster(plan: &Plan) -> TestCluster {
     if plan.choices.contains(&CoPartitioned) {
         cluster.create_topic(PARTNER, PARTITIONS);
     }
+    if plan.choices.contains(&FedBy) {
+        cluster.create_topic(waits::SOURCE, PARTITIONS);
+        cluster.create_topic(waits::FORWARDED, 1);
+    }
     brokers.set_max_message_bytes(OUTPUT, MAX_MESSAGE_BYTES);
 
     cluster
@@ -315,10 +321,29 @@ impl Scene {
         let values: Vec<_> = offsets.map(|offset| Id(partition.partition, offset).to_string()).collect();
 
         let keyed = values.iter().map(|value| (chance.one_of(&["hot", "hot", "a", "b"]), value.as_str()));
-        if self.has(RecordTime) {
-            return keyed.for_each(|(key, value)| durable_state::append_dated(self, partition, key, value));
+        if self.has(FedBy) {
+            waits::append_to_source(self, partition.partition);
+        }
+        if self.has(RecordTime) || self.has(Delay) {
+            return keyed.for_each(|(key, value)| self.append_dated(partition, key, value));
         }
         self.brokers().append_keyed(partition, &keyed.collect::<Vec<_>>());
+    }
+
+    /// The time of the test's clock, in milliseconds.
+    fn now(&self) -> i64 {
+        1_000 + self.began.elapsed().as_millis() as i64
+    }
+
+    /// Appends a record whose timestamp is the present time.
+    fn append_dated(&self, partition: &TopicPartition, key: Option<&str>, value: &str) {
+        let record = NewRecord {
+            key: key.map(str::as_bytes),
+            value: Some(value.as_bytes()),
+            timestamp: self.now(),
+            ..NewRecord::default()
+        };
+        self.brokers().append_record(partition, &record);
     }
 
     /// The partitions that have uncommitted records.

@@ -29,6 +29,8 @@ const CHOICES_OF_CLOSURES: u64 = COMBINATION_SEEDS + 100_000;
 pub const ALL_CHOICES: u64 = 2_000_000_000;
 /// The first few of those lack an actor that several streams share.
 const CHOICES_OF_SHARED_ACTORS: u64 = COMBINATION_SEEDS + ALL_CHOICES + 30_000;
+/// Earlier seeds lack sources and delays.
+const CHOICES_OF_WAITS: u64 = COMBINATION_SEEDS + ALL_CHOICES + 40_000;
 
 /// What an actor of the application returns for a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +58,14 @@ pub struct Plan {
 
 impl Plan {
     pub fn draw(seed: u64, chance: &Chance) -> Self {
+        let mut plan = Self::draw_without_waits(seed, chance);
+        if seed >= CHOICES_OF_WAITS {
+            choices::add_waits(&mut plan.choices, seed);
+        }
+        plan
+    }
+
+    fn draw_without_waits(seed: u64, chance: &Chance) -> Self {
         if seed >= CHOICES_OF_SHARED_ACTORS && chooses(seed, "SharedActor", 6) {
             Self::draw_shared_actor(seed)
         } else if seed >= COMBINATION_SEEDS + ALL_CHOICES && chooses(seed, "WayFirst", 2) {
@@ -176,6 +186,8 @@ fn may_add(choice: Choice, way: Way, group: Group) -> bool {
     match choice {
         // these stand for a way or a group
         Replies | PullsWithAcks | SharedActor | NoGroup => false,
+        // these are added last
+        FedBy | Delay => false,
         Transactions => group.is_broker_group(),
         CoPartitioned => group != Group::Bridge,
         // a timeout cannot cancel an `AtomicResponse`

@@ -17,7 +17,7 @@ use troupe_ways::Group;
 use super::Choice::*;
 use super::application::{Application, WIDTH};
 use super::lookups::Prices;
-use super::{DEAD_LETTERS, INPUT, MAX_OUTPUT_BYTES, RECOVERY_TIMEOUT, Scene, operator};
+use super::{DEAD_LETTERS, INPUT, MAX_OUTPUT_BYTES, RECOVERY_TIMEOUT, Scene, operator, waits};
 use crate::GROUP;
 
 /// A running process that has started its member.
@@ -114,6 +114,7 @@ async fn start(scene: &Arc<Scene>, builder: Builder, process: Process) -> Result
         waiting_outputs: 0.into(),
     });
 
+    let builder = waits::subscribe_to_source(&app, builder);
     let spawned = Arc::clone(&app).subscribe(builder).spawn().await;
     let member = spawned.map_err(|error| error.to_string())?;
 

@@ -12,13 +12,13 @@ use troupe_ways::{Consumer, Method, Way};
 use super::Choice::*;
 use super::application::{Application, WIDTH, Worker};
 use super::existing::Existing;
-use super::{PARTITIONS, Scene, durable_state, summing};
+use super::{PARTITIONS, Scene, durable_state, summing, waits};
 
 pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub fn consume(app: Arc<Application>, topic: Subscription, member: PendingHandle) -> Subscribed {
     let scene = Arc::clone(&app.scene);
-    let topic = with_options(&app, topic.streams(scene.plan.streams));
+    let topic = with_options(&app, waits::declare(&scene, topic.streams(scene.plan.streams)));
 
     let way = scene.plan.way.unwrap_or_else(|| way_from_choices(&scene));
     scene.journal().ways.insert(way);

@@ -62,8 +62,13 @@ fn fixed_combinations_pass_and_meet_every_way_group_and_supported_pair() {
         30099, 30109, 30117, 30121, 30146, 30177, 30186, 30199, 30203, 30248, 30295, 30350, 30360, 30394,
         30426,
     ];
+    let with_waits = [
+        50396, 51683, 56629, 58003, 60423, 61149, 61422, 61913, 61924, 61971, 62726, 63175, 63374, 63495,
+        63505,
+    ];
 
-    let high = with_all_choices.into_iter().chain(with_shared_actor).map(|number| ALL_CHOICES + number);
+    let high = with_all_choices.into_iter().chain(with_shared_actor).chain(with_waits);
+    let high = high.map(|number| ALL_CHOICES + number);
     assert_all_meet(low.into_iter().chain(high));
 }
 
@@ -179,14 +184,21 @@ fn a_start_offset_after_a_panic_neither_loses_output_nor_restarts_the_retries() 
 #[test]
 #[ignore = "long run: more seeds"]
 fn many_more_combinations_pass() {
-    let first = troupe_audit::seed(1_000) + ALL_CHOICES;
+    let first = troupe_audit::seed(41_000) + ALL_CHOICES;
     // these choices are too rare to meet every other one otherwise
     let with = |choice| {
         (first + 2_000..).filter(move |seed| choices_of(COMBINATION_SEEDS + seed).contains(&choice)).take(300)
     };
-    let rare = [Choice::Reordering, Choice::Replies, Choice::DurableState, Choice::SharedActor]
-        .into_iter()
-        .flat_map(with);
+    let rare = [
+        Choice::Reordering,
+        Choice::Replies,
+        Choice::DurableState,
+        Choice::SharedActor,
+        Choice::FedBy,
+        Choice::Delay,
+    ]
+    .into_iter()
+    .flat_map(with);
 
     assert_all_meet((first..).take(2_000).chain(rare));
 }

@@ -10,15 +10,14 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::decoder::Utf8;
-use kafka_troupe::proto::kafka::records::NewRecord;
 use kafka_troupe::state::{Changelog, Map, State, Timer};
-use kafka_troupe::{HandlerError, HandlerResult, Record, Subscribed, Subscription, TopicPartition};
+use kafka_troupe::{HandlerError, HandlerResult, Record, Subscribed, Subscription};
 use tokio::time::sleep;
 use troupe_ways::CHANGELOG;
 
 use super::Choice::{FailingCalls, RecordTime};
 use super::application::{Application, Attempt};
-use super::{Id, Scene};
+use super::{Id, waits};
 pub use verdict::{await_timers, check};
 
 /// The map with a list for each record key. An item such as `1@17/40` says that attempt 40 has handled `1@17`.
@@ -38,18 +37,6 @@ const GRACE: Duration = Duration::from_millis(500);
 /// With record time, the delay of an input's timer follows from its offset, so that the verdict knows it.
 fn delay_in_record_time(Id(_, offset): Id) -> Duration {
     Duration::from_millis(offset.unsigned_abs() * 700 % 3_000)
-}
-
-/// Appends an input whose timestamp is the present time.
-pub fn append_dated(scene: &Scene, partition: &TopicPartition, key: Option<&str>, value: &str) {
-    let timestamp = 1_000 + scene.began.elapsed().as_millis() as i64;
-    let record = NewRecord {
-        key: key.map(str::as_bytes),
-        value: Some(value.as_bytes()),
-        timestamp,
-        ..NewRecord::default()
-    };
-    scene.brokers().append_record(partition, &record);
 }
 
 pub fn subscribe(app: Arc<Application>, topic: Subscription) -> Subscribed {
@@ -108,6 +95,7 @@ impl Ledger {
         let input = Id::parse(&timer.key::<String>()?).expect("the key of a timer is an input");
         let attempt = Attempt::begin(&self.app, Vec::new()).number;
         scene.trace.log(format_args!("attempt {attempt} has the timer of {input}"));
+        waits::check_timer(scene, &timer);
 
         // the attempt has also failed if it is dropped while it sleeps
         scene.journal().failed_attempts.insert(attempt);
