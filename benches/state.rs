@@ -29,7 +29,7 @@ const TICK: Duration = Duration::from_millis(10);
 #[derive(Parser)]
 struct Arguments {
     /// Print only these tables
-    #[arg(long, value_delimiter = ',', default_values = ["counts", "restores", "jobs", "bound"])]
+    #[arg(long, value_delimiter = ',', default_values = ["counts", "restores", "jobs", "bound", "joins", "delay"])]
     tables: Vec<Table>,
     /// The records of each job in the table of jobs
     #[arg(long, value_delimiter = ',', default_values_t = [500_000, 5_000_000])]
@@ -67,6 +67,10 @@ enum Table {
     Jobs,
     /// The memory of a member whose partitions each nearly fill its default limit
     Bound,
+    /// An actor behind a handler that forwards, beside the same actor on one topic
+    Joins,
+    /// The punctuality, the memory and the traffic of a delayed topic
+    Delay,
 }
 
 /// What a contender does with each record. `benches/peers/state/src/jobs.rs` describes each.
@@ -76,6 +80,7 @@ enum Job {
     Lifetimes,
     Timers,
     Queue,
+    Orders,
 }
 
 impl Job {
@@ -227,11 +232,14 @@ struct Input<'a> {
     topic: String,
     keys: u64,
     records: u64,
+    /// The figures include the first fifth of the records.
+    counts_start: bool,
 }
 
 impl<'a> Input<'a> {
     fn fill(cluster: &'a Cluster, keys: u64, records: u64) -> Result<Self> {
-        let input = Self { cluster, topic: format!("input-{keys}-{records}"), keys, records };
+        let input =
+            Self { cluster, topic: format!("input-{keys}-{records}"), keys, records, counts_start: false };
         cluster.create_topic(&input.topic, PARTITIONS, 1)?;
         input.run_task("fill", &input.topic)?;
 
@@ -261,22 +269,37 @@ impl<'a> Input<'a> {
         Running::start(contender.command().args(arguments))
     }
 
-    fn measure(&self, contender: Contender, job: Job) -> Result<Figures> {
+    fn measure(&self, Row { contender, job, is_joined }: Row) -> Result<Figures> {
         let group = self.new_group(contender)?;
         let changelog = contender.changelog(&group);
 
-        let running = self.start(contender, &job.task(), &group)?;
-        running.line("warm")?;
+        let task = if is_joined { format!("joined-{}", job.task()) } else { job.task() };
+        if is_joined {
+            self.cluster.create_topic(&format!("{group}-fed"), PARTITIONS, 1)?;
+        }
+
+        let running = self.start(contender, &task, &group)?;
+        // A handler that forwards runs ahead of the actor, so a join and its control count from the start.
+        let has_warm_up = !self.counts_start;
+        if has_warm_up {
+            running.line("warm")?;
+        }
+
+        let began = Instant::now();
         let cpu_when_warm = running.cpu_time()?;
-        let took = self.wait_for_commits(&group)?;
+        if is_joined {
+            running.line("handled")?;
+        }
+        self.wait_for_commits(&group)?;
+        let took = began.elapsed();
 
         let cpu_time = running.cpu_time()? - cpu_when_warm;
         let megabytes = running.peak_megabytes()?;
         running.shut_down()?;
         self.run_task(&format!("verify-{}", job.task()), &changelog)?;
 
-        let restoring = self.start(contender, &job.task(), &group)?;
-        let measured_records = (self.records - self.records / 5) as f64;
+        let restoring = self.start(contender, &task, &group)?;
+        let measured_records = (self.records - if has_warm_up { self.records / 5 } else { 0 }) as f64;
         let figures = Figures {
             cpu_micros: cpu_time.as_secs_f64() * 1e6 / measured_records,
             thousands_per_second: measured_records / took.as_secs_f64() / 1e3,
@@ -292,14 +315,14 @@ impl<'a> Input<'a> {
         Ok(figures)
     }
 
-    /// Waits until the group has committed all records, and returns how long that took.
-    fn wait_for_commits(&self, group: &str) -> Result<Duration> {
+    /// Waits until the group has committed all records.
+    fn wait_for_commits(&self, group: &str) -> Result {
         let began = Instant::now();
 
         while began.elapsed() < PATIENCE {
             let offsets = self.cluster.client().committed_offsets(group, &self.topic)?;
             if offsets.values().sum::<i64>() == self.records as i64 {
-                return Ok(began.elapsed());
+                return Ok(());
             }
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -310,7 +333,7 @@ impl<'a> Input<'a> {
 /// The size of a topic's segments below `folder`.
 fn bytes_of_topic(folder: &Path, topic: &str) -> Result<u64> {
     let mut find = Command::new("find");
-    find.arg(folder).args(["-path", &format!("*/{topic}-[0-9]/*.log"), "-printf", "%s\n"]);
+    find.arg(folder).args(["-path", &format!("*/{topic}-[0-9]*/*.log"), "-printf", "%s\n"]);
 
     let sizes = String::from_utf8(find.output()?.stdout)?;
     Ok(sizes.lines().map(str::parse::<u64>).sum::<std::result::Result<_, _>>()?)
@@ -333,6 +356,14 @@ fn cell(runs: &[Figures], decimals: usize, figure: impl Fn(&Figures) -> f64) -> 
 struct Row {
     contender: Contender,
     job: Job,
+    /// A handler forwards the records to the actor's topic.
+    is_joined: bool,
+}
+
+impl Row {
+    fn of(contender: Contender, job: Job) -> Self {
+        Self { contender, job, is_joined: false }
+    }
 }
 
 /// Runs the rows in turn, for several rounds. Returns the runs of each.
@@ -341,7 +372,7 @@ fn rounds(input: &Input<'_>, rows: &[Row], count: u32) -> Result<Vec<Vec<Figures
 
     for _ in 0..count {
         for (row, runs) in rows.iter().zip(&mut all) {
-            runs.push(input.measure(row.contender, row.job)?);
+            runs.push(input.measure(*row)?);
         }
     }
 
@@ -366,7 +397,7 @@ fn print_comparison(cluster: &Cluster, arguments: &Arguments) -> Result {
             contenders.retain(|contender| *contender != Contender::Goka);
         }
 
-        let rows = Vec::from_iter(contenders.iter().map(|&contender| Row { contender, job: Job::Count }));
+        let rows = Vec::from_iter(contenders.iter().map(|&contender| Row::of(contender, Job::Count)));
         for (contender, runs) in contenders.iter().zip(rounds(&input, &rows, arguments.rounds)?) {
             let cells = [
                 cell(&runs, 2, |run| run.cpu_micros),
@@ -387,9 +418,7 @@ fn print_restores(cluster: &Cluster, arguments: &Arguments) -> Result {
 
     for &keys in &arguments.restore {
         let input = Input::fill(cluster, keys, keys)?;
-        let runs =
-            rounds(&input, &[Row { contender: Contender::Troupe, job: Job::Count }], arguments.rounds)?
-                .remove(0);
+        let runs = rounds(&input, &[Row::of(Contender::Troupe, Job::Count)], arguments.rounds)?.remove(0);
 
         let millions = keys as f64 / 1e6;
         let cells = [
@@ -405,11 +434,11 @@ fn print_restores(cluster: &Cluster, arguments: &Arguments) -> Result {
 
 fn print_jobs(cluster: &Cluster, arguments: &Arguments) -> Result {
     const COUNTED_KEYS: u64 = 10_000;
-    let of_troupe = |job| Row { contender: Contender::Troupe, job };
+    let of_troupe = |job| Row::of(Contender::Troupe, job);
 
     let mut with_new_keys = vec![of_troupe(Job::Lifetimes), of_troupe(Job::Timers)];
     if arguments.only.contains(&Contender::Streams) {
-        with_new_keys.push(Row { contender: Contender::Streams, job: Job::Lifetimes });
+        with_new_keys.push(Row::of(Contender::Streams, Job::Lifetimes));
     }
 
     println!(
@@ -469,6 +498,42 @@ fn print_bound(cluster: &Cluster, arguments: &Arguments) -> Result {
     Ok(())
 }
 
+fn print_joins(cluster: &Cluster, arguments: &Arguments) -> Result {
+    const RECORDS: u64 = 2_000_000;
+    println!("\n| Actor | CPU on one topic, µs/record | CPU of the join |\n|---|---|---|");
+
+    for (job, keys) in [(Job::Orders, RECORDS), (Job::Count, 10_000)] {
+        let input = Input { counts_start: true, ..Input::fill(cluster, keys, RECORDS)? };
+        let alone = Row::of(Contender::Troupe, job);
+
+        let runs = rounds(&input, &[alone, Row { is_joined: true, ..alone }], arguments.rounds)?;
+        let cells = Vec::from_iter(runs.iter().map(|runs| cell(runs, 2, |run| run.cpu_micros)));
+        println!("| {job:?} | {} |", cells.join(" | "));
+    }
+    Ok(())
+}
+
+fn print_delay(cluster: &Cluster) -> Result {
+    const TOPIC: &str = "delayed";
+    const RECORDS: &str = "90000";
+    cluster.create_topic(TOPIC, 64, 1)?;
+
+    let arguments = ["delay", &cluster.bootstrap(), TOPIC, TOPIC, RECORDS];
+    let running = Running::start(Contender::Troupe.command().args(arguments))?;
+    let figures = running.line("delayed")?;
+    let [least, usual, most, fetched, shutdown] = Vec::from_iter(figures.split(' '))[..] else {
+        return Err(format!("{figures:?} are not five figures").into());
+    };
+
+    let traffic = fetched.parse::<f64>()? / bytes_of_topic(cluster.folder(), TOPIC)? as f64;
+    let megabytes = running.peak_megabytes()?;
+    println!(
+        "\n| Least late, ms | 99% | Most | Fetched / stored | Peak MB | Shutdown, ms |\n|---|---|---|---|---|---|"
+    );
+    println!("| {least} | {usual} | {most} | {traffic:.2} | {megabytes:.0} | {shutdown} |");
+    running.shut_down()
+}
+
 fn main() -> Result {
     if !std::env::args().any(|argument| argument == "--bench") {
         println!("nothing to test: this is run by `cargo bench --bench state`");
@@ -493,5 +558,7 @@ fn main() -> Result {
         Table::Restores => print_restores(&cluster, &arguments),
         Table::Jobs => print_jobs(&cluster, &arguments),
         Table::Bound => print_bound(&cluster, &arguments),
+        Table::Joins => print_joins(&cluster, &arguments),
+        Table::Delay => print_delay(&cluster),
     })
 }

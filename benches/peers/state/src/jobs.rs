@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI32, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use actix::prelude::*;
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::state::{Changelog, Codec, Map, State, StateError, Timer};
 use kafka_troupe::{
     ConsumerConfig, ConsumerHandle, ConsumerSystem, FaultKind, HandlerResult, Record, Subscription,
@@ -32,6 +33,8 @@ pub enum Job {
     Timers,
     /// Appends to a queue, and removes the oldest entry of a full one.
     Queue,
+    /// Stores its key, and sets a timer for it that never fires, as a join does for an order.
+    Orders,
 }
 
 struct BigEndian;
@@ -57,7 +60,7 @@ struct Worker {
     by_key: Map<Vec<u8>, u64>,
     queue: Map<i64, u64>,
     lifetime: Duration,
-    warm_up: u64,
+    records: u64,
 }
 
 impl Worker {
@@ -87,10 +90,17 @@ impl Handler<Record> for Worker {
             Job::Lifetimes => self.by_key.put_for(key, &1, self.lifetime)?,
             Job::Timers => self.state.wake_after("t", key, self.lifetime)?,
             Job::Queue => self.enqueue(record.offset())?,
+            Job::Orders => {
+                self.by_key.put(key, &1)?;
+                self.state.wake_after("t", key, Duration::from_secs(3_600))?;
+            }
         }
 
-        if HANDLED.fetch_add(1, Relaxed) + 1 == self.warm_up {
+        let handled = HANDLED.fetch_add(1, Relaxed) + 1;
+        if handled == self.records / 5 {
             println!("warm");
+        } else if handled == self.records {
+            println!("handled");
         }
         Ok(())
     }
@@ -109,6 +119,8 @@ pub struct Place<'a> {
     pub bootstrap: &'a str,
     pub topic: &'a str,
     pub group: &'a str,
+    /// The records are forwarded to the topic `GROUP-fed`, which the actor reads.
+    pub is_joined: bool,
 }
 
 impl Place<'_> {
@@ -139,12 +151,24 @@ impl Place<'_> {
                 queue: state.map("q", BigEndian)?,
                 state,
                 lifetime: Duration::from_millis(records / 2),
-                warm_up: records / 5,
+                records,
             })
         };
 
-        let subscribed = Subscription::topic(self.topic).streams(streams).handle_state(changelog, load);
-        Ok(ConsumerSystem::builder(config).subscription(subscribed).spawn().await?)
+        let mut builder = ConsumerSystem::builder(config);
+        let mut input = Subscription::topic(self.topic);
+
+        if self.is_joined {
+            let fed_topic = format!("{}-fed", self.group);
+            let fed = Subscription::topic(&fed_topic).fed_by([self.topic]);
+
+            let output = builder.output();
+            builder =
+                builder.subscription(std::mem::replace(&mut input, fed).handle_async(async move |record| {
+                    output.emit(&record, Outgoing::to(&fed_topic).key(record.key()).value(record.value()))
+                }));
+        }
+        Ok(builder.subscription(input.streams(streams).handle_state(changelog, load)).spawn().await?)
     }
 
     /// Runs a job until the standard input ends.
