@@ -1,5 +1,6 @@
 //! `Subscription::fed_by`. The commands of the topics `left` and `right` are forwarded to partition 0 of `orders`.
 
+use kafka_troupe::actors::testkit::TopicAccess;
 use kafka_troupe::error::CatchUpError;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::status::TimerWait;
@@ -317,24 +318,69 @@ fn a_job_and_caught_up_include_what_was_forwarded() {
     });
 }
 
+/// Runs a job with overdue timers. `trouble` begins after the job has finished the sources, and before the restore has ended.
+async fn job_with_late_trouble(
+    cluster: &TestCluster,
+    patience: Duration,
+    trouble: impl AsyncFnOnce(),
+) -> Result<(), CatchUpError> {
+    prepare_timers(cluster).await;
+    open_transaction(cluster, 0);
+    let job = member(cluster, "a").await.job().wait_for_operator(patience).run();
+
+    let end_restore = async {
+        sleep(secs(6)).await;
+        cluster.brokers().append_marker(&changelog(0), false);
+    };
+    let late_trouble = async {
+        sleep(secs(5)).await;
+        trouble().await;
+    };
+
+    let (result, (), ()) = tokio::join!(timeout(secs(180), job), end_restore, late_trouble);
+    result.expect("the job has not ended").map(drop)
+}
+
 #[test]
 fn a_job_whose_timers_wait_for_a_stopped_source_ends() {
     run_with_sources(async |cluster| {
-        prepare_timers(cluster).await;
-        open_transaction(cluster, 0);
-        let member = member(cluster, "a").await;
+        let result = job_with_late_trouble(cluster, secs(15), async || send(cluster, "left", 0, "bad")).await;
 
-        // The bad record arrives after the job has finished the source, and before the restore has ended.
-        let trouble = async {
-            sleep(secs(5)).await;
-            send(cluster, "left", 0, "bad");
-            cluster.brokers().append_marker(&changelog(0), false);
-        };
-
-        let (result, ()) = tokio::join!(timeout(secs(60), member.run_to_end()), trouble);
-        let Ok(Err(CatchUpError::Stopped { partition, .. })) = result else { panic!("{result:?}") };
+        let Err(CatchUpError::Stopped { partition, .. }) = result else { panic!("{result:?}") };
         assert_eq!(partition, source("left"));
     });
+}
+
+#[test]
+fn a_job_whose_timers_wait_for_a_deleted_source_ends() {
+    run_with_sources(async |cluster| {
+        let result = job_with_late_trouble(cluster, secs(15), async || cluster.delete_topic("left")).await;
+        assert_eq!(result, Err(CatchUpError::Missing("topic left".to_owned())));
+    });
+}
+
+#[test]
+fn a_job_whose_timers_wait_for_a_refused_source_ends_unless_an_operator_acts_in_time() {
+    for patience in [secs(15), secs(90)] {
+        run_with_sources(async |cluster| {
+            let refuse_for_a_minute = async || {
+                cluster.brokers().set_topic_access("left", TopicAccess::Describe);
+                sleep(millis(900)).await;
+                send(cluster, "left", 0, "cancel paid");
+
+                sleep(secs(60)).await;
+                cluster.brokers().set_topic_access("left", TopicAccess::Read);
+            };
+            let result = job_with_late_trouble(cluster, patience, refuse_for_a_minute).await;
+
+            if patience > secs(60) {
+                assert_eq!((result, output(cluster)), (Ok(()), vec!["unpaid".to_owned()]));
+            } else {
+                let Err(CatchUpError::Blocked { partition, .. }) = result else { panic!("{result:?}") };
+                assert_eq!((partition, output(cluster).len()), (source("left"), 0));
+            }
+        });
+    }
 }
 
 #[test]

@@ -36,7 +36,7 @@ struct Details {
     /// The failed records, by offset. A success need not remove its entry, so those before the acknowledged position
     /// are stale.
     retries: Mutex<BTreeMap<i64, Retried>>,
-    /// Set once a record of a retry topic has had to wait until it was due.
+    /// When the records of a retry topic or a delayed topic are due.
     delayed: Mutex<Delayed>,
     /// The records whose decoder is not ready, by offset.
     decoder_waits: Mutex<BTreeMap<i64, WaitingRecord>>,

@@ -43,9 +43,7 @@ pub(crate) struct StateReport {
 /// What keeps the sources of a fed topic from being forwarded.
 #[derive(Clone)]
 pub(crate) struct AwaitedSource {
-    /// `None` if the brokers have not answered, or a source is missing.
-    pub(crate) partition: Option<TopicPartition>,
-    /// For example, `payments-2, which is committed up to offset 10 of 25`.
+    /// For example, `payments-2, which is forwarded up to offset 10 of 25`.
     pub(crate) description: String,
     /// Since when it has made no progress, once that has lasted too long.
     pub(crate) stalled_since: Option<SystemTime>,

@@ -23,6 +23,7 @@ use super::listing::{ListLogs, Listing, Scope};
 use super::obstacles::Obstacle;
 use super::sharing::SharedListings;
 use super::timers::wait_for_timers;
+use crate::clients::brokers::Topics;
 use crate::data::registry::{Halt, HaltReason, ListenerAnswer, OwnedPartition};
 use crate::system::consumer_system::ConsumerHandle;
 
@@ -260,9 +261,20 @@ impl Goal {
         self.logs().filter_map(|(_, log)| self.wait_for_timers(&log.ok()?)).collect()
     }
 
+    /// The sources of each fed topic whose due timers have waited too long for them.
+    pub(super) fn stalled_sources(&self) -> Topics {
+        let is_stalled = |log: &Log| {
+            let source = log.claim.as_ref().and_then(|claim| claim.state_report().awaited_source.clone());
+            source.is_some_and(|source| source.stalled_since.is_some()) && self.wait_for_timers(log).is_some()
+        };
+
+        let stalled = self.logs().filter(|(_, log)| log.as_ref().is_ok_and(is_stalled));
+        stalled.flat_map(|(key, _)| self.member.fed_topics.upstream_of(&key.topic)).collect()
+    }
+
     fn wait_for_timers(&self, log: &Log) -> Option<Wait> {
         let claim = log.claim.as_ref()?;
-        let wait = wait_for_timers(&self.member.registry, claim, log.needed, self.timers_until?)?;
+        let wait = wait_for_timers(claim, log.needed, self.timers_until?)?;
         Some(self.with_time_for_operator(claim, wait))
     }
 

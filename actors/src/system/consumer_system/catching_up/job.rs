@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::goal::Log;
 use super::obstacles::ObstacleTimer;
-use super::timers::FindDoubtfulOwner;
+use super::timers::{FindDoubtfulOwner, StalledSources};
 use super::{CatchUpError, Goal, POLL_INTERVAL, Reminder, Scope, Wait, next_wait};
 use crate::base::clock;
 use crate::base::sync::lock;
@@ -217,6 +217,7 @@ struct MemberJob<'a> {
     began: Instant,
     reminder: Reminder,
     obstacle_timer: ObstacleTimer,
+    stalled_sources: Option<StalledSources>,
     /// The cause to report if the job misses its deadline; `None` once the member has finished.
     waits_for: Option<String>,
     /// Shared with the member's status, which reports a long wait as a fault.
@@ -238,6 +239,7 @@ impl<'a> MemberJob<'a> {
             began: Instant::now(),
             reminder: Reminder::new(),
             obstacle_timer: ObstacleTimer::new(job.patience.unwrap_or(GRACE)),
+            stalled_sources: None,
             waits_for: Some("the brokers have not responded yet".to_owned()),
             transaction: Arc::default(),
         };
@@ -323,8 +325,21 @@ impl<'a> MemberJob<'a> {
 
             self.report_wait(&wait);
             self.obstacle_timer.check(goal.obstacles())?;
+            self.check_sources(goal).await?;
             sleep(RECHECK_INTERVAL).await;
         }
+    }
+
+    /// Fails if the timers of `goal` wait for a source that does not continue without an operator.
+    async fn check_sources(&mut self, goal: &Goal) -> Result<(), CatchUpError> {
+        let sources = goal.stalled_sources();
+        if sources.is_empty() {
+            self.stalled_sources = None;
+            return Ok(());
+        }
+
+        let begin = || StalledSources::new(self.member, sources, self.job.patience);
+        self.stalled_sources.get_or_insert_with(begin).check().await
     }
 
     async fn commit(&mut self) -> Result<(), CatchUpError> {

@@ -158,7 +158,7 @@ impl Checker {
             }
             Err(why) => {
                 let since = *self.failing_since.get_or_insert_with(Instant::now);
-                Some(awaited_since(since, None, format!("their sources, whose progress is unknown: {why}")))
+                Some(awaited_since(since, format!("their sources, whose progress is unknown: {why}")))
             }
         };
 
@@ -213,7 +213,7 @@ impl Checker {
             let cause = self.explain_stall(&key, start, parts, admin).await;
             description += &format!(" and makes no progress; {cause}");
         }
-        Some(awaited_since(moved_at, Some(key), description))
+        Some(awaited_since(moved_at, description))
     }
 
     /// Says why a partition stands at `offset`, or who owns it. The brokers are asked once in [`GRACE`].
@@ -288,9 +288,9 @@ impl Checker {
     }
 }
 
-fn awaited_since(since: Instant, partition: Option<TopicPartition>, description: String) -> AwaitedSource {
+fn awaited_since(since: Instant, description: String) -> AwaitedSource {
     let stalled_since = (since.elapsed() >= GRACE).then(|| clock::now() - since.elapsed());
-    AwaitedSource { partition, description, stalled_since }
+    AwaitedSource { description, stalled_since }
 }
 
 async fn describe_owner(admin: &KafkaAdmin, group: &str, key: &TopicPartition) -> String {

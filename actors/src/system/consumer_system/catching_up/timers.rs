@@ -1,28 +1,28 @@
 //! Makes a job wait until the timers of durable state that could fire at its start are committed.
 //!
 //! Committed offsets say nothing about timers. So each member waits for those of its own partitions, and for proof that the
-//! owners of the others are alive.
+//! owners of the others are alive. The timers of a fed topic also need its sources, whose faults therefore end the job.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::GRACE;
 
-use super::goal::{Wait, wait_for_halt};
-use super::listing::handling_of;
+use super::goal::{Goal, Wait, wait_for_halt};
+use super::listing::{Scope, handling_of};
+use super::obstacles::ObstacleTimer;
+use super::{CatchUpError, next_wait};
 use crate::actors::group_session::DescribeMembership;
-use crate::data::registry::{OwnedPartition, TopicRegistry};
+use crate::clients::brokers::Topics;
+use crate::data::registry::OwnedPartition;
 use crate::services::admin::{AdminError, KafkaAdmin};
-use crate::system::consumer_system::{ConsumerSystem, Parts};
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 
 /// What a claim waits for until it has committed the timers that could fire at `time`, in Unix milliseconds. That includes those
 /// which its records before the offset `goal` have set.
-pub(super) fn wait_for_timers(
-    registry: &TopicRegistry,
-    claim: &OwnedPartition,
-    goal: i64,
-    time: i64,
-) -> Option<Wait> {
+pub(super) fn wait_for_timers(claim: &OwnedPartition, goal: i64, time: i64) -> Option<Wait> {
     if !claim.has_state() {
         return None;
     }
@@ -40,12 +40,34 @@ pub(super) fn wait_for_timers(
         return None;
     }
 
-    // A source can stop at a record that has arrived after the job's start.
-    let source = report.awaited_source.and_then(|source| registry.get(source.partition.as_ref()?));
-    let halt_of = |claim: &OwnedPartition| wait_for_halt(claim, claim.positions.handled());
-
     let other = || Wait::Other(format!("{partition} has not committed its due timers yet"));
-    Some(halt_of(claim).or_else(|| halt_of(source.as_deref()?)).unwrap_or_else(other))
+    Some(wait_for_halt(claim, claim.positions.handled()).unwrap_or_else(other))
+}
+
+/// Judges the sources for which a job's timers have waited too long, although the job has finished their stage.
+///
+/// Suppose that a job finishes `payments` at noon, and that the restore of `checkout` lasts until 12:05. Its timers then wait for the
+/// payments up to 12:05, and one of those can stop its partition.
+pub(super) struct StalledSources {
+    goal: Goal,
+    obstacle_timer: ObstacleTimer,
+}
+
+impl StalledSources {
+    pub(super) fn new(member: &ConsumerHandle, sources: Topics, patience: Option<Duration>) -> Self {
+        Self {
+            goal: Goal::new(member, Scope::Topics(sources)).with_patience(patience),
+            obstacle_timer: ObstacleTimer::new(patience.unwrap_or(GRACE)),
+        }
+    }
+
+    /// Fails as the stage of the sources would, if one of them is missing, or the member's own partition is stopped or blocked.
+    pub(super) async fn check(&mut self) -> Result<(), CatchUpError> {
+        let waits = self.goal.check().await?;
+        next_wait(&waits)?;
+
+        self.obstacle_timer.check(self.goal.obstacles())
+    }
 }
 
 /// Asks whether a partition with durable state, among these that the member has not claimed, may belong to a dead member. The
