@@ -207,6 +207,13 @@ fn the_time_lag_counts_only_from_when_a_record_is_due() {
 
         let status = member.status().await.unwrap();
         assert_eq!((status.time_lags[&orders(0)].as_secs(), status.retry_delays["orders"]), (20, day));
+
+        let scrape = kafka_troupe::metrics::scrape([&member]).await;
+        let seconds = |name: &str| {
+            let line = scrape.lines().find(|line| line.starts_with(name)).expect(name);
+            line.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap() as u64
+        };
+        assert_eq!(["troupe_partition_lag_seconds", "troupe_topic_delay_seconds"].map(seconds), [20, 86_400]);
     });
 }
 
