@@ -19,11 +19,14 @@ pub struct Shop {
     pub changelog: String,
     pub results: String,
     pub limit: Duration,
+    /// The longest time that a record takes from its timestamp to the broker. A timer cannot wait for a record that is still on
+    /// its way, so it is set later by this margin.
+    pub margin: Duration,
 }
 
 impl Shop {
     /// Names the topics `orders`, `payments`, `checkout`, `checkout-state` and `checkout-results`, each after `prefix`.
-    pub fn new(prefix: &str, limit: Duration) -> Arc<Self> {
+    pub fn new(prefix: &str, limit: Duration, margin: Duration) -> Arc<Self> {
         Arc::new(Self {
             orders: format!("{prefix}orders"),
             payments: format!("{prefix}payments"),
@@ -31,6 +34,7 @@ impl Shop {
             changelog: format!("{prefix}checkout-state"),
             results: format!("{prefix}checkout-results"),
             limit,
+            margin,
         })
     }
 
@@ -120,7 +124,7 @@ impl Checkout {
         let (Event::Order(time) | Event::Payment(time)) = event;
 
         self.waiting.put(order, &event)?;
-        Ok(self.state.wake_at("limit", order, time + self.shop.limit)?)
+        Ok(self.state.wake_at("limit", order, time + self.shop.limit + self.shop.margin)?)
     }
 
     fn meet(&self, order: &str, placed_at: SystemTime, paid_at: SystemTime) -> HandlerResult {

@@ -1,5 +1,6 @@
 //! Joins orders and payments, and cancels each order that is not paid within `LIMIT` seconds (default 900). The results are the
-//! same through `kill -9`, rebalances and downtime.
+//! same through `kill -9`, rebalances and downtime, if each record reaches its broker within `MARGIN` seconds. The default of 120 is
+//! the Java producer's `delivery.timeout.ms`.
 //!
 //! The topic `orders` has the order's id as its key, and `payments` has values such as `{"order":"17"}`. `checkout-results` gets
 //! `paid` or `cancelled` for each order, and `refunded` for a payment that is late or has no order. The dashboard is at `/troupe/`.
@@ -32,7 +33,8 @@ async fn main() -> anyhow::Result<()> {
 
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", number_from_env("PORT", 8080)?)).await?;
     let limit = Duration::from_secs(number_from_env("LIMIT", 900)?.into());
-    let shop = Shop::new(&env::var("PREFIX").unwrap_or_default(), limit);
+    let margin = Duration::from_secs(number_from_env("MARGIN", 120)?.into());
+    let shop = Shop::new(&env::var("PREFIX").unwrap_or_default(), limit, margin);
 
     let config = ConsumerConfig::builder()
         .bootstrap_servers(env::var("BROKERS").context("set BROKERS")?)

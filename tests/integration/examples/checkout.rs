@@ -24,7 +24,7 @@ fn start(cluster: &Cluster) -> Example {
 
     let mut example = Example::start(
         "checkout",
-        &[("BROKERS", &brokers), ("PORT", "0"), ("PREFIX", PREFIX), ("LIMIT", &limit)],
+        &[("BROKERS", &brokers), ("PORT", "0"), ("PREFIX", PREFIX), ("LIMIT", &limit), ("MARGIN", "0")],
     );
     example.wait_for_line("its address", |line| line.starts_with("http://"));
     example

@@ -16,6 +16,9 @@ use crate::harness::{Damage, Mistake, Recipe, Trigger, mistake, recipe};
 use joining::Shop;
 
 const LIMIT: Duration = Duration::from_secs(4);
+/// How long a record takes from its timestamp to the broker.
+const ON_ITS_WAY: Duration = Duration::from_millis(900);
+const MARGIN: Duration = Duration::from_secs(1);
 const ORDERS: u64 = 24;
 
 /// The milliseconds from an order to each of its payments.
@@ -33,7 +36,7 @@ fn expected_results(order: u64) -> Vec<String> {
     [if is_paid { "paid" } else { "cancelled" }].into_iter().chain(refunds).map(str::to_owned).collect()
 }
 
-/// Writes each order and payment at the time of its timestamp. The test's clock showed one second at `began`.
+/// Writes each order and payment shortly after its timestamp. The test's clock showed one second at `began`.
 async fn produce(cluster: &TestCluster, began: Instant) {
     let mut inputs = Vec::new();
     for order in 0..ORDERS {
@@ -48,7 +51,7 @@ async fn produce(cluster: &TestCluster, began: Instant) {
     inputs.sort_by_key(|(time, ..)| *time);
 
     for (time, topic, record) in inputs {
-        sleep_until(began + Duration::from_millis(time as u64 - 1_000)).await;
+        sleep_until(began + Duration::from_millis(time as u64 - 1_000) + ON_ITS_WAY).await;
         cluster.produce(topic, record.timestamp(time));
     }
 }
@@ -70,7 +73,7 @@ fn checkout(declares_sources: bool, group: Group) -> Simulation {
         let cluster = group.cluster(3).topic("orders", 2).topic("payments", 3).topic("checkout", 2);
         let cluster = run.cluster(cluster.topic("checkout-results", 1).compacted_topic("checkout-state", 2));
 
-        let shop = Shop::new("", LIMIT);
+        let shop = Shop::new("", LIMIT, MARGIN);
         run.members(3, cluster.config("shop").exactly_once(true), move |builder, _| {
             let shop = Arc::clone(&shop);
             if declares_sources {
