@@ -1,10 +1,15 @@
-//! The page of a member with durable state, whose group was reset to an earlier offset, on a real broker.
+//! The page of a member with durable state, on a real broker.
+
+use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::decoder::Json;
 use kafka_troupe::state::{Changelog, Map, State, StateError, Timer};
 use kafka_troupe::web::Dashboard;
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, Subscription};
+use kafka_troupe::{
+    ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Outgoing, Record, Subscription,
+    TopicPartition,
+};
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
 
 use crate::dashboard::actions::{click, unlock};
@@ -82,5 +87,68 @@ async fn the_page_shows_the_size_of_the_state_and_asks_before_records_count_twic
 
     assert!(member.shutdown().await.is_complete());
     assert_eq!(cluster.client().committed_offsets(NAME, NAME).unwrap()[&0], 10);
+    browser.end(server).await;
+}
+
+/// Sets a timer that is due at once for each record.
+struct Alarms(State);
+
+impl Actor for Alarms {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Alarms {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        Ok(self.0.wake_after("alarm", &record.offset(), Duration::ZERO)?)
+    }
+}
+
+impl Handler<Timer> for Alarms {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Timer, _: &mut Context<Self>) -> HandlerResult {
+        Ok(())
+    }
+}
+
+#[actix::test]
+async fn the_page_names_the_source_for_which_a_timer_waits() {
+    const SOURCE: &str = "dashboard-source";
+    const FED: &str = "dashboard-fed";
+    const FED_STATE: &str = "dashboard-fed-state";
+
+    let cluster = Cluster::shared(KafkaVersion::V4_1_1);
+    cluster.create_topic(SOURCE, 1, 1).unwrap();
+    cluster.create_topic(FED, 1, 1).unwrap();
+    cluster.create_topic_with(FED_STATE, 1, 1, &[("cleanup.policy", "compact")]).unwrap();
+
+    let config = ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap().as_str()).group_id(FED);
+    let config = config.exactly_once(true).property("auto.offset.reset", "earliest");
+    let builder = ConsumerSystem::builder(config.build().unwrap());
+
+    let output = builder.output();
+    let source = Subscription::topic(SOURCE)
+        .handle_async(async move |record| output.emit(&record, Outgoing::to(FED).value("forwarded")));
+    let fed = Subscription::topic(FED).fed_by([SOURCE]);
+    let fed = fed.handle_state(Changelog::topic(FED_STATE), async |state| anyhow::Ok(Alarms(state)));
+
+    let member = builder.subscription(source).subscription(fed).start().await.unwrap();
+    member.caught_up().await.unwrap();
+    member.pause([TopicPartition::new(SOURCE, 0)]).await.unwrap();
+    cluster.produce(SOURCE, vec![ProduceRecord::value("payment")]).unwrap();
+    cluster.produce(FED, vec![ProduceRecord::value("order")]).unwrap();
+
+    let server = Server::start(Dashboard::new([member.clone()]), None);
+    let browser = Browser::visit(&server).await;
+    let wait =
+        "The timers of dashboard-fed wait for dashboard-source-0, which is forwarded up to offset 0 of 1";
+    browser.until_text("#attention", &[wait]).await;
+
+    member.resume([TopicPartition::new(SOURCE, 0)]).await.unwrap();
+    browser.until_text("#attention", &["No problems"]).await;
+
+    assert!(member.shutdown().await.is_complete());
     browser.end(server).await;
 }
