@@ -117,7 +117,12 @@ fn stopped_partitions_are_read_again_when_other_members_have_made_room() {
     run_with_state(async |cluster| {
         prepare_partitions(cluster, 6, 20).await;
 
+        // The partitions that the first member will keep are restored last.
+        (0..2).for_each(|partition| open_transaction(cluster, partition));
         let first = limited(cluster, "a", LIMIT).await;
+        sleep(secs(5)).await;
+        (0..2).for_each(|partition| cluster.brokers().append_marker(&changelog(partition), false));
+
         assert_mentions(
             &failure(&first, FaultKind::StateUnusable).await,
             &["64000 bytes", "continues when it fits"],

@@ -155,16 +155,18 @@ fn waiting_records_beyond_the_memory_are_punctual_and_fetched_once() {
             }
         }
 
-        let (log, _guard) = Log::begin();
         let subscribed = with_closure(topic().delay(DELAY), scene.work());
         let limits = [("troupe.queued.max.bytes", "200000"), ("fetch.message.max.bytes", "100000")];
-        let _member = start(cluster, &limits, subscribed).await;
+        let member = start(cluster, &limits, subscribed).await;
         sleep(DELAY).await;
 
         for (written, handled) in scene.calls.take(59 * 16).await {
             assert_eq!(handled, written.trim().parse::<u64>().unwrap() + 60);
         }
-        assert_eq!(log.count("evicting"), 0);
+
+        // With its batch's header, a record takes 1,070 bytes.
+        let fetched: u64 = member.status().await.unwrap().brokers.iter().map(|broker| broker.bytes).sum();
+        assert!((1_000..1_100).contains(&(fetched / (59 * 16))), "{fetched}");
     });
 }
 
