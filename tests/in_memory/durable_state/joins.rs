@@ -167,6 +167,7 @@ fn the_fed_topic_starts_at_its_beginning_and_its_sources_as_the_policy_says() {
     run_with_sources(async |cluster| {
         send(cluster, "left", 0, "emit skipped");
         produce(cluster, &["wake forwarded-earlier 1"]);
+        group(cluster).commit("right", 0, 0);
 
         let builder = builder(cluster, "a", &[ON, LARGEST]);
         let _member = joining(builder, Changelog::topic(CHANGELOG)).start().await.unwrap();
@@ -265,8 +266,17 @@ fn the_start_refuses_to_forward_the_sources_a_second_time() {
         let why = renamed().await.unwrap_err().to_string();
         assert_mentions(&why, &["no offset of its sources left, right", "troupe groups reset"]);
 
+        // A new changelog would also get each record twice, from the fed topic and from its source.
+        cluster.clone().compacted_topic("new-state", 1);
+        let rebuild = joining(builder(cluster, "a", &[ON]), Changelog::topic("new-state")).start().await;
+        assert_mentions(&rebuild.unwrap_err().to_string(), &["no offset of its sources left, right"]);
+
+        // One source without an offset may be a new one.
+        let (log, _guard) = Log::begin();
         group(cluster).commit("left", 0, 1);
         let _member = renamed().await.unwrap();
+        assert_mentions(&log.warnings().join("\n"), &["forwarded twice or skipped", "sources=right"]);
+
         send(cluster, "left", 0, "emit next");
         until_output(cluster, &["once", "next"]).await;
     });
@@ -315,6 +325,23 @@ fn a_job_and_caught_up_include_what_was_forwarded() {
         let member = member(cluster, "c").await;
         member.caught_up().await.unwrap();
         assert_eq!(output(cluster).len(), 3);
+    });
+}
+
+#[test]
+fn a_job_waits_for_an_actor_that_is_slower_than_the_forwarding() {
+    run_with_sources(async |cluster| {
+        send(cluster, "left", 0, "sleep 2000");
+        (0..5).for_each(|_| send(cluster, "left", 0, "emit slow; sleep 3000"));
+
+        let builder = builder(cluster, "a", &[ON]);
+        let left = forwarding(&builder, Subscription::topic("left"), "orders");
+        let fed =
+            Style::Async.subscribe(topic().fed_by(["left"]), Changelog::topic(CHANGELOG), &Switch::default());
+
+        let job = builder.subscription(left).subscription(fed).start().await.unwrap();
+        job.run_to_end().await.unwrap();
+        assert_eq!(output(cluster), ["slow"; 5]);
     });
 }
 
@@ -461,6 +488,7 @@ fn each_member_gets_a_share_of_the_state_so_that_further_members_relieve_a_full_
             joining(builder(cluster, id, &[ON]), changelog).start().await.unwrap()
         };
         (0..6).for_each(|partition| produce_to(cluster, partition, &["fill a 10000; wake alarm 1"]));
+        group(cluster).commit("left", 0, 0);
 
         let first = small("a").await;
         let why = fault_with(&first, "a join needs room").await;

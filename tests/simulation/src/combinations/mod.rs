@@ -183,6 +183,9 @@ fn create_cluster(plan: &Plan) -> TestCluster {
     if plan.choices.contains(&FedBy) {
         cluster.create_topic(waits::SOURCE, PARTITIONS);
         cluster.create_topic(waits::FORWARDED, 1);
+
+        // The input has records before the first start, which would refuse a source without any offset.
+        brokers.store_offset(GROUP, &TopicPartition::new(waits::SOURCE, 0), 0);
     }
     brokers.set_max_message_bytes(OUTPUT, MAX_MESSAGE_BYTES);
 

@@ -1,7 +1,7 @@
 //! Refuses to start a join that would forward its sources a second time.
 //!
 //! Only the group's offsets say what was forwarded. If they have expired, or the group has a new name, the sources would start
-//! where `auto.offset.reset` says, while the state already has their records. This check precedes the join of the group, which
+//! where `auto.offset.reset` says, while the fed topic already has their records. This check precedes the join of the group, which
 //! would store those starts.
 
 use std::collections::BTreeSet;
@@ -12,6 +12,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use tokio::time::sleep;
+use tracing::warn;
 
 use super::builder::StartError;
 use crate::base::failure_log::{FailureLog, log_failure};
@@ -31,7 +32,6 @@ pub(super) enum OnOutage {
 /// The topics of one subscription with `fed_by`.
 pub(super) struct Join {
     fed_topic: Arc<str>,
-    changelog: Arc<str>,
     sources: Arc<[Arc<str>]>,
 }
 
@@ -39,11 +39,7 @@ impl Join {
     pub(super) fn of(subscribed: &Subscribed) -> Option<Self> {
         let handling = subscribed.handler.as_ref()?.handling();
 
-        Some(Self {
-            fed_topic: subscribed.topics.name()?.into(),
-            changelog: handling.changelog.clone()?,
-            sources: handling.sources.clone()?,
-        })
+        Some(Self { fed_topic: subscribed.topics.name()?.into(), sources: handling.sources.clone()? })
     }
 
     pub(super) async fn check(
@@ -91,25 +87,44 @@ impl Join {
             }
         }
 
-        // The offsets are read again, because a member that is starting too may have stored them and forwarded meanwhile.
-        let has_lost_offsets = self.lacks_offsets(&admin, group).await?
-            && has_had_records(client, &admin, &self.fed_topic).await?
-            && has_had_records(client, &admin, &self.changelog).await?
-            && self.lacks_offsets(&admin, group).await?;
+        let is_used = !self.sources_without_offsets(&admin, group).await?.is_empty()
+            && has_had_records(client, &admin, &self.fed_topic).await?;
+        if !is_used {
+            return Ok(None);
+        }
 
-        Ok(has_lost_offsets.then(|| {
-            format!(
-                "it has state, but group {group:?} has no offset of its sources {}, so their records would be forwarded twice or \
-                 skipped; set where each source continues with `troupe groups reset`: at the former group's offsets, at the time \
-                 when the group stopped, or at the start of a new source",
-                self.sources.join(", ")
-            )
-        }))
+        // The offsets are read again, because a member that is starting too may have stored them and forwarded meanwhile.
+        let lacking = self.sources_without_offsets(&admin, group).await?;
+        let names = lacking.join(", ");
+
+        if lacking.len() == self.sources.len() {
+            return Ok(Some(format!(
+                "it has had records, but group {group:?} has no offset of its sources {names}, so their records would be \
+                 forwarded twice or skipped; set where each source continues with `troupe groups reset`: at the former group's \
+                 offsets, at the time when the group stopped, or at the start of a new source"
+            )));
+        }
+
+        // A source that the application has just added lacks offsets too, so this case is not refused.
+        if !lacking.is_empty() {
+            warn!(
+                topic = %self.fed_topic,
+                sources = %names,
+                "the group has no offset of these sources, so auto.offset.reset decides where they start; unless they are new, \
+                 their records will be forwarded twice or skipped"
+            );
+        }
+        Ok(None)
     }
 
-    async fn lacks_offsets(&self, admin: &KafkaAdmin, group: &str) -> Result<bool, String> {
-        let offsets = unless_refused(admin.committed(group, None).await)?;
-        Ok(offsets.is_some_and(|offsets| !offsets.keys().any(|key| self.sources.contains(&key.topic))))
+    /// The sources of which the group has no offset. The list is empty if an ACL hides the offsets.
+    async fn sources_without_offsets(&self, admin: &KafkaAdmin, group: &str) -> Result<Vec<&str>, String> {
+        let Some(offsets) = unless_refused(admin.committed(group, None).await)? else {
+            return Ok(Vec::new());
+        };
+
+        let lacks_offsets = |source: &&str| offsets.keys().all(|key| &*key.topic != *source);
+        Ok(self.sources.iter().map(|source| &**source).filter(lacks_offsets).collect())
     }
 }
 
