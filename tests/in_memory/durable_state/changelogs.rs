@@ -258,6 +258,23 @@ fn added_partitions_stop_the_topic_until_the_changelog_has_grown_and_the_topic_i
 }
 
 #[test]
+fn an_input_that_is_created_after_the_start_has_no_added_partitions() {
+    in_each(protocols(), async |cluster| {
+        create_topics(cluster, 3);
+        cluster.delete_topic("orders");
+
+        let member = start(cluster, &[ON, ("metadata.max.age.ms", "5000")], keeping()).await;
+        sleep(secs(10)).await;
+        cluster.create_topic("orders", 3);
+        (0..3).for_each(|partition| produce_to(cluster, partition, &["emit handled"]));
+
+        sleep(secs(30)).await;
+        assert_eq!(member.status().await.unwrap().faults, []);
+        assert_eq!(output(cluster), ["handled"; 3]);
+    });
+}
+
+#[test]
 fn a_recreated_input_is_read_from_its_beginning_with_the_state_that_there_is() {
     run_with_state(async |cluster| {
         let member = keeper(cluster, "a").await;

@@ -183,8 +183,11 @@ impl Core {
 
         if start.appeared && decided.offset.is_none() {
             decided.origin = Origin::Added;
-            // A stamp counts the partitions that the group began with, and this is not one of them.
-            decided.stamp.partitions = decided.stamp.partitions.min(partition.partition);
+
+            // A stamp counts the partitions that the group began with. This is not one of them, and a new topic has none.
+            let is_new_topic = self.machine.is_new_topic(&partition.topic);
+            let most_partitions = if is_new_topic { 0 } else { partition.partition };
+            decided.stamp.partitions = decided.stamp.partitions.min(most_partitions);
         }
 
         let seal = Stamp::seal_in(&found.evidence.in_kafka.metadata);

@@ -210,6 +210,11 @@ impl Machine {
         self.waiting.contains_key(partition)
     }
 
+    /// Whether the whole topic was created after this member's first plan.
+    pub fn is_new_topic(&self, topic: &Arc<str>) -> bool {
+        self.appeared.contains(&TopicPartition::new(Arc::clone(topic), 0))
+    }
+
     /// Whether this partition's owner node is ours or may be.
     pub fn holds(&self, partition: &TopicPartition) -> bool {
         self.held.contains_key(partition)

@@ -24,8 +24,8 @@ pub enum TopicIdentity {
 /// `partitions` is required, and unknown keys are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stamp {
-    /// The topic's partition count when the group began to read it, or 0 if it was recreated since. Each owner passes
-    /// the number on. The current count would erase the evidence before an added partition has an offset.
+    /// The topic's partition count when the group began to read it, or 0 if it was created or recreated since. Each owner
+    /// passes the number on. The current count would erase the evidence before an added partition has an offset.
     pub partitions: i32,
     /// `None` if the brokers report no topic ids.
     pub topic: Option<TopicIdentity>,
