@@ -261,24 +261,69 @@ fn the_start_refuses_to_forward_the_sources_a_second_time() {
             &["former group \"old\" is still running"],
         );
 
-        // This is also what a group meets whose offsets have expired.
+        // The new group lacks the offset of `left`, and then has one that was copied too early.
         old.shutdown().await;
-        let why = renamed().await.unwrap_err().to_string();
-        assert_mentions(&why, &["no offset of its sources left, right", "troupe groups reset"]);
+        group(cluster).commit("right", 0, 0);
+        let advice = ["former group \"old\" has forwarded left-0 up to offset 1", "troupe groups reset"];
+        assert_mentions(&renamed().await.unwrap_err().to_string(), &advice);
 
-        // A new changelog would also get each record twice, from the fed topic and from its source.
-        cluster.clone().compacted_topic("new-state", 1);
-        let rebuild = joining(builder(cluster, "a", &[ON]), Changelog::topic("new-state")).start().await;
-        assert_mentions(&rebuild.unwrap_err().to_string(), &["no offset of its sources left, right"]);
+        group(cluster).commit("left", 0, 0);
+        assert_mentions(&renamed().await.unwrap_err().to_string(), &advice);
 
-        // One source without an offset may be a new one.
-        let (log, _guard) = Log::begin();
         group(cluster).commit("left", 0, 1);
         let _member = renamed().await.unwrap();
-        assert_mentions(&log.warnings().join("\n"), &["forwarded twice or skipped", "sources=right"]);
-
         send(cluster, "left", 0, "emit next");
         until_output(cluster, &["once", "next"]).await;
+    });
+}
+
+#[test]
+fn the_start_refuses_a_used_fed_topic_without_offsets_and_warns_if_only_some_are_missing() {
+    run_in(Group::Cooperative, async |cluster| {
+        with_sources(cluster, 2);
+        produce(cluster, &["emit forwarded"]);
+        (0..2).for_each(|partition| send(cluster, "left", partition, "add a"));
+
+        // The changelog is empty, as in a rebuild.
+        let refused = joining(builder(cluster, "a", &[ON]), Changelog::topic(CHANGELOG)).start().await;
+        let advice = ["no offset of its sources left, right", "troupe groups reset"];
+        assert_mentions(&refused.unwrap_err().to_string(), &advice);
+
+        // `left-1` may be new. `right` has no record that could repeat.
+        let (log, _guard) = Log::begin();
+        group(cluster).commit("left", 0, 1);
+        let _member = member(cluster, "a").await;
+
+        let warning = log.warnings().into_iter().find(|line| line.contains("forwarded twice or skipped"));
+        assert!(warning.as_ref().is_some_and(|line| line.ends_with("partitions=left-1")), "{warning:?}");
+    });
+}
+
+#[test]
+fn a_source_with_durable_state_needs_no_offset_unless_its_changelog_is_new() {
+    run_with_sources(async |cluster| {
+        let relaying = async |group, changelog| {
+            cluster.clone().compacted_topic(changelog, 1);
+            let config = cluster.config(group).exactly_once(true).property("auto.offset.reset", "earliest");
+            let config = config.property("troupe.former.group.ids", "old").build().unwrap();
+
+            let relay = async |state| anyhow::Ok(Relay(state));
+            let relay = Subscription::topic("right").handle_state(Changelog::topic(changelog), relay);
+            let fed = topic().fed_by(["right"]);
+            let fed = Style::Sync.subscribe(fed, Changelog::topic(CHANGELOG), &Switch::default());
+
+            cluster.builder(config).subscription(relay).subscription(fed).start().await
+        };
+
+        send(cluster, "right", 0, "emit once");
+        relaying("old", "right-state").await.unwrap().run_to_end().await.unwrap();
+        send(cluster, "right", 0, "emit next");
+
+        let why = relaying("new", "new-state").await.unwrap_err().to_string();
+        assert_mentions(&why, &["right-0", "troupe groups reset"]);
+
+        relaying("new", "right-state").await.unwrap().run_to_end().await.unwrap();
+        assert_eq!(output(cluster), ["once", "next"]);
     });
 }
 
@@ -342,6 +387,27 @@ fn a_job_waits_for_an_actor_that_is_slower_than_the_forwarding() {
         let job = builder.subscription(left).subscription(fed).start().await.unwrap();
         job.run_to_end().await.unwrap();
         assert_eq!(output(cluster), ["slow"; 5]);
+    });
+}
+
+#[test]
+fn a_job_with_a_stopped_source_finishes_what_was_forwarded_before_it_fails() {
+    run_with_sources(async |cluster| {
+        send(cluster, "left", 0, "bad");
+        send(cluster, "right", 0, "emit forwarded; wake alarm 0");
+
+        // This delays the restore.
+        open_transaction(cluster, 0);
+        let end_restore = async {
+            sleep(secs(5)).await;
+            cluster.brokers().append_marker(&changelog(0), false);
+        };
+
+        let member = member(cluster, "a").await;
+        let (result, ()) = tokio::join!(timeout(secs(10), member.run_to_end()), end_restore);
+
+        let Ok(Err(CatchUpError::Stopped { partition, .. })) = result else { panic!("{result:?}") };
+        assert_eq!((partition, output(cluster)), (source("left"), vec!["forwarded".to_owned()]));
     });
 }
 

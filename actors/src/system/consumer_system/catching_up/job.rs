@@ -173,10 +173,7 @@ impl Job {
         let finished = try_join_all(parts.iter_mut().map(MemberJob::run)).await;
 
         // without automatic commits, the shutdown would not keep the work in the other partitions
-        let has_finished_the_rest = matches!(
-            finished,
-            Err(CatchUpError::Stopped { .. } | CatchUpError::Missing(_) | CatchUpError::Blocked { .. })
-        );
+        let has_finished_the_rest = finished.as_ref().is_err_and(needs_operator);
         if has_finished_the_rest && let Err(error) = self.commit_manually().await {
             tracing::warn!(%error, "the next run repeats the records that this job has finished");
         }
@@ -196,6 +193,11 @@ impl fmt::Debug for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Job").field("limit", &self.limit).finish_non_exhaustive()
     }
+}
+
+/// Whether the error is one that a job returns only after it has finished its other partitions.
+fn needs_operator(error: &CatchUpError) -> bool {
+    matches!(error, CatchUpError::Stopped { .. } | CatchUpError::Missing(_) | CatchUpError::Blocked { .. })
 }
 
 fn commits_by_itself(member: &ConsumerHandle) -> bool {
@@ -267,7 +269,12 @@ impl<'a> MemberJob<'a> {
         for stage in 0.. {
             let goal = Goal::new(self.member, Scope::Stage(stage));
             let mut goal = goal.with_patience(self.job.patience).with_timers_until(began);
-            let stage_offsets = self.finish(&mut goal).await?;
+            let finished = self.finish(&mut goal).await;
+            if finished.as_ref().is_err_and(needs_operator) {
+                self.finish_fed_topics_after(stage).await;
+            }
+
+            let stage_offsets = finished?;
             if stage_offsets == OwnOffsets::ShortOfGoal {
                 offsets = OwnOffsets::ShortOfGoal;
             }
@@ -286,11 +293,7 @@ impl<'a> MemberJob<'a> {
         let mut idle_since = Instant::now();
 
         loop {
-            let waits = goal.check().await?;
-            if let Some(wait) = next_wait(&waits)? {
-                self.report_wait(wait);
-                self.obstacle_timer.check(goal.obstacles())?;
-
+            if !self.has_handled_records(goal).await? {
                 idle_since = Instant::now();
                 sleep(POLL_INTERVAL).await;
                 continue;
@@ -327,6 +330,36 @@ impl<'a> MemberJob<'a> {
             self.obstacle_timer.check(goal.obstacles())?;
             self.check_sources(goal).await?;
             sleep(RECHECK_INTERVAL).await;
+        }
+    }
+
+    /// Whether this member has handled the records of its own partitions of `goal`. Fails if only an operator can help it to.
+    async fn has_handled_records(&mut self, goal: &mut Goal) -> Result<bool, CatchUpError> {
+        let waits = goal.check().await?;
+        let Some(wait) = next_wait(&waits)? else { return Ok(true) };
+
+        self.report_wait(wait);
+        self.obstacle_timer.check(goal.obstacles())?;
+        Ok(false)
+    }
+
+    /// Handles what was forwarded to this member's partitions although `failed_stage` is unfinished. Their timers would wait
+    /// for that stage, so they are left to the next run.
+    async fn finish_fed_topics_after(&mut self, failed_stage: usize) {
+        let fed_topics = &self.member.fed_topics;
+        let mut later = fed_topics.topics();
+        later.retain(|topic| fed_topics.stage_of(topic) > failed_stage);
+
+        // The job's patience has been spent on the first fault.
+        self.obstacle_timer = ObstacleTimer::new(GRACE);
+
+        for topics in fed_topics.in_stages(later) {
+            let mut goal = Goal::new(self.member, Scope::Topics(topics));
+
+            // A further fault ends this wait, and the job returns the first.
+            while self.has_handled_records(&mut goal).await == Ok(false) {
+                sleep(POLL_INTERVAL).await;
+            }
         }
     }
 

@@ -411,7 +411,7 @@ impl Builder {
         connect.prepare().await.map_err(StartError::Security)?;
 
         let client = ClusterClient::new(&brokers, connect.clone());
-        for join in Vec::from_iter(self.subscribed.iter().filter_map(Join::of)) {
+        for join in Vec::from_iter(self.subscribed.iter().filter_map(|fed| Join::of(fed, &self.subscribed))) {
             join.check(&client, &self.config, on_outage).await?;
         }
 

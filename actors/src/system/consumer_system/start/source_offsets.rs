@@ -4,7 +4,7 @@
 //! where `auto.offset.reset` says, while the fed topic already has their records. This check precedes the join of the group, which
 //! would store those starts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,14 +32,28 @@ pub(super) enum OnOutage {
 /// The topics of one subscription with `fed_by`.
 pub(super) struct Join {
     fed_topic: Arc<str>,
-    sources: Arc<[Arc<str>]>,
+    sources: Vec<Source>,
 }
 
-impl Join {
-    pub(super) fn of(subscribed: &Subscribed) -> Option<Self> {
-        let handling = subscribed.handler.as_ref()?.handling();
+struct Source {
+    topic: Arc<str>,
+    /// Set if the source has durable state itself.
+    changelog: Option<Arc<str>>,
+}
 
-        Some(Self { fed_topic: subscribed.topics.name()?.into(), sources: handling.sources.clone()? })
+/// A group's offset for each partition that has one.
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+impl Join {
+    pub(super) fn of(fed: &Subscribed, all: &[Subscribed]) -> Option<Self> {
+        let changelog_of = |topic: &str| {
+            let subscribed = all.iter().find(|subscribed| subscribed.topics.name() == Some(topic))?;
+            subscribed.handler.as_ref()?.handling().changelog.clone()
+        };
+        let source = |topic: &Arc<str>| Source { topic: Arc::clone(topic), changelog: changelog_of(topic) };
+
+        let sources = fed.handler.as_ref()?.handling().sources.as_ref()?;
+        Some(Self { fed_topic: fed.topics.name()?.into(), sources: sources.iter().map(source).collect() })
     }
 
     pub(super) async fn check(
@@ -74,12 +88,11 @@ impl Join {
     ) -> Result<Option<String>, String> {
         let admin = KafkaAdmin::with(client.clone()).of_groups_in_kafka();
         let group = &config.group_id;
+        let former_groups = Vec::from_iter(config.former_group_ids.iter().filter(|former| former != group));
 
-        for former in config.former_group_ids.iter().filter(|former| former != group) {
-            if unless_refused(admin.consumers(former).await)?
-                .flatten()
-                .is_some_and(|found| !found.members.is_empty())
-            {
+        for former in &former_groups {
+            let described = unless_refused(admin.consumers(former).await)?.flatten();
+            if described.is_some_and(|described| !described.members.is_empty()) {
                 return Ok(Some(format!(
                     "the former group {former:?} is still running, and both would forward the sources; stop it, and give this \
                      group its offsets"
@@ -87,45 +100,91 @@ impl Join {
             }
         }
 
-        let is_used = !self.sources_without_offsets(&admin, group).await?.is_empty()
-            && has_had_records(client, &admin, &self.fed_topic).await?;
-        if !is_used {
+        if used_partitions(client, &admin, &self.fed_topic).await?.is_empty() {
             return Ok(None);
         }
 
-        // The offsets are read again, because a member that is starting too may have stored them and forwarded meanwhile.
-        let lacking = self.sources_without_offsets(&admin, group).await?;
-        let names = lacking.join(", ");
+        // The offsets are read last, because a member that is starting too stores them when it forwards.
+        let sources = self.sources_that_need_offsets(client, &admin).await?;
+        let Some(offsets) = offsets_of(&admin, group, &sources).await? else { return Ok(None) };
 
-        if lacking.len() == self.sources.len() {
+        for former in former_groups {
+            let former_offsets = offsets_of(&admin, former, &sources).await?.unwrap_or_default();
+            let ahead = former_offsets.iter().find(|(key, offset)| offsets.get(*key) < Some(*offset));
+
+            if let Some((key, offset)) = ahead {
+                return Ok(Some(format!(
+                    "the former group {former:?} has forwarded {key} up to offset {offset}, and group {group:?} would not \
+                     continue there; give it all offsets of the sources with `troupe groups reset`, or if you have rewound it on \
+                     purpose, remove the name from troupe.former.group.ids"
+                )));
+            }
+        }
+
+        if offsets.is_empty() && !sources.is_empty() {
             return Ok(Some(format!(
-                "it has had records, but group {group:?} has no offset of its sources {names}, so their records would be \
-                 forwarded twice or skipped; set where each source continues with `troupe groups reset`: at the former group's \
-                 offsets, at the time when the group stopped, or at the start of a new source"
+                "it has had records, but group {group:?} has no offset of its sources {}, so their records would be forwarded \
+                 twice or skipped; use `troupe groups reset` to continue each source at its first record that was not forwarded",
+                sources.join(", ")
             )));
         }
 
-        // A source that the application has just added lacks offsets too, so this case is not refused.
-        if !lacking.is_empty() {
-            warn!(
-                topic = %self.fed_topic,
-                sources = %names,
-                "the group has no offset of these sources, so auto.offset.reset decides where they start; unless they are new, \
-                 their records will be forwarded twice or skipped"
-            );
-        }
+        self.warn_of_missing_offsets(client, &admin, &sources, &offsets).await?;
         Ok(None)
     }
 
-    /// The sources of which the group has no offset. The list is empty if an ACL hides the offsets.
-    async fn sources_without_offsets(&self, admin: &KafkaAdmin, group: &str) -> Result<Vec<&str>, String> {
-        let Some(offsets) = unless_refused(admin.committed(group, None).await)? else {
-            return Ok(Vec::new());
-        };
+    /// Leaves out the sources with durable state that continue at the offsets in their changelogs.
+    async fn sources_that_need_offsets(
+        &self,
+        client: &ClusterClient,
+        admin: &KafkaAdmin,
+    ) -> Result<Vec<Arc<str>>, String> {
+        let mut topics = Vec::new();
 
-        let lacks_offsets = |source: &&str| offsets.keys().all(|key| &*key.topic != *source);
-        Ok(self.sources.iter().map(|source| &**source).filter(lacks_offsets).collect())
+        for Source { topic, changelog } in &self.sources {
+            let has_used_changelog = match changelog {
+                Some(changelog) => !used_partitions(client, admin, changelog).await?.is_empty(),
+                None => false,
+            };
+            if !has_used_changelog {
+                topics.push(Arc::clone(topic));
+            }
+        }
+        Ok(topics)
     }
+
+    /// A source or a partition that has just been added lacks its offset too, so the start does not refuse this case.
+    async fn warn_of_missing_offsets(
+        &self,
+        client: &ClusterClient,
+        admin: &KafkaAdmin,
+        sources: &[Arc<str>],
+        offsets: &Offsets,
+    ) -> Result<(), String> {
+        let mut lacking = Vec::new();
+        for source in sources {
+            let used = used_partitions(client, admin, source).await?;
+            lacking.extend(used.iter().filter(|key| !offsets.contains_key(key)).map(ToString::to_string));
+        }
+
+        if !lacking.is_empty() {
+            warn!(
+                topic = %self.fed_topic,
+                partitions = %lacking.join(", "),
+                "the group has no offset of these partitions of the sources; unless they are new to the join, their records \
+                 will be forwarded twice or skipped"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// A group's offsets in these topics, or `None` if an ACL hides them.
+async fn offsets_of(admin: &KafkaAdmin, group: &str, topics: &[Arc<str>]) -> Result<Option<Offsets>, String> {
+    let Some(committed) = unless_refused(admin.committed(group, None).await)? else { return Ok(None) };
+
+    let in_topics = committed.into_iter().filter(|(key, _)| topics.contains(&key.topic));
+    Ok(Some(in_topics.map(|(key, committed)| (key, committed.offset)).collect()))
 }
 
 /// `None` if an ACL is missing, which the member reports when it needs that.
@@ -137,18 +196,21 @@ fn unless_refused<T>(result: Result<T, AdminError>) -> Result<Option<T>, String>
     }
 }
 
-async fn has_had_records(
+/// The partitions of a topic that have had records.
+async fn used_partitions(
     client: &ClusterClient,
     admin: &KafkaAdmin,
     topic: &Arc<str>,
-) -> Result<bool, String> {
+) -> Result<Vec<TopicPartition>, String> {
     let leaders = client.clone().leaders(Topics::from([Arc::clone(topic)]), BTreeSet::new()).await?;
     let partitions = 0..leaders.partitions_of(topic) as i32;
     let keys = Vec::from_iter(partitions.map(|partition| TopicPartition::new(Arc::clone(topic), partition)));
 
-    let mut has_records = false;
-    for end in admin.log_offsets(&keys, LATEST).await.into_values() {
-        has_records |= end? > Some(0);
+    let mut used = Vec::new();
+    for (key, end) in admin.log_offsets(&keys, LATEST).await {
+        if end? > Some(0) {
+            used.push(key);
+        }
     }
-    Ok(has_records)
+    Ok(used)
 }
