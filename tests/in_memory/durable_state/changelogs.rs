@@ -1,7 +1,9 @@
 //! The stored format, and changelogs that do not match their group.
 
 use kafka_troupe::actors::consumer_system::actions::Action;
+use kafka_troupe::actors::testkit::TopicAccess;
 use kafka_troupe::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
+use kafka_troupe::error::CatchUpError;
 use kafka_troupe::producer::{Outgoing, Producer};
 use kafka_troupe::testkit::TestRecord;
 
@@ -272,6 +274,51 @@ fn an_input_that_is_created_after_the_start_has_no_added_partitions() {
         assert_eq!(member.status().await.unwrap().faults, []);
         assert_eq!(output(cluster), ["handled"; 3]);
     });
+}
+
+#[test]
+fn a_partition_that_was_added_during_downtime_stops_although_no_stamp_shows_that() {
+    for is_created_late in [false, true] {
+        run_with_state(async |cluster| {
+            if is_created_late {
+                cluster.delete_topic("orders");
+            }
+            let first = start(cluster, &[ON, ("metadata.max.age.ms", "5000")], keeping()).await;
+            cluster.create_topic("orders", 1);
+            produce(cluster, &["add a; emit before"]);
+            until("the first output", || output(cluster).len() == 1).await;
+            first.shutdown().await;
+
+            cluster.create_topic("orders", 2);
+            cluster.create_topic(CHANGELOG, 2);
+            produce_to(cluster, 1, &["add a; emit after"]);
+
+            let second = keeper(cluster, "b").await;
+            sleep(secs(20)).await;
+            let faults = second.status().await.unwrap().faults;
+            assert_eq!(faults.iter().filter(|fault| fault.cause.contains("keys have moved")).count(), 2);
+            assert_eq!(output(cluster), ["before"]);
+
+            second.resume_topic("orders").await.unwrap();
+            until("the second output", || output(cluster).len() == 2).await;
+        });
+    }
+}
+
+#[test]
+fn a_job_that_may_not_read_its_changelog_ends() {
+    for (access, acl) in [(TopicAccess::Describe, "grant Read"), (TopicAccess::Nothing, "grant Describe")] {
+        run_with_state(async |cluster| {
+            produce(cluster, &["add a"]);
+            keeper(cluster, "earlier").await.run_to_end().await.unwrap();
+            produce(cluster, &["add a"]);
+            cluster.brokers().set_topic_access(CHANGELOG, access);
+
+            let result = timeout(secs(60), keeper(cluster, "a").await.run_to_end()).await;
+            let Ok(Err(CatchUpError::Blocked { why, .. })) = result else { panic!("{result:?}") };
+            assert_mentions(&why, &[acl, CHANGELOG]);
+        });
+    }
 }
 
 #[test]

@@ -247,8 +247,8 @@ fn an_open_transaction_in_a_source_is_named_and_waited_for() {
 #[test]
 fn the_start_refuses_to_forward_the_sources_a_second_time() {
     run_with_sources(async |cluster| {
-        let old = cluster.builder(cluster.config("old").exactly_once(true).build().unwrap());
-        let old = joining(old, Changelog::topic(CHANGELOG)).start().await.unwrap();
+        let old_config = || cluster.config("old").exactly_once(true).build().unwrap();
+        let old = joining(cluster.builder(old_config()), Changelog::topic(CHANGELOG)).start().await.unwrap();
         send(cluster, "left", 0, "emit once");
         until_output(cluster, &["once"]).await;
 
@@ -270,10 +270,23 @@ fn the_start_refuses_to_forward_the_sources_a_second_time() {
         group(cluster).commit("left", 0, 0);
         assert_mentions(&renamed().await.unwrap_err().to_string(), &advice);
 
+        // A former group that reads only other topics is no obstacle.
+        cluster.create_topic("unrelated", 1);
+        let unrelated = Subscription::topic("unrelated").handle(recording().1);
+        let _unrelated = cluster.builder(old_config()).subscription(unrelated).start().await.unwrap();
+
         group(cluster).commit("left", 0, 1);
-        let _member = renamed().await.unwrap();
+        let member = renamed().await.unwrap();
         send(cluster, "left", 0, "emit next");
         until_output(cluster, &["once", "next"]).await;
+        member.shutdown().await;
+
+        // After a rollback, the first group's offsets are outdated.
+        let rollback = joining(cluster.builder(old_config()), Changelog::topic(CHANGELOG)).start().await;
+        assert_mentions(
+            &rollback.unwrap_err().to_string(),
+            &["belongs to group \"g\"", "troupe.former.group.ids"],
+        );
     });
 }
 
@@ -297,6 +310,51 @@ fn the_start_refuses_a_used_fed_topic_without_offsets_and_warns_if_only_some_are
         let warning = log.warnings().into_iter().find(|line| line.contains("forwarded twice or skipped"));
         assert!(warning.as_ref().is_some_and(|line| line.ends_with("partitions=left-1")), "{warning:?}");
     });
+}
+
+#[test]
+fn a_renamed_group_needs_the_offsets_of_its_former_group_and_warns_if_it_is_ahead() {
+    run_with_sources(async |cluster| {
+        let old = cluster.builder(cluster.config("old").exactly_once(true).build().unwrap());
+        let old = joining(old, Changelog::topic(CHANGELOG)).start().await.unwrap();
+        send(cluster, "left", 0, "emit once");
+        old.run_to_end().await.unwrap();
+
+        send(cluster, "left", 0, "emit skipped");
+        group(cluster).commit("left", 0, 2);
+        group(cluster).commit("right", 0, 0);
+        let renamed = async || {
+            let builder = builder(cluster, "a", &[ON, ("troupe.former.group.ids", "old")]);
+            joining(builder, Changelog::topic(CHANGELOG)).start().await
+        };
+
+        cluster.brokers().refuse_offsets(ErrorCode::GroupAuthorizationFailed.code(), secs(5));
+        assert_mentions(&renamed().await.unwrap_err().to_string(), &["grant Describe on group \"old\""]);
+        sleep(secs(6)).await;
+
+        let (log, _guard) = Log::begin();
+        let _member = renamed().await.unwrap();
+        assert_mentions(&log.warnings().join("\n"), &["ahead of its former group", "left-0"]);
+    });
+}
+
+#[test]
+fn a_partition_without_a_leader_does_not_hold_up_a_restart() {
+    for topic in ["left", "orders", CHANGELOG] {
+        run_in(Group::Cooperative, async |cluster| {
+            with_sources(cluster, 2);
+            (0..2).for_each(|partition| produce_to(cluster, partition, &["add a"]));
+            group(cluster).commit("left", 0, 0);
+            member(cluster, "earlier").await.run_to_end().await.unwrap();
+
+            cluster.brokers().set_leader(&source(topic), None);
+            produce_to(cluster, 1, &["emit handled"]);
+
+            let restart = joining(builder(cluster, "a", &[ON]), Changelog::topic(CHANGELOG)).spawn();
+            let _member = timeout(secs(5), restart).await.expect(topic).unwrap();
+            until_output(cluster, &["handled"]).await;
+        });
+    }
 }
 
 #[test]
@@ -408,6 +466,41 @@ fn a_job_with_a_stopped_source_finishes_what_was_forwarded_before_it_fails() {
 
         let Ok(Err(CatchUpError::Stopped { partition, .. })) = result else { panic!("{result:?}") };
         assert_eq!((partition, output(cluster)), (source("left"), vec!["forwarded".to_owned()]));
+    });
+}
+
+#[test]
+fn a_job_whose_join_is_full_ends() {
+    for has_stopped_source in [false, true] {
+        run_with_sources(async |cluster| {
+            send(cluster, "left", 0, "fill a 10000");
+            if has_stopped_source {
+                send(cluster, "right", 0, "bad");
+            }
+
+            let small = Changelog::topic(CHANGELOG).max_bytes(5_000);
+            let member = joining(builder(cluster, "a", &[ON]), small).start().await.unwrap();
+            let why = timeout(secs(60), member.run_to_end()).await.unwrap().unwrap_err().to_string();
+            assert_mentions(&why, &[if has_stopped_source { "a bad record" } else { "a join needs room" }]);
+        });
+    }
+}
+
+#[test]
+fn timers_wait_for_a_hidden_source_even_if_topics_may_be_missing() {
+    run_with_sources(async |cluster| {
+        prepare_timers(cluster).await;
+        send(cluster, "right", 0, "cancel paid");
+        cluster.brokers().set_topic_access("right", TopicAccess::Nothing);
+
+        let builder = builder(cluster, "a", &[ON, ("troupe.allow.missing.topics", "true")]);
+        let member = joining(builder, Changelog::topic(CHANGELOG)).start().await.unwrap();
+        let result = timeout(secs(60), member.run_to_end()).await.unwrap().map(drop);
+
+        assert_eq!(
+            (result, output(cluster).len()),
+            (Err(CatchUpError::Missing("topic right".to_owned())), 0)
+        );
     });
 }
 

@@ -71,7 +71,7 @@ impl Place<'_> {
             ),
             Problem::UnknownPolicy => format!(
                 "the brokers do not report the cleanup.policy of changelog {changelog}; allow that with `kafka-acls.sh {topic} \
-                 --add --operation DescribeConfigs --allow-principal User:NAME`"
+                 --command-config FILE --add --operation DescribeConfigs --allow-principal User:NAME`"
             ),
             Problem::WrongPolicy(policy) => format!(
                 "changelog {changelog} has cleanup.policy={policy}, so retention would delete state; correct that with \
@@ -79,8 +79,8 @@ impl Place<'_> {
             ),
             Problem::UnknownInputPolicy => format!(
                 "the brokers do not report the cleanup.policy of {input}, which must not be compacted; allow that with \
-                 `kafka-acls.sh --bootstrap-server {server} --topic {input} --add --operation DescribeConfigs \
-                 --allow-principal User:NAME`"
+                 `kafka-acls.sh --bootstrap-server {server} --topic {input} --command-config FILE --add \
+                 --operation DescribeConfigs --allow-principal User:NAME`"
             ),
             Problem::CompactedInput => format!(
                 "{input} is compacted, so a forwarded record can replace an earlier one with its key; correct that with \

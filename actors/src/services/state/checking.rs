@@ -31,6 +31,20 @@ pub(super) struct TopicFacts {
     leaders: Arc<Leaders>,
 }
 
+/// Why the brokers have not described the changelog.
+#[derive(Clone)]
+pub(super) struct Unanswered {
+    pub(super) why: String,
+    /// An ACL is missing.
+    pub(super) is_denied: bool,
+}
+
+impl From<String> for Unanswered {
+    fn from(why: String) -> Self {
+        Self { why, is_denied: false }
+    }
+}
+
 /// The most bytes of an entry's key and value.
 #[derive(Clone, Copy)]
 pub(super) struct RecordLimit {
@@ -40,17 +54,18 @@ pub(super) struct RecordLimit {
 }
 
 impl TopicFacts {
-    /// Asks the brokers. The error says why they have not answered.
+    /// Asks the brokers.
     pub(super) async fn read(
         client: &ClusterClient,
         topic: &Arc<str>,
         fed_topic: Option<&str>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Unanswered> {
         let leaders = client.clone().leaders(Topics::from([Arc::clone(topic)]), BTreeSet::new()).await?;
         if let Some(error) =
             leaders.refusal(topic).filter(|error| *error != ErrorCode::UnknownTopicOrPartition)
         {
-            return Err(Acl::Describe.explain(error, topic));
+            let is_denied = error == ErrorCode::TopicAuthorizationFailed;
+            return Err(Unanswered { why: Acl::Describe.explain(error, topic), is_denied });
         }
 
         let admin = KafkaAdmin::with(client.clone()).asking_once();

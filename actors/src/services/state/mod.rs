@@ -7,7 +7,7 @@
 //
 // - `keys`, `codec`, `error`, `timer` and `changelog` are plain public types, and `record_time` judges timestamps.
 // - `stores` keeps a subscription's states within its limit, also between claims, and `restore_limits` bounds their restores.
-// - `checking` reads the changelog's settings, and `former_groups` who else may write to it.
+// - `checking` reads the changelog's settings, `last_mark` who has written it, and `former_groups` who else may write to it.
 // - `setup` is what the streams of a subscription share, and `reporting` tells the status what a store holds.
 // - `session` lends one state to one actor, and has what its driver does.
 // - `handles` is what the actor does.
@@ -22,6 +22,7 @@ mod error;
 mod former_groups;
 mod handles;
 mod keys;
+mod last_mark;
 mod passes;
 mod reading;
 mod record_time;
@@ -38,6 +39,7 @@ pub use codec::Codec;
 pub use error::StateError;
 pub use handles::{Map, Scan, State};
 pub use keys::{Key, KeyBytes};
+pub(crate) use last_mark::last_mark;
 pub(crate) use restoring::Restore;
 pub(crate) use session::Session;
 pub(crate) use setup::{Member, StateSetup};

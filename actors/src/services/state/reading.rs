@@ -210,10 +210,10 @@ impl<'a> Reading<'a> {
         let mut report = self.claim.state_report();
         report.entries = self.store.layers.size().entries;
         report.bytes = self.store.layers.size().bytes;
+        report.hinder_restore(obstacle, self.reader.is_denied());
 
         if let Some(restore) = &mut report.restore {
             restore.remaining = self.remaining();
-            restore.obstacle = obstacle;
             if has_moved {
                 restore.moved_at = Instant::now();
             }
@@ -325,6 +325,7 @@ impl Reading<'_> {
         if let Some(restore) = &mut self.claim.state_report().restore {
             restore.moved_at = Instant::now();
             restore.obstacle = Some(why.to_owned());
+            restore.is_denied = false;
         }
     }
 }

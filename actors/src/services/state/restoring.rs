@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::advice::{Place, Problem};
-use super::checking::TopicFacts;
+use super::checking::{TopicFacts, Unanswered};
 use super::former_groups::{Ownership, committed_offset};
 use super::reading::{Interruption, ReadError, Reading};
 use super::reporting::report_store;
@@ -205,17 +205,21 @@ impl Restoring<'_> {
             was_empty = self.catch_up(&facts).await?;
         }
 
-        let mut continuation =
-            match judge(self.store.mark.as_ref(), &self.claimant(input_partitions), &self.accepted) {
-                Ok(continuation) => continuation,
-                // Only a read of the whole changelog shows whether the copy or the changelog is at fault.
-                Err(Finding::MissingEntries { .. }) if !was_empty => {
-                    return Err(Interruption::Outdated(
-                        "the copy in memory differs from the changelog".to_owned(),
-                    ));
-                }
-                Err(finding) => return Err(Interruption::Problem(Problem::Judged(finding))),
-            };
+        let mut claimant = self.claimant(input_partitions);
+        if self.store.mark.is_none() && !claimant.is_added_partition {
+            claimant.is_added_partition = self.is_beyond_first_mark().await;
+        }
+
+        let mut continuation = match judge(self.store.mark.as_ref(), &claimant, &self.accepted) {
+            Ok(continuation) => continuation,
+            // Only a read of the whole changelog shows whether the copy or the changelog is at fault.
+            Err(Finding::MissingEntries { .. }) if !was_empty => {
+                return Err(Interruption::Outdated(
+                    "the copy in memory differs from the changelog".to_owned(),
+                ));
+            }
+            Err(finding) => return Err(Interruption::Problem(Problem::Judged(finding))),
+        };
 
         // A record that the former group has given up has left no mark. After the input was recreated, the start is 0.
         if let Some(start) = &mut continuation.start_at
@@ -259,7 +263,9 @@ impl Restoring<'_> {
         loop {
             match self.setup.topic_facts().await {
                 Ok(facts) => return facts,
-                Err(why) => self.note_obstacle(why),
+                Err(Unanswered { why, is_denied }) => {
+                    self.claim.state_report().hinder_restore(Some(why), is_denied);
+                }
             }
             sleep(RETRY_DELAY).await;
         }
@@ -320,9 +326,8 @@ impl Restoring<'_> {
     }
 
     fn note_obstacle(&self, why: String) {
-        if let Some(restore) = &mut self.claim.state_report().restore {
-            restore.obstacle = Some(why);
-        }
+        let is_denied = false;
+        self.claim.state_report().hinder_restore(Some(why), is_denied);
     }
 
     /// Makes the base equal to the changelog. Returns whether that has taken a read from the beginning.
@@ -405,6 +410,27 @@ impl Restoring<'_> {
 
         let former_groups = self.member.config.former_group_ids.iter().map(str::to_owned).collect();
         Claimant { own, former_groups, is_added_partition }
+    }
+
+    /// Whether this partition is unread, and did not exist when partition 0 wrote its last mark.
+    ///
+    /// The stamps do not always show that. They count no partitions in a topic that is younger than its group, and a member that
+    /// starts at the beginning anyway does not read those of other partitions.
+    async fn is_beyond_first_mark(&self) -> bool {
+        let TopicPartition { topic, partition, .. } = &self.claim.topic_partition;
+        if *partition == 0 || self.claim.positions.acked() > 0 {
+            return false;
+        }
+
+        loop {
+            match self.setup.mark_of_first_partition().await {
+                Ok(mark) => {
+                    return mark.is_some_and(|mark| *mark.topic == **topic && mark.partitions <= *partition);
+                }
+                Err(why) => self.note_obstacle(why),
+            }
+            sleep(RETRY_DELAY).await;
+        }
     }
 
     /// Stops the partition, and waits until another attempt is worthwhile.

@@ -373,7 +373,7 @@ impl Session {
         // In neither case is the record at fault, and the handler's error may have lost that mark.
         let result = match (&*self.0.undecodable.borrow(), result) {
             (Some(why), _) => Err(HandlerError::transient(why.clone())),
-            (None, Err(error)) => Err(self.lack_of_room().map_or(error, HandlerError::transient)),
+            (None, Err(error)) => Err(self.judge_error(error)),
             (None, Ok(())) => Ok(()),
         };
 
@@ -451,6 +451,17 @@ impl Session {
         if let (Call::Timer, Some(claim)) = (call, &*self.0.claim.borrow()) {
             claim.positions.progress(Progress::timer_failed);
         }
+    }
+
+    /// Replaces a handler's error with a transient one if the call has lacked room.
+    #[cold]
+    fn judge_error(&self, error: HandlerError) -> HandlerError {
+        let lack_of_room = self.lack_of_room();
+
+        if let Some(claim) = &*self.0.claim.borrow() {
+            claim.state_report().is_full_join = lack_of_room.is_some() && self.0.setup.fed_topic.is_some();
+        }
+        lack_of_room.map_or(error, HandlerError::transient)
     }
 
     /// The error of a write of the running call for which there was no room.

@@ -8,12 +8,14 @@ use actix::ArbiterHandle;
 use futures_util::future::LocalBoxFuture;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::state::Mark;
 use tokio::time::{Instant, sleep};
 
 use super::Changelog;
 use super::advice::Problem;
-use super::checking::TopicFacts;
+use super::checking::{TopicFacts, Unanswered};
 use super::former_groups::FormerGroups;
+use super::last_mark::last_mark;
 use super::restore_limits::RestoreLimits;
 use super::stores::Stores;
 use crate::base::failure_log::FailureLog;
@@ -50,7 +52,8 @@ pub(crate) struct StateSetup {
     pub(super) restore_limits: RestoreLimits,
     pub(super) former_groups: FormerGroups,
     pub(super) log: FailureLog,
-    topic_request: SharedRequest<Result<Arc<TopicFacts>, String>>,
+    topic_request: SharedRequest<Result<Arc<TopicFacts>, Unanswered>>,
+    mark_request: SharedRequest<Result<Option<Mark>, String>>,
     /// The last successful response to `topic_request`.
     known_facts: Mutex<Option<Arc<TopicFacts>>>,
     watching: Once,
@@ -68,6 +71,7 @@ impl StateSetup {
             former_groups: FormerGroups::default(),
             log: FailureLog::default(),
             topic_request: SharedRequest::new(Duration::ZERO),
+            mark_request: SharedRequest::new(Duration::ZERO),
             known_facts: Mutex::default(),
             watching: Once::new(),
         }
@@ -106,7 +110,7 @@ impl StateSetup {
     }
 
     /// Describes the changelog's topic as it is now. The partitions of one rebalance share the requests.
-    pub(super) async fn topic_facts(&self) -> Result<Arc<TopicFacts>, String> {
+    pub(super) async fn topic_facts(&self) -> Result<Arc<TopicFacts>, Unanswered> {
         let read = async {
             let facts =
                 TopicFacts::read(&self.member().client, &self.changelog.topic, self.fed_topic.as_deref());
@@ -116,6 +120,14 @@ impl StateSetup {
             Ok(facts)
         };
         self.topic_request.response(Instant::now(), read).await
+    }
+
+    /// The last mark of the changelog's partition 0. The partitions of one rebalance share the requests.
+    pub(super) async fn mark_of_first_partition(&self) -> Result<Option<Mark>, String> {
+        let Member { client, config, .. } = &**self.member();
+        let first = TopicPartition::new(Arc::clone(&self.changelog.topic), 0);
+
+        self.mark_request.response(Instant::now(), last_mark(client, config, &first)).await
     }
 
     /// Describes the changelog's topic as of the last refresh of the metadata.
@@ -161,7 +173,7 @@ async fn watch_changelog(setup: Weak<StateSetup>, interval: Duration) {
         let Some(setup) = setup.upgrade() else { return };
 
         if setup.stores.is_any_lent()
-            && let Err(why) = setup.topic_facts().await
+            && let Err(Unanswered { why, .. }) = setup.topic_facts().await
         {
             tracing::debug!(changelog = %setup.changelog.topic, why, "the changelog's settings were not refreshed");
         }

@@ -32,6 +32,8 @@ pub(crate) struct StateReport {
     /// Set while that wait is for a source of `Subscription::fed_by`.
     pub(crate) awaited_source: Option<AwaitedSource>,
     pub(crate) failing_timer: Option<FailingTimer>,
+    /// The partition is one of a fed topic, and its last failed call has lacked room.
+    pub(crate) is_full_join: bool,
     /// `None` until the changelog has been read.
     pub(crate) committed: Option<CommittedTimers>,
     /// The handled records that got the wall clock, although the subscription has record time.
@@ -79,6 +81,8 @@ pub(crate) struct Restore {
     pub(crate) moved_at: Instant,
     /// Why the changelog cannot be read at present.
     pub(crate) obstacle: Option<String>,
+    /// That obstacle is a missing ACL.
+    pub(crate) is_denied: bool,
     /// The restore waits until the group with this name has released the partition.
     pub(crate) former_group: Option<String>,
 }
@@ -113,6 +117,7 @@ impl Restore {
             remaining: None,
             moved_at: Instant::now(),
             obstacle: None,
+            is_denied: false,
             former_group: None,
         }
     }
@@ -127,6 +132,14 @@ impl StateReport {
         let mut renewed = Self { restore: Some(restore), changelog_lost: None, ..self.clone() };
         renewed.end_wait_for_input();
         renewed
+    }
+
+    /// Notes why the running restore cannot read the changelog, or that it can.
+    pub(crate) fn hinder_restore(&mut self, obstacle: Option<String>, is_denied: bool) {
+        if let Some(restore) = &mut self.restore {
+            restore.obstacle = obstacle;
+            restore.is_denied = is_denied;
+        }
     }
 
     pub(crate) fn end_wait_for_input(&mut self) {

@@ -231,6 +231,12 @@ impl PartitionReader {
         open.filter_map(|(key, reading)| Some((key, reading.retry.cause.as_deref()?)))
     }
 
+    /// Whether a partition is [unavailable](Self::unavailable) because an ACL is missing.
+    #[cfg_attr(not(feature = "state"), allow(dead_code, reason = "only durable state asks"))]
+    pub(crate) fn is_denied(&self) -> bool {
+        self.unavailable().any(|(key, why)| self.readings[key].denial.as_deref() == Some(why))
+    }
+
     fn is_over(&self) -> bool {
         self.readings.values().all(|reading| reading.is_over(self.options.until))
     }

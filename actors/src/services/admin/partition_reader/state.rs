@@ -96,6 +96,8 @@ pub(super) struct PartitionState {
     /// A fetched chunk is waiting to be decoded.
     pub(super) is_queued: bool,
     pub(super) retry: Retry,
+    /// The explanation of the last authorization error.
+    pub(super) denial: Option<String>,
     /// How often in a row the log ended before the position.
     truncated: u32,
     /// Since when fetches have been empty.
@@ -123,6 +125,7 @@ impl PartitionState {
             quiet_periods: 0,
             reported_transaction: None,
             retry: Retry::default(),
+            denial: None,
             truncated: 0,
             quiet_since: None,
             unknown: 0,
@@ -310,7 +313,11 @@ impl PartitionState {
                 (self.known, self.place) = (Some(progress), Place::Outside(progress.position));
                 Failed::Unconfirmed
             }
-            _ => Failed::Try(Acl::Read.explain(error, &self.key.topic)),
+            _ => {
+                let why = Acl::Read.explain(error, &self.key.topic);
+                self.denial = (error == ErrorCode::TopicAuthorizationFailed).then(|| why.clone());
+                Failed::Try(why)
+            }
         }
     }
 

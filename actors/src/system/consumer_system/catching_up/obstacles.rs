@@ -53,7 +53,8 @@ impl Obstacle {
         } else if let Some(refusal) = offset_refusal {
             refusal.clone()
         } else {
-            why_unfetched(claim?)?
+            let claim = claim?;
+            why_unfetched(claim).or_else(|| what_state_lacks(claim))?
         };
         Some(Self { standing, why })
     }
@@ -89,6 +90,21 @@ fn why_unfetched(claim: &OwnedPartition) -> Option<String> {
         return claim.start.why_reset_waits(claim.positions.fetched());
     }
     None
+}
+
+/// The ACL or the room that the claim's durable state lacks.
+///
+/// Only a join counts as full. A job with other durable state waits for room, which expiries in other partitions can make.
+fn what_state_lacks(claim: &OwnedPartition) -> Option<String> {
+    if !claim.has_state() {
+        return None;
+    }
+    let report = claim.state_report().clone();
+
+    match report.restore {
+        Some(restore) => restore.obstacle.filter(|_| restore.is_denied),
+        None => claim.retried().filter(|_| report.is_full_join).map(|retried| retried.why),
+    }
 }
 
 /// Gives obstacles time to pass, for example for a topic that is just being created.

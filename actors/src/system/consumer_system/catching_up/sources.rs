@@ -187,7 +187,9 @@ impl Checker {
 
         let listed_at = Instant::now();
         let listing = list(parts, client, &Scope::Topics(self.sources.clone()), None).await?;
-        if let Some(missing) = listing.missing.filter(|_| !parts.config.allow_missing_topics) {
+
+        // A hidden source may have records, so `troupe.allow.missing.topics` does not apply.
+        if let Some(missing) = listing.missing {
             return Err(format!("{missing} does not exist, or an ACL hides it"));
         }
 

@@ -55,10 +55,10 @@ pub(super) struct StalledSources {
 
 impl StalledSources {
     pub(super) fn new(member: &ConsumerHandle, sources: Topics, patience: Option<Duration>) -> Self {
-        Self {
-            goal: Goal::new(member, Scope::Topics(sources)).with_patience(patience),
-            obstacle_timer: ObstacleTimer::new(patience.unwrap_or(GRACE)),
-        }
+        let mut goal = Goal::new(member, Scope::Topics(sources)).with_patience(patience);
+        goal.require_topics();
+
+        Self { goal, obstacle_timer: ObstacleTimer::new(patience.unwrap_or(GRACE)) }
     }
 
     /// Fails as the stage of the sources would, if one of them is missing, or the member's own partition is stopped or blocked.

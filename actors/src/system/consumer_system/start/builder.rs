@@ -18,7 +18,8 @@ use super::durable_state;
 use super::first_join::{self, StartGuard};
 use super::ports::{Arbiters, Ports};
 use super::selecting;
-use super::source_offsets::{Join, OnOutage};
+#[cfg(feature = "state")]
+use super::source_offsets::Join;
 use super::stored_offsets;
 use super::writing::Writing;
 use crate::actors::coordinator::{Requirements, Selection};
@@ -126,6 +127,13 @@ impl fmt::Debug for Builder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Builder").field("subscribed", &self.subscribed).finish_non_exhaustive()
     }
+}
+
+/// What the start does if no broker responds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnOutage {
+    Fail,
+    KeepTrying,
 }
 
 impl Builder {
@@ -395,6 +403,10 @@ impl Builder {
     }
 
     /// Checks the settings, and starts the member's threads and its `ConsumerSystem`. The first join is still to come.
+    #[cfg_attr(
+        not(feature = "state"),
+        allow(unused_variables, reason = "only a join asks the brokers first")
+    )]
     async fn begin(mut self, on_outage: OnOutage) -> Result<StartGuard, StartError> {
         for notice in self.config.unreported() {
             tracing::warn!(target: log_target::BUILDER, "{notice}");
@@ -411,6 +423,7 @@ impl Builder {
         connect.prepare().await.map_err(StartError::Security)?;
 
         let client = ClusterClient::new(&brokers, connect.clone());
+        #[cfg(feature = "state")]
         for join in Vec::from_iter(self.subscribed.iter().filter_map(|fed| Join::of(fed, &self.subscribed))) {
             join.check(&client, &self.config, on_outage).await?;
         }

@@ -9,6 +9,7 @@ pub(super) mod first_join;
 pub(super) mod ports;
 mod rebalance_closures;
 mod selecting;
+#[cfg(feature = "state")]
 mod source_offsets;
 mod stored_offsets;
 pub(super) mod writing;

@@ -14,24 +14,19 @@ use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::builder::StartError;
+use super::builder::{OnOutage, StartError};
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::clients::brokers::{ClusterClient, Topics};
-use crate::services::admin::{AdminError, KafkaAdmin};
+use crate::services::admin::{AdminError, KafkaAdmin, KafkaMember};
+use crate::services::state::last_mark;
 use crate::system::subscription::subscribed::Subscribed;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// What the start does if no broker responds.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum OnOutage {
-    Fail,
-    KeepTrying,
-}
-
 /// The topics of one subscription with `fed_by`.
 pub(super) struct Join {
     fed_topic: Arc<str>,
+    changelog: Arc<str>,
     sources: Vec<Source>,
 }
 
@@ -41,8 +36,16 @@ struct Source {
     changelog: Option<Arc<str>>,
 }
 
-/// A group's offset for each partition that has one.
+/// A group's offset for each partition of the sources that has one.
 type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// Why a check has not passed.
+enum Objection {
+    /// The member must not start, for this reason.
+    Refusal(String),
+    /// The brokers have not answered, for this reason.
+    Outage(String),
+}
 
 impl Join {
     pub(super) fn of(fed: &Subscribed, all: &[Subscribed]) -> Option<Self> {
@@ -52,8 +55,12 @@ impl Join {
         };
         let source = |topic: &Arc<str>| Source { topic: Arc::clone(topic), changelog: changelog_of(topic) };
 
-        let sources = fed.handler.as_ref()?.handling().sources.as_ref()?;
-        Some(Self { fed_topic: fed.topics.name()?.into(), sources: sources.iter().map(source).collect() })
+        let handling = fed.handler.as_ref()?.handling();
+        Some(Self {
+            fed_topic: fed.topics.name()?.into(),
+            changelog: handling.changelog.clone()?,
+            sources: handling.sources.as_ref()?.iter().map(source).collect(),
+        })
     }
 
     pub(super) async fn check(
@@ -62,16 +69,20 @@ impl Join {
         config: &ConsumerConfig,
         on_outage: OnOutage,
     ) -> Result<(), StartError> {
+        let admin = KafkaAdmin::with(client.clone()).of_groups_in_kafka();
+        let check = Check { join: self, client, admin, config };
         let log = FailureLog::default();
 
         loop {
-            let why = match self.refusal(client, config).await {
-                Ok(None) => return Ok(()),
-                Ok(Some(why)) => {
+            let why = match check.run().await {
+                Ok(()) => return Ok(()),
+                Err(Objection::Refusal(why)) => {
                     return Err(StartError::Subscription(format!("topic {}: {why}", self.fed_topic)));
                 }
-                Err(why) if on_outage == OnOutage::Fail => return Err(StartError::Group(why)),
-                Err(why) => why,
+                Err(Objection::Outage(why)) if on_outage == OnOutage::Fail => {
+                    return Err(StartError::Group(why));
+                }
+                Err(Objection::Outage(why)) => why,
             };
 
             let message = "the member has not checked the offsets of its sources yet, and keeps trying";
@@ -79,138 +90,210 @@ impl Join {
             sleep(RETRY_DELAY).await;
         }
     }
+}
 
-    /// Why the member must not start, if it must not. The error says why the brokers have not answered.
-    async fn refusal(
-        &self,
-        client: &ClusterClient,
-        config: &ConsumerConfig,
-    ) -> Result<Option<String>, String> {
-        let admin = KafkaAdmin::with(client.clone()).of_groups_in_kafka();
-        let group = &config.group_id;
-        let former_groups = Vec::from_iter(config.former_group_ids.iter().filter(|former| former != group));
+/// The requests for one join. An ordinary restart needs no particular partition to have a leader.
+struct Check<'a> {
+    join: &'a Join,
+    client: &'a ClusterClient,
+    admin: KafkaAdmin,
+    config: &'a ConsumerConfig,
+}
 
-        for former in &former_groups {
-            let described = unless_refused(admin.consumers(former).await)?.flatten();
-            if described.is_some_and(|described| !described.members.is_empty()) {
-                return Ok(Some(format!(
-                    "the former group {former:?} is still running, and both would forward the sources; stop it, and give this \
-                     group its offsets"
-                )));
-            }
+impl Check<'_> {
+    async fn run(&self) -> Result<(), Objection> {
+        let sources = self.sources_that_need_offsets().await?;
+        for former in self.groups_to_take_over().await? {
+            self.check_stopped(former).await?;
+            self.check_copied_offsets(former, &sources).await?;
         }
 
-        if used_partitions(client, &admin, &self.fed_topic).await?.is_empty() {
-            return Ok(None);
+        // A missing ACL for its own group is reported when the member joins.
+        let Some(offsets) = self.own_offsets(&sources).await? else { return Ok(()) };
+        if sources.is_empty() {
+            return Ok(());
+        }
+        if !offsets.is_empty() {
+            self.warn_of_missing_offsets(&sources, &offsets).await;
+            return Ok(());
         }
 
-        // The offsets are read last, because a member that is starting too stores them when it forwards.
-        let sources = self.sources_that_need_offsets(client, &admin).await?;
-        let Some(offsets) = offsets_of(&admin, group, &sources).await? else { return Ok(None) };
-
-        for former in former_groups {
-            let former_offsets = offsets_of(&admin, former, &sources).await?.unwrap_or_default();
-            let ahead = former_offsets.iter().find(|(key, offset)| offsets.get(*key) < Some(*offset));
-
-            if let Some((key, offset)) = ahead {
-                return Ok(Some(format!(
-                    "the former group {former:?} has forwarded {key} up to offset {offset}, and group {group:?} would not \
-                     continue there; give it all offsets of the sources with `troupe groups reset`, or if you have rewound it on \
-                     purpose, remove the name from troupe.former.group.ids"
-                )));
-            }
+        // The offsets are read again, because a member that is starting too stores them when it forwards.
+        let has_lost_offsets = self.has_had_records(&self.join.fed_topic).await?
+            && self.own_offsets(&sources).await?.is_some_and(|offsets| offsets.is_empty());
+        if !has_lost_offsets {
+            return Ok(());
         }
 
-        if offsets.is_empty() && !sources.is_empty() {
-            return Ok(Some(format!(
-                "it has had records, but group {group:?} has no offset of its sources {}, so their records would be forwarded \
-                 twice or skipped; use `troupe groups reset` to continue each source at its first record that was not forwarded",
-                sources.join(", ")
-            )));
-        }
-
-        self.warn_of_missing_offsets(client, &admin, &sources, &offsets).await?;
-        Ok(None)
+        Err(Objection::Refusal(format!(
+            "it has had records, but group {:?} has no offset of its sources {}, so their records would be forwarded twice or \
+             skipped; use `troupe groups reset` to continue each source at its first record that was not forwarded",
+            self.config.group_id,
+            sources.join(", ")
+        )))
     }
 
     /// Leaves out the sources with durable state that continue at the offsets in their changelogs.
-    async fn sources_that_need_offsets(
-        &self,
-        client: &ClusterClient,
-        admin: &KafkaAdmin,
-    ) -> Result<Vec<Arc<str>>, String> {
+    async fn sources_that_need_offsets(&self) -> Result<Vec<Arc<str>>, Objection> {
         let mut topics = Vec::new();
 
-        for Source { topic, changelog } in &self.sources {
-            let has_used_changelog = match changelog {
-                Some(changelog) => !used_partitions(client, admin, changelog).await?.is_empty(),
-                None => false,
-            };
-            if !has_used_changelog {
-                topics.push(Arc::clone(topic));
+        for Source { topic, changelog } in &self.join.sources {
+            match changelog {
+                Some(changelog) if self.has_had_records(changelog).await? => {}
+                _ => topics.push(Arc::clone(topic)),
             }
         }
         Ok(topics)
     }
 
-    /// A source or a partition that has just been added lacks its offset too, so the start does not refuse this case.
-    async fn warn_of_missing_offsets(
-        &self,
-        client: &ClusterClient,
-        admin: &KafkaAdmin,
-        sources: &[Arc<str>],
-        offsets: &Offsets,
-    ) -> Result<(), String> {
-        let mut lacking = Vec::new();
-        for source in sources {
-            let used = used_partitions(client, admin, source).await?;
-            lacking.extend(used.iter().filter(|key| !offsets.contains_key(key)).map(ToString::to_string));
+    /// The former groups whose work this group has yet to continue. Refuses the changelog of any other group, because the
+    /// member would forward the sources although the partitions of the fed topic stop.
+    async fn groups_to_take_over(&self) -> Result<Vec<&str>, Objection> {
+        let group = &self.config.group_id;
+        let mut former_groups =
+            Vec::from_iter(self.config.former_group_ids.iter().filter(|former| former != group));
+
+        let changelog = &self.join.changelog;
+        let partitions = self.partitions_of(changelog).await?;
+        let Some(partition) = partitions.led.first() else { return Ok(former_groups) };
+        let mark = last_mark(self.client, self.config, partition).await.map_err(Objection::Outage)?;
+        let Some(writer) = mark.map(|mark| mark.group) else { return Ok(former_groups) };
+
+        former_groups.retain(|former| *former == writer);
+        if former_groups.is_empty() && writer != *group {
+            return Err(Objection::Refusal(format!(
+                "changelog {changelog} belongs to group {writer:?}, which has forwarded the sources; to continue its work, stop \
+                 it, set troupe.former.group.ids to that name, and give group {group:?} its offsets"
+            )));
+        }
+        Ok(former_groups)
+    }
+
+    async fn check_stopped(&self, former: &str) -> Result<(), Objection> {
+        let described = self.admin.consumers(former).await.map_err(|error| about_former(former, &error))?;
+        let Some(described) = described else { return Ok(()) };
+
+        let reads_source = |member: &KafkaMember| {
+            self.join.sources.iter().any(|source| {
+                member.topics.contains(&source.topic)
+                    || member.partitions.iter().any(|key| key.topic == source.topic)
+            })
+        };
+
+        // During a rebalance, the brokers may not report the members' topics.
+        if described.members.iter().any(|member| !described.is_stable() || reads_source(member)) {
+            return Err(Objection::Refusal(format!(
+                "the former group {former:?} is still running, and both would forward the sources; stop it, wait until any static \
+                 members have lost their sessions, and give this group its offsets"
+            )));
+        }
+        Ok(())
+    }
+
+    async fn check_copied_offsets(&self, former: &str, sources: &[Arc<str>]) -> Result<(), Objection> {
+        let group = &self.config.group_id;
+        let former_offsets =
+            self.offsets_of(former, sources).await.map_err(|error| about_former(former, &error))?;
+        let Some(offsets) = self.own_offsets(sources).await? else { return Ok(()) };
+
+        let behind = former_offsets.iter().find(|(key, offset)| offsets.get(*key) < Some(*offset));
+        if let Some((key, offset)) = behind {
+            return Err(Objection::Refusal(format!(
+                "the former group {former:?} has forwarded {key} up to offset {offset}, and group {group:?} would not continue \
+                 there; give it all offsets of the sources with `troupe groups reset`"
+            )));
         }
 
-        if !lacking.is_empty() {
+        // Another member may have begun to forward, so this is not refused.
+        let ahead = former_offsets.iter().find(|(key, offset)| offsets.get(*key) > Some(*offset));
+        if let Some((partition, _)) = ahead {
             warn!(
-                topic = %self.fed_topic,
-                partitions = %lacking.join(", "),
-                "the group has no offset of these partitions of the sources; unless they are new to the join, their records \
-                 will be forwarded twice or skipped"
+                %partition,
+                former_group = former,
+                "the group is ahead of its former group; unless it has forwarded the records in between, they are skipped"
             );
         }
         Ok(())
     }
-}
 
-/// A group's offsets in these topics, or `None` if an ACL hides them.
-async fn offsets_of(admin: &KafkaAdmin, group: &str, topics: &[Arc<str>]) -> Result<Option<Offsets>, String> {
-    let Some(committed) = unless_refused(admin.committed(group, None).await)? else { return Ok(None) };
+    /// A source or a partition that has just been added lacks its offset too, so this is not refused.
+    async fn warn_of_missing_offsets(&self, sources: &[Arc<str>], offsets: &Offsets) {
+        // A warning is not worth a wait for the brokers.
+        let mut without_offset = Vec::new();
+        for source in sources {
+            let Ok(partitions) = self.partitions_of(source).await else { return };
+            without_offset.extend(partitions.led.into_iter().filter(|key| !offsets.contains_key(key)));
+        }
 
-    let in_topics = committed.into_iter().filter(|(key, _)| topics.contains(&key.topic));
-    Ok(Some(in_topics.map(|(key, committed)| (key, committed.offset)).collect()))
-}
+        let ends = self.admin.clone().asking_once().log_offsets(&without_offset, LATEST).await;
+        let used = ends.into_iter().filter(|(_, end)| end.as_ref().is_ok_and(|end| *end > Some(0)));
+        let names = Vec::from_iter(used.map(|(key, _)| key.to_string()));
 
-/// `None` if an ACL is missing, which the member reports when it needs that.
-fn unless_refused<T>(result: Result<T, AdminError>) -> Result<Option<T>, String> {
-    match result {
-        Ok(answer) => Ok(Some(answer)),
-        Err(AdminError::Refused { .. }) => Ok(None),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-/// The partitions of a topic that have had records.
-async fn used_partitions(
-    client: &ClusterClient,
-    admin: &KafkaAdmin,
-    topic: &Arc<str>,
-) -> Result<Vec<TopicPartition>, String> {
-    let leaders = client.clone().leaders(Topics::from([Arc::clone(topic)]), BTreeSet::new()).await?;
-    let partitions = 0..leaders.partitions_of(topic) as i32;
-    let keys = Vec::from_iter(partitions.map(|partition| TopicPartition::new(Arc::clone(topic), partition)));
-
-    let mut used = Vec::new();
-    for (key, end) in admin.log_offsets(&keys, LATEST).await {
-        if end? > Some(0) {
-            used.push(key);
+        if !names.is_empty() {
+            warn!(
+                topic = %self.join.fed_topic,
+                partitions = %names.join(", "),
+                "the group has no offset of these partitions of the sources, so the records that they hold may be forwarded \
+                 twice or skipped"
+            );
         }
     }
-    Ok(used)
+
+    /// `None` if an ACL hides the offsets.
+    async fn own_offsets(&self, sources: &[Arc<str>]) -> Result<Option<Offsets>, Objection> {
+        match self.offsets_of(&self.config.group_id, sources).await {
+            Ok(offsets) => Ok(Some(offsets)),
+            Err(AdminError::Refused { .. }) => Ok(None),
+            Err(error) => Err(Objection::Outage(error.to_string())),
+        }
+    }
+
+    async fn offsets_of(&self, group: &str, sources: &[Arc<str>]) -> Result<Offsets, AdminError> {
+        let committed = self.admin.committed(group, None).await?;
+
+        let in_sources = committed.into_iter().filter(|(key, _)| sources.contains(&key.topic));
+        Ok(in_sources.map(|(key, committed)| (key, committed.offset)).collect())
+    }
+
+    async fn partitions_of(&self, topic: &Arc<str>) -> Result<Partitions, Objection> {
+        let topics = Topics::from([Arc::clone(topic)]);
+        let leaders =
+            self.client.clone().leaders(topics, BTreeSet::new()).await.map_err(Objection::Outage)?;
+
+        let numbers = 0..leaders.partitions_of(topic) as i32;
+        let keys = numbers.map(|number| TopicPartition::new(Arc::clone(topic), number));
+        let (led, leaderless) = keys.partition(|key| leaders.of(key).is_ok());
+        Ok(Partitions { led, leaderless })
+    }
+
+    /// One partition with records proves it, whatever the others say.
+    async fn has_had_records(&self, topic: &Arc<str>) -> Result<bool, Objection> {
+        let Partitions { led, leaderless } = self.partitions_of(topic).await?;
+        let mut outage = leaderless.first().map(|key| format!("{key} has no leader"));
+
+        for (key, end) in self.admin.log_offsets(&led, LATEST).await {
+            match end {
+                Ok(end) if end > Some(0) => return Ok(true),
+                Ok(_) => {}
+                Err(why) => outage = Some(format!("the end of {key} is unknown: {why}")),
+            }
+        }
+        outage.map_or(Ok(false), |why| Err(Objection::Outage(why)))
+    }
+}
+
+/// The partitions of a topic. Both lists are empty if it is missing.
+struct Partitions {
+    led: Vec<TopicPartition>,
+    leaderless: Vec<TopicPartition>,
+}
+
+/// What a failed request about a former group means.
+fn about_former(former: &str, error: &AdminError) -> Objection {
+    match error {
+        AdminError::Refused { .. } => Objection::Refusal(format!(
+            "the member must know what its former group has forwarded, so grant Describe on group {former:?}: {error}"
+        )),
+        _ => Objection::Outage(error.to_string()),
+    }
 }
