@@ -86,8 +86,12 @@ impl Forwarder {
         // As the new record's timestamp, an old time could make retention delete it at once.
         let time = record.timestamp().context("the record has no timestamp").permanent()?.to_string();
 
+        // The actor ignores this header. It tells an operator where to continue if the group's offsets have expired.
+        let source = record.id().to_string();
+
         let forwarded = Outgoing::to(&self.shop.checkout).key(order).value(record.value());
-        Ok(self.output.emit(record, forwarded.header("kind", kind).header("time", &time))?)
+        let forwarded = forwarded.header("kind", kind).header("time", &time).header("source", &source);
+        Ok(self.output.emit(record, forwarded)?)
     }
 }
 
