@@ -293,7 +293,9 @@ fn a_partition_that_was_added_during_downtime_stops_although_no_stamp_shows_that
             cluster.create_topic(CHANGELOG, 2);
             produce_to(cluster, 1, &["add a; emit after"]);
 
-            let second = keeper(cluster, "b").await;
+            // With `earliest`, a member reads no other stamp. Otherwise it reads that of the late topic, which counts 0.
+            let policy = if is_created_late { LARGEST } else { ("auto.offset.reset", "earliest") };
+            let second = builder(cluster, "b", &[ON, policy]).subscription(keeping()).start().await.unwrap();
             sleep(secs(20)).await;
             let faults = second.status().await.unwrap().faults;
             assert_eq!(faults.iter().filter(|fault| fault.cause.contains("keys have moved")).count(), 2);

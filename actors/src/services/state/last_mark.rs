@@ -18,8 +18,10 @@ const STARTS: [StartAt; 3] = [StartAt::BeforeEnd(16), StartAt::BeforeEnd(1 << 16
 /// How long the partition may lack a responding leader.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Returns the last mark before any open transaction. `None` if there is none, or if the changelog is denied or is none, which
-/// a restore reports. The error says why the brokers have not answered.
+/// Returns the last mark before any open transaction. The error says why the brokers have not answered.
+///
+/// The result is `None` if the partition has no mark. It also is if an ACL denies the topic or its records cannot be read,
+/// because the restore reports those faults.
 pub(crate) async fn last_mark(
     client: &ClusterClient,
     config: &ConsumerConfig,

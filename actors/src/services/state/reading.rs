@@ -210,7 +210,7 @@ impl<'a> Reading<'a> {
         let mut report = self.claim.state_report();
         report.entries = self.store.layers.size().entries;
         report.bytes = self.store.layers.size().bytes;
-        report.hinder_restore(obstacle, self.reader.is_denied());
+        report.set_restore_obstacle(obstacle, self.reader.is_denied());
 
         if let Some(restore) = &mut report.restore {
             restore.remaining = self.remaining();

@@ -264,7 +264,7 @@ impl Restoring<'_> {
             match self.setup.topic_facts().await {
                 Ok(facts) => return facts,
                 Err(Unanswered { why, is_denied }) => {
-                    self.claim.state_report().hinder_restore(Some(why), is_denied);
+                    self.claim.state_report().set_restore_obstacle(Some(why), is_denied);
                 }
             }
             sleep(RETRY_DELAY).await;
@@ -327,7 +327,7 @@ impl Restoring<'_> {
 
     fn note_obstacle(&self, why: String) {
         let is_denied = false;
-        self.claim.state_report().hinder_restore(Some(why), is_denied);
+        self.claim.state_report().set_restore_obstacle(Some(why), is_denied);
     }
 
     /// Makes the base equal to the changelog. Returns whether that has taken a read from the beginning.

@@ -135,7 +135,7 @@ impl StateReport {
     }
 
     /// Notes why the running restore cannot read the changelog, or that it can.
-    pub(crate) fn hinder_restore(&mut self, obstacle: Option<String>, is_denied: bool) {
+    pub(crate) fn set_restore_obstacle(&mut self, obstacle: Option<String>, is_denied: bool) {
         if let Some(restore) = &mut self.restore {
             restore.obstacle = obstacle;
             restore.is_denied = is_denied;

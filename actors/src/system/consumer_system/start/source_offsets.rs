@@ -3,6 +3,9 @@
 //! Only the group's offsets say what was forwarded. If they have expired, or the group has a new name, the sources would start
 //! where `auto.offset.reset` says, while the fed topic already has their records. This check precedes the join of the group, which
 //! would store those starts.
+//!
+//! The changelog's last mark names the group that has forwarded so far. If that is another group, it must be a former one that
+//! has stopped, and this group must have its offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -138,9 +141,13 @@ impl Check<'_> {
         let mut topics = Vec::new();
 
         for Source { topic, changelog } in &self.join.sources {
-            match changelog {
-                Some(changelog) if self.has_had_records(changelog).await? => {}
-                _ => topics.push(Arc::clone(topic)),
+            let has_used_changelog = match changelog {
+                Some(changelog) => self.has_had_records(changelog).await?,
+                None => false,
+            };
+
+            if !has_used_changelog {
+                topics.push(Arc::clone(topic));
             }
         }
         Ok(topics)
