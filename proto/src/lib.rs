@@ -27,6 +27,9 @@ pub mod health;
 pub mod input;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod java;
+#[cfg(feature = "json-schema")]
+#[doc(hidden)]
+pub mod json_schema;
 #[doc(hidden)]
 pub mod json_text;
 #[cfg_attr(not(semver_checks), doc(hidden))]
@@ -40,6 +43,9 @@ mod partitioner;
 pub mod producer;
 #[doc(hidden)]
 pub mod progress;
+#[cfg(feature = "protobuf")]
+#[doc(hidden)]
+pub mod protobuf;
 pub mod schemas;
 mod secrets;
 mod servers;

@@ -1,0 +1,128 @@
+//! Rewrites what Confluent's server accepts in a JSON Schema, and the standard does not, to its standard form.
+
+use std::fmt::Write;
+
+use serde_json::{Map, Value};
+
+/// The URI of a schema that has no `$id`.
+pub const DEFAULT_BASE: &str = "json-schema:///";
+
+/// The keywords whose values are data, in which a member such as `pattern` means nothing.
+const DATA: [&str; 4] = ["const", "default", "enum", "examples"];
+/// The keywords whose values have a schema under each name.
+const BY_NAME: [&str; 6] =
+    ["$defs", "definitions", "dependencies", "dependentSchemas", "patternProperties", "properties"];
+
+/// Rewrites the patterns, references and ids of a schema that was found at the URI `base`. A standard schema stays as it is.
+///
+/// It recurses as deep as the schema is nested, which serde_json limits.
+pub fn standardize(schema: &mut Value, base: &str) {
+    standardize_under(schema, has_path(base));
+}
+
+/// Returns the standard form of a `$ref` in a schema whose URI is `base`.
+pub fn standard_reference(reference: &str, base: &str) -> String {
+    standard_uri(reference, has_path(base))
+}
+
+fn standardize_under(schema: &mut Value, base_has_path: bool) {
+    match schema {
+        Value::Object(keywords) => standardize_keywords(keywords, base_has_path),
+        Value::Array(schemas) => {
+            schemas.iter_mut().for_each(|schema| standardize_under(schema, base_has_path));
+        }
+        _ => {}
+    }
+}
+
+fn standardize_keywords(keywords: &mut Map<String, Value>, mut base_has_path: bool) {
+    // draft 4 calls it `id`
+    let id_keyword = if keywords.contains_key("$id") { "$id" } else { "id" };
+    if let Some(Value::String(id)) = keywords.get_mut(id_keyword) {
+        *id = standard_uri(id, base_has_path);
+        if scheme_of(id).is_some() {
+            base_has_path = has_path(id);
+        }
+    }
+
+    if let Some(Value::Object(by_pattern)) = keywords.get_mut("patternProperties") {
+        let rewritten = std::mem::take(by_pattern).into_iter();
+        *by_pattern = rewritten.map(|(pattern, schema)| (standard_pattern(&pattern), schema)).collect();
+    }
+
+    for (keyword, value) in keywords {
+        match (keyword.as_str(), value) {
+            ("$ref", Value::String(reference)) => *reference = standard_uri(reference, base_has_path),
+            ("pattern", Value::String(pattern)) => *pattern = standard_pattern(pattern),
+            (keyword, _) if DATA.contains(&keyword) => {}
+            (keyword, Value::Object(by_name)) if BY_NAME.contains(&keyword) => {
+                by_name.values_mut().for_each(|schema| standardize_under(schema, base_has_path));
+            }
+            (_, value) => standardize_under(value, base_has_path),
+        }
+    }
+}
+
+/// Escapes the characters that a URI cannot have, as in `#/definitions/Größe`.
+///
+/// A URI such as `money.json` cannot be resolved against a base without a path, such as `urn:shop:order`. Java then
+/// leaves it as it is, so here it gets the default base.
+fn standard_uri(uri: &str, base_has_path: bool) -> String {
+    let names_document = !uri.is_empty() && !uri.starts_with('#');
+    let needs_base = !base_has_path && names_document && scheme_of(uri).is_none();
+
+    let mut standard = String::new();
+    if needs_base {
+        standard.push_str(DEFAULT_BASE);
+    }
+
+    let relative = if needs_base { uri.trim_start_matches('/') } else { uri };
+    for byte in relative.bytes() {
+        if byte.is_ascii_graphic() && !br#""<>\^`{|}"#.contains(&byte) {
+            standard.push(char::from(byte));
+        } else {
+            write!(standard, "%{byte:02X}").expect("a string grows to hold any text");
+        }
+    }
+    standard
+}
+
+fn scheme_of(uri: &str) -> Option<&str> {
+    let (scheme, _) = uri.split_once(':')?;
+    let is_in_scheme = |letter: char| letter.is_ascii_alphanumeric() || "+-.".contains(letter);
+    (!scheme.is_empty() && scheme.chars().all(is_in_scheme)).then_some(scheme)
+}
+
+/// Whether an absolute URI has a path of segments, as `https://shop.example/order` does and `urn:shop:order` does not.
+fn has_path(uri: &str) -> bool {
+    scheme_of(uri).is_none_or(|scheme| uri[scheme.len()..].starts_with(":/"))
+}
+
+/// Escapes a hyphen that follows a class inside another, as in `[\w-.]`. To Java and JavaScript, it begins no range.
+fn standard_pattern(pattern: &str) -> String {
+    let mut standard = String::with_capacity(pattern.len());
+    let mut is_in_class = false;
+
+    let mut letters = pattern.chars();
+    while let Some(letter) = letters.next() {
+        standard.push(letter);
+
+        match letter {
+            '[' => is_in_class = true,
+            ']' => is_in_class = false,
+            '\\' => {
+                let escaped = letters.next();
+                standard.extend(escaped);
+
+                let is_class = matches!(escaped, Some('d' | 'D' | 's' | 'S' | 'w' | 'W'));
+                let rest = letters.as_str();
+                if is_in_class && is_class && rest.starts_with('-') && !rest.starts_with("-]") {
+                    standard.push_str("\\-");
+                    letters.next();
+                }
+            }
+            _ => {}
+        }
+    }
+    standard
+}
