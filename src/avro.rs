@@ -30,4 +30,6 @@
 
 #[doc(no_inline)]
 pub use kafka_troupe_actors::avro::apache_avro;
-pub use kafka_troupe_actors::avro::{Avro, AvroError, Encoder, Generic, Optional, Registry, Subject};
+pub use kafka_troupe_actors::avro::{
+    Avro, AvroError, Encoder, Generic, OnEncryption, Optional, Registry, Subject,
+};

@@ -43,4 +43,6 @@ pub use kafka_troupe_actors::decoder::{
     AsValue, DecodeError, Decoder, Framed, NotReady, Protobuf, Undecoded, Utf8, WithSchema,
 };
 #[doc(hidden)]
-pub use kafka_troupe_actors::decoder::{json_payload, protobuf_payload, schema_id_of};
+pub use kafka_troupe_actors::decoder::{
+    json_payload, protobuf_payload, protobuf_without_indexes, schema_id_of,
+};

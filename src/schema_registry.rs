@@ -35,8 +35,12 @@
 
 #[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
 pub use kafka_troupe_actors::schema_registry::Subject;
-pub use kafka_troupe_actors::schema_registry::{CheckedJson, Nullable, Registry, RegistryError};
+pub use kafka_troupe_actors::schema_registry::{
+    CheckedJson, Nullable, OnEncryption, Registry, RegistryError,
+};
 #[cfg(feature = "protobuf")]
-pub use kafka_troupe_actors::schema_registry::{CheckedProtobuf, ProtobufEncoder, ProtobufSubject};
+pub use kafka_troupe_actors::schema_registry::{
+    CheckedProtobuf, IndexCounting, ProtobufEncoder, ProtobufSubject,
+};
 #[cfg(feature = "json-schema")]
 pub use kafka_troupe_actors::schema_registry::{JsonEncoder, JsonSubject};

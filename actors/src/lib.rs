@@ -43,17 +43,21 @@ pub mod schema_registry {
     #[cfg(feature = "json-schema")]
     pub use crate::services::json_schema::{JsonEncoder, JsonSubject};
     #[cfg(feature = "protobuf")]
-    pub use crate::services::protobuf::{CheckedProtobuf, ProtobufEncoder, ProtobufSubject};
+    pub use crate::services::protobuf::{CheckedProtobuf, IndexCounting, ProtobufEncoder, ProtobufSubject};
     #[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
     pub use crate::services::schema_registry::subject::Subject;
-    pub use crate::services::schema_registry::{Nullable, Registry, RegistryError};
+    pub use crate::services::schema_registry::{Nullable, OnEncryption, Registry, RegistryError};
 
     /// What the console consumer needs to print a record without generated code.
     #[doc(hidden)]
     pub mod console {
+        #[cfg(feature = "avro")]
+        pub use crate::services::avro::decoder::avro_decoder;
+        #[cfg(feature = "protobuf-json")]
+        pub use crate::services::protobuf::MessagePrinter;
         #[cfg(feature = "protobuf")]
-        pub use crate::services::protobuf::{DescribedMessage, MessageDescriber, parse_file};
-        pub use crate::services::schema_registry::{Format, FormatDetector, Source, Sources};
+        pub use crate::services::protobuf::{Indexing, parse_file};
+        pub use crate::services::schema_registry::{Format, FormatDetector};
     }
 }
 

@@ -70,9 +70,24 @@ impl Display for Error {
 
 impl std::error::Error for Error {}
 
+/// A registry lets a writer remove a field or add a symbol, so those two errors say how to read such data.
 impl serde::de::Error for Error {
     fn custom<T: Display>(why: T) -> Self {
         Self::new(why)
+    }
+
+    fn missing_field(field: &'static str) -> Self {
+        Self::new(format_args!(
+            "missing field `{field}`; give it `#[serde(default)]`, or a default or an alias in `.reader_schema(..)`"
+        ))
+    }
+
+    fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
+        let usual = serde::de::value::Error::unknown_variant(variant, expected).to_string();
+        Self::new(format_args!(
+            "{}; add a variant with `#[serde(other)]`, or give the enum a default in `.reader_schema(..)`",
+            excerpt(&usual, MAX_TEXT / 2)
+        ))
     }
 }
 

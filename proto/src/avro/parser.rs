@@ -12,10 +12,20 @@ use super::time::{DEBEZIUM, STANDARD, Time};
 /// The longest full name. Each type copies the namespace around it.
 const MAX_NAME: usize = 1024;
 
+/// Whose schema is parsed.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Role {
+    /// The application reads or writes with it, so a mistake is an error.
+    #[default]
+    Application,
+    /// Another program has written data with it. Python's library, which Karapace uses, does not check aliases.
+    Writer,
+}
+
 /// Parses the last of `schemas`, which may use the named types of those before it.
-pub(super) fn parse(mut schemas: Vec<Json>, max_depth: usize) -> Result<Layout> {
+pub(super) fn parse(mut schemas: Vec<Json>, role: Role, max_depth: usize) -> Result<Layout> {
     let last = schemas.pop().ok_or_else(|| Error::new("no schema is given"))?;
-    let mut parser = Parser { is_importing: true, ..Parser::default() };
+    let mut parser = Parser { role, is_importing: true, ..Parser::default() };
     for reference in schemas {
         parser.parse(reference, "")?;
     }
@@ -33,6 +43,7 @@ struct Parser {
     /// The full names whose definition has begun.
     defined: HashSet<String>,
     is_importing: bool,
+    role: Role,
 }
 
 impl Parser {
@@ -123,7 +134,7 @@ impl Parser {
                 "{full:?} is not a name; use letters, digits and underscores"
             )));
         }
-        let aliases = aliases(&mut attributes)?.into_iter().map(|alias| full_name(&alias, namespace));
+        let aliases = self.aliases(&mut attributes)?.into_iter().map(|alias| full_name(&alias, namespace));
         let name = Some(self.name(&full, aliases.collect::<Result<_>>()?));
         let position = self.position(&full);
         self.defined.insert(full.clone());
@@ -153,11 +164,23 @@ impl Parser {
             let in_field = |error: Error| error.in_field(&name);
             let schema = required(&mut attributes, "type").map_err(in_field)?;
             let node = self.parse(schema, namespace).map_err(in_field)?;
-            let aliases = aliases(&mut attributes).map_err(in_field)?;
+            let aliases = self.aliases(&mut attributes).map_err(in_field)?;
             fields.push(Field { name, node, aliases, default: attributes.remove("default"), attributes });
         }
         check_unique("field", fields.iter().map(|field| &*field.name))?;
         Ok(Kind::Record(fields.into()))
+    }
+
+    fn aliases(&self, attributes: &mut Attributes) -> Result<Vec<String>> {
+        let aliases = match attributes.remove("aliases") {
+            None | Some(Json::Null) => return Ok(Vec::new()),
+            Some(aliases) => list(aliases).and_then(|items| items.into_iter().map(string).collect()),
+        };
+
+        match self.role {
+            Role::Application => aliases,
+            Role::Writer => Ok(aliases.unwrap_or_default()),
+        }
     }
 
     /// Whether two definitions describe the same data.
@@ -282,13 +305,6 @@ fn check_unique<'n>(what: &str, mut names: impl Iterator<Item = &'n str>) -> Res
 
 fn required(attributes: &mut Attributes, key: &str) -> Result<Json> {
     attributes.remove(key).ok_or_else(|| Error::new(format_args!("the attribute {key:?} is missing")))
-}
-
-fn aliases(attributes: &mut Attributes) -> Result<Vec<String>> {
-    match attributes.remove("aliases") {
-        None | Some(Json::Null) => Ok(Vec::new()),
-        Some(aliases) => list(aliases)?.into_iter().map(string).collect(),
-    }
 }
 
 fn list(json: Json) -> Result<Vec<Json>> {

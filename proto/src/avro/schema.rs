@@ -10,6 +10,7 @@ use super::error::{Error, Result};
 use super::input::Input;
 use super::json::Typed;
 use super::layout::{Kind, Layout};
+use super::parser::Role;
 use super::ser::{self, ByPosition};
 use super::text::compact;
 use super::{generic, library, parser};
@@ -30,10 +31,19 @@ pub struct Schema {
 impl Schema {
     /// Parses the last of `texts`, which may use the named types of those before it.
     pub fn parse(texts: &[impl AsRef<str>]) -> Result<Self> {
+        Self::parse_as(texts, Role::Application)
+    }
+
+    /// Like [`parse`](Self::parse), for a schema that is only used to read its data. Its aliases are not checked.
+    pub fn parse_of_writer(texts: &[impl AsRef<str>]) -> Result<Self> {
+        Self::parse_as(texts, Role::Writer)
+    }
+
+    fn parse_as(texts: &[impl AsRef<str>], role: Role) -> Result<Self> {
         let json = |text| serde_json::from_str(&compact(text).map_err(Error::new)?).map_err(Error::new);
         let schemas: Vec<_> = texts.iter().map(|text| json(text.as_ref())).collect::<Result<_>>()?;
         let text = serde_json::to_string(&schemas).map_err(Error::new)?;
-        Ok(Self { layout: parser::parse(schemas, *MAX_DEPTH)?, text, library: OnceLock::new() })
+        Ok(Self { layout: parser::parse(schemas, role, *MAX_DEPTH)?, text, library: OnceLock::new() })
     }
 
     /// Appends a serde value. Returns a variant that only its position has matched with a record, if there is one.

@@ -57,7 +57,7 @@ fn another_title_is_undecodable_and_the_error_names_both() {
             decoded(Json::<Order>::new().checked(&registry.client(), "Order"), records()).await,
             [
                 "Order { id: 7 }",
-                r#"value with schema id 2: the schema's title is "Count", but the decoder reads "Order""#,
+                r#"value with schema id 2: the schema's title is "Count", but the decoder reads "Order"; if only the title has changed, add `.also_named("Count")`"#,
                 r#"value with schema id 3: the schema has no title, but the decoder reads "Order"; to accept any schema, use `.checked_without_title(..)`"#,
                 not_json,
             ]
@@ -246,4 +246,110 @@ fn a_reference_reaches_neither_a_file_nor_another_server() {
     });
 
     assert_eq!(server.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+}
+
+#[test]
+fn a_case_may_have_several_titles_and_the_fallback_logs_each_other_title_once() {
+    kafka_troupe::testkit::run(async {
+        let (log, _guard) = Log::begin();
+        let registry = with_titles();
+        for maximum in [1, 2] {
+            insert(&registry, "orders-value", &json!({ "title": "Customer order", "maximum": maximum }));
+        }
+
+        let records = || [1, 4, 4, 5].map(|id| value(id, r#"{"id":7}"#));
+        let placed = || Json::one_of(&registry.client()).case("Order", Event::Placed);
+        let other = |title: &str| Event::Other(title.to_owned());
+
+        assert_eq!(
+            decoded(placed().otherwise(other), records()).await[1..],
+            [r#"Other("Customer order")"#; 3]
+        );
+        assert_eq!(log.count("add `.also_named(\"Customer order\")`"), 1);
+
+        let renamed = placed().also_named("Customer order").case("Count", Event::Count).otherwise(other);
+        assert_eq!(decoded(renamed, records()).await, ["Placed(Order { id: 7 })"; 4]);
+        assert_eq!(log.count("`.otherwise`"), 1);
+    });
+}
+
+#[test]
+fn a_reader_needs_only_the_title_of_a_schema() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        let deep = "{\"items\":".repeat(1000) + "{}" + &"}".repeat(1000);
+
+        let members = [
+            &format!("\"items\":{deep}"),
+            "\"maximum\":1e999",
+            r#""description":"\ud800""#,
+            "\"default\":NaN",
+        ];
+        for member in members {
+            let schema = format!("{{{member},\"title\":\"Order\"}}");
+            registry.insert("orders-value", &json!({ "schemaType": "JSON", "schema": schema }));
+        }
+
+        let records = || [1, 2, 3, 4].map(|id| value(id, r#"{"id":7}"#));
+        let outcomes = decoded(Json::<Order>::new().checked(&registry.client(), "Order"), records()).await;
+        assert_eq!(outcomes[..3], ["Order { id: 7 }"; 3]);
+        assert_mentions(
+            &outcomes[3],
+            &["stopped: ", "not valid JSON Schema", "use `.checked_without_title(..)`"],
+        );
+
+        let any_title = Json::<Order>::new().checked_without_title(&registry.client());
+        assert_eq!(decoded(any_title, records()).await, ["Order { id: 7 }"; 4]);
+    });
+}
+
+#[test]
+fn a_schema_that_confluents_server_loads_is_validated_as_it_is_there() {
+    kafka_troupe::testkit::run(async {
+        let client = MemoryRegistry::new().client();
+        let size = json!({ "$id": "urn:shop:size", "definitions": { "Maß": { "enum": ["a-b.c"] } } });
+        client.subject("size").json().register(&size.to_string()).await.unwrap();
+
+        let schemas = [
+            json!({ "properties": { "v": { "pattern": "^[\\w-.]+$" } } }),
+            json!({ "properties": { "v": { "pattern": "^[\\d-a-c.]+$" } } }),
+            json!({ "patternProperties": { "^[\\w-.]$": { "const": "a-b.c" } } }),
+            json!({ "properties": { "v": { "$ref": "#/definitions/Größe x" } }, "definitions": { "Größe x": { "minLength": 5 } } }),
+            json!({ "$id": "urn:shop:order", "properties": { "v": { "$ref": "größe.json#/definitions/Maß" } } }),
+            json!({ "$id": "urn:shop:order", "properties": { "v": { "$ref": "#/definitions/v" } }, "definitions": { "v": { "minLength": 5 } } }),
+        ];
+        for schema in schemas {
+            let subject = client.subject("orders-value").reference("größe.json", "size", 1);
+            let encoder = subject.json().register(&schema.to_string()).await.unwrap();
+
+            encoder.encode(&json!({ "v": "a-b.c" })).unwrap();
+            assert_mentions(&violation(encoder.encode(&json!({ "v": "a,b" }))), &["at /v"]);
+        }
+
+        // data is not rewritten
+        let data = json!({ "pattern": "[\\w-.]", "$ref": "ö" });
+        let encoder =
+            client.subject("data").json().register(&json!({ "const": data }).to_string()).await.unwrap();
+        encoder.encode(&data).unwrap();
+    });
+}
+
+#[test]
+fn a_schema_that_cannot_be_compiled_gives_an_encoder_without_validation() {
+    kafka_troupe::testkit::run(async {
+        let client = MemoryRegistry::new().client();
+        let schemas = [
+            json!({ "pattern": "\\p{javaLowerCase}" }),
+            json!({ "$schema": "https://shop.example/dialect" }),
+            json!({ "$ref": "#/$defs/id", "definitions": { "id": {} } }),
+        ];
+
+        for schema in schemas.map(|schema| schema.to_string()) {
+            let subject = || client.subject("orders-value").json();
+            assert_mentions(&refusal(subject().register(&schema).await), &["`.json().without_validation()`"]);
+
+            let encoder = subject().without_validation().register(&schema).await.unwrap();
+            assert_eq!(encoder.encode(&"a").unwrap(), framed(encoder.schema_id(), b"\"a\""));
+        }
+    });
 }

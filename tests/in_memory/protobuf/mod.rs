@@ -1,7 +1,8 @@
 //! Message types, indexes, keys and imports.
 
+mod other_clients;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
-use kafka_troupe::actors::schema_registry::console::parse_file;
 use kafka_troupe::avro::Avro;
 use kafka_troupe::decoder::Protobuf;
 use kafka_troupe::schema_registry::RegistryError;
@@ -67,8 +68,8 @@ fn insert(registry: &MemoryRegistry, subject: &str, schema: &str) -> u32 {
     registry.insert(subject, &json!({ "schemaType": "PROTOBUF", "schema": schema }))
 }
 
-fn as_descriptor(text: &str) -> String {
-    BASE64_STANDARD.encode(parse_file("events.proto", text).unwrap().encode_to_vec())
+pub fn as_descriptor(text: &str) -> String {
+    BASE64_STANDARD.encode(protox_parse::parse("events.proto", text).unwrap().encode_to_vec())
 }
 
 /// A value with the id 7, whose schema has the id 1.
@@ -91,7 +92,8 @@ fn another_message_type_is_undecodable_and_the_error_names_both() {
                 "Placed { id: 7 }",
                 "value with schema id 1: the message is shop.Refunded, but the decoder reads shop.Placed",
                 "value with schema id 1: the message is shop.Refunded.Line, but the decoder reads shop.Placed",
-                "value with schema id 2: the message is shopping.Placed, but the decoder reads shop.Placed",
+                "value with schema id 2: the message is shopping.Placed, but the decoder reads shop.Placed; if only its name or \
+                 its package has changed, add `.also_named(\"shopping.Placed\")`",
             ]
         );
 
@@ -116,7 +118,8 @@ fn a_topic_with_several_types_is_read_by_name_whatever_their_order() {
             "Placed(Placed { id: 7 })",
             "Line(Line { id: 7 })",
             "Placed(Placed { id: 0 })",
-            "value with schema id 2: the message is shop.Shipped, but the decoder reads shop.Placed or shop.Refunded.Line",
+            "value with schema id 2: the message is shop.Shipped, but the decoder reads shop.Placed or shop.Refunded.Line; \
+             if only its name or its package has changed, add `.also_named(\"shop.Shipped\")`",
         ];
         assert_eq!(decoded(events(), records()).await, expected);
 
@@ -161,7 +164,7 @@ fn a_bad_record_is_undecodable_and_a_bad_schema_stops_its_partition() {
         let registry = MemoryRegistry::new();
         insert(&registry, "orders-value", EVENTS);
         registry.insert("avro", &json!({ "schema": "\"long\"" }));
-        insert(&registry, "invalid", "message A {\n  int64 id = ;\n}");
+        insert(&registry, "invalid", "message A {\n  message {}\n}");
         insert(&registry, "deep", &"message A {".repeat(100_000));
         insert(&registry, "large", &" ".repeat(5 << 20));
 
@@ -180,7 +183,10 @@ fn a_bad_record_is_undecodable_and_a_bad_schema_stops_its_partition() {
                 &["value with schema id 1: failed to decode Protobuf message: Placed.id"],
             ),
             (with_id(2), &["schema id 2 in the registry at memory://registry is \"AVRO\", not Protobuf"]),
-            (with_id(3), &["stopped: cannot use schema id 3", "not valid Protobuf", "2:14"]),
+            (
+                with_id(3),
+                &["stopped: cannot use schema id 3", "not valid Protobuf", "2:3", "use `.framed()`"],
+            ),
             (with_id(4), &["stopped: cannot use schema id 4", "recursion limit"]),
             (with_id(5), &["stopped: cannot use schema id 5", "exceed 4194304 bytes"]),
             (with_id(6), &["stopped: schema id 6 is unknown"]),
@@ -301,6 +307,10 @@ fn an_encoder_needs_a_schema_that_defines_its_message() {
             &refusal(client.subject("money").register_import("enum {").await),
             &["not valid Protobuf"],
         );
+        assert_mentions(
+            &refusal(client.subject("money").register_import("message Money { int64 cents = ; }").await),
+            &["not valid Protobuf", "1:17"],
+        );
         client.subject("money").register_import(MONEY).await.unwrap();
 
         let imported = refusal(events().protobuf::<Money>().register(EVENTS).await);
@@ -346,5 +356,106 @@ fn a_subject_that_encrypts_gets_no_encoder_of_either_format() {
         for why in refusals {
             assert_mentions(&why, &["the ENCRYPT rule \"pii\""]);
         }
+    });
+}
+
+#[test]
+fn a_reader_needs_only_the_names_of_a_file() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        let texts = [
+            r#"syntax = "proto3"; package shop; message Placed { reserved 2, "email"; int64 id = 1; }"#,
+            r#"package shop; message Placed { int64 id = 1 [(confluent.field_meta).tags = ["PII"]]; }"#,
+            r#"edition = "2023"; package shop; message Placed { int64 id = 1; }"#,
+            "package shop; message Placed { int64 id = 1; list<Missing> later = 2; }",
+        ];
+
+        let records =
+            texts.map(|text| TestRecord::value(framed(insert(&registry, "orders-value", text), &[0, 8, 7])));
+        assert_eq!(
+            decoded(Protobuf::<Placed>::new().checked(&registry.client()), records).await,
+            ["Placed { id: 7 }"; 4]
+        );
+    });
+}
+
+#[test]
+fn a_type_may_have_several_names_and_the_fallback_logs_each_other_name_once() {
+    kafka_troupe::testkit::run(async {
+        let (log, _guard) = Log::begin();
+        let registry = MemoryRegistry::new();
+        let in_production = EVENTS.replace("package shop", "package shop-prod.public");
+        for text in [EVENTS, &in_production, &format!("{in_production} // another version")] {
+            insert(&registry, "orders-value", text);
+        }
+
+        let subject = || registry.client().subject("orders-value").protobuf::<Placed>();
+        assert_mentions(
+            &refusal(subject().latest().await),
+            &["it defines shop-prod.public.Placed", "`.also_named(..)`"],
+        );
+        let encoder = subject().also_named("shop-prod.public.Placed").latest().await.unwrap();
+
+        let written = || TestRecord::value(encoder.encode(&Placed { id: 7 }));
+        let records = || [value(&[0]), TestRecord::value(framed(2, &[0, 8, 7])), written(), written()];
+        let placed = || Protobuf::one_of(&registry.client()).case(Event::Placed);
+        let other = |name: &str| Event::Other(name.to_owned());
+
+        let outcomes = decoded(placed().otherwise(other), records()).await;
+        assert_eq!(outcomes[1..], [r#"Other("shop-prod.public.Placed")"#; 3]);
+        assert_eq!(log.count("add `.also_named(\"shop-prod.public.Placed\")`"), 1);
+
+        let renamed = placed().also_named("shop-prod.public.Placed").case(Event::Line).otherwise(other);
+        assert_eq!(decoded(renamed, records()).await, ["Placed(Placed { id: 7 })"; 4]);
+        assert_eq!(log.count("`.otherwise`"), 1);
+    });
+}
+
+#[test]
+#[should_panic = "two cases for the message shop.Placed"]
+fn the_name_of_another_case_is_refused() {
+    let events = Protobuf::one_of(&MemoryRegistry::new().client()).case(Event::Placed).case(Event::Line);
+    let _ = events.also_named(".shop.Placed");
+}
+
+#[test]
+fn a_file_that_is_only_a_public_import_has_the_messages_of_that_import() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        let client = registry.client();
+        let forwarding = |path: &str| format!("package wrapper; import public \"{path}\";");
+
+        insert(&registry, "events", EVENTS);
+        let inner = client.subject("inner").reference("events.proto", "events", 1);
+        inner.register_import(&forwarding("events.proto")).await.unwrap();
+
+        let outer = client.subject("orders-value").reference("inner.proto", "inner", 1);
+        let encoder = outer.protobuf::<Line>().register(&forwarding("inner.proto")).await.unwrap();
+        let encoded = encoder.encode(&Line { id: 7 });
+        assert_eq!(encoded, framed(3, &[4, 2, 0, 8, 7]));
+
+        let without_reference =
+            client.subject("lost").register_import(&forwarding("lost.proto")).await.unwrap();
+        let records = [encoded, framed(without_reference, &[0])].map(TestRecord::value);
+        let outcomes = decoded(Protobuf::<Line>::new().checked(&client), records).await;
+
+        assert_eq!(outcomes[0], "Line { id: 7 }");
+        assert_mentions(&outcomes[1], &["stopped: ", "only imports \"lost.proto\"", "use `.framed()`"]);
+    });
+}
+
+/// protobuf.md, "Changes that mislead"
+#[test]
+fn a_renumbered_field_is_read_as_zero_and_a_widened_one_is_cut() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        insert(&registry, "orders-value", "package google.protobuf; message Int32Value { int64 value = 1; }");
+
+        let widened = [&[0][..], &5_000_000_000_i64.encode_to_vec()].concat();
+        let records = [framed(1, &[0, 0x18, 7]), framed(1, &widened)].map(TestRecord::value);
+        assert_eq!(
+            decoded(Protobuf::<i32>::new().checked(&registry.client()), records).await,
+            ["0", "705032704"]
+        );
     });
 }

@@ -116,3 +116,27 @@ fn the_creation_of_an_encoder_outlasts_a_short_rate_limit() {
         assert_eq!(encoder.await.unwrap().unwrap().schema_id(), 1);
     });
 }
+
+#[test]
+fn the_creation_of_an_encoder_outlasts_a_short_outage_but_not_a_refusal() {
+    kafka_troupe::testkit::run(async {
+        let registry = registry_with(1);
+        let register = || {
+            let subject = registry.client().subject("orders-value");
+            async move { subject.register(&schema(2)).await }
+        };
+
+        for (status, attempts) in [(401, 1), (408, 4), (500, 4), (502, 4), (503, 4), (504, 4)] {
+            let earlier = registry.requests().len();
+            registry.fail_with(Some(status));
+
+            assert!(matches!(register().await, Err(AvroError::Unavailable(_))));
+            assert_eq!(registry.requests().len() - earlier, attempts, "HTTP {status}");
+        }
+
+        let encoder = actix::spawn(register());
+        sleep(secs(2)).await;
+        registry.fail_with(None);
+        assert_eq!(encoder.await.unwrap().unwrap().schema_id(), 2);
+    });
+}

@@ -125,7 +125,11 @@ impl Scene {
 
     /// Adds the schema whose id is `version`.
     fn register(&self, version: u32) {
-        let schema = match self.format {
+        self.registry.insert("orders-value", &self.schema(version));
+    }
+
+    fn schema(&self, version: u32) -> serde_json::Value {
+        match self.format {
             Format::Avro => json!({ "schema": schema(version) }),
             Format::Protobuf => {
                 json!({ "schemaType": "PROTOBUF", "schema": format!("package shop; message Order {{}} // {version}") })
@@ -133,8 +137,7 @@ impl Scene {
             Format::Json => {
                 json!({ "schemaType": "JSON", "schema": json!({ "title": "Order", "maximum": version }).to_string() })
             }
-        };
-        self.registry.insert("orders-value", &schema);
+        }
     }
 
     fn produce(&self, partition: i32, all: &[(u32, u8)]) {
@@ -377,6 +380,28 @@ fn an_unknown_id_stops_its_partition_until_it_is_resumed() {
         if matches!(scene.reading, Reading::Checked(way) if way.has_durable_state()) {
             group(&scene.cluster).until_committed("orders").await;
         }
+    });
+}
+
+#[test]
+fn an_encrypted_payload_stops_its_partition_and_gets_no_dead_letter() {
+    for_every_way(async |scene, member, seen| {
+        let mut schema = scene.schema(3);
+        schema["ruleSet"] = json!({ "encodingRules": [{ "name": "all", "type": "ENCRYPT_PAYLOAD" }] });
+        scene.registry.insert("orders-value", &schema);
+
+        scene.produce(0, &[(1, 1)]);
+        produce_encoded(&scene.cluster, 0, &[(3, 2), (3, 3)], |id, _| super::framed(id, b"\0\x7f\x7f"));
+        sleep(secs(60)).await;
+        scene.produce(1, &[(1, 11)]);
+        assert_eq!(seen.settled().await, [1, 11]);
+
+        member.resume([orders(0)]).await.unwrap();
+        sleep(secs(60)).await;
+
+        let halted = halted(member).await;
+        assert_eq!((halted.partition, halted.offset), (0, 2));
+        assert_mentions(&halted.why, &["the ENCRYPT_PAYLOAD rule \"all\""]);
     });
 }
 

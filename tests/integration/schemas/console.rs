@@ -1,5 +1,7 @@
 //! The console consumer on a topic with every format.
 
+use prost::Message;
+use prost_types::Any;
 use serde_json::json;
 use troupe_cluster::ProduceRecord;
 
@@ -43,4 +45,31 @@ async fn one_decoder_prints_all_three_formats() {
     );
     troupe_line(&without_registry)
         .assert(2, "the decoder protobuf: missing required property `schema.registry.url`");
+}
+
+/// Apicurio stores a text as it is, so it serves these as Karapace and Confluent's server would.
+#[tokio::test]
+async fn the_tool_prints_what_it_can_and_skips_the_rest() {
+    let _turn = REGISTERING.lock().await;
+    let schema = r#"syntax = "proto3"; package shop-prod.orders; import "google/protobuf/any.proto";
+        message Row { reserved 2, "email"; google.protobuf.Any detail = 1; int32 id = 3; int32 _id = 4; }"#;
+    let id = registry().subject("skipping-value").register_import(schema).await.unwrap();
+
+    let in_any = |inner: Vec<u8>| {
+        let any = Any { type_url: "/shop-prod.orders.Row".to_owned(), value: inner };
+        any.encode_to_vec().encode_to_vec()
+    };
+    let nested = |levels: usize| (1..levels).fold(Vec::new(), |inner, _| in_any(inner));
+
+    let messages = [nested(1500), nested(1000), b"\x18\x01\x20\x02".to_vec()];
+    let values = messages.map(|message| [&[0][..], &id.to_be_bytes(), &[0], &message].concat());
+    on_3_9_1().create_topic("skipping", 1, 1).unwrap();
+    on_3_9_1().produce("skipping", values.map(ProduceRecord::value)).unwrap();
+
+    troupe_line(&consume_line("skipping", 3, "--value-decoder protobuf"))
+        .assert(3, "past the limit of 1000 levels");
+
+    let lines = printed("skipping", 3, "--value-decoder protobuf --skip-message-on-error");
+    assert_eq!(lines[0].matches("@type").count(), 999);
+    assert_eq!(lines[1..], [r#"{"id":1,"Id":2}"#]);
 }

@@ -1,8 +1,9 @@
-//! Protobuf and JSON Schema with Apicurio Registry. Confluent's Python serializers write what members read, and read what they
-//! write.
+//! Protobuf and JSON Schema with Apicurio Registry. Confluent's Python and Go serializers write what members read, and read
+//! what they write.
 
 mod console;
 mod json;
+mod normalization;
 mod protobuf;
 
 use kafka_troupe::schema_registry::Registry;

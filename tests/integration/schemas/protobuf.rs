@@ -8,7 +8,7 @@ use kafka_troupe::decoder::Protobuf;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::{ConsumerSystem, Decoder, Subscription};
 use prost::Message;
-use prost_reflect::prost_types::Timestamp;
+use prost_types::Timestamp;
 use troupe_cluster::{ProduceRecord, until, until_async};
 
 use super::{printed, registry};

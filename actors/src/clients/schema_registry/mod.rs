@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use crate::base::retry::{backoff, first_success};
 use crate::clients::http::{HttpError, HttpServer, Limits};
 use crate::clients::sasl::Tokens;
-use Problem::{Busy, NotFound, Refused, Unavailable};
+use Problem::{Busy, Down, NotFound, Refused, Unavailable};
 pub(crate) use problem::Problem;
 use problem::{MAX_PAUSE, interpret, without_secrets};
 pub(crate) use subjects::{context_of, escaped};
@@ -29,7 +29,7 @@ pub(crate) use subjects::{context_of, escaped};
 pub(crate) const MAX_BYTES: usize = 4 << 20;
 /// How long a server may be silent before the next one is asked too.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How often a request to a busy registry is repeated, and the first pause. Both are the defaults of Confluent's clients.
+/// How often a request to a busy registry is repeated, or a call while it is down, and the first pause. Both are the defaults of Confluent's clients.
 const RETRIES: u32 = 3;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -72,6 +72,16 @@ impl RegistryClient {
         Ok(Self::Remote(Box::new(Remote { config: config.clone(), servers, tokens })))
     }
 
+    /// The value of `normalize.schemas`.
+    #[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
+    pub(crate) fn normalizes(&self) -> bool {
+        match self {
+            Self::Remote(remote) => remote.config.normalizes,
+            #[cfg(feature = "testkit")]
+            Self::InMemory(_) => false,
+        }
+    }
+
     /// Sends a GET, or a POST of `body`, and returns the first verdict of a server.
     pub(crate) async fn request(&self, path: &str, body: Option<&Value>) -> Result<Value, Problem> {
         match self {
@@ -94,6 +104,22 @@ impl RegistryClient {
         }
         self.request(path, body).await
     }
+}
+
+/// Makes a few more attempts at a series of requests while the registry is down.
+#[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
+pub(crate) async fn outlasting_restart<T, Attempt>(attempt: impl Fn() -> Attempt) -> Result<T, Problem>
+where
+    Attempt: Future<Output = Result<T, Problem>>,
+{
+    for failures in 1..=RETRIES {
+        match attempt().await {
+            Err(Down(_)) => {}
+            other => return other,
+        }
+        sleep(backoff(FIRST_PAUSE, failures, MAX_PAUSE)).await;
+    }
+    attempt().await
 }
 
 /// Shows the URLs.
@@ -157,7 +183,8 @@ impl Remote {
         let request = request.map_err(|error| Unavailable(error.to_string()))?;
         let response = server.send(request).await.map_err(|error| match error {
             HttpError::TooLarge(why) => Refused(format!("{why}, the limit for a schema")),
-            HttpError::Rejected(why) | HttpError::Unavailable(why) => Unavailable(why),
+            HttpError::Rejected(why) => Unavailable(why),
+            HttpError::Unavailable(why) => Down(why),
         })?;
         if let (StatusCode::UNAUTHORIZED, Some(tokens)) = (response.status(), &self.tokens) {
             tokens.refresh_soon();

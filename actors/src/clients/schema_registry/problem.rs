@@ -8,7 +8,7 @@ use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use serde_json::Value;
 
-use Problem::{Busy, Declined, NotFound, Refused, Unavailable};
+use Problem::{Busy, Declined, Down, NotFound, Refused, Unavailable};
 
 /// The longest pause that a server can ask for. Confluent's clients pause no longer either.
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(20);
@@ -16,9 +16,12 @@ pub(super) const MAX_PAUSE: Duration = Duration::from_secs(20);
 /// Why the registry gave no result. The text contains no secret.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Problem {
-    /// The registry gave no verdict: it is down, refuses the client, or is not at this URL.
+    /// The registry gave no verdict, and a setting may be at fault: it refuses the client, or is not at this URL.
     #[error("{0}")]
     Unavailable(String),
+    /// The registry cannot be reached or has failed, as while it restarts or elects a leader.
+    #[error("{0}")]
+    Down(String),
     /// The registry asks for another attempt, after at least this pause.
     #[error("{0}")]
     Busy(String, Duration),
@@ -34,14 +37,17 @@ pub(crate) enum Problem {
 }
 
 impl Problem {
-    /// Combines the problems of all servers. It has the kind of the first that says more than `Unavailable`.
+    /// Combines the problems of all servers. It has the kind of the first that has answered the request itself.
     pub(super) fn of_all(problems: Vec<Self>) -> Self {
         let mut texts: Vec<_> = problems.iter().map(ToString::to_string).collect();
         texts.dedup();
         let why = texts.join("; ");
-        match problems.into_iter().find(|it| !matches!(it, Unavailable(_))) {
+
+        let is_any_down = problems.iter().any(|problem| matches!(problem, Down(_)));
+        match problems.into_iter().find(|problem| matches!(problem, Busy(..) | Declined(..))) {
             Some(Busy(_, pause)) => Busy(why, pause),
             Some(Declined(_, status)) => Declined(why, status),
+            _ if is_any_down => Down(why),
             _ => Unavailable(why),
         }
     }
@@ -73,6 +79,8 @@ pub(super) fn interpret(
         (status @ (400 | 405), _) => Declined(why, status),
         (429, _) => Busy(why, pause),
         _ if retry_after.is_some() => Busy(why, pause),
+        // Confluent's clients repeat a request after the same statuses.
+        (408 | 500 | 502 | 503 | 504, _) => Down(why),
         _ => Unavailable(why),
     })
 }

@@ -95,7 +95,7 @@ async fn only_a_registry_can_say_that_a_schema_is_missing() {
         ("429 x\r\n\r\n{\"message\":\"quota\"}", "Busy(\"HTTP 429 Too Many Requests: quota\", 0ns)"),
         ("429 x\r\nretry-after: 7\r\n\r\n", "Busy(\"HTTP 429 Too Many Requests\", 7s)"),
         ("503 x\r\nretry-after: 86400\r\n\r\n", "Busy(\"HTTP 503 Service Unavailable\", 20s)"),
-        ("500 x\r\n\r\n{\"message\":\"no store\"}", "Unavailable(\"HTTP 500 Internal Server Error: no store"),
+        ("500 x\r\n\r\n{\"message\":\"no store\"}", "Down(\"HTTP 500 Internal Server Error: no store"),
         ("302 x\r\nlocation: /login\r\n\r\n", "Unavailable(\"HTTP 302 Found; redirects are not followed"),
         (
             &format!("200 x\r\n\r\n{}", " ".repeat(MAX_BYTES + 1)),
@@ -134,6 +134,7 @@ fn an_invalid_setting_is_named_without_its_value() {
         ("proxy.host=proxy", "`proxy.port`: proxy.host needs a port"),
         ("proxy.host=http://me:hunter2@proxy", "`proxy.host`: expected only a host"),
         ("proxy=env\nproxy.host=proxy", "`proxy.host`: conflicts with proxy"),
+        ("normalize.schemas=yes", "`normalize.schemas`: expected true or false"),
         ("max.schemas.per.subject=0", "`max.schemas.per.subject`: expected a positive number"),
         (
             "schema.registry.ssl.truststore.password=hunter2",

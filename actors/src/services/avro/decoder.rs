@@ -7,10 +7,10 @@ use kafka_troupe_proto::avro::{self, Reader, Schema};
 use serde::de::DeserializeOwned;
 
 use super::generic::Reading;
-use super::{AvroError, Generic, Registry};
+use super::{AvroError, Generic, Registry, WriterSchema};
 use crate::data::record::Record;
 use crate::data::record::decoder::Decoder;
-use crate::services::schema_registry::{Decoded, Part, WriterSchemas};
+use crate::services::schema_registry::{Decoded, OnEncryption, Part, WriterSchemas};
 
 type Convert<T> = fn(&Arc<Reading>, &[u8]) -> Result<T, avro::Error>;
 
@@ -38,6 +38,11 @@ impl Avro<Generic> {
     pub fn generic(registry: &Registry) -> Self {
         Self::with(registry, Generic::read)
     }
+}
+
+/// Creates the console consumer's decoder of Avro keys or values.
+pub fn avro_decoder(registry: &Registry, is_key: bool) -> Avro<Generic> {
+    Avro { writers: WriterSchemas::for_console(registry, is_key), ..Avro::generic(registry) }
 }
 
 impl<T> Avro<T> {
@@ -76,7 +81,14 @@ impl<T> Avro<T> {
     /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its partition. With a wrong
     /// `schema.registry.url`, the failure policy may then skip or dead-letter the whole topic.
     pub fn unknown_schemas_are_undecodable(mut self) -> Self {
-        self.writers.blames_record = true;
+        self.writers.blame_record_for_unknown_id();
+        self
+    }
+
+    /// Chooses what happens to a record whose schema has an encryption rule. By default, the decoder warns once, and a payload
+    /// that cannot be decoded stops its partition.
+    pub fn on_encryption(mut self, choice: OnEncryption) -> Self {
+        self.writers.set_on_encryption(choice);
         self
     }
 
@@ -97,8 +109,14 @@ impl<T: 'static> Decoder for Avro<T> {
         self.writers.read(
             record,
             &located,
-            |writer| Arc::new(Reading { id, reader: Reader::new(writer, self.reader.as_ref()) }),
-            |reading| (self.convert)(reading, located.payload).map_err(|why| self.writers.error(id, &why)),
+            |writer: Arc<WriterSchema>| {
+                let reader = Reader::new(Arc::clone(&writer.0), self.reader.as_ref());
+                Arc::new(Reading { id, reader })
+            },
+            |writer| {
+                let converted = (self.convert)(&writer.schema, located.payload);
+                converted.map_err(|why| self.writers.payload_error(writer, &why))
+            },
         )
     }
 

@@ -1,17 +1,17 @@
 //! The decoder that checks the schema of each JSON value.
 
+use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
 
 use kafka_troupe_proto::input::excerpt;
 use serde::de::DeserializeOwned;
 
-use super::parse_document;
+use super::title::Title;
 use crate::data::record::Record;
-use crate::data::record::decoder::{Decoder, Json};
+use crate::data::record::decoder::{Decoder, Json, NotReady};
 use crate::services::schema_registry::{
-    Decoded, Flaw, Format, Located, MAX_QUOTED_BYTES, Nullable, ParsedSchema, Part, Registry, Sources,
-    WriterSchemas,
+    Decoded, Located, MAX_QUOTED_BYTES, Nullable, OnEncryption, Part, Prepared, Registry, WriterSchemas,
 };
 
 type Decode<T> = Box<dyn Fn(&[u8]) -> serde_json::Result<T> + Send + Sync>;
@@ -31,8 +31,8 @@ pub struct CheckedJson<T> {
 
 /// A type that the application reads.
 struct Case<T> {
-    /// The title that the schema must have, or `None` if any schema will do.
-    title: Option<String>,
+    /// The titles of which the schema must have one, or `None` if any schema will do.
+    titles: Option<Vec<String>>,
     decode: Decode<T>,
 }
 
@@ -41,19 +41,6 @@ struct Writer {
     title: Arc<Title>,
     /// The position of its case in the decoder's `cases`.
     position: Option<usize>,
-}
-
-/// The `title` of a schema, by which Confluent's serializers name its type. It is empty if the schema has none.
-struct Title(String);
-
-impl ParsedSchema for Title {
-    const FORMAT: Option<Format> = Some(Format::Json);
-    const NEEDS_REFERENCES: bool = false;
-
-    fn parse(sources: Sources) -> Result<Self, Flaw> {
-        let document = parse_document(&sources.root.text)?;
-        Ok(Self(document["title"].as_str().unwrap_or_default().to_owned()))
-    }
 }
 
 impl<T: DeserializeOwned + 'static> Json<T> {
@@ -88,27 +75,45 @@ impl<T> CheckedJson<T> {
         title: &str,
         convert: impl Fn(V) -> T + Send + Sync + 'static,
     ) -> Self {
+        self.assert_new(title);
+        self.with_case(Some(vec![title.to_owned()]), convert)
+    }
+
+    /// Lets the case that was added last accept another title too. Registries allow a new version to change its title, so
+    /// `.checked(&registry, "Order").also_named("Customer order")` reads the records of both versions.
+    ///
+    /// # Panics
+    /// If the decoder has no case yet, or already accepts this title.
+    pub fn also_named(mut self, title: &str) -> Self {
+        self.assert_new(title);
+
+        let titles = self.cases.last_mut().and_then(|case| case.titles.as_mut());
+        titles.expect("`.also_named(..)` must follow the `.case(..)` that it names").push(title.to_owned());
+        self.writers.forget();
+        self
+    }
+
+    fn assert_new(&self, title: &str) {
         let is_repeated = self.cases.iter().any(|case| case.accepts(title));
         assert!(!is_repeated, "the decoder has two cases for the title {title:?}; remove one");
-
-        self.with_case(Some(title.to_owned()), convert)
     }
 
     fn with_case<V: DeserializeOwned>(
         mut self,
-        title: Option<String>,
+        titles: Option<Vec<String>>,
         convert: impl Fn(V) -> T + Send + Sync + 'static,
     ) -> Self {
         let decode = Box::new(move |payload: &[u8]| serde_json::from_slice(payload).map(&convert));
-        self.cases.push(Case { title, decode });
+        self.cases.push(Case { titles, decode });
         self.writers.forget();
         self
     }
 
     /// Accepts a value whose schema has no case, instead of making its record undecodable. `convert` gets the schema's title,
-    /// which is empty if it has none.
+    /// which is empty if it has none. Each such title is logged once, because it may be a case's new title.
     pub fn otherwise(mut self, convert: impl Fn(&str) -> T + Send + Sync + 'static) -> Self {
         self.fallback = Some(Box::new(convert));
+        self.writers.forget();
         self
     }
 
@@ -122,7 +127,14 @@ impl<T> CheckedJson<T> {
     /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its partition. With a wrong
     /// `schema.registry.url`, the failure policy may then skip or dead-letter the whole topic.
     pub fn unknown_schemas_are_undecodable(mut self) -> Self {
-        self.writers.blames_record = true;
+        self.writers.blame_record_for_unknown_id();
+        self
+    }
+
+    /// Chooses what happens to a record whose schema has an encryption rule. By default, the decoder warns once, and a payload
+    /// that cannot be decoded stops its partition.
+    pub fn on_encryption(mut self, choice: OnEncryption) -> Self {
+        self.writers.set_on_encryption(choice);
         self
     }
 
@@ -132,38 +144,66 @@ impl<T> CheckedJson<T> {
         Nullable::new(self, part)
     }
 
-    fn prepare(&self, title: Arc<Title>) -> Writer {
-        let position = self.cases.iter().position(|case| case.accepts(&title.0));
+    fn prepare(&self, title: Arc<Title>, topic: &str) -> Writer {
+        let Title::Known(known) = &*title else {
+            return Writer { position: self.cases.iter().position(|case| case.titles.is_none()), title };
+        };
+
+        let position = self.cases.iter().position(|case| case.accepts(known));
+        if position.is_none() && self.fallback.is_some() {
+            self.warn_of_fallback(known, topic);
+        }
         Writer { title, position }
     }
 
-    #[inline]
-    fn read(&self, writer: &Writer, located: &Located<'_>) -> Decoded<T> {
-        if let Some(position) = writer.position {
-            let decoded = (self.cases[position].decode)(located.payload);
-            return decoded.map_err(|why| self.writers.error(located.id, &why));
-        }
+    fn warn_of_fallback(&self, title: &str, topic: &str) {
+        let title = excerpt(title, MAX_QUOTED_BYTES);
 
-        let Title(title) = &*writer.title;
-        match &self.fallback {
-            Some(fallback) => Ok(fallback(title)),
-            None => Err(self.writers.error(located.id, &self.wrong_title(title))),
+        if self.writers.is_first_warning(title.to_string()) {
+            tracing::warn!(
+                topic,
+                "no case has the title {title:?}, so `.otherwise` gets its records; if it is another title of a case, add \
+                 `.also_named({title:?})` after that case"
+            );
         }
     }
 
-    #[cold]
-    fn wrong_title(&self, title: &str) -> String {
-        let expected = self.expected();
-        if title.is_empty() {
-            return format!(
-                "the schema has no title, but the decoder reads {expected}; to accept any schema, use `.checked_without_title(..)`"
-            );
+    #[inline]
+    fn read(&self, writer: &Prepared<Writer>, located: &Located<'_>) -> Decoded<T> {
+        if let Some(position) = writer.schema.position {
+            let decoded = (self.cases[position].decode)(located.payload);
+            return decoded.map_err(|why| self.writers.payload_error(writer, &why));
         }
 
-        format!(
-            "the schema's title is {:?}, but the decoder reads {expected}",
-            excerpt(title, MAX_QUOTED_BYTES)
-        )
+        match (&*writer.schema.title, &self.fallback) {
+            (Title::Known(title), Some(fallback)) => Ok(fallback(title)),
+            _ => Err(self.mismatch(writer)),
+        }
+    }
+
+    /// Returns the error of a record whose schema has no case.
+    #[cold]
+    fn mismatch(&self, writer: &Prepared<Writer>) -> Box<dyn Error + Send + Sync> {
+        const ANY_SCHEMA: &str = "to accept any schema, use `.checked_without_title(..)`";
+        let expected = self.expected();
+
+        let why = match &*writer.schema.title {
+            Title::Unreadable(why) => {
+                let why = format!("the schema is not valid JSON Schema: {why}; {ANY_SCHEMA}");
+                return Box::new(NotReady::stop(self.writers.error(writer, &why).to_string()));
+            }
+            Title::Known(title) if title.is_empty() => {
+                format!("the schema has no title, but the decoder reads {expected}; {ANY_SCHEMA}")
+            }
+            Title::Known(title) => {
+                let title = excerpt(title, MAX_QUOTED_BYTES);
+                format!(
+                    "the schema's title is {title:?}, but the decoder reads {expected}; if only the title has changed, add \
+                     `.also_named({title:?})`"
+                )
+            }
+        };
+        self.writers.error(writer, &why)
     }
 
     /// Lists the titles of the cases.
@@ -172,17 +212,20 @@ impl<T> CheckedJson<T> {
             return "no title, because it has no `.case(..)`".to_owned();
         }
 
-        let describe = |case: &Case<T>| match &case.title {
-            Some(title) => format!("{title:?}"),
-            None => "any title".to_owned(),
-        };
-        self.cases.iter().map(describe).collect::<Vec<_>>().join(" or ")
+        let mut described = Vec::new();
+        for case in &self.cases {
+            match &case.titles {
+                Some(titles) => described.extend(titles.iter().map(|title| format!("{title:?}"))),
+                None => described.push("any title".to_owned()),
+            }
+        }
+        described.join(" or ")
     }
 }
 
 impl<T> Case<T> {
     fn accepts(&self, title: &str) -> bool {
-        self.title.as_ref().is_none_or(|wanted| wanted == title)
+        self.titles.as_ref().is_none_or(|titles| titles.iter().any(|accepted| accepted == title))
     }
 }
 
@@ -192,7 +235,12 @@ impl<T: 'static> Decoder for CheckedJson<T> {
     #[inline]
     fn decode(&self, record: &Record) -> Decoded<T> {
         let located = self.writers.part.locate_prefix_first(record)?;
-        self.writers.read(record, &located, |title| self.prepare(title), |writer| self.read(writer, &located))
+        self.writers.read(
+            record,
+            &located,
+            |title| self.prepare(title, record.topic()),
+            |writer| self.read(writer, &located),
+        )
     }
 
     fn may_wait(&self) -> bool {

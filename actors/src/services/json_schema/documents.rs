@@ -6,13 +6,10 @@ use std::sync::Arc;
 
 use jsonschema::{Draft, Retrieve, Uri, uri};
 use kafka_troupe_proto::input::excerpt;
+use kafka_troupe_proto::json_schema::{DEFAULT_BASE, standard_reference, standardize};
 use serde_json::Value;
 
-use super::parse_document;
 use crate::services::schema_registry::{MAX_QUOTED_BYTES, Source, Sources};
-
-/// The URI that the crate jsonschema gives a schema without an `$id`.
-const DEFAULT_BASE: &str = "json-schema:///";
 
 /// A schema and those that it refers to.
 pub(super) struct Documents {
@@ -31,7 +28,8 @@ impl Documents {
     /// Parses all schemas. The name of a reference is a URL, which may be relative to the schema that has the reference. For
     /// example, `money.json` in a schema whose `$id` is `https://shop.example/order.json` is `https://shop.example/money.json`.
     pub(super) fn parse(sources: &Sources) -> Result<Self, String> {
-        let root = parse_document(&sources.root.text)?;
+        let mut root = parse_document(&sources.root.text)?;
+        standardize(&mut root, DEFAULT_BASE);
 
         // Confluent's clients assume draft 7 for a schema without `$schema`.
         let draft = Draft::Draft7.detect(&root);
@@ -50,11 +48,13 @@ impl Documents {
         let mut by_uri = BTreeMap::new();
         for source in sources.references.iter().rev() {
             let name = excerpt(&source.name, MAX_QUOTED_BYTES);
-            let document =
+            let mut document =
                 parse_document(&source.text).map_err(|why| format!("its reference {name:?}: {why}"))?;
 
             let uris = uris_by_name.remove(source.name.as_str()).unwrap_or_default();
             let Some(first_uri) = uris.first() else { continue };
+
+            standardize(&mut document, first_uri.as_str());
             locate_references(source, &base_of(&document, draft, first_uri)?, &mut uris_by_name)?;
 
             let document = Arc::new(document);
@@ -67,6 +67,15 @@ impl Documents {
     }
 }
 
+/// Parses the text of a schema. The parser refuses text that is nested more than 127 deep.
+fn parse_document(text: &str) -> Result<Value, String> {
+    match serde_json::from_str(text) {
+        Ok(document @ (Value::Object(_) | Value::Bool(_))) => Ok(document),
+        Ok(_) => Err("it must be an object or a boolean".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
 /// Adds the URI of each reference of `source`.
 fn locate_references<'s>(
     source: &'s Source,
@@ -74,7 +83,8 @@ fn locate_references<'s>(
     uris_by_name: &mut BTreeMap<&'s str, Vec<Uri<String>>>,
 ) -> Result<(), String> {
     for name in &source.refers_to {
-        uris_by_name.entry(name).or_default().push(resolve(base, name)?);
+        let uri = resolve(base, &standard_reference(name, base.as_str()))?;
+        uris_by_name.entry(name).or_default().push(uri);
     }
     Ok(())
 }

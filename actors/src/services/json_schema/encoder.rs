@@ -10,21 +10,31 @@ use serde_json::Value;
 
 use super::validator::Validator;
 use crate::services::schema_registry::subject::{EncodingSchema, Opened, Subject, Wanted, prefix};
-use crate::services::schema_registry::{Format, RegistryError};
+use crate::services::schema_registry::{Flaw, Format, ParsedSchema, RegistryError, Sources};
 
 /// A subject whose schema is a JSON Schema, from [`Subject::json`].
 #[derive(Clone, Debug)]
 #[must_use = "call look_up, register or latest to get an encoder"]
-pub struct JsonSubject(Subject);
+pub struct JsonSubject {
+    subject: Subject,
+    validates: bool,
+}
 
 impl Subject {
     /// Selects an encoder of JSON. Call [`reference`](Self::reference) first for each other schema that a `$ref` names.
     pub fn json(self) -> JsonSubject {
-        JsonSubject(self)
+        JsonSubject { subject: self, validates: true }
     }
 }
 
 impl JsonSubject {
+    /// Gives an encoder that writes any value, as Confluent's Java serializer does by default. Use it for a schema that the
+    /// registry accepts and Troupe cannot compile, such as one with a pattern that only Java understands.
+    pub fn without_validation(mut self) -> Self {
+        self.validates = false;
+        self
+    }
+
     /// Returns an encoder for `schema`, which must be a version of this subject. The registry is not changed.
     ///
     /// # Errors
@@ -52,12 +62,36 @@ impl JsonSubject {
     }
 
     async fn encoder(self, wanted: Wanted) -> Result<JsonEncoder, RegistryError> {
-        let Opened { id, schema } = self.0.open(wanted).await?;
-        Ok(JsonEncoder { id, validator: Arc::new(schema) })
+        if !self.validates {
+            let Opened { id, schema: Uncompiled } = self.subject.open(wanted).await?;
+            return Ok(JsonEncoder { id, validator: None });
+        }
+
+        let Opened { id, schema } = self.subject.open(wanted).await?;
+        Ok(JsonEncoder { id, validator: Some(Arc::new(schema)) })
     }
 }
 
 impl EncodingSchema for Validator {
+    const ENCODES: Format = Format::Json;
+
+    fn compact(text: &str) -> Result<String, String> {
+        Uncompiled::compact(text)
+    }
+}
+
+/// The schema of an encoder that does not validate.
+struct Uncompiled;
+
+impl ParsedSchema for Uncompiled {
+    const FORMAT: Option<Format> = Some(Format::Json);
+
+    fn parse(_sources: Sources) -> Result<Self, Flaw> {
+        Ok(Self)
+    }
+}
+
+impl EncodingSchema for Uncompiled {
     const ENCODES: Format = Format::Json;
 
     fn compact(text: &str) -> Result<String, String> {
@@ -72,7 +106,7 @@ impl EncodingSchema for Validator {
 #[derive(Clone)]
 pub struct JsonEncoder {
     id: u32,
-    validator: Arc<Validator>,
+    validator: Option<Arc<Validator>>,
 }
 
 impl JsonEncoder {
@@ -95,8 +129,10 @@ impl JsonEncoder {
     /// Validates the text, because that is what readers get. For example, the `f32` 0.1 is written as `0.1`, but would become
     /// 0.10000000149 in a generic value, and fail `"maximum": 0.1`.
     fn validate(&self, json: &[u8]) -> Result<(), RegistryError> {
+        let Some(validator) = &self.validator else { return Ok(()) };
+
         let written: Value = serde_json::from_slice(json).map_err(|why| self.error(&why))?;
-        self.validator.validate(&written, json.len()).map_err(|why| self.error(&why))
+        validator.validate(&written, json.len()).map_err(|why| self.error(&why))
     }
 
     /// The schema's id in the registry.

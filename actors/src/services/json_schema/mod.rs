@@ -9,19 +9,10 @@ mod documents;
 mod encoder;
 #[cfg(feature = "json-schema")]
 mod subschemas;
+mod title;
 #[cfg(feature = "json-schema")]
 mod validator;
 
 pub use decoder::CheckedJson;
 #[cfg(feature = "json-schema")]
 pub use encoder::{JsonEncoder, JsonSubject};
-use serde_json::Value;
-
-/// Parses the text of a schema. The parser refuses text that is nested more than 127 deep.
-fn parse_document(text: &str) -> Result<Value, String> {
-    match serde_json::from_str(text) {
-        Ok(document @ (Value::Object(_) | Value::Bool(_))) => Ok(document),
-        Ok(_) => Err("it must be an object or a boolean".to_owned()),
-        Err(error) => Err(error.to_string()),
-    }
-}

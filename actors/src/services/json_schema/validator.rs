@@ -23,10 +23,24 @@ pub(super) struct Validator {
 
 impl ParsedSchema for Validator {
     const FORMAT: Option<Format> = Some(Format::Json);
-    const NEEDS_REFERENCES: bool = true;
+
+    fn needs_references(_text: &str) -> bool {
+        true
+    }
 
     fn parse(sources: Sources) -> Result<Self, Flaw> {
-        let documents = Documents::parse(&sources).map_err(|why| shortened(&why))?;
+        const ADVICE: &str = "if the registry accepts this schema, write with `.json().without_validation()`";
+
+        Self::compile(&sources).map_err(|flaw| match flaw {
+            Flaw::Invalid(why) => Flaw::Invalid(format!("{why}; {ADVICE}")),
+            Flaw::Unusable(why) => Flaw::Unusable(format!("{why}; {ADVICE}")),
+        })
+    }
+}
+
+impl Validator {
+    fn compile(sources: &Sources) -> Result<Self, Flaw> {
+        let documents = Documents::parse(sources).map_err(|why| shortened(&why))?;
 
         // The limits come first, because compiling a schema that is past them takes long.
         let subschemas = subschemas_of(&documents)?;
@@ -35,23 +49,7 @@ impl ParsedSchema for Validator {
         let compiled = options.build(&documents.root).map_err(|error| located(&error, &error))?;
         Ok(Self { compiled, subschemas })
     }
-}
 
-fn subschemas_of(documents: &Documents) -> Result<Subschemas, Flaw> {
-    let unresolved = |error: ReferencingError| Flaw::Unusable(shortened(&error.to_string()));
-
-    let root = documents.draft.create_resource_ref(&documents.root);
-    let builder = jsonschema::Registry::new().draft(documents.draft).retriever(documents.references.clone());
-    let builder = builder.add(documents.base.as_str(), root).map_err(unresolved)?;
-    let resources = builder.prepare().map_err(unresolved)?;
-
-    let resolved = resources.resolver(documents.base.clone()).lookup("").map_err(unresolved)?;
-    let graph = SchemaGraph::build(resolved).map_err(unresolved)?;
-
-    Subschemas::within_limits(&graph).map_err(|why| Flaw::Unusable(shortened(&why)))
-}
-
-impl Validator {
     /// Validates a value whose text has `bytes` bytes. The error may end up in a log, so it has none of the value's data
     /// except the names of members.
     pub(super) fn validate(&self, value: &Value, bytes: usize) -> Result<(), String> {
@@ -68,6 +66,20 @@ impl Validator {
         }
         Err("the schema does not accept it, and has too many nested alternatives to say where".to_owned())
     }
+}
+
+fn subschemas_of(documents: &Documents) -> Result<Subschemas, Flaw> {
+    let unresolved = |error: ReferencingError| Flaw::Unusable(shortened(&error.to_string()));
+
+    let root = documents.draft.create_resource_ref(&documents.root);
+    let builder = jsonschema::Registry::new().draft(documents.draft).retriever(documents.references.clone());
+    let builder = builder.add(documents.base.as_str(), root).map_err(unresolved)?;
+    let resources = builder.prepare().map_err(unresolved)?;
+
+    let resolved = resources.resolver(documents.base.clone()).lookup("").map_err(unresolved)?;
+    let graph = SchemaGraph::build(resolved).map_err(unresolved)?;
+
+    Subschemas::within_limits(&graph).map_err(|why| Flaw::Unusable(shortened(&why)))
 }
 
 /// Finds the error that is furthest inside the value. A schema that allows null or an address fails as a whole, but the path

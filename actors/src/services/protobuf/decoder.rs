@@ -1,5 +1,7 @@
 //! The decoder that checks the type of each Protobuf message.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
@@ -7,11 +9,13 @@ use std::sync::Arc;
 use kafka_troupe_proto::input::excerpt;
 use prost::{DecodeError, Name};
 
-use super::messages::{Messages, Named};
+use super::indexing::{IndexCounting, Indexing, Settings};
+use super::messages::{Messages, Named, without_leading_dot};
 use crate::data::record::Record;
+use crate::data::record::decoder::indexes::may_lack_indexes;
 use crate::data::record::decoder::{Decoder, Protobuf};
 use crate::services::schema_registry::{
-    Decoded, Located, MAX_QUOTED_BYTES, Nullable, Part, Registry, WriterSchemas,
+    Decoded, Located, MAX_QUOTED_BYTES, Nullable, OnEncryption, Part, Prepared, Registry, WriterSchemas,
 };
 
 /// Decodes a payload. It is given the means to wrap an error, so that no caller has to move a large `T` into another `Result`.
@@ -28,11 +32,13 @@ pub struct CheckedProtobuf<T> {
     writers: WriterSchemas<Writer>,
     cases: Vec<Case<T>>,
     fallback: Option<Fallback<T>>,
+    indexing: Indexing,
 }
 
 /// A message type that the application reads.
 struct Case<T> {
-    full_name: String,
+    /// The full names that its records may have.
+    names: Vec<String>,
     decode: Decode<T>,
 }
 
@@ -41,6 +47,8 @@ struct Writer {
     messages: Arc<Messages>,
     /// The cases that this file defines.
     known: Vec<KnownCase>,
+    /// The indexes of the messages that this stream has given to the fallback.
+    unknown: RefCell<BTreeSet<Vec<u32>>>,
 }
 
 struct KnownCase {
@@ -75,7 +83,8 @@ impl Protobuf<()> {
     /// Decodes a topic with several message types into one type, usually an enum. Add a [`case`](CheckedProtobuf::case) for
     /// each, as in `Protobuf::one_of(&registry).case(Event::Placed).case(Event::Refunded)`.
     pub fn one_of<T>(registry: &Registry) -> CheckedProtobuf<T> {
-        CheckedProtobuf { writers: WriterSchemas::new(registry), cases: Vec::new(), fallback: None }
+        let writers = WriterSchemas::new(registry);
+        CheckedProtobuf { writers, cases: Vec::new(), fallback: None, indexing: Indexing::default() }
     }
 }
 
@@ -85,24 +94,61 @@ impl<T> CheckedProtobuf<T> {
     /// # Panics
     /// If the decoder already has a case for a message of the same name.
     pub fn case<M: Name + Default>(mut self, convert: impl Fn(M) -> T + Send + Sync + 'static) -> Self {
-        let full_name = M::full_name().trim_start_matches('.').to_owned();
-        let is_repeated = self.cases.iter().any(|case| case.full_name == full_name);
-        assert!(!is_repeated, "the decoder has two cases for the message {full_name}; remove one");
+        let full_name = self.new_name(&M::full_name());
 
         let decode: Decode<T> = Box::new(move |payload, wrap_error| {
             let mut message = M::default();
             message.merge(payload).map_err(wrap_error)?;
             Ok(convert(message))
         });
-        self.cases.push(Case { full_name, decode });
+        self.cases.push(Case { names: vec![full_name], decode });
         self.writers.forget();
         self
     }
 
+    /// Lets the case that was added last accept another full name too, such as `prod.shop.Order` if the package has the
+    /// prefix of an environment. The numbers and types of the fields must be the same.
+    ///
+    /// # Panics
+    /// If the decoder has no case yet, or already accepts this name.
+    pub fn also_named(mut self, full_name: &str) -> Self {
+        let full_name = self.new_name(full_name);
+
+        let case =
+            self.cases.last_mut().expect("`.also_named(..)` must follow the `.case(..)` that it names");
+        case.names.push(full_name);
+        self.writers.forget();
+        self
+    }
+
+    fn new_name(&self, full_name: &str) -> String {
+        let full_name = without_leading_dot(full_name);
+
+        let is_repeated = self.cases.iter().any(|case| case.names.contains(&full_name));
+        assert!(!is_repeated, "the decoder has two cases for the message {full_name}; remove one");
+        full_name
+    }
+
     /// Accepts a message that has no case, instead of making its record undecodable. `convert` gets the message's full name,
-    /// such as `shop.Shipped`.
+    /// such as `shop.Shipped`. Each such name is logged once, because it may be a case's new name.
     pub fn otherwise(mut self, convert: impl Fn(&str) -> T + Send + Sync + 'static) -> Self {
         self.fallback = Some(Box::new(convert));
+        self
+    }
+
+    /// Chooses how the producers number nested messages. Without a choice, Java's count applies, and the decoder warns if
+    /// Go's differs for one of its cases.
+    pub fn index_counting(mut self, counting: IndexCounting) -> Self {
+        self.indexing.counting = Some(counting);
+        self.writers.forget();
+        self
+    }
+
+    /// Also accepts a message that follows its schema id directly, without indexes, as kafkajs writes it. Its type is then
+    /// the first message of the file. A frame with up to three indexes is still recognized.
+    pub fn optional_indexes(mut self) -> Self {
+        self.indexing.is_optional = true;
+        self.writers.forget();
         self
     }
 
@@ -116,7 +162,14 @@ impl<T> CheckedProtobuf<T> {
     /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its partition. With a wrong
     /// `schema.registry.url`, the failure policy may then skip or dead-letter the whole topic.
     pub fn unknown_schemas_are_undecodable(mut self) -> Self {
-        self.writers.blames_record = true;
+        self.writers.blame_record_for_unknown_id();
+        self
+    }
+
+    /// Chooses what happens to a record whose schema has an encryption rule. By default, the decoder warns once, and a payload
+    /// that cannot be decoded stops its partition.
+    pub fn on_encryption(mut self, choice: OnEncryption) -> Self {
+        self.writers.set_on_encryption(choice);
         self
     }
 
@@ -126,49 +179,119 @@ impl<T> CheckedProtobuf<T> {
         Nullable::new(self, part)
     }
 
-    fn prepare(&self, messages: Arc<Messages>) -> Writer {
+    fn prepare(&self, messages: Arc<Messages>, topic: &str) -> Writer {
+        let Indexing { counting, is_optional } = self.indexing;
+
         let mut known = Vec::new();
         for (position, case) in self.cases.iter().enumerate() {
-            if let Some(encoded_indexes) = messages.encoded_indexes(&case.full_name) {
-                known.push(KnownCase { encoded_indexes, position });
+            for name in &case.names {
+                let Some(encoded_indexes) = messages.encoded_indexes(name, counting.unwrap_or_default())
+                else {
+                    continue;
+                };
+
+                let is_doubtful = counting.is_none() && messages.is_counted_differently(name);
+                if is_doubtful && self.writers.is_first_warning(name.clone()) {
+                    Settings::OF_LIBRARY.warn_of_counting(topic, name);
+                }
+
+                let may_be_field = is_optional && may_lack_indexes(None, &encoded_indexes);
+                if !may_be_field {
+                    known.push(KnownCase { encoded_indexes, position });
+                }
             }
         }
-        Writer { messages, known }
+        Writer { messages, known, unknown: RefCell::default() }
     }
 
     /// Recognizes the usual record by comparing bytes: its indexes are in the prefix, and in their shortest form.
     #[inline]
-    fn read(&self, writer: &Writer, located: &Located<'_>) -> Decoded<T> {
+    fn read(&self, writer: &Prepared<Writer>, located: &Located<'_>, record: &Record) -> Decoded<T> {
         if located.header_rest.is_none() {
-            for known in &writer.known {
+            for known in &writer.schema.known {
                 if let Some(payload) = known.strip_from(located.payload) {
-                    return self.decode_case(&self.cases[known.position], payload, located);
+                    return self.decode_case(&self.cases[known.position], payload, writer, located);
                 }
             }
         }
-        self.read_by_name(writer, located)
+        self.read_by_name(writer, located, record)
     }
 
     #[inline(never)]
-    fn read_by_name(&self, writer: &Writer, located: &Located<'_>) -> Decoded<T> {
-        let named = writer.messages.named_by(located);
-        let Named { full_name, payload } = named.map_err(|why| self.writers.error(located.id, &why))?;
+    fn read_by_name(&self, writer: &Prepared<Writer>, located: &Located<'_>, record: &Record) -> Decoded<T> {
+        let Named { indexes, full_name, payload } =
+            match writer.schema.messages.named_by(located, self.indexing) {
+                Ok(named) => named,
+                Err(why) => {
+                    let advice = self.advice(writer, located).unwrap_or_default();
+                    return Err(self.writers.error(writer, &format!("{why}{advice}")));
+                }
+            };
 
-        if let Some(case) = self.cases.iter().find(|case| case.full_name == full_name) {
-            return self.decode_case(case, payload, located);
+        if let Some(case) = self.cases.iter().find(|case| case.names.contains(&full_name)) {
+            return self.decode_case(case, payload, writer, located);
         }
-        if let Some(fallback) = &self.fallback {
-            return Ok(fallback(&full_name));
-        }
+        let Some(fallback) = &self.fallback else { return Err(self.mismatch(&full_name, writer, located)) };
 
-        let written = excerpt(&full_name, MAX_QUOTED_BYTES);
-        let why = format!("the message is {written}, but the decoder reads {}", self.expected());
-        Err(self.writers.error(located.id, &why))
+        let is_new = writer.schema.unknown.borrow_mut().insert(indexes);
+        if is_new {
+            self.warn_of_fallback(&full_name, record.topic());
+        }
+        Ok(fallback(&full_name))
     }
 
     #[inline]
-    fn decode_case(&self, case: &Case<T>, payload: &[u8], located: &Located<'_>) -> Decoded<T> {
-        (case.decode)(payload, &|why| self.writers.error(located.id, &why))
+    fn decode_case(
+        &self,
+        case: &Case<T>,
+        payload: &[u8],
+        writer: &Prepared<Writer>,
+        located: &Located<'_>,
+    ) -> Decoded<T> {
+        (case.decode)(payload, &|why| {
+            let advice = self.advice(writer, located).unwrap_or_default();
+            self.writers.payload_error(writer, &format!("{why}{advice}"))
+        })
+    }
+
+    #[cold]
+    fn warn_of_fallback(&self, full_name: &str, topic: &str) {
+        let name = excerpt(full_name, MAX_QUOTED_BYTES);
+
+        if self.writers.is_first_warning(name.to_string()) {
+            tracing::warn!(
+                topic,
+                "no case has the message {name}, so `.otherwise` gets its records; if it is another name of a case, add \
+                 `.also_named({name:?})` after that case"
+            );
+        }
+    }
+
+    /// Returns the error of a message that has no case.
+    #[cold]
+    fn mismatch(
+        &self,
+        full_name: &str,
+        writer: &Prepared<Writer>,
+        located: &Located<'_>,
+    ) -> Box<dyn Error + Send + Sync> {
+        let name = excerpt(full_name, MAX_QUOTED_BYTES);
+        let mut why = format!("the message is {name}, but the decoder reads {}", self.expected());
+
+        // If the file still defines every case, the message is simply another type.
+        let may_be_renamed = (0..self.cases.len())
+            .any(|position| writer.schema.known.iter().all(|known| known.position != position));
+
+        if may_be_renamed {
+            why += &format!("; if only its name or its package has changed, add `.also_named({name:?})`");
+        }
+
+        why += &self.advice(writer, located).unwrap_or_default();
+        self.writers.error(writer, &why)
+    }
+
+    fn advice(&self, writer: &Prepared<Writer>, located: &Located<'_>) -> Option<String> {
+        writer.schema.messages.advice(located, self.indexing, &Settings::OF_LIBRARY)
     }
 
     /// Lists the names of the cases.
@@ -177,7 +300,7 @@ impl<T> CheckedProtobuf<T> {
             return "no message, because it has no `.case(..)`".to_owned();
         }
 
-        let names: Vec<&str> = self.cases.iter().map(|case| case.full_name.as_str()).collect();
+        let names: Vec<&str> = self.cases.iter().flat_map(|case| &case.names).map(String::as_str).collect();
         names.join(" or ")
     }
 }
@@ -191,8 +314,8 @@ impl<T: 'static> Decoder for CheckedProtobuf<T> {
         self.writers.read(
             record,
             &located,
-            |messages| self.prepare(messages),
-            |writer| self.read(writer, &located),
+            |messages| self.prepare(messages, record.topic()),
+            |writer| self.read(writer, &located, record),
         )
     }
 

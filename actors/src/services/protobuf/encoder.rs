@@ -4,19 +4,25 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use kafka_troupe_proto::protobuf::File;
 use prost::Name;
 
-use super::messages::Messages;
+use super::indexing::IndexCounting;
+use super::messages::{Messages, without_leading_dot};
 use crate::services::schema_registry::subject::{EncodingSchema, Opened, Subject, Wanted, prefix};
 use crate::services::schema_registry::{Flaw, Format, ParsedSchema, RegistryError, Sources};
 
 /// A subject whose schema defines the Protobuf message `M`, from [`Subject::protobuf`].
 ///
 /// A schema is the text of a `.proto` file, or its `FileDescriptorProto` in Base64. `M` must be defined in that file, and
-/// not in one that it imports.
+/// not in one that it imports, unless the file is only an `import public`.
 #[must_use = "call look_up, register or latest to get an encoder"]
 pub struct ProtobufSubject<M> {
     subject: Subject,
+    /// The full names that `M` may have in the file.
+    names: Vec<String>,
+    counting: Option<IndexCounting>,
+    writes_indexes: bool,
     message: PhantomData<fn(&M)>,
 }
 
@@ -26,7 +32,8 @@ impl Subject {
     ///
     /// prost-build implements [`prost::Name`] if you call `Config::enable_type_names`.
     pub fn protobuf<M: Name + 'static>(self) -> ProtobufSubject<M> {
-        ProtobufSubject { subject: self, message: PhantomData }
+        let names = vec![without_leading_dot(&M::full_name())];
+        ProtobufSubject { subject: self, names, counting: None, writes_indexes: true, message: PhantomData }
     }
 
     /// Registers a Protobuf file that others import, unless the subject has it, and returns its schema id. The file may
@@ -35,16 +42,32 @@ impl Subject {
     /// # Errors
     /// [`RegistryError::Schema`] if the schema is invalid or incompatible with the subject, or [`RegistryError::Unavailable`].
     pub async fn register_import(self, schema: &str) -> Result<u32, RegistryError> {
-        let opened = self.open::<Messages>(Wanted::Registered(schema.to_owned())).await?;
+        let opened = self.open::<Import>(Wanted::Registered(schema.to_owned())).await?;
         Ok(opened.id)
     }
 }
 
-impl EncodingSchema for Messages {
-    const ENCODES: Format = Format::Protobuf;
-}
-
 impl<M: Name + 'static> ProtobufSubject<M> {
+    /// Lets `M` have another full name in the subject's file, such as `prod.shop.Order` if the package has the prefix of an
+    /// environment. The first name that the file defines applies.
+    pub fn also_named(mut self, full_name: &str) -> Self {
+        self.names.push(without_leading_dot(full_name));
+        self
+    }
+
+    /// Chooses how the readers number nested messages. Without a choice, Java's count applies, with a warning if Go's differs
+    /// for `M`.
+    pub fn index_counting(mut self, counting: IndexCounting) -> Self {
+        self.counting = Some(counting);
+        self
+    }
+
+    /// Writes each message directly after its schema id, as kafkajs expects it. Confluent's clients cannot read such frames.
+    pub fn without_indexes(mut self) -> Self {
+        self.writes_indexes = false;
+        self
+    }
+
     /// Returns an encoder for `schema`, which must be a version of this subject. The registry is not changed.
     ///
     /// # Errors
@@ -73,41 +96,99 @@ impl<M: Name + 'static> ProtobufSubject<M> {
     }
 
     async fn encoder(self, wanted: Wanted) -> Result<ProtobufEncoder<M>, RegistryError> {
-        let Opened { id, schema } = self.subject.open::<IndexesOf<M>>(wanted).await?;
+        let Self { subject, names, counting, writes_indexes, .. } = self;
 
-        let prefix = [&prefix(id)[..], &schema.encoded].concat();
+        let required = names.clone();
+        let defines_message = move |file: &EncoderFile| file.find(&required).map(drop);
+        let Opened { id, schema: file } = subject.open_if(wanted, Box::new(defines_message)).await?;
+
+        let mut prefix = prefix(id).to_vec();
+        if writes_indexes {
+            let name = file.find(&names).map_err(RegistryError::Schema)?;
+            prefix.extend(file.encoded_indexes(name, counting));
+        }
         Ok(ProtobufEncoder { id, prefix: prefix.into(), message: PhantomData })
     }
 }
 
-/// The indexes of the message `M` in a file.
-struct IndexesOf<M> {
-    encoded: Vec<u8>,
-    message: PhantomData<fn(&M)>,
-}
+/// The file of an encoder.
+struct EncoderFile(Messages);
 
-impl<M: Name + 'static> ParsedSchema for IndexesOf<M> {
-    const FORMAT: Option<Format> = Some(Format::Protobuf);
-    const NEEDS_REFERENCES: bool = false;
+impl EncoderFile {
+    /// Returns the first of these names that the file defines.
+    fn find<'n>(&self, names: &'n [String]) -> Result<&'n str, String> {
+        let defined = names.iter().find(|name| self.0.encoded_indexes(name, IndexCounting::Java).is_some());
 
-    fn parse(sources: Sources) -> Result<Self, Flaw> {
-        let messages = Messages::parse(sources)?;
+        defined.map(String::as_str).ok_or_else(|| {
+            format!(
+                "the encoder writes {}, which is not in the file; {}; if the message has another name there, add \
+                 `.also_named(..)`",
+                names.join(" or "),
+                self.0.listed()
+            )
+        })
+    }
 
-        let full_name = M::full_name();
-        let Some(encoded) = messages.encoded_indexes(&full_name) else {
-            let why =
-                format!("the encoder writes {full_name}, which is not in the file; {}", messages.listed());
-            return Err(Flaw::Unusable(why));
-        };
-        Ok(Self { encoded, message: PhantomData })
+    fn encoded_indexes(&self, name: &str, counting: Option<IndexCounting>) -> Vec<u8> {
+        if counting.is_none() && self.0.is_counted_differently(name) {
+            tracing::warn!(
+                "Confluent's Java and Go clients count the nested message {name} differently, so a reader in Go will take it \
+                 for another type; use `.index_counting(IndexCounting::Go)` if the readers use Go, and otherwise \
+                 `.index_counting(IndexCounting::Java)`"
+            );
+        }
+
+        let encoded = self.0.encoded_indexes(name, counting.unwrap_or_default());
+        encoded.expect("each way to count has all messages that the file spells out")
     }
 }
 
-impl<M: Name + 'static> EncodingSchema for IndexesOf<M> {
+impl ParsedSchema for EncoderFile {
+    const FORMAT: Option<Format> = Some(Format::Protobuf);
+
+    fn needs_references(text: &str) -> bool {
+        Messages::needs_references(text)
+    }
+
+    fn parse(sources: Sources) -> Result<Self, Flaw> {
+        Messages::of(&sources).map(Self)
+    }
+}
+
+impl EncodingSchema for EncoderFile {
     const ENCODES: Format = Format::Protobuf;
 
     /// Readers count the indexes in the registry's copy. It may be the text where the application has given the descriptor.
     const USES_REGISTERED_COPY: bool = true;
+
+    fn compact(text: &str) -> Result<String, String> {
+        Import::compact(text)
+    }
+}
+
+/// A file that is only registered.
+struct Import;
+
+impl ParsedSchema for Import {
+    const FORMAT: Option<Format> = Some(Format::Protobuf);
+
+    fn parse(_sources: Sources) -> Result<Self, Flaw> {
+        Ok(Self)
+    }
+}
+
+impl EncodingSchema for Import {
+    const ENCODES: Format = Format::Protobuf;
+
+    /// Some registries store any text, so a mistake of the application is refused here.
+    fn compact(text: &str) -> Result<String, String> {
+        match File::parse(text)?.skipped {
+            Some(why) => Err(format!(
+                "{why}; if the registry accepts it, register it by other means, and call `latest`"
+            )),
+            None => Ok(text.to_owned()),
+        }
+    }
 }
 
 /// Encodes keys or values of the Protobuf message `M`, and puts the schema id and the message's indexes before each. It never

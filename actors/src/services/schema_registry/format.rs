@@ -1,11 +1,13 @@
 //! The formats of a registry's schemas.
 
+use std::convert::Infallible;
+use std::error::Error;
 use std::fmt;
 
 use kafka_troupe_proto::input::excerpt;
 use serde_json::Value;
 
-use super::{Decoded, Registry, Sources, WriterSchemas};
+use super::{Decoded, Prepared, Registry, Sources, WriterSchemas};
 use crate::data::record::Record;
 use crate::data::record::decoder::Decoder;
 
@@ -63,8 +65,10 @@ pub(crate) trait ParsedSchema: Sized + Send + Sync + 'static {
     /// The format that the schema must have, or `None` if any will do.
     const FORMAT: Option<Format>;
 
-    /// Whether [`parse`](Self::parse) reads the schemas that this one refers to. They are only fetched if it does.
-    const NEEDS_REFERENCES: bool;
+    /// Whether [`parse`](Self::parse) reads the schemas that this text refers to. They are only fetched if it does.
+    fn needs_references(_text: &str) -> bool {
+        false
+    }
 
     fn parse(sources: Sources) -> Result<Self, Flaw>;
 }
@@ -86,14 +90,13 @@ impl From<String> for Flaw {
 
 impl ParsedSchema for Format {
     const FORMAT: Option<Format> = None;
-    const NEEDS_REFERENCES: bool = false;
 
     fn parse(sources: Sources) -> Result<Self, Flaw> {
         Ok(sources.format)
     }
 }
 
-/// Finds the format of a record's schema, for the console consumer. An unknown schema id makes a record undecodable.
+/// Finds the format of a record's schema, for the console consumer.
 pub struct FormatDetector(WriterSchemas<Format>);
 
 impl FormatDetector {
@@ -101,15 +104,25 @@ impl FormatDetector {
     pub fn new(registry: &Registry, is_key: bool) -> Self {
         Self(WriterSchemas::for_console(registry, is_key))
     }
+
+    /// Returns the error of a record whose payload does not fit the format of its schema.
+    pub fn payload_error(&self, record: &Record, why: &str) -> Box<dyn Error + Send + Sync> {
+        let Err(error) = self.read::<Infallible>(record, |format| Err(self.0.payload_error(format, &why)));
+        error
+    }
+
+    fn read<T>(&self, record: &Record, read: impl FnOnce(&Prepared<Format>) -> Decoded<T>) -> Decoded<T> {
+        // As long as the format is unknown, the data may be Avro that starts like a prefix.
+        let located = self.0.part.locate_header_first(record)?;
+        self.0.read(record, &located, |format| *format, read)
+    }
 }
 
 impl Decoder for FormatDetector {
     type Output = Format;
 
     fn decode(&self, record: &Record) -> Decoded<Format> {
-        // As long as the format is unknown, the data may be Avro that starts like a prefix.
-        let located = self.0.part.locate_header_first(record)?;
-        self.0.read(record, &located, |format| *format, |format| Ok(*format))
+        self.read(record, |format| Ok(format.schema))
     }
 
     fn may_wait(&self) -> bool {

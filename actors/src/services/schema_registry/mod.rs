@@ -11,8 +11,10 @@
 //! | `registry` | The cache that all streams share, and the lookups that fill it |
 //! | `query` | The requests of one lookup |
 //! | `sources` | Fetches the references of a schema, within the limits |
+//! | `encryption` | Recognizes the rules by which a producer encrypts |
 //! | `subject` | Finds or registers the schema of an encoder |
 
+mod encryption;
 mod error;
 mod format;
 mod nullable;
@@ -24,14 +26,17 @@ mod sources;
 pub(crate) mod subject;
 mod writer_schemas;
 
+pub use encryption::OnEncryption;
 pub use error::RegistryError;
 pub(crate) use format::{Flaw, ParsedSchema};
 pub use format::{Format, FormatDetector};
 pub use nullable::Nullable;
 pub(crate) use part::{Located, Part};
 pub use registry::Registry;
-pub use sources::{Source, Sources};
-pub(crate) use writer_schemas::WriterSchemas;
+#[cfg(feature = "json-schema")]
+pub(crate) use sources::Source;
+pub(crate) use sources::Sources;
+pub(crate) use writer_schemas::{Prepared, WriterSchemas};
 
 /// What a decoder returns.
 pub(crate) type Decoded<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;

@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use super::encryption::EncryptionRule;
 use super::query::Query;
 use super::{Decoded, Format, ParsedSchema, RegistryError, sources};
 use crate::base::log_target;
@@ -27,7 +28,7 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// How often in a row the registry must deny an id. This takes 3 s, in which a replica can catch up.
 const DENIALS: u32 = 6;
-/// How long a denial is remembered after its first use, and until then. A slow handler can delay a partition's next turn.
+/// How long a denial or a refusal is remembered after its first use, and until then. A slow handler can delay a partition's next turn.
 const DENIAL_LIFETIME: Duration = Duration::from_secs(10);
 const UNUSED_DENIAL_LIFETIME: Duration = Duration::from_secs(600);
 const CONCURRENT_LOOKUPS: usize = 8;
@@ -67,11 +68,36 @@ struct Key {
 
 enum Entry {
     /// A value of the key's `parsed_as`.
-    Parsed(Arc<dyn Any + Send + Sync>),
+    Parsed(Fetched<dyn Any + Send + Sync>),
     /// A schema of another format.
     Foreign(String),
-    /// The registry has denied the id.
-    Unknown { why: String, expires: Instant },
+    /// The lookup has ended in this state.
+    Failed { state: State, why: String, expires: Instant },
+}
+
+/// What a decoder gets of a schema.
+pub(super) struct Fetched<S: ?Sized> {
+    pub(super) parsed: Arc<S>,
+    pub(super) encryption: Option<EncryptionRule>,
+}
+
+/// Which failures of a lookup make its records undecodable. The others stop their partitions.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Blame {
+    Nothing,
+    UnknownId,
+    /// Also a schema that is invalid or past a limit.
+    UnusableSchema,
+}
+
+impl Blame {
+    fn covers(self, state: State) -> bool {
+        match state {
+            State::Unknown => self >= Self::UnknownId,
+            State::Refused => self >= Self::UnusableSchema,
+            State::Trying | State::Cached => false,
+        }
+    }
 }
 
 /// A lookup that is running.
@@ -142,19 +168,19 @@ impl Registry {
         self.0.thread.as_ref().map_or_else(Handle::current, |(handle, _)| handle.clone()).spawn(task)
     }
 
-    /// Returns a cached schema, or starts or joins its lookup and returns [`NotReady`]. An id that the registry denies stops
-    /// the partition, unless `blames_record` is set or the id is doubtful.
-    pub(super) fn schema<S: ParsedSchema>(&self, query: Query, blames_record: bool) -> Decoded<Arc<S>> {
-        let blames_record = blames_record || query.is_doubtful;
+    /// Returns a cached schema, or starts or joins its lookup and returns [`NotReady`].
+    pub(super) fn schema<S: ParsedSchema>(&self, query: Query, blame: Blame) -> Decoded<Fetched<S>> {
+        let blame = if query.is_doubtful { blame.max(Blame::UnknownId) } else { blame };
         let key = Key { query, parsed_as: TypeId::of::<S>() };
 
         let mut cache = lock(&self.0.cache);
         match cache.entries.get_mut(&key) {
-            Some(Entry::Parsed(schema)) => {
-                return Ok(Arc::clone(schema).downcast().expect("the key names the type of its entry"));
+            Some(Entry::Parsed(Fetched { parsed, encryption })) => {
+                let parsed = Arc::clone(parsed).downcast().expect("the key names the type of its entry");
+                return Ok(Fetched { parsed, encryption: encryption.clone() });
             }
             Some(Entry::Foreign(why)) => return Err(why.as_str().into()),
-            Some(Entry::Unknown { why, expires }) if blames_record => {
+            Some(Entry::Failed { state, why, expires }) if blame.covers(*state) => {
                 let now = Instant::now();
                 *expires = (now + DENIAL_LIFETIME).min(*expires);
                 if now < *expires {
@@ -179,7 +205,7 @@ impl Registry {
         Err(Box::new(NotReady::until(why, async move {
             let _ = ended.await;
             match &*progress.borrow() {
-                Progress { state: State::Unknown, .. } if blames_record => Ok(()),
+                Progress { state, .. } if blame.covers(*state) => Ok(()),
                 Progress { state: State::Unknown | State::Refused, why } => Err(why.clone()),
                 _ => Ok(()),
             }
@@ -217,14 +243,11 @@ impl Shared {
                         "{id} is unknown to the registry at {}; check that schema.registry.url names the producer's registry",
                         self.client
                     );
-                    (
-                        State::Unknown,
-                        why.clone(),
-                        Some(Entry::Unknown { why, expires: Instant::now() + UNUSED_DENIAL_LIFETIME }),
-                    )
+                    (State::Unknown, why.clone(), Some(Entry::failed(State::Unknown, why)))
                 }
                 Err(Problem::Refused(why)) => {
-                    (State::Refused, format!("cannot use {id} from {}: {why}", self.client), None)
+                    let why = format!("cannot use {id} from {}: {why}", self.client);
+                    (State::Refused, why.clone(), Some(Entry::failed(State::Refused, why)))
                 }
                 Err(problem) => (State::Trying, self.cannot_fetch(id, problem), None),
             };
@@ -262,11 +285,17 @@ impl Shared {
         }
 
         let parsed: S = sources::load(&self.client, &schema).await?;
-        Ok(Entry::Parsed(Arc::new(parsed)))
+        Ok(Entry::Parsed(Fetched { parsed: Arc::new(parsed), encryption: EncryptionRule::of(&schema) }))
     }
 
     fn cannot_fetch(&self, id: SchemaId, why: impl fmt::Display) -> String {
         format!("cannot fetch {id} from {}: {why}", self.client)
+    }
+}
+
+impl Entry {
+    fn failed(state: State, why: String) -> Self {
+        Self::Failed { state, why, expires: Instant::now() + UNUSED_DENIAL_LIFETIME }
     }
 }
 

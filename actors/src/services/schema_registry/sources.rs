@@ -14,32 +14,41 @@ const MAX_REFERENCES: usize = 256;
 const MAX_DEPTH: usize = 32;
 
 /// The text of a schema, and those of the schemas that it refers to.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Sources {
+pub(crate) struct Sources {
     /// The format of all of them.
-    pub format: Format,
+    pub(crate) format: Format,
     /// The schema itself.
-    pub root: Source,
+    pub(crate) root: Source,
     /// The schemas that it refers to, directly or not. Each comes after its own references.
-    pub references: Vec<Source>,
+    #[cfg_attr(
+        not(any(feature = "avro", feature = "json-schema", feature = "protobuf")),
+        expect(dead_code, reason = "a title needs none")
+    )]
+    pub(crate) references: Vec<Source>,
 }
 
 /// The text of one schema.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Source {
+pub(crate) struct Source {
     /// What other schemas call it: an Avro type, the path of a Protobuf import, or the URL of a `$ref`. The root has no name.
-    pub name: String,
+    #[cfg_attr(
+        not(any(feature = "json-schema", feature = "protobuf")),
+        expect(dead_code, reason = "Avro names its own types")
+    )]
+    pub(crate) name: String,
     /// The text that was registered.
-    pub text: String,
+    pub(crate) text: String,
     /// The names of its own references.
-    pub refers_to: Vec<String>,
+    #[cfg_attr(not(feature = "json-schema"), expect(dead_code, reason = "only a `$ref` is relative"))]
+    pub(crate) refers_to: Vec<String>,
 }
 
 /// Parses a schema in the registry's JSON form. Fetches its references if `S` needs them.
 pub(super) async fn load<S: ParsedSchema>(client: &RegistryClient, schema: &Value) -> Result<S, Problem> {
-    let sources = fetch(client, schema, S::FORMAT, S::NEEDS_REFERENCES).await?;
+    let has_references = references_of(schema).next().is_some();
+    let with_references =
+        has_references && S::needs_references(schema["schema"].as_str().unwrap_or_default());
+
+    let sources = fetch(client, schema, S::FORMAT, with_references).await?;
     parse(sources)
 }
 

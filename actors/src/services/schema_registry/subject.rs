@@ -3,15 +3,17 @@
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use super::encryption::EncryptionRule;
 use super::{Format, ParsedSchema, Registry, RegistryError, sources};
-use crate::clients::schema_registry::{Problem, context_of, escaped};
+use crate::clients::schema_registry::{Problem, context_of, escaped, outlasting_restart};
 
 const LATEST: &str = "/versions/latest";
+const NORMALIZED: &str = "?normalize=true";
 
 /// A subject of a registry, from [`Registry::subject`]. It gives an encoder of Avro, or after `.protobuf()` or `.json()`
 /// one of those formats.
 ///
-/// The async methods try again only if the registry asks for that, as with HTTP 429, so call them when the application
+/// The async methods try again for some seconds while the registry is down or busy, so call them when the application
 /// starts. Troupe cannot encrypt, so they fail with [`RegistryError::Schema`] if the subject has an encryption rule.
 #[derive(Clone, Debug)]
 #[must_use = "call look_up, register or latest to get an encoder"]
@@ -36,7 +38,8 @@ pub(crate) trait EncodingSchema: ParsedSchema {
     /// Whether the encoder must use the registry's copy of a schema that the application has given.
     const USES_REGISTERED_COPY: bool = false;
 
-    /// Returns the text in the form that Confluent's Java client registers. The error says why the text is not valid.
+    /// Returns an application's text in the form that Confluent's Java client registers. The error says why the text is not
+    /// valid.
     fn compact(text: &str) -> Result<String, String> {
         Ok(text.to_owned())
     }
@@ -51,6 +54,9 @@ pub(crate) enum Wanted {
     /// The version with this text, which is added if the subject lacks it.
     Registered(String),
 }
+
+/// Says why an encoder cannot use a schema.
+pub(crate) type Check<S> = Box<dyn Fn(&S) -> Result<(), String> + Send + Sync>;
 
 /// The schema of an encoder.
 pub(crate) struct Opened<S> {
@@ -81,35 +87,58 @@ impl Subject {
 
     /// Finds the schema of an encoder, on the registry's thread.
     pub(crate) async fn open<S: EncodingSchema>(self, wanted: Wanted) -> Result<Opened<S>, RegistryError> {
+        self.open_if(wanted, Box::new(|_| Ok(()))).await
+    }
+
+    /// Like [`open`](Self::open), for a schema that passes `check`. One that fails it is not registered.
+    pub(crate) async fn open_if<S: EncodingSchema>(
+        self,
+        wanted: Wanted,
+        check: Check<S>,
+    ) -> Result<Opened<S>, RegistryError> {
         let action = match wanted {
             Wanted::Latest => "fetch the latest schema",
             Wanted::Existing(_) => "look up the schema",
             Wanted::Registered(_) => "register the schema",
         };
         let context = format!("cannot {action} of subject {:?} at {}", self.name, self.registry.0.client);
-        let is_lookup = matches!(wanted, Wanted::Existing(_));
+        let advice = match wanted {
+            Wanted::Existing(_) if self.registry.0.client.normalizes() => {
+                "; register the schema, or call `register`"
+            }
+            Wanted::Existing(_) => {
+                "; if it was registered with normalize.schemas=true, set that property too; otherwise register the schema, \
+                 or call `register`"
+            }
+            Wanted::Latest | Wanted::Registered(_) => "",
+        };
 
+        // A repeated registration is harmless, because the registry returns the version that it has.
         let registry = self.registry.clone();
-        let opened = registry.spawn(self.find_version(wanted)).await;
+        let opened = registry
+            .spawn(async move { outlasting_restart(|| self.find_version(&wanted, &check)).await })
+            .await;
         let opened = opened.unwrap_or_else(|error| Err(Problem::Refused(error.to_string())));
 
         opened.map_err(|problem| match problem {
-            Problem::Unavailable(why) | Problem::Busy(why, _) | Problem::Declined(why, _) => {
-                RegistryError::Unavailable(format!("{context}: {why}"))
-            }
-            Problem::NotFound(why) if is_lookup => {
-                RegistryError::NotFound(format!("{context}: {why}; register the schema, or call `register`"))
-            }
-            Problem::NotFound(why) => RegistryError::NotFound(format!("{context}: {why}")),
+            Problem::Unavailable(why)
+            | Problem::Down(why)
+            | Problem::Busy(why, _)
+            | Problem::Declined(why, _) => RegistryError::Unavailable(format!("{context}: {why}")),
+            Problem::NotFound(why) => RegistryError::NotFound(format!("{context}: {why}{advice}")),
             Problem::Refused(why) => RegistryError::Schema(format!("{context}: {why}")),
         })
     }
 
-    async fn find_version<S: EncodingSchema>(self, wanted: Wanted) -> Result<Opened<S>, Problem> {
-        let Version { response, schema } = match &wanted {
+    async fn find_version<S: EncodingSchema>(
+        &self,
+        wanted: &Wanted,
+        check: &Check<S>,
+    ) -> Result<Opened<S>, Problem> {
+        let Version { response, mut schema } = match wanted {
             Wanted::Latest => self.find_latest().await?,
-            Wanted::Existing(text) => self.find(without_byte_order_mark(text)).await?,
-            Wanted::Registered(text) => self.add(without_byte_order_mark(text)).await?,
+            Wanted::Existing(text) => self.find(without_byte_order_mark(text), check).await?,
+            Wanted::Registered(text) => self.add(without_byte_order_mark(text), check).await?,
         };
         refuse_encryption(&response)?;
 
@@ -119,10 +148,12 @@ impl Subject {
         let was_given = !matches!(wanted, Wanted::Latest);
         if was_given
             && S::USES_REGISTERED_COPY
-            && let Some(schema) = self.registered_copy(id, response).await?
+            && let Some(copy) = self.registered_copy(id, response).await?
         {
-            return Ok(Opened { id, schema });
+            schema = copy;
         }
+
+        check(&schema).map_err(Problem::Refused)?;
         Ok(Opened { id, schema })
     }
 
@@ -132,13 +163,19 @@ impl Subject {
         Ok(Version { response, schema })
     }
 
-    async fn find<S: EncodingSchema>(&self, text: &str) -> Result<Version<S>, Problem> {
+    async fn find<S: EncodingSchema>(&self, text: &str, check: &Check<S>) -> Result<Version<S>, Problem> {
         let Given { compact, mut schema } = self.parse(text, &self.name).await?;
+        check(&schema).map_err(Problem::Refused)?;
         self.check_latest().await?;
 
         let response = match self.find_verbatim(S::ENCODES, text, &compact).await? {
             Some(response) => response,
-            None => self.post("", S::ENCODES, &compact).await?,
+            None => match self.post("", S::ENCODES, &compact).await {
+                Err(Problem::NotFound(_)) if self.registry.0.client.normalizes() => {
+                    self.post(NORMALIZED, S::ENCODES, &compact).await?
+                }
+                other => other?,
+            },
         };
 
         // in another context, the references name other schemas
@@ -150,8 +187,9 @@ impl Subject {
         Ok(Version { response, schema })
     }
 
-    async fn add<S: EncodingSchema>(&self, text: &str) -> Result<Version<S>, Problem> {
+    async fn add<S: EncodingSchema>(&self, text: &str, check: &Check<S>) -> Result<Version<S>, Problem> {
         let Given { compact, schema } = self.parse(text, &self.name).await?;
+        check(&schema).map_err(Problem::Refused)?;
         self.check_latest().await?;
 
         let text = match self.find_verbatim(S::ENCODES, text, &compact).await {
@@ -159,13 +197,27 @@ impl Subject {
             Ok(Some(_)) | Err(Problem::Declined(_, 403)) => text,
             Err(problem) => return Err(problem),
         };
-        let response = self.post("/versions", S::ENCODES, text).await?;
+        let query = if self.needs_normalizing(S::ENCODES, text).await? { NORMALIZED } else { "" };
+        let response = self.post(&format!("/versions{query}"), S::ENCODES, text).await?;
 
         // a response with only the id does not show the rules that the registry has added
         if response["schema"].is_null() {
             self.check_latest().await?;
         }
         Ok(Version { response, schema })
+    }
+
+    /// Whether to register a text in its normalized form. That would be a second version if the subject has it as it is.
+    async fn needs_normalizing(&self, format: Format, text: &str) -> Result<bool, Problem> {
+        if !self.registry.0.client.normalizes() {
+            return Ok(false);
+        }
+
+        match self.post("", format, text).await {
+            Ok(_) => Ok(false),
+            Err(Problem::NotFound(_) | Problem::Declined(_, 403)) => Ok(true),
+            Err(problem) => Err(problem),
+        }
     }
 
     /// Parses a schema of the application, with references in the context of `subject`. All references must exist.
@@ -193,7 +245,7 @@ impl Subject {
                 Ok(response) => response,
                 Err(Problem::Declined(_, 403)) => return Ok(None),
                 // A replica has not caught up with the registration.
-                Err(Problem::NotFound(why)) => return Err(Problem::Unavailable(why)),
+                Err(Problem::NotFound(why)) => return Err(Problem::Down(why)),
                 Err(problem) => return Err(problem),
             };
         }
@@ -270,19 +322,8 @@ fn without_byte_order_mark(text: &str) -> &str {
 
 /// Fails if a version has a rule by which Confluent's serializers encrypt.
 fn refuse_encryption(version: &Value) -> Result<(), Problem> {
-    let set = &version["ruleSet"];
-    if matches!(set["enableAt"].as_str(), Some("GATEWAY" | "SERVER" | "NONE")) {
-        return Ok(());
-    }
-    for rule in ["domainRules", "encodingRules"].iter().filter_map(|it| set[it].as_array()).flatten() {
-        let kind = rule["type"].as_str().unwrap_or_default().to_ascii_uppercase();
-        if matches!(&*kind, "ENCRYPT" | "ENCRYPT_PAYLOAD") && rule["disabled"] != true {
-            return Err(Problem::Refused(format!(
-                "it has the {kind} rule {}, but Troupe would write plain text; use one of Confluent's serializers, or \
-                 disable the rule",
-                rule["name"]
-            )));
-        }
-    }
-    Ok(())
+    let Some(rule) = EncryptionRule::of(version) else { return Ok(()) };
+    Err(Problem::Refused(format!(
+        "it has {rule}, but Troupe would write plain text; use one of Confluent's serializers, or disable the rule"
+    )))
 }

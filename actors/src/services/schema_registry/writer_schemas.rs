@@ -1,24 +1,42 @@
 //! Gives a decoder the schema with which each record was written.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::fmt::Display;
+use std::sync::{Arc, Mutex};
 
 use thread_local::ThreadLocal;
 
+use super::encryption::EncryptionRule;
 use super::query::{Query, original_topic};
-use super::{Decoded, Located, ParsedSchema, Part, Registry};
+use super::registry::{Blame, Fetched};
+use super::{Decoded, Located, OnEncryption, ParsedSchema, Part, Registry};
+use crate::base::sync::lock;
 use crate::data::record::Record;
+use crate::data::record::decoder::NotReady;
 use crate::data::record::decoder::schema_id::SchemaId;
+
+/// The most distinct warnings of one decoder.
+const MAX_WARNINGS: usize = 1000;
 
 /// The schemas that one decoder has met. `R` is what the decoder has prepared for reading the records of one schema.
 pub(crate) struct WriterSchemas<R: Send> {
     pub(crate) registry: Registry,
     pub(crate) part: Part,
-    /// Whether an id that the registry does not know makes its record undecodable, instead of stopping its partition.
-    pub(crate) blames_record: bool,
+    blame: Blame,
+    on_encryption: OnEncryption,
     /// Each stream has its own copy, which it reads without a lock.
-    seen: ThreadLocal<RefCell<Seen<R>>>,
+    seen: ThreadLocal<RefCell<Seen<Prepared<R>>>>,
+    /// What the decoder has warned of, in any stream.
+    warnings: Mutex<BTreeSet<String>>,
+}
+
+/// A writer's schema, ready for its records.
+pub(crate) struct Prepared<R> {
+    pub(crate) schema: R,
+    id: SchemaId,
+    encryption: Option<EncryptionRule>,
 }
 
 /// The schemas of one stream.
@@ -40,13 +58,34 @@ type ByTopic<R> = BTreeMap<Box<str>, R>;
 impl<R: Send> WriterSchemas<R> {
     /// Creates the schemas of a decoder of values.
     pub(crate) fn new(registry: &Registry) -> Self {
-        Self { registry: registry.clone(), part: Part::Value, blames_record: false, seen: ThreadLocal::new() }
+        Self {
+            registry: registry.clone(),
+            part: Part::Value,
+            blame: Blame::Nothing,
+            on_encryption: OnEncryption::default(),
+            seen: ThreadLocal::new(),
+            warnings: Mutex::default(),
+        }
     }
 
-    /// Creates the schemas of a decoder for the console consumer, where an unknown id fails like any other bad record.
+    /// Creates the schemas of a decoder for the console consumer, which can skip any record that it cannot print.
     pub(crate) fn for_console(registry: &Registry, is_key: bool) -> Self {
-        let part = if is_key { Part::Key } else { Part::Value };
-        Self { part, blames_record: true, ..Self::new(registry) }
+        Self {
+            part: if is_key { Part::Key } else { Part::Value },
+            blame: Blame::UnusableSchema,
+            on_encryption: OnEncryption::ApplyFailurePolicy,
+            ..Self::new(registry)
+        }
+    }
+
+    /// Lets an id that the registry does not know make its record undecodable, instead of stopping its partition.
+    pub(crate) fn blame_record_for_unknown_id(&mut self) {
+        self.blame = self.blame.max(Blame::UnknownId);
+    }
+
+    pub(crate) fn set_on_encryption(&mut self, choice: OnEncryption) {
+        self.on_encryption = choice;
+        self.forget();
     }
 
     /// Discards what the decoder has prepared. Call it when a setting changes that `prepare` uses.
@@ -56,14 +95,14 @@ impl<R: Send> WriterSchemas<R> {
 
     /// Calls `read` with what `prepare` has made of the record's schema. A stream prepares each schema once.
     ///
-    /// The error is a [`NotReady`](crate::data::record::decoder::NotReady) while the schema is being fetched.
+    /// The error is a [`NotReady`] while the schema is being fetched.
     #[inline]
     pub(crate) fn read<S: ParsedSchema, T>(
         &self,
         record: &Record,
         located: &Located<'_>,
         prepare: impl FnOnce(Arc<S>) -> R,
-        read: impl FnOnce(&R) -> Decoded<T>,
+        read: impl FnOnce(&Prepared<R>) -> Decoded<T>,
     ) -> Decoded<T> {
         let topic = original_topic(record);
 
@@ -71,21 +110,56 @@ impl<R: Send> WriterSchemas<R> {
             return read(prepared);
         }
 
-        let prepared = prepare(self.fetch(located, topic)?);
+        let Fetched { parsed, encryption } = self.fetch(located, topic)?;
+        let prepared = Prepared { schema: prepare(parsed), id: located.id, encryption };
+
         let result = read(&prepared);
         self.remember(located.id, topic, prepared);
         result
     }
 
     #[cold]
-    fn fetch<S: ParsedSchema>(&self, located: &Located<'_>, topic: &str) -> Decoded<Arc<S>> {
+    fn fetch<S: ParsedSchema>(&self, located: &Located<'_>, topic: &str) -> Decoded<Fetched<S>> {
         let is_in_prefix = located.header_rest.is_none();
         let query = Query::new(located.id, topic, self.part, is_in_prefix);
-        self.registry.schema(query, self.blames_record)
+
+        let fetched = self.registry.schema(query, self.blame)?;
+        if let Some(rule) = &fetched.encryption {
+            self.admit(rule, located.id, topic)?;
+        }
+        Ok(fetched)
+    }
+
+    /// Stops the partition of an encrypted record, or warns of its rule.
+    fn admit(&self, rule: &EncryptionRule, id: SchemaId, topic: &str) -> Result<(), NotReady> {
+        let part = self.part;
+
+        if self.on_encryption == OnEncryption::Stop {
+            return Err(NotReady::stop(format!(
+                "{part} with {id}: the schema has {rule}, and Troupe does not decrypt; if a gateway decrypts the records, \
+                 or the handler needs no encrypted field, remove `.on_encryption(OnEncryption::Stop)`"
+            )));
+        }
+
+        if self.is_first_warning(format!("{rule} in {topic}")) {
+            tracing::warn!(
+                topic,
+                %id,
+                "the schema of a {part} has {rule}, and Troupe does not decrypt, so what it reads is ciphertext unless a \
+                 gateway has decrypted it; a program can stop instead with `.on_encryption(OnEncryption::Stop)`"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns `true` the first time that any stream calls it with this subject of a warning.
+    pub(crate) fn is_first_warning(&self, subject: String) -> bool {
+        let mut warnings = lock(&self.warnings);
+        warnings.len() < MAX_WARNINGS && warnings.insert(subject)
     }
 
     #[cold]
-    fn remember(&self, id: SchemaId, topic: &str, prepared: R) {
+    fn remember(&self, id: SchemaId, topic: &str, prepared: Prepared<R>) {
         let mut seen = self.seen.get_or_default().borrow_mut();
 
         if let Some(previous) = seen.latest.replace(Latest { id, topic: topic.into(), prepared }) {
@@ -100,12 +174,30 @@ impl<R: Send> WriterSchemas<R> {
 
     /// Says which part of a record and which schema an error is about.
     #[cold]
-    pub(crate) fn error(
+    pub(crate) fn error(&self, writer: &Prepared<R>, why: &dyn Display) -> Box<dyn Error + Send + Sync> {
+        format!("{} with {}: {why}", self.part, writer.id).into()
+    }
+
+    /// Like [`error`](Self::error), for a payload that cannot be decoded. Under an encryption rule, no later one may be
+    /// either, so the error stops the partition.
+    #[cold]
+    pub(crate) fn payload_error(
         &self,
-        id: SchemaId,
-        why: &dyn std::fmt::Display,
-    ) -> Box<dyn std::error::Error + Send + Sync> {
-        format!("{} with {id}: {why}", self.part).into()
+        writer: &Prepared<R>,
+        why: &dyn Display,
+    ) -> Box<dyn Error + Send + Sync> {
+        let error = self.error(writer, why);
+        let Some(rule) = &writer.encryption else { return error };
+
+        let why = format!("{error}; the schema has {rule}, and Troupe does not decrypt");
+        if self.on_encryption == OnEncryption::ApplyFailurePolicy {
+            return why.into();
+        }
+
+        Box::new(NotReady::stop(format!(
+            "{why}; read the topic through a gateway that decrypts, or give such records to the failure policy with \
+             `.on_encryption(OnEncryption::ApplyFailurePolicy)`"
+        )))
     }
 }
 

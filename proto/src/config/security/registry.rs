@@ -25,6 +25,8 @@ pub struct RegistryConfig {
     pub read_timeout: Duration,
     /// The most schemas in a cache.
     pub capacity: usize,
+    /// Whether the registry is asked to normalize the schemas of encoders.
+    pub normalizes: bool,
 }
 
 /// The credentials for a schema registry.
@@ -70,6 +72,8 @@ const APPLIED: &[Property] = applied! {
     "http.connect.timeout.ms", "milliseconds", default "10000"; "The connect timeout for the registry."
     "http.read.timeout.ms", "milliseconds", default "10000"; "The time limit of a request to the registry."
     "max.schemas.per.subject", "count", default "1000"; "The most schemas that a `Registry` caches, over all subjects. A schema counts once for each topic that uses it."
+    "normalize.schemas", "true or false", default "false";
+        "Whether `look_up` and `register` let the registry normalize a schema that the subject does not have as it is. Set it if the subject's other writers do."
 };
 
 /// The properties of the schema registry except `schema.registry.ssl.*`, in the order of the documentation.

@@ -18,6 +18,8 @@ use crate::shutdown_signals::ShutdownSignals;
 
 /// How long a write to a blocked stdout may delay the exit after a signal.
 const LAST_LINE: Duration = Duration::from_secs(2);
+/// The stack of the printing thread, which the most deeply nested Protobuf message needs.
+const STACK_BYTES: usize = 8 << 20;
 
 /// A source of records.
 pub trait Source {
@@ -87,11 +89,15 @@ impl Printing {
             Ok(runtime) => runtime,
             Err(error) => return (Some(source), Err(error.into())),
         };
-        thread::spawn(move || {
+        let printing = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
             let outcome = runtime.block_on(self.print_until(&mut source, stopped));
             // the receiver is gone only if the process is exiting
             let _ = tell.send((source, outcome));
         });
+        if let Err(error) = printing {
+            return (None, Err(error.into()));
+        }
+
         let printed = tokio::select! {
             printed = &mut over => printed,
             () = signals.next() => {

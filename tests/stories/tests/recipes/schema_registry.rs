@@ -17,6 +17,7 @@ use crate::harness::{
 const PROTOBUF: &str =
     r#"syntax = "proto3"; package google.protobuf; message UInt64Value { uint64 value = 1; }"#;
 const JSON: &str = r#"{ "title": "Order", "type": "integer", "minimum": 1 }"#;
+const RETITLED_JSON: &str = r#"{ "title": "Customer order", "type": "integer", "minimum": 1 }"#;
 
 type Encode = Box<dyn Fn(u64) -> anyhow::Result<Vec<u8>> + Send + Sync>;
 
@@ -24,6 +25,8 @@ type Encode = Box<dyn Fn(u64) -> anyhow::Result<Vec<u8>> + Send + Sync>;
 enum Format {
     Protobuf,
     Json,
+    /// The producer has changed the title.
+    RetitledJson,
 }
 
 impl Format {
@@ -34,8 +37,9 @@ impl Format {
                 let encoder = subject.protobuf::<u64>().register(PROTOBUF).await?;
                 Box::new(move |order| Ok(encoder.encode(&order)))
             }
-            Self::Json => {
-                let encoder = subject.json().register(JSON).await?;
+            Self::Json | Self::RetitledJson => {
+                let schema = if matches!(self, Self::Json) { JSON } else { RETITLED_JSON };
+                let encoder = subject.json().register(schema).await?;
                 Box::new(move |order| Ok(encoder.encode(&order)?))
             }
         })
@@ -111,6 +115,10 @@ fn with_checked_json(builder: Builder, registry: &Registry, encode: Encode) -> B
     subscribe(builder, Json::<u64>::new().checked(registry, "Order"), encode)
 }
 
+fn with_both_titles(builder: Builder, registry: &Registry, encode: Encode) -> Builder {
+    subscribe(builder, Json::<u64>::new().checked(registry, "Order").also_named("Customer order"), encode)
+}
+
 fn with_a_closure_that_returns_the_error(builder: Builder, registry: &Registry, encode: Encode) -> Builder {
     let checked = Protobuf::<u64>::new().checked(registry);
     subscribe(builder, move |record: &Record| checked.decode(record), encode)
@@ -151,6 +159,18 @@ mistake! {
     Mistake {
         wrong: billing(Format::Protobuf, Group::Cooperative, with_a_closure_that_returns_text),
         corrected: billing(Format::Protobuf, Group::Cooperative, with_a_closure_that_returns_the_error),
+        damage: Damage::Lost,
+        trigger: Trigger::NoFault,
+        line: "v1 seed=1 members=1 inputs=1",
+    }
+}
+
+mistake! {
+    /// schema-registry.md, "When a schema changes": the records of a new title are undecodable.
+    a_title_that_the_reader_does_not_know,
+    Mistake {
+        wrong: billing(Format::RetitledJson, Group::ZooKeeper, with_checked_json),
+        corrected: billing(Format::RetitledJson, Group::ZooKeeper, with_both_titles),
         damage: Damage::Lost,
         trigger: Trigger::NoFault,
         line: "v1 seed=1 members=1 inputs=1",

@@ -1,7 +1,9 @@
 //! Values in the wire format of a schema registry: a schema id in a header or a prefix, and the payload.
 
 use std::error::Error;
+use std::fmt;
 
+use super::indexes::{may_lack_indexes, take_message_indexes};
 use super::schema_id::{SchemaId, VALUE_HEADER};
 use super::{Decoder, Protobuf, value};
 use crate::data::record::Record;
@@ -15,8 +17,31 @@ const PREFIX_LEN: usize = 5;
 /// it. The schema id may be in the value's prefix or in the header `__value_schema_id`. The decoder never contacts the
 /// registry: your type is the schema, so a message of another type is decoded as yours if its fields fit. To rule that out, use
 /// `.checked(..)` of the feature `protobuf` or `registry`.
-#[derive(Debug)]
-pub struct Framed<D>(pub(super) D);
+pub struct Framed<D> {
+    decoder: D,
+    has_optional_indexes: bool,
+}
+
+impl<D> Framed<D> {
+    pub(super) fn new(decoder: D) -> Self {
+        Self { decoder, has_optional_indexes: false }
+    }
+}
+
+impl<M> Framed<Protobuf<M>> {
+    /// Also accepts a message that follows its schema id directly, without the indexes of its type. kafkajs writes such
+    /// frames. A frame with up to three indexes is still recognized.
+    pub fn optional_indexes(mut self) -> Self {
+        self.has_optional_indexes = true;
+        self
+    }
+}
+
+impl<D: fmt::Debug> fmt::Debug for Framed<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Framed").field(&self.decoder).finish()
+    }
+}
 
 /// A value that [`Framed`] has decoded, with the schema that its producer named.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +51,8 @@ pub struct WithSchema<T> {
     pub schema_id: u32,
     /// The GUID of the producer's schema, if the producer wrote one.
     pub schema_guid: Option<[u8; 16]>,
-    /// The path to the message type in a Protobuf schema, such as `[0]` for its first message. Empty for JSON.
+    /// The path to the message type in a Protobuf schema, such as `[0]` for its first message. It is empty for JSON, and
+    /// for a frame without indexes.
     pub message_indexes: Vec<u32>,
     /// The decoded value.
     pub value: T,
@@ -54,26 +80,68 @@ impl<M: prost::Message + Default + 'static> Decoder for Framed<Protobuf<M>> {
     type Output = WithSchema<M>;
 
     fn decode(&self, record: &Record) -> DecodeResult<Self::Output> {
-        let Unframed { id, mut header_rest, mut payload } = unframe(record)?;
+        let unframed = unframe(record)?;
 
-        // The indexes follow the schema id, in the header or in the value.
-        let after_id = header_rest.as_mut().unwrap_or(&mut payload);
-        let Some(message_indexes) = take_message_indexes(after_id) else {
-            return Err(format!("{id}: invalid message indexes; is it a Protobuf schema?").into());
+        if may_lack_indexes(unframed.header_rest, unframed.payload) {
+            return self.decode_doubtful(unframed);
+        }
+        Ok(unframed.decode_after_indexes()?)
+    }
+}
+
+impl<M: prost::Message + Default> Framed<Protobuf<M>> {
+    /// Decodes a frame that may have no indexes.
+    #[inline(never)]
+    fn decode_doubtful(&self, unframed: Unframed<'_>) -> DecodeResult<WithSchema<M>> {
+        let id = unframed.id;
+        let without_indexes = M::decode(unframed.payload);
+
+        if self.has_optional_indexes {
+            let value = without_indexes.map_err(|error| format!("{id}: {error}"))?;
+            return Ok(WithSchema::new(id, Vec::new(), value));
+        }
+
+        let with_indexes = unframed.decode_after_indexes::<M>();
+        let Ok(without_indexes) = without_indexes else { return Ok(with_indexes?) };
+
+        let why = match with_indexes {
+            Ok(decoded) if decoded.value.encoded_len() == without_indexes.encoded_len() => {
+                return Ok(decoded);
+            }
+            Ok(_) => {
+                format!("{id}: its first bytes may be indexes or fields, which `.checked(..)` can tell apart")
+            }
+            Err(why) => why,
         };
-
-        let value = M::decode(payload).map_err(|error| format!("{id}: {error}"))?;
-        Ok(WithSchema::new(id, message_indexes, value))
+        Err(format!("{why}; if the producer writes no indexes, as kafkajs does, add `.optional_indexes()`")
+            .into())
     }
 }
 
 /// A record's value, separated from its schema id.
+#[derive(Clone, Copy)]
 struct Unframed<'r> {
     id: SchemaId,
     /// What follows the id in its header, if it is in one.
     header_rest: Option<&'r [u8]>,
     /// The value without any prefix.
     payload: &'r [u8],
+}
+
+impl Unframed<'_> {
+    #[inline]
+    fn decode_after_indexes<M: prost::Message + Default>(self) -> Result<WithSchema<M>, String> {
+        let Self { id, mut header_rest, mut payload } = self;
+
+        // The indexes follow the schema id, in the header or in the value.
+        let after_id = header_rest.as_mut().unwrap_or(&mut payload);
+        let Some(message_indexes) = take_message_indexes(after_id) else {
+            return Err(format!("{id}: invalid message indexes; is it a Protobuf schema?"));
+        };
+
+        let value = M::decode(payload).map_err(|error| format!("{id}: {error}"))?;
+        Ok(WithSchema::new(id, message_indexes, value))
+    }
 }
 
 /// Finds the schema id in the value's prefix, or else in the header.
@@ -110,21 +178,11 @@ pub fn protobuf_payload(bytes: &[u8]) -> &[u8] {
     rest
 }
 
-/// Removes a count and that many indexes, all zigzag varints. A count of 0 is short for `[0]`.
-pub(crate) fn take_message_indexes(payload: &mut &[u8]) -> Option<Vec<u32>> {
-    match take_varint(payload)? {
-        0 => Some(vec![0]),
-        count => (0..count).map(|_| take_varint(payload)).collect(),
-    }
-}
-
-/// Removes a zigzag varint from the start of `payload`. Returns `None` if it is malformed or negative.
-fn take_varint(payload: &mut &[u8]) -> Option<u32> {
-    let varint = prost::decode_length_delimiter(payload).ok()?;
-    let zigzag = u32::try_from(varint).ok()?;
-
-    let is_negative = zigzag & 1 == 1;
-    if is_negative { None } else { Some(zigzag >> 1) }
+/// What follows the schema id of a Protobuf message, if that may be the message without any indexes. It is for the console
+/// consumer.
+pub fn protobuf_without_indexes(mut bytes: &[u8]) -> Option<&[u8]> {
+    SchemaId::take(&mut bytes)?;
+    may_lack_indexes(None, bytes).then_some(bytes)
 }
 
 /// Adds advice to the error of a plain decoder if the value looks framed. Neither JSON nor Protobuf can start with a

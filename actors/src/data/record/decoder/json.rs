@@ -33,7 +33,7 @@ impl<T: DeserializeOwned + 'static> Json<T> {
 
     /// Decodes values that a schema registry's serializer has framed, and gives the handler the schema id too.
     pub fn framed(self) -> Framed<Self> {
-        Framed(self)
+        Framed::new(self)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Turns the bytes of a record into a typed value. The module `kafka_troupe::decoder` compares the decoders.
 
 mod framed;
+pub(crate) mod indexes;
 #[cfg(feature = "json")]
 mod json;
 mod not_ready;
@@ -12,11 +13,9 @@ use std::error::Error;
 
 use kafka_troupe_proto::TopicPartition;
 
-#[cfg(feature = "protobuf")]
-pub(crate) use framed::take_message_indexes;
 pub use framed::{Framed, WithSchema};
 #[doc(hidden)]
-pub use framed::{json_payload, protobuf_payload};
+pub use framed::{json_payload, protobuf_payload, protobuf_without_indexes};
 #[cfg(feature = "json")]
 pub use json::Json;
 pub use not_ready::NotReady;

@@ -38,6 +38,12 @@ impl NotReady {
         Self(Cause(Arc::new(AssertUnwindSafe(awaited))))
     }
 
+    /// Stops the partition at once, whatever the failure policy is.
+    #[cfg(feature = "registry")]
+    pub(crate) fn stop(why: String) -> Self {
+        Self::until(why.clone(), std::future::ready(Err(why)))
+    }
+
     /// Waits until the record can be decoded again. Only code that decodes outside a subscription needs this.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ impl<M: prost::Message + Default + 'static> Protobuf<M> {
 
     /// Decodes values that a schema registry's serializer has framed, and gives the handler the schema id too.
     pub fn framed(self) -> Framed<Self> {
-        Framed(self)
+        Framed::new(self)
     }
 }
 

@@ -65,6 +65,9 @@ impl Reader<'_> {
                 .filter(|it| *it > 0)
                 .ok_or_else(|| value.invalid("expected a positive number"))
         });
+        let normalizes = self.get("normalize.schemas")?.map(|value| {
+            value.text.to_ascii_lowercase().parse().map_err(|_| value.invalid("expected true or false"))
+        });
         Ok(RegistryConfig {
             urls: urls.into_iter().map(|it| it.0).collect(),
             tls,
@@ -74,6 +77,7 @@ impl Reader<'_> {
             connect_timeout: self.millis(CONNECT_TIMEOUT)?.unwrap_or(TIMEOUT),
             read_timeout: self.millis(READ_TIMEOUT)?.unwrap_or(TIMEOUT),
             capacity: capacity.transpose()?.unwrap_or(1000),
+            normalizes: normalizes.transpose()?.unwrap_or(false),
         })
     }
 

@@ -2,7 +2,6 @@
 
 mod binary;
 mod java_numbers;
-mod linking;
 mod protobuf;
 mod registered;
 
@@ -11,7 +10,7 @@ use std::sync::Arc;
 
 use kafka_troupe::Record;
 use kafka_troupe::actors::schema_registry::console::Format;
-use kafka_troupe::decoder::{json_payload, protobuf_payload};
+use kafka_troupe::decoder::json_payload;
 use kafka_troupe::proto::json_text::without_white_space;
 use serde::de::IgnoredAny;
 
@@ -137,7 +136,7 @@ impl Decoder {
             Self::Float => number(java_numbers::float(f32::from_be_bytes(sized(bytes, "a float")?))),
             Self::Double => number(java_numbers::double(f64::from_be_bytes(sized(bytes, "a double")?))),
             Self::Uuid => Decoded::Text(uuid(bytes)?.into()),
-            Self::Protobuf(message) => Decoded::Json(message.decode(protobuf_payload(bytes))?),
+            Self::Protobuf(message) => Decoded::Json(message.decode(bytes)?),
             Self::Registered { format: Some(format), .. } => {
                 return Err(format!("only a key or a value can be {format}"));
             }

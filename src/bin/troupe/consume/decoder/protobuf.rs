@@ -1,39 +1,66 @@
 //! Decodes Protobuf messages to JSON, using a descriptor set.
 
+use std::sync::Arc;
+
+use kafka_troupe::decoder::{protobuf_payload, protobuf_without_indexes};
 use kafka_troupe::files::{self, FileKind};
 use kafka_troupe::proto::input::excerpt;
-use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
+use kafka_troupe::proto::protobuf::{Catalog, File};
+use prost::Message;
+use prost_types::FileDescriptorSet;
+
+/// The most names that an error lists.
+const MAX_LISTED: usize = 200;
 
 /// A message type.
 #[derive(Clone, Debug)]
-pub struct Protobuf(MessageDescriptor);
+pub struct Protobuf {
+    types: Arc<Catalog>,
+    full_name: String,
+    /// Whether a message may follow its schema id without indexes.
+    pub has_optional_indexes: bool,
+}
 
 impl Protobuf {
-    pub fn new(message: MessageDescriptor) -> Self {
-        Self(message)
-    }
-
     /// Loads `FILE#package.Message`. The file is a `FileDescriptorSet`, as written by `protoc --include_imports
     /// --descriptor_set_out`.
     pub fn of(schema: &str) -> Result<Self, String> {
         let (file, message) = schema
             .rsplit_once('#')
             .ok_or_else(|| format!("protobuf:{schema}: must be protobuf:FILE#package.Message"))?;
+
         let bytes = files::read(file, FileKind::DescriptorSet).map_err(|error| error.to_string())?;
-        let pool = DescriptorPool::decode(bytes.as_slice()).map_err(|error| {
+        let set = FileDescriptorSet::decode(bytes.as_slice()).map_err(|error| {
             format!("{file}: not a descriptor set (protoc --include_imports --descriptor_set_out): {error}")
         })?;
-        let found = pool.get_message_by_name(message);
-        found.map(Self).ok_or_else(|| {
-            let known: Vec<_> = pool.all_messages().map(|message| message.full_name().to_owned()).collect();
-            format!("{file}: unknown message {message}; use one of {}", excerpt(&known.join(", "), 4000))
-        })
+
+        let types = Catalog::new(set.file.into_iter().map(File::from));
+        if !types.has_message(message) {
+            let known: Vec<String> = types.message_names().take(MAX_LISTED).collect();
+            return Err(format!(
+                "{file}: unknown message {message}; use one of {}",
+                excerpt(&known.join(", "), 4000)
+            ));
+        }
+        Ok(Self { types: Arc::new(types), full_name: message.to_owned(), has_optional_indexes: false })
     }
 
-    /// Decodes a message to Protobuf's canonical JSON.
+    /// Decodes a message, which may follow a schema id, to Protobuf's canonical JSON.
     pub fn decode(&self, bytes: &[u8]) -> Result<String, String> {
-        let not = |error: &dyn std::fmt::Display| format!("not a {}: {error}", self.0.full_name());
-        let message = DynamicMessage::decode(self.0.clone(), bytes).map_err(|error| not(&error))?;
-        serde_json::to_string(&message).map_err(|error| not(&error))
+        let json_of = |encoded| self.types.json(&self.full_name, encoded);
+
+        let Some(after_id) = protobuf_without_indexes(bytes) else { return json_of(protobuf_payload(bytes)) };
+        if self.has_optional_indexes {
+            return json_of(after_id);
+        }
+
+        match (json_of(protobuf_payload(bytes)), json_of(after_id)) {
+            (with_indexes, Ok(without_indexes)) if with_indexes.as_ref() != Ok(&without_indexes) => {
+                Err("the message seems to follow its schema id without indexes, as kafkajs writes it; if so, add --property \
+                     protobuf.optional.indexes=true"
+                    .to_owned())
+            }
+            (with_indexes, _) => with_indexes,
+        }
     }
 }

@@ -1,8 +1,6 @@
-use prost_reflect::prost::Message;
-use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
-use prost_reflect::prost_types::{
-    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet,
-};
+use prost::Message;
+use prost_types::field_descriptor_proto::{Label, Type};
+use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet};
 
 use super::*;
 
@@ -127,6 +125,15 @@ fn protobuf_is_decoded_with_a_descriptor_set() {
     let decoder = format!("protobuf:{path}#shop.Order");
     assert_eq!(json(&decoder, b"\x08\x05\x12\x02hi"), r#"{"orderId":"5","note":"hi"}"#);
     assert!(text(&decoder, b"\x08").unwrap_err().starts_with("not a shop.Order: "));
+    assert_eq!(json(&decoder, b"\0\0\0\0\x01\0\x08\x05"), r#"{"orderId":"5"}"#);
+
+    // without the property, the first field would be taken for four indexes
+    let without_indexes = b"\0\0\0\0\x01\x08\x04\x12\x02hi";
+    assert!(text(&decoder, without_indexes).unwrap_err().ends_with("protobuf.optional.indexes=true"));
+    let Ok(Decoder::Protobuf(mut lenient)) = Decoder::named(&decoder) else { panic!("another decoder") };
+    lenient.has_optional_indexes = true;
+    assert_eq!(lenient.decode(without_indexes).unwrap(), r#"{"orderId":"4","note":"hi"}"#);
+
     let unknown = Decoder::named(&format!("protobuf:{path}#shop.Nothing")).unwrap_err();
     assert_eq!(unknown, format!("{path}: unknown message shop.Nothing; use one of shop.Order"));
     assert!(Decoder::named("protobuf:no.such#a.B").unwrap_err().starts_with("no.such: "));

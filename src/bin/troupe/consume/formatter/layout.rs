@@ -1,11 +1,13 @@
 //! The properties of Kafka's formatters.
 
+use kafka_troupe::actors::schema_registry::console::Indexing;
+use kafka_troupe::schema_registry::IndexCounting;
 use kafka_troupe::{Record, TimestampType};
 
 use crate::consume::decoder::Decoder;
 
 /// The keys that [`Layout::set`] knows, for suggestions.
-pub const KEYS: [&str; 16] = [
+pub const KEYS: [&str; 18] = [
     "print.timestamp",
     "print.partition",
     "print.offset",
@@ -21,6 +23,8 @@ pub const KEYS: [&str; 16] = [
     "key.deserializer",
     "value.deserializer",
     "headers.deserializer",
+    "protobuf.index.counting",
+    "protobuf.optional.indexes",
     "topic",
 ];
 
@@ -44,6 +48,8 @@ pub struct Layout {
     pub key_decoder: Decoder,
     pub value_decoder: Decoder,
     pub headers_decoder: Decoder,
+    /// How producers write the indexes of Protobuf messages.
+    pub indexing: Indexing,
     /// Printed before a checksum.
     pub topic: Option<String>,
 }
@@ -66,6 +72,7 @@ impl Default for Layout {
             key_decoder: Decoder::Utf8,
             value_decoder: Decoder::Utf8,
             headers_decoder: Decoder::Utf8,
+            indexing: Indexing::default(),
             topic: None,
         }
     }
@@ -94,6 +101,8 @@ impl Layout {
             "key.deserializer" => self.key_decoder = decoder()?,
             "value.deserializer" => self.value_decoder = decoder()?,
             "headers.deserializer" => self.headers_decoder = decoder()?,
+            "protobuf.index.counting" => self.indexing.counting = Some(index_counting(key, value)?),
+            "protobuf.optional.indexes" => self.indexing.is_optional = flag?,
             "topic" => self.topic = Some(value.to_owned()),
             _ => return Ok(false),
         }
@@ -104,6 +113,14 @@ impl Layout {
     pub fn in_hex(self) -> Self {
         let (key_decoder, value_decoder, headers_decoder) = (Decoder::Hex, Decoder::Hex, Decoder::Hex);
         Self { key_decoder, value_decoder, headers_decoder, ..self }
+    }
+}
+
+fn index_counting(key: &str, value: &str) -> Result<IndexCounting, String> {
+    match value.trim().to_ascii_lowercase().as_str() {
+        "java" => Ok(IndexCounting::Java),
+        "go" => Ok(IndexCounting::Go),
+        _ => Err(format!("{key}: must be java or go, not `{value}`")),
     }
 }
 

@@ -69,7 +69,7 @@ impl Formatter {
 
     /// Gives the decoders their schema registry, if any needs one.
     pub fn connect(&mut self, settings: &Settings) -> Result<(), Failure> {
-        let Layout { key_decoder, value_decoder, .. } = &mut self.layout;
+        let Layout { key_decoder, value_decoder, indexing, .. } = &mut self.layout;
         let Some(name) = key_decoder.name_if_registered().or(value_decoder.name_if_registered()) else {
             return Ok(());
         };
@@ -80,7 +80,7 @@ impl Formatter {
 
         for (decoder, is_key) in [(key_decoder, true), (value_decoder, false)] {
             if let Decoder::Registered { connected, .. } = decoder {
-                *connected = Some(Arc::new(Registered::new(&registry, is_key)));
+                *connected = Some(Arc::new(Registered::new(&registry, is_key, *indexing)));
             }
         }
         Ok(())
@@ -140,6 +140,12 @@ pub fn chosen(args: &Args) -> Result<(Formatter, Properties), String> {
     {
         if let Some(decoder) = decoder {
             layout.set(key, decoder)?;
+        }
+    }
+
+    for decoder in [&mut layout.key_decoder, &mut layout.value_decoder, &mut layout.headers_decoder] {
+        if let Decoder::Protobuf(message) = decoder {
+            message.has_optional_indexes = layout.indexing.is_optional;
         }
     }
     Ok((named(args.formatter.as_deref().unwrap_or("default"), layout)?, rest))

@@ -1,0 +1,89 @@
+//! Prints Protobuf messages for the console consumer, which has no generated code.
+
+use std::sync::Arc;
+
+use kafka_troupe_proto::input::excerpt;
+use kafka_troupe_proto::protobuf::{Catalog, File};
+
+use super::indexing::{Indexing, Settings};
+use super::messages::{Messages, Named};
+use crate::data::record::Record;
+use crate::services::schema_registry::{
+    Decoded, Flaw, Format, Located, MAX_QUOTED_BYTES, ParsedSchema, Prepared, Registry, Sources,
+    WriterSchemas,
+};
+
+const SETTINGS: Settings = Settings {
+    java: "--property protobuf.index.counting=java",
+    go: "--property protobuf.index.counting=go",
+    optional: "--property protobuf.optional.indexes=true",
+};
+
+/// Prints keys or values as JSON, with the files of a registry. No import is read from the disk or from another server.
+pub struct MessagePrinter {
+    writers: WriterSchemas<Arc<Files>>,
+    indexing: Indexing,
+}
+
+/// A file and its imports.
+struct Files {
+    messages: Messages,
+    types: Catalog,
+}
+
+impl ParsedSchema for Files {
+    const FORMAT: Option<Format> = Some(Format::Protobuf);
+
+    fn needs_references(_text: &str) -> bool {
+        true
+    }
+
+    fn parse(sources: Sources) -> Result<Self, Flaw> {
+        let messages = Messages::of(&sources)?;
+        let root = File::parse(&sources.root.text)?;
+
+        // An import that cannot be parsed only fails the records that use its types.
+        let imports = sources.references.iter().rev().filter_map(|import| File::parse(&import.text).ok());
+        Ok(Self { messages, types: Catalog::new([root].into_iter().chain(imports)) })
+    }
+}
+
+impl MessagePrinter {
+    /// Creates a printer of keys or of values.
+    pub fn new(registry: &Registry, is_key: bool, indexing: Indexing) -> Self {
+        Self { writers: WriterSchemas::for_console(registry, is_key), indexing }
+    }
+
+    /// Returns the key or the value of a record in Protobuf's canonical JSON.
+    ///
+    /// # Errors
+    /// Those of a [`Decoder`](crate::data::record::decoder::Decoder).
+    pub fn json(&self, record: &Record) -> Decoded<String> {
+        let located = self.writers.part.locate_prefix_first(record)?;
+        self.writers.read(
+            record,
+            &located,
+            |files| files,
+            |writer| self.read(writer, &located, record.topic()),
+        )
+    }
+
+    fn read(&self, writer: &Prepared<Arc<Files>>, located: &Located<'_>, topic: &str) -> Decoded<String> {
+        let Files { messages, types } = &*writer.schema;
+        let with_advice =
+            |why: String| why + &messages.advice(located, self.indexing, &SETTINGS).unwrap_or_default();
+
+        let named = messages.named_by(located, self.indexing);
+        let Named { full_name, payload, .. } =
+            named.map_err(|why| self.writers.error(writer, &with_advice(why)))?;
+
+        if self.indexing.counting.is_none() && messages.is_counted_differently(&full_name) {
+            let name = excerpt(&full_name, MAX_QUOTED_BYTES);
+            if self.writers.is_first_warning(name.to_string()) {
+                SETTINGS.warn_of_counting(topic, &name);
+            }
+        }
+
+        types.json(&full_name, payload).map_err(|why| self.writers.payload_error(writer, &with_advice(why)))
+    }
+}

@@ -1,0 +1,59 @@
+//! The rules by which Confluent's serializers encrypt fields or whole payloads.
+
+use std::fmt;
+
+use kafka_troupe_proto::input::excerpt;
+use serde_json::Value;
+
+use super::MAX_QUOTED_BYTES;
+
+/// What a decoder does with a record whose schema has an `ENCRYPT` or `ENCRYPT_PAYLOAD` rule. Pass it to the decoder's
+/// `on_encryption`.
+///
+/// Troupe does not decrypt, and cannot tell ciphertext from data that a gateway has already decrypted. Unless the choice is
+/// [`Stop`](Self::Stop), the handler gets each record that can be decoded, and the decoder logs one warning for each rule.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OnEncryption {
+    /// A payload that cannot be decoded stops its partition, so that the failure policy does not take the whole topic.
+    #[default]
+    StopIfUndecodable,
+    /// Every such record stops its partition, so that no handler gets ciphertext.
+    Stop,
+    /// A payload that cannot be decoded goes to the failure policy, like one without a rule.
+    ApplyFailurePolicy,
+}
+
+/// An encryption rule that is enabled for clients.
+#[derive(Clone, Debug)]
+pub(super) struct EncryptionRule {
+    kind: String,
+    name: String,
+}
+
+impl EncryptionRule {
+    /// Finds the first such rule of a schema in the registry's JSON form.
+    pub(super) fn of(schema: &Value) -> Option<Self> {
+        let rule_set = &schema["ruleSet"];
+        if matches!(rule_set["enableAt"].as_str(), Some("GATEWAY" | "SERVER" | "NONE")) {
+            return None;
+        }
+
+        let phases = ["domainRules", "encodingRules"].into_iter();
+        let mut rules = phases.filter_map(|phase| rule_set[phase].as_array()).flatten();
+
+        rules.find_map(|rule| {
+            let kind = rule["type"].as_str()?.to_ascii_uppercase();
+            let encrypts = matches!(&*kind, "ENCRYPT" | "ENCRYPT_PAYLOAD") && rule["disabled"] != true;
+
+            let name = excerpt(rule["name"].as_str().unwrap_or_default(), MAX_QUOTED_BYTES);
+            encrypts.then(|| Self { kind, name: name.into_owned() })
+        })
+    }
+}
+
+impl fmt::Display for EncryptionRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the {} rule {:?}", self.kind, self.name)
+    }
+}

@@ -1,0 +1,125 @@
+//! Records whose schemas have an encryption rule.
+
+use kafka_troupe::avro::Avro;
+use kafka_troupe::schema_registry::OnEncryption;
+use kafka_troupe::testkit::{MemoryRegistry, TestRecord};
+use kafka_troupe::{Json, Protobuf};
+use serde_json::{Value, json};
+
+use super::framed;
+use crate::avro::formats::decoded;
+use crate::harness::*;
+
+const WARNING: &str = "rule \"pii\", and Troupe does not decrypt, so what it reads is ciphertext";
+
+/// What the decoder of one format makes of two good payloads and of an encrypted one, and how often it warns.
+struct Outcome {
+    good: Vec<String>,
+    encrypted: String,
+    warnings: usize,
+}
+
+/// Returns an outcome for each format.
+async fn outcomes(rule_set: &Value, choice: OnEncryption) -> Vec<Outcome> {
+    let registry = MemoryRegistry::new();
+    let client = registry.client();
+
+    let records = |schema_type: &str, schema: &str, indexes: &[u8], good: &[u8]| {
+        let schema = json!({ "schemaType": schema_type, "schema": schema, "ruleSet": rule_set });
+        let id = registry.insert("orders-value", &schema);
+        [good, good, b"\xff\x13\x07"]
+            .map(|payload| TestRecord::value(framed(id, &[indexes, payload].concat())))
+    };
+    let of_avro = records("AVRO", "\"long\"", &[], &[14]);
+    let of_protobuf = records("PROTOBUF", "package google.protobuf; message Int64Value {}", &[0], &[8, 7]);
+    let of_json = records("JSON", "{}", &[], b"7");
+
+    vec![
+        outcome(Avro::<i64>::new(&client).on_encryption(choice), of_avro).await,
+        outcome(Protobuf::<i64>::new().checked(&client).on_encryption(choice), of_protobuf).await,
+        outcome(Json::<i64>::new().checked_without_title(&client).on_encryption(choice), of_json).await,
+    ]
+}
+
+async fn outcome(decoder: impl kafka_troupe::Decoder<Output = i64>, records: [TestRecord; 3]) -> Outcome {
+    let (log, _guard) = Log::begin();
+
+    let mut good = decoded(decoder, records).await;
+    let encrypted = good.pop().unwrap();
+    Outcome { good, encrypted, warnings: log.count(WARNING) }
+}
+
+fn rule_sets() -> [Value; 2] {
+    [
+        json!({ "domainRules": [{ "type": "CEL" }, { "name": "pii", "type": "ENCRYPT" }] }),
+        json!({ "encodingRules": [{ "name": "pii", "type": "ENCRYPT_PAYLOAD" }], "enableAt": "CLIENT" }),
+    ]
+}
+
+#[test]
+fn by_default_a_decoder_warns_once_and_an_undecodable_payload_stops_its_partition() {
+    kafka_troupe::testkit::run(async {
+        for rule_set in rule_sets() {
+            for Outcome { good, encrypted, warnings } in outcomes(&rule_set, OnEncryption::default()).await {
+                assert_eq!((good, warnings), (vec!["7".to_owned(); 2], 1));
+                assert_mentions(
+                    &encrypted,
+                    &["stopped: ", "rule \"pii\"", "OnEncryption::ApplyFailurePolicy"],
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn a_decoder_can_stop_at_every_such_record_or_apply_the_failure_policy() {
+    kafka_troupe::testkit::run(async {
+        for rule_set in rule_sets() {
+            for Outcome { good, encrypted, .. } in outcomes(&rule_set, OnEncryption::Stop).await {
+                for outcome in good.iter().chain([&encrypted]) {
+                    assert_mentions(outcome, &["stopped: ", "rule \"pii\""]);
+                }
+            }
+
+            for Outcome { good, encrypted, warnings } in
+                outcomes(&rule_set, OnEncryption::ApplyFailurePolicy).await
+            {
+                assert_eq!((good, warnings), (vec!["7".to_owned(); 2], 1));
+                assert!(
+                    encrypted.starts_with("value with") && encrypted.contains("rule \"pii\""),
+                    "{encrypted}"
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn a_rule_that_clients_do_not_run_is_ignored() {
+    kafka_troupe::testkit::run(async {
+        let disabled = json!({ "domainRules": [{ "name": "pii", "type": "ENCRYPT", "disabled": true }] });
+        let of_gateway =
+            json!({ "domainRules": [{ "name": "pii", "type": "ENCRYPT" }], "enableAt": "GATEWAY" });
+
+        for rule_set in [disabled, of_gateway] {
+            for Outcome { good, encrypted, warnings } in outcomes(&rule_set, OnEncryption::Stop).await {
+                assert_eq!((good, warnings), (vec!["7".to_owned(); 2], 0));
+                assert!(encrypted.starts_with("value with") && !encrypted.contains("pii"), "{encrypted}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_record_of_another_type_is_undecodable_under_a_rule_too() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        let [rule_set, _] = rule_sets();
+        registry
+            .insert("orders-value", &json!({ "schemaType": "JSON", "schema": "{}", "ruleSet": rule_set }));
+
+        let orders = Json::<i64>::new().checked(&registry.client(), "Order");
+        let outcomes = decoded(orders, [TestRecord::value(framed(1, b"7"))]).await;
+        assert!(outcomes[0].starts_with("value with schema id 1: the schema has no title"), "{outcomes:?}");
+    });
+}
