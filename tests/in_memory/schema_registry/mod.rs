@@ -1,6 +1,7 @@
 //! What Avro, Protobuf and JSON Schema have in common, with the registry in memory.
 
 mod encryption;
+mod evolution;
 mod subjects;
 mod waiting;
 
