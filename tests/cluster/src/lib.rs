@@ -115,7 +115,7 @@ pub use postgres::Postgres;
 pub use process::Process;
 pub use produce::ProduceRecord;
 pub use proxy::Proxy;
-pub use registry::{SchemaRegistry, avro_judge, confluent_client};
+pub use registry::{SchemaRegistry, avro_judge, confluent_client, confluent_go_client};
 pub use running::Running;
 pub use rustix::process::Signal;
 pub use segment::entries;

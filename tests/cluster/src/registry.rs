@@ -81,3 +81,18 @@ pub fn confluent_client(arguments: &[&str]) -> Vec<String> {
     assert!(process.wait().unwrap().success(), "confluent_client.py {arguments:?}");
     process.lines()
 }
+
+/// Runs the program in the folder `go`, and returns the lines that it prints. Builds it with Confluent's Go client if needed.
+pub fn confluent_go_client(arguments: &[&str]) -> Vec<String> {
+    debian_program("go", "golang-go").unwrap();
+
+    let mut go = Command::new("go");
+    go.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/go")).args(["run", "."]).args(arguments);
+
+    // `Process` would not wait long enough for the first build
+    let output = go.output().unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "go run . {arguments:?}, which needs Go 1.21 or later: {errors}");
+
+    String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect()
+}

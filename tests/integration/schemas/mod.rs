@@ -2,6 +2,7 @@
 //! what they write.
 
 mod console;
+mod go;
 mod json;
 mod normalization;
 mod protobuf;
