@@ -77,8 +77,12 @@ fn standard_uri(uri: &str, base_has_path: bool) -> String {
     }
 
     let relative = if needs_base { uri.trim_start_matches('/') } else { uri };
+    let mut is_in_fragment = false;
     for byte in relative.bytes() {
-        if byte.is_ascii_graphic() && !br#""<>\^`{|}"#.contains(&byte) {
+        let is_excluded = br#""<>\^`{|}"#.contains(&byte) || (is_in_fragment && b"#[]".contains(&byte));
+        is_in_fragment |= byte == b'#';
+
+        if byte.is_ascii_graphic() && !is_excluded {
             standard.push(char::from(byte));
         } else {
             write!(standard, "%{byte:02X}").expect("a string grows to hold any text");
@@ -98,31 +102,45 @@ fn has_path(uri: &str) -> bool {
     scheme_of(uri).is_none_or(|scheme| uri[scheme.len()..].starts_with(":/"))
 }
 
-/// Escapes a hyphen that follows a class inside another, as in `[\w-.]`. To Java and JavaScript, it begins no range.
+/// Rewrites two things that Java and JavaScript read alike. A hyphen after a class inside another, as in `[\w-.]`, begins no
+/// range. `\<` and `\>` are those characters, and not the edges of a word.
 fn standard_pattern(pattern: &str) -> String {
     let mut standard = String::with_capacity(pattern.len());
     let mut is_in_class = false;
 
-    let mut letters = pattern.chars();
-    while let Some(letter) = letters.next() {
-        standard.push(letter);
+    let mut rest = pattern;
+    while let Some(atom) = first_atom(rest) {
+        rest = &rest[atom.len()..];
 
-        match letter {
-            '[' => is_in_class = true,
-            ']' => is_in_class = false,
-            '\\' => {
-                let escaped = letters.next();
-                standard.extend(escaped);
-
-                let is_class = matches!(escaped, Some('d' | 'D' | 's' | 'S' | 'w' | 'W'));
-                let rest = letters.as_str();
-                if is_in_class && is_class && rest.starts_with('-') && !rest.starts_with("-]") {
-                    standard.push_str("\\-");
-                    letters.next();
-                }
-            }
+        match atom {
+            "[" => is_in_class = true,
+            "]" => is_in_class = false,
             _ => {}
+        }
+
+        // as numbers, they cannot turn `(?\<` into the start of a name
+        standard.push_str(match atom {
+            r"\<" => r"\x3C",
+            r"\>" => r"\x3E",
+            other => other,
+        });
+
+        let is_class =
+            matches!(atom.as_bytes(), [b'\\', b'd' | b'D' | b's' | b'S' | b'w' | b'W' | b'p' | b'P', ..]);
+        if is_in_class && is_class && rest.starts_with('-') && !rest.starts_with("-]") {
+            standard.push('\\');
         }
     }
     standard
+}
+
+/// Returns the first character of a pattern, or its first escape, such as `\w` or `\p{L}`.
+fn first_atom(pattern: &str) -> Option<&str> {
+    if pattern.starts_with(r"\p{") || pattern.starts_with(r"\P{") {
+        return pattern.split_inclusive('}').next();
+    }
+
+    let count = if pattern.starts_with('\\') { 2 } else { 1 };
+    let length: usize = pattern.chars().take(count).map(char::len_utf8).sum();
+    (length > 0).then(|| &pattern[..length])
 }

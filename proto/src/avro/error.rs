@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Display};
 
+use serde::de::{Expected, Unexpected};
+
 use crate::input::excerpt;
 
 pub(super) type Result<T = (), E = Error> = std::result::Result<T, E>;
@@ -70,10 +72,20 @@ impl Display for Error {
 
 impl std::error::Error for Error {}
 
-/// A registry lets a writer remove a field or add a symbol, so those two errors say how to read such data.
+/// A registry lets a writer remove a field, add a symbol or add bytes, so those errors say how to read such data.
 impl serde::de::Error for Error {
     fn custom<T: Display>(why: T) -> Self {
         Self::new(why)
+    }
+
+    fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        let usual = serde::de::value::Error::invalid_type(found, expected);
+        match found {
+            Unexpected::Bytes(_) => {
+                Self::new(format_args!("{usual}; use a type that takes bytes, or `Avro::generic`"))
+            }
+            _ => Self::new(usual),
+        }
     }
 
     fn missing_field(field: &'static str) -> Self {

@@ -43,6 +43,9 @@ impl Serialize for Typed<'_> {
             (Value::Decimal(number), _, Logical::Decimal { scale, .. }) if scale <= MAX_DECIMAL => {
                 out.serialize_str(&BigDecimal::new(number.clone().into(), scale as i64).to_plain_string())
             }
+            (Value::Decimal(number), _, Logical::Decimal { scale, .. }) => out.serialize_str(
+                &BigDecimal::new(number.clone().into(), scale as i64).to_scientific_notation(),
+            ),
             (Value::BigDecimal(number), ..) => out.serialize_str(&decimal::text(number)),
             (Value::Bytes(bytes) | Value::Fixed(_, bytes), ..) => out.serialize_str(&STANDARD.encode(bytes)),
             (Value::Float(number), ..) if number.is_finite() => out.serialize_f32(*number),

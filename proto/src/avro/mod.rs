@@ -2,7 +2,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `text`, `parser`, `layout` | From a schema's JSON to its types |
+//! | `text`, `essentials`, `parser`, `layout` | From a schema's JSON to its types |
 //! | `input` | The binary encoding, and the check of its lengths |
 //! | `resolution`, `defaults` | From the writer's schema to the reader's |
 //! | `de`, `ser`, `branches` | The mapping between serde and Avro |
@@ -17,6 +17,7 @@ mod de;
 mod decimal;
 mod defaults;
 mod error;
+mod essentials;
 mod generic;
 mod input;
 mod json;

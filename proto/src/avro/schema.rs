@@ -7,6 +7,7 @@ use apache_avro::util::{DEFAULT_MAX_DECODE_RECURSION_DEPTH, max_decode_recursion
 use serde::Serialize;
 
 use super::error::{Error, Result};
+use super::essentials::Essentials;
 use super::input::Input;
 use super::json::Typed;
 use super::layout::{Kind, Layout};
@@ -34,14 +35,14 @@ impl Schema {
         Self::parse_as(texts, Role::Application)
     }
 
-    /// Like [`parse`](Self::parse), for a schema that is only used to read its data. Its aliases are not checked.
+    /// Like [`parse`](Self::parse), for a schema that is only used to read its data. Only what describes that data must be
+    /// valid.
     pub fn parse_of_writer(texts: &[impl AsRef<str>]) -> Result<Self> {
         Self::parse_as(texts, Role::Writer)
     }
 
     fn parse_as(texts: &[impl AsRef<str>], role: Role) -> Result<Self> {
-        let json = |text| serde_json::from_str(&compact(text).map_err(Error::new)?).map_err(Error::new);
-        let schemas: Vec<_> = texts.iter().map(|text| json(text.as_ref())).collect::<Result<_>>()?;
+        let schemas: Vec<_> = texts.iter().map(|text| json_of(text.as_ref(), role)).collect::<Result<_>>()?;
         let text = serde_json::to_string(&schemas).map_err(Error::new)?;
         Ok(Self { layout: parser::parse(schemas, role, *MAX_DEPTH)?, text, library: OnceLock::new() })
     }
@@ -89,5 +90,16 @@ impl Schema {
     #[inline]
     pub(super) fn is_raw(&self) -> bool {
         matches!(self.layout.root().kind, Kind::Bytes)
+    }
+}
+
+fn json_of(text: &str, role: Role) -> Result<serde_json::Value> {
+    let text = compact(text).map_err(Error::new)?;
+
+    match serde_json::from_str(&text) {
+        Err(_) if role == Role::Writer => {
+            serde_json::from_str(&text).map(|Essentials(json)| json).map_err(Error::new)
+        }
+        whole => whole.map_err(Error::new),
     }
 }

@@ -332,6 +332,15 @@ fn spelled_out_map_entry() -> MessageOptions {
     MessageOptions { uninterpreted_option: vec![option], ..MessageOptions::default() }
 }
 
+/// Whether a message with these options is the entry of a map, whether or not a text has spelled it out.
+pub fn is_map_entry(options: &MessageOptions) -> bool {
+    let is_spelled_out = options.uninterpreted_option.iter().any(|option| {
+        matches!(&option.name[..], [name] if name.name_part == "map_entry")
+            && option.identifier_value() == "true"
+    });
+    options.map_entry() || is_spelled_out
+}
+
 fn json_name(options: &[Token<'_>]) -> Option<String> {
     options.split(|token| *token == Symbol(',')).find_map(|option| match option {
         [Word("json_name"), Symbol('='), name @ ..] => string_of(name),

@@ -58,7 +58,7 @@ fn another_title_is_undecodable_and_the_error_names_both() {
             [
                 "Order { id: 7 }",
                 r#"value with schema id 2: the schema's title is "Count", but the decoder reads "Order"; if only the title has changed, add `.also_named("Count")`"#,
-                r#"value with schema id 3: the schema has no title, but the decoder reads "Order"; to accept any schema, use `.checked_without_title(..)`"#,
+                r#"value with schema id 3: the schema has no title, but the decoder reads "Order"; to accept any schema, use `.checked_without_title(..)`, or add `.also_named("")` after one case"#,
                 not_json,
             ]
         );
@@ -313,6 +313,9 @@ fn a_schema_that_confluents_server_loads_is_validated_as_it_is_there() {
         let schemas = [
             json!({ "properties": { "v": { "pattern": "^[\\w-.]+$" } } }),
             json!({ "properties": { "v": { "pattern": "^[\\d-a-c.]+$" } } }),
+            json!({ "properties": { "v": { "pattern": "^[\\p{L}-.]+$" } } }),
+            json!({ "properties": { "v": { "pattern": "^(\\<|a-)[^\\>]*$|^\\<a," } } }),
+            json!({ "properties": { "v": { "$ref": "#/definitions/M[a]" } }, "definitions": { "M[a]": { "minLength": 5 } } }),
             json!({ "patternProperties": { "^[\\w-.]$": { "const": "a-b.c" } } }),
             json!({ "properties": { "v": { "$ref": "#/definitions/Größe x" } }, "definitions": { "Größe x": { "minLength": 5 } } }),
             json!({ "$id": "urn:shop:order", "properties": { "v": { "$ref": "größe.json#/definitions/Maß" } } }),

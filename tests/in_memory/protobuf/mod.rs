@@ -284,6 +284,10 @@ fn map_entries_count_in_a_descriptor_and_only_where_a_text_spells_them_out() {
 
         let with_group = "message Bare { optional group Part = 2 {} message Inner {} }";
         assert_eq!(indexes_of::<Inner>(with_group).await, [4, 0, 0]);
+
+        let extension = "extend Bare { optional group Part = 100 {} }";
+        let extended = format!("{extension} message Bare {{ {extension} message Inner {{}} }}");
+        assert_eq!(indexes_of::<Inner>(&extended).await, [4, 0, 0]);
     });
 }
 
@@ -441,6 +445,11 @@ fn a_file_that_is_only_a_public_import_has_the_messages_of_that_import() {
 
         assert_eq!(outcomes[0], "Line { id: 7 }");
         assert_mentions(&outcomes[1], &["stopped: ", "only imports \"lost.proto\"", "use `.framed()`"]);
+
+        // a built-in file never has a reference
+        let id = insert(&registry, "orders-value", &forwarding("google/protobuf/wrappers.proto"));
+        let record = TestRecord::value(framed(id, &[2, 4, 8, 7]));
+        assert_eq!(decoded(Protobuf::<i64>::new().checked(&client), [record]).await, ["7"]);
     });
 }
 

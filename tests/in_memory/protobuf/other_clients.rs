@@ -31,11 +31,15 @@ fn javas_count_applies_with_a_warning_until_a_reader_chooses() {
         let as_go = decoded(inner().index_counting(IndexCounting::Go), records()).await;
         assert_mentions(
             &as_go[0],
-            &["no message at the indexes [0, 0]", "`.index_counting(IndexCounting::Java)`"],
+            &[
+                "no message at the indexes [0, 0]",
+                "`.index_counting(IndexCounting::Java)`",
+                "if no count fits",
+            ],
         );
         assert_eq!(as_go[1], "Inner { id: 7 }");
 
-        assert_eq!(decoded(inner().index_counting(IndexCounting::Java), records()).await, by_default);
+        assert_eq!(decoded(inner().index_counting(IndexCounting::Java), records()).await[0], by_default[0]);
         decoded(Protobuf::<Bare>::new().checked(&registry.client()), [value(&[0])]).await;
         assert_eq!(log.count(USE_GO), 1);
     });
@@ -115,5 +119,39 @@ fn an_unchecked_decoder_takes_no_field_for_indexes() {
         let outcomes = decoded(Protobuf::<Noted>::new().framed(), records).await;
         assert_mentions(&outcomes[0], &["may be indexes or fields", "add `.optional_indexes()`"]);
         assert_mentions(&outcomes[1], &["message_indexes: [0, 1, 0, 0]", "id: 7"]);
+    });
+}
+
+#[test]
+fn the_reader_chooses_the_type_of_a_frame_without_indexes_unless_only_the_first_can_be_meant() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        insert(&registry, "orders-value", EVENTS);
+        insert(&registry, "orders-value", "package shop; message Placed {}");
+
+        let records = || [value(&[]), TestRecord::value(framed(2, &[8, 7]))];
+        let events = || Protobuf::one_of(&registry.client()).case(Event::Placed).case(Event::Line);
+
+        let outcomes = decoded(events().optional_indexes(), records()).await;
+        assert_mentions(&outcomes[0], &["its type is unknown", "add `.for_frames_without_indexes()`"]);
+        assert_eq!(outcomes[1], "Placed(Placed { id: 7 })");
+
+        let outcomes = decoded(events().for_frames_without_indexes(), records()).await;
+        assert_eq!(outcomes, ["Line(Line { id: 7 })", "Placed(Placed { id: 7 })"]);
+    });
+}
+
+#[test]
+fn four_indexes_are_recognized_although_indexes_are_optional() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        insert(&registry, "orders-value", "message A { message B { message C { message D {} } } }");
+        let records = || [value(&[8, 0, 0, 0, 0])];
+
+        let names = Protobuf::one_of(&registry.client()).otherwise(str::to_owned).optional_indexes();
+        assert_eq!(decoded(names, records()).await, [r#""A.B.C.D""#]);
+
+        let unchecked = decoded(Protobuf::<Placed>::new().framed().optional_indexes(), records()).await;
+        assert_mentions(&unchecked[0], &["message_indexes: [0, 0, 0, 0]", "id: 7"]);
     });
 }

@@ -22,7 +22,6 @@ struct Outcome {
 /// Returns an outcome for each format.
 async fn outcomes(rule_set: &Value, choice: OnEncryption) -> Vec<Outcome> {
     let registry = MemoryRegistry::new();
-    let client = registry.client();
 
     let records = |schema_type: &str, schema: &str, indexes: &[u8], good: &[u8]| {
         let schema = json!({ "schemaType": schema_type, "schema": schema, "ruleSet": rule_set });
@@ -35,9 +34,10 @@ async fn outcomes(rule_set: &Value, choice: OnEncryption) -> Vec<Outcome> {
     let of_json = records("JSON", "{}", &[], b"7");
 
     vec![
-        outcome(Avro::<i64>::new(&client).on_encryption(choice), of_avro).await,
-        outcome(Protobuf::<i64>::new().checked(&client).on_encryption(choice), of_protobuf).await,
-        outcome(Json::<i64>::new().checked_without_title(&client).on_encryption(choice), of_json).await,
+        outcome(Avro::<i64>::new(&registry.client()).on_encryption(choice), of_avro).await,
+        outcome(Protobuf::<i64>::new().checked(&registry.client()).on_encryption(choice), of_protobuf).await,
+        outcome(Json::<i64>::new().checked_without_title(&registry.client()).on_encryption(choice), of_json)
+            .await,
     ]
 }
 

@@ -140,3 +140,32 @@ fn the_creation_of_an_encoder_outlasts_a_short_outage_but_not_a_refusal() {
         assert_eq!(encoder.await.unwrap().unwrap().schema_id(), 2);
     });
 }
+
+#[test]
+fn a_reader_needs_no_unused_reference_and_warns_of_two_versions_of_one() {
+    kafka_troupe::testkit::run(async {
+        let (log, _guard) = Log::begin();
+        let registry = MemoryRegistry::new();
+        registry.insert("r", &record_of("first"));
+        registry.insert("r", &record_of("last"));
+
+        let referring = |versions: &[(&str, u32)]| {
+            let references: Vec<_> = versions
+                .iter()
+                .map(|(name, version)| json!({ "name": name, "subject": "r", "version": version }))
+                .collect();
+            registry.insert("orders-value", &json!({ "schema": "\"R\"", "references": references }))
+        };
+        let (with_unused, with_conflict) =
+            (referring(&[("R", 1), ("Lost", 9)]), referring(&[("R", 1), ("R", 2)]));
+
+        let cut_off = super::framed(with_conflict, &[]);
+        let records = [framed(with_unused, 7), framed(with_conflict, 7), cut_off].map(TestRecord::value);
+        let outcomes = decoded(Avro::generic(&registry.client()), records).await;
+
+        let conflict = "as both \"r\" version 1 and \"r\" version 2";
+        assert_eq!(outcomes[..2], [3, 4].map(|id| format!(r#"Generic(schema id {id}, {{"first":7}})"#)));
+        assert_mentions(&outcomes[2], &[conflict]);
+        assert_eq!(log.count(conflict), 1);
+    });
+}

@@ -36,6 +36,7 @@ struct WriterSchema(Arc<Schema>);
 
 impl ParsedSchema for WriterSchema {
     const FORMAT: Option<Format> = Some(Format::Avro);
+    const TOLERATES_MISSING_REFERENCES: bool = true;
 
     fn needs_references(_text: &str) -> bool {
         true

@@ -159,7 +159,7 @@ impl<T> CheckedJson<T> {
     fn warn_of_fallback(&self, title: &str, topic: &str) {
         let title = excerpt(title, MAX_QUOTED_BYTES);
 
-        if self.writers.is_first_warning(title.to_string()) {
+        if self.writers.is_first_warning(topic, &format!("no case for {title}")) {
             tracing::warn!(
                 topic,
                 "no case has the title {title:?}, so `.otherwise` gets its records; if it is another title of a case, add \
@@ -193,7 +193,10 @@ impl<T> CheckedJson<T> {
                 return Box::new(NotReady::stop(self.writers.error(writer, &why).to_string()));
             }
             Title::Known(title) if title.is_empty() => {
-                format!("the schema has no title, but the decoder reads {expected}; {ANY_SCHEMA}")
+                format!(
+                    "the schema has no title, but the decoder reads {expected}; {ANY_SCHEMA}, or add `.also_named(\"\")` \
+                     after one case"
+                )
             }
             Title::Known(title) => {
                 let title = excerpt(title, MAX_QUOTED_BYTES);

@@ -5,18 +5,12 @@ use std::sync::Arc;
 use kafka_troupe_proto::input::excerpt;
 use kafka_troupe_proto::protobuf::{Catalog, File};
 
-use super::indexing::{Indexing, Settings};
+use super::indexing::{Audience, Indexing};
 use super::messages::{Messages, Named};
 use crate::data::record::Record;
 use crate::services::schema_registry::{
     Decoded, Flaw, Format, Located, MAX_QUOTED_BYTES, ParsedSchema, Prepared, Registry, Sources,
     WriterSchemas,
-};
-
-const SETTINGS: Settings = Settings {
-    java: "--property protobuf.index.counting=java",
-    go: "--property protobuf.index.counting=go",
-    optional: "--property protobuf.optional.indexes=true",
 };
 
 /// Prints keys or values as JSON, with the files of a registry. No import is read from the disk or from another server.
@@ -33,6 +27,7 @@ struct Files {
 
 impl ParsedSchema for Files {
     const FORMAT: Option<Format> = Some(Format::Protobuf);
+    const TOLERATES_MISSING_REFERENCES: bool = true;
 
     fn needs_references(_text: &str) -> bool {
         true
@@ -42,8 +37,12 @@ impl ParsedSchema for Files {
         let messages = Messages::of(&sources)?;
         let root = File::parse(&sources.root.text)?;
 
-        // An import that cannot be parsed only fails the records that use its types.
-        let imports = sources.references.iter().rev().filter_map(|import| File::parse(&import.text).ok());
+        // An import that is missing or invalid only fails the records that use its types.
+        let imports = sources.references.iter().rev().filter_map(|import| {
+            let mut file = File::parse(&import.text).ok()?;
+            file.descriptor.name = Some(import.name.clone());
+            Some(file)
+        });
         Ok(Self { messages, types: Catalog::new([root].into_iter().chain(imports)) })
     }
 }
@@ -70,18 +69,27 @@ impl MessagePrinter {
 
     fn read(&self, writer: &Prepared<Arc<Files>>, located: &Located<'_>, topic: &str) -> Decoded<String> {
         let Files { messages, types } = &*writer.schema;
-        let with_advice =
-            |why: String| why + &messages.advice(located, self.indexing, &SETTINGS).unwrap_or_default();
+        let with_advice = |why: String| why + &messages.advice(located, self.indexing, Audience::Console);
 
         let named = messages.named_by(located, self.indexing);
-        let Named { full_name, payload, .. } =
+        let Named { indexes, full_name, payload } =
             named.map_err(|why| self.writers.error(writer, &with_advice(why)))?;
 
-        if self.indexing.counting.is_none() && messages.is_counted_differently(&full_name) {
-            let name = excerpt(&full_name, MAX_QUOTED_BYTES);
-            if self.writers.is_first_warning(name.to_string()) {
-                SETTINGS.warn_of_counting(topic, &name);
-            }
+        let name = excerpt(&full_name, MAX_QUOTED_BYTES);
+        if self.indexing.counting.is_none()
+            && let Some(rival) = messages.rival_counting(&full_name)
+            && self.writers.is_first_warning(topic, &format!("the count of {name}"))
+        {
+            Audience::Console.warn_of_counting(rival, topic, &name);
+        }
+
+        let is_assumed = indexes.is_empty() && messages.has_several();
+        if is_assumed && self.writers.is_first_warning(topic, &format!("no indexes for {name}")) {
+            tracing::warn!(
+                topic,
+                "a record has no indexes, so it is printed as {name}, the first message of its file; for another type, \
+                 decode with protobuf:FILE#MESSAGE"
+            );
         }
 
         types.json(&full_name, payload).map_err(|why| self.writers.payload_error(writer, &with_advice(why)))

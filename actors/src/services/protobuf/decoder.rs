@@ -9,10 +9,9 @@ use std::sync::Arc;
 use kafka_troupe_proto::input::excerpt;
 use prost::{DecodeError, Name};
 
-use super::indexing::{IndexCounting, Indexing, Settings};
+use super::indexing::{Audience, IndexCounting, Indexing};
 use super::messages::{Messages, Named, without_leading_dot};
 use crate::data::record::Record;
-use crate::data::record::decoder::indexes::may_lack_indexes;
 use crate::data::record::decoder::{Decoder, Protobuf};
 use crate::services::schema_registry::{
     Decoded, Located, MAX_QUOTED_BYTES, Nullable, OnEncryption, Part, Prepared, Registry, WriterSchemas,
@@ -33,6 +32,8 @@ pub struct CheckedProtobuf<T> {
     cases: Vec<Case<T>>,
     fallback: Option<Fallback<T>>,
     indexing: Indexing,
+    /// The position in `cases` of the type that frames without indexes have, if the application has chosen one.
+    case_without_indexes: Option<usize>,
 }
 
 /// A message type that the application reads.
@@ -84,7 +85,13 @@ impl Protobuf<()> {
     /// each, as in `Protobuf::one_of(&registry).case(Event::Placed).case(Event::Refunded)`.
     pub fn one_of<T>(registry: &Registry) -> CheckedProtobuf<T> {
         let writers = WriterSchemas::new(registry);
-        CheckedProtobuf { writers, cases: Vec::new(), fallback: None, indexing: Indexing::default() }
+        CheckedProtobuf {
+            writers,
+            cases: Vec::new(),
+            fallback: None,
+            indexing: Indexing::default(),
+            case_without_indexes: None,
+        }
     }
 }
 
@@ -137,19 +144,37 @@ impl<T> CheckedProtobuf<T> {
     }
 
     /// Chooses how the producers number nested messages. Without a choice, Java's count applies, and the decoder warns if
-    /// Go's differs for one of its cases.
+    /// another differs for one of its cases.
     pub fn index_counting(mut self, counting: IndexCounting) -> Self {
         self.indexing.counting = Some(counting);
         self.writers.forget();
         self
     }
 
-    /// Also accepts a message that follows its schema id directly, without indexes, as kafkajs writes it. Its type is then
-    /// the first message of the file. A frame with up to three indexes is still recognized.
+    /// Also accepts a message that follows its schema id directly, without indexes. kafkajs writes the first message of a
+    /// file in this way, unless it is given a `messageName`. Frames with indexes are still recognized.
+    ///
+    /// Such a record is undecodable if its file also defines a case that is not its first message, because it may be of that
+    /// type. [`for_frames_without_indexes`](Self::for_frames_without_indexes) then chooses.
     pub fn optional_indexes(mut self) -> Self {
         self.indexing.is_optional = true;
-        self.writers.forget();
         self
+    }
+
+    /// Like [`optional_indexes`](Self::optional_indexes), and reads such frames as the case that was added last, whenever
+    /// their file defines it.
+    ///
+    /// # Panics
+    /// If the decoder has no case yet.
+    pub fn for_frames_without_indexes(mut self) -> Self {
+        let position = self.cases.len().checked_sub(1);
+        assert!(
+            position.is_some(),
+            "`.for_frames_without_indexes()` must follow the `.case(..)` that it chooses"
+        );
+
+        self.case_without_indexes = position;
+        self.optional_indexes()
     }
 
     /// Decodes the key instead of the value. A pair of decoders gives the handler both.
@@ -180,7 +205,7 @@ impl<T> CheckedProtobuf<T> {
     }
 
     fn prepare(&self, messages: Arc<Messages>, topic: &str) -> Writer {
-        let Indexing { counting, is_optional } = self.indexing;
+        let counting = self.indexing.counting;
 
         let mut known = Vec::new();
         for (position, case) in self.cases.iter().enumerate() {
@@ -190,15 +215,14 @@ impl<T> CheckedProtobuf<T> {
                     continue;
                 };
 
-                let is_doubtful = counting.is_none() && messages.is_counted_differently(name);
-                if is_doubtful && self.writers.is_first_warning(name.clone()) {
-                    Settings::OF_LIBRARY.warn_of_counting(topic, name);
+                if counting.is_none()
+                    && let Some(rival) = messages.rival_counting(name)
+                    && self.writers.is_first_warning(topic, &format!("the count of {name}"))
+                {
+                    Audience::Program.warn_of_counting(rival, topic, name);
                 }
 
-                let may_be_field = is_optional && may_lack_indexes(None, &encoded_indexes);
-                if !may_be_field {
-                    known.push(KnownCase { encoded_indexes, position });
-                }
+                known.push(KnownCase { encoded_indexes, position });
             }
         }
         Writer { messages, known, unknown: RefCell::default() }
@@ -223,11 +247,16 @@ impl<T> CheckedProtobuf<T> {
             match writer.schema.messages.named_by(located, self.indexing) {
                 Ok(named) => named,
                 Err(why) => {
-                    let advice = self.advice(writer, located).unwrap_or_default();
+                    let advice = self.advice(writer, located);
                     return Err(self.writers.error(writer, &format!("{why}{advice}")));
                 }
             };
 
+        if indexes.is_empty()
+            && let Some(case) = self.case_without_indexes(writer, &full_name)?
+        {
+            return self.decode_case(case, payload, writer, located);
+        }
         if let Some(case) = self.cases.iter().find(|case| case.names.contains(&full_name)) {
             return self.decode_case(case, payload, writer, located);
         }
@@ -240,6 +269,34 @@ impl<T> CheckedProtobuf<T> {
         Ok(fallback(&full_name))
     }
 
+    /// Returns the case that the application has chosen for frames without indexes, or `None` if the file's first message
+    /// applies.
+    fn case_without_indexes(
+        &self,
+        writer: &Prepared<Writer>,
+        first_message: &str,
+    ) -> Decoded<Option<&Case<T>>> {
+        let defined = || writer.schema.known.iter().map(|known| known.position);
+
+        if let Some(chosen) = self.case_without_indexes
+            && defined().any(|position| position == chosen)
+        {
+            return Ok(Some(&self.cases[chosen]));
+        }
+
+        let is_first = |position: usize| self.cases[position].names.iter().any(|name| name == first_message);
+        if defined().all(is_first) {
+            return Ok(None);
+        }
+
+        let why = format!(
+            "it has no indexes, so its type is unknown; {}; add `.for_frames_without_indexes()` after the case of the type \
+             that the producer writes",
+            writer.schema.messages.listed()
+        );
+        Err(self.writers.error(writer, &why))
+    }
+
     #[inline]
     fn decode_case(
         &self,
@@ -249,7 +306,7 @@ impl<T> CheckedProtobuf<T> {
         located: &Located<'_>,
     ) -> Decoded<T> {
         (case.decode)(payload, &|why| {
-            let advice = self.advice(writer, located).unwrap_or_default();
+            let advice = self.advice(writer, located);
             self.writers.payload_error(writer, &format!("{why}{advice}"))
         })
     }
@@ -258,7 +315,7 @@ impl<T> CheckedProtobuf<T> {
     fn warn_of_fallback(&self, full_name: &str, topic: &str) {
         let name = excerpt(full_name, MAX_QUOTED_BYTES);
 
-        if self.writers.is_first_warning(name.to_string()) {
+        if self.writers.is_first_warning(topic, &format!("no case for {name}")) {
             tracing::warn!(
                 topic,
                 "no case has the message {name}, so `.otherwise` gets its records; if it is another name of a case, add \
@@ -286,12 +343,12 @@ impl<T> CheckedProtobuf<T> {
             why += &format!("; if only its name or its package has changed, add `.also_named({name:?})`");
         }
 
-        why += &self.advice(writer, located).unwrap_or_default();
+        why += &self.advice(writer, located);
         self.writers.error(writer, &why)
     }
 
-    fn advice(&self, writer: &Prepared<Writer>, located: &Located<'_>) -> Option<String> {
-        writer.schema.messages.advice(located, self.indexing, &Settings::OF_LIBRARY)
+    fn advice(&self, writer: &Prepared<Writer>, located: &Located<'_>) -> String {
+        writer.schema.messages.advice(located, self.indexing, Audience::Program)
     }
 
     /// Lists the names of the cases.

@@ -105,7 +105,7 @@ impl<M: Name + 'static> ProtobufSubject<M> {
         let mut prefix = prefix(id).to_vec();
         if writes_indexes {
             let name = file.find(&names).map_err(RegistryError::Schema)?;
-            prefix.extend(file.encoded_indexes(name, counting));
+            prefix.extend(file.encoded_indexes(name, counting).map_err(RegistryError::Schema)?);
         }
         Ok(ProtobufEncoder { id, prefix: prefix.into(), message: PhantomData })
     }
@@ -117,7 +117,7 @@ struct EncoderFile(Messages);
 impl EncoderFile {
     /// Returns the first of these names that the file defines.
     fn find<'n>(&self, names: &'n [String]) -> Result<&'n str, String> {
-        let defined = names.iter().find(|name| self.0.encoded_indexes(name, IndexCounting::Java).is_some());
+        let defined = names.iter().find(|name| self.0.defines(name));
 
         defined.map(String::as_str).ok_or_else(|| {
             format!(
@@ -129,8 +129,8 @@ impl EncoderFile {
         })
     }
 
-    fn encoded_indexes(&self, name: &str, counting: Option<IndexCounting>) -> Vec<u8> {
-        if counting.is_none() && self.0.is_counted_differently(name) {
+    fn encoded_indexes(&self, name: &str, counting: Option<IndexCounting>) -> Result<Vec<u8>, String> {
+        if counting.is_none() && self.0.rival_counting(name) == Some(IndexCounting::Go) {
             tracing::warn!(
                 "Confluent's Java and Go clients count the nested message {name} differently, so a reader in Go will take it \
                  for another type; use `.index_counting(IndexCounting::Go)` if the readers use Go, and otherwise \
@@ -139,7 +139,7 @@ impl EncoderFile {
         }
 
         let encoded = self.0.encoded_indexes(name, counting.unwrap_or_default());
-        encoded.expect("each way to count has all messages that the file spells out")
+        encoded.ok_or_else(|| format!("{name} is the entry of a map, and has no indexes in this count"))
     }
 }
 

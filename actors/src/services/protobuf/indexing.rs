@@ -14,13 +14,20 @@ pub enum IndexCounting {
     Java,
     /// The hidden messages count too, in the order of the registry's text, where maps usually come first.
     Go,
+    /// No entry of a map counts, even if the registry's text spells it out. Java writes such indexes with
+    /// `normalize.schemas=true`, and Karapace and Apicurio then keep the entries in the text.
+    NormalizingJava,
 }
 
 impl IndexCounting {
-    pub(super) fn other(self) -> Self {
+    pub(super) const ALL: [Self; 3] = [Self::Java, Self::Go, Self::NormalizingJava];
+
+    /// Who counts in this way.
+    pub(super) fn client(self) -> &'static str {
         match self {
-            Self::Java => Self::Go,
-            Self::Go => Self::Java,
+            Self::Java => "Confluent's Java client",
+            Self::Go => "Confluent's Go client",
+            Self::NormalizingJava => "Confluent's Java client with normalize.schemas=true",
         }
     }
 }
@@ -28,34 +35,61 @@ impl IndexCounting {
 /// What a reader has been told of its producers' indexes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Indexing {
-    /// Without a choice, Java's count applies, with a warning where Go's differs.
+    /// Without a choice, Java's count applies, with a warning where another differs.
     pub counting: Option<IndexCounting>,
-    /// Whether a frame may have no indexes, and then holds the file's first message.
+    /// Whether a frame may have no indexes.
     pub is_optional: bool,
 }
 
-/// How a reader's settings are spelled, for its advice.
-pub(super) struct Settings {
-    pub(super) java: &'static str,
-    pub(super) go: &'static str,
-    pub(super) optional: &'static str,
+/// Who gets an advice, and so how its settings are spelled.
+#[derive(Clone, Copy)]
+pub(super) enum Audience {
+    Program,
+    #[cfg(feature = "protobuf-json")]
+    Console,
 }
 
-impl Settings {
-    pub(super) const OF_LIBRARY: Self = Self {
-        java: "`.index_counting(IndexCounting::Java)`",
-        go: "`.index_counting(IndexCounting::Go)`",
-        optional: "`.optional_indexes()`",
-    };
+impl Audience {
+    pub(super) fn counting(self, counting: IndexCounting) -> String {
+        match self {
+            Self::Program => format!("`.index_counting(IndexCounting::{counting:?})`"),
+            #[cfg(feature = "protobuf-json")]
+            Self::Console => {
+                let value = match counting {
+                    IndexCounting::Java => "java",
+                    IndexCounting::Go => "go",
+                    IndexCounting::NormalizingJava => "normalizing-java",
+                };
+                format!("--property protobuf.index.counting={value}")
+            }
+        }
+    }
 
-    /// Warns a reader that a producer in Go may give a message other indexes.
-    pub(super) fn warn_of_counting(&self, topic: &str, full_name: &str) {
-        let Self { java, go, .. } = self;
+    pub(super) fn optional_indexes(self) -> &'static str {
+        match self {
+            Self::Program => "`.optional_indexes()`",
+            #[cfg(feature = "protobuf-json")]
+            Self::Console => "--property protobuf.optional.indexes=true",
+        }
+    }
+
+    /// Warns a reader that a producer may count a message in the `rival` way, and not in Java's.
+    pub(super) fn warn_of_counting(self, rival: IndexCounting, topic: &str, full_name: &str) {
+        let [java, go, normalizing] = IndexCounting::ALL.map(|counting| self.counting(counting));
+
+        let advice = if rival == IndexCounting::Go {
+            format!(
+                "use {go} if the producer uses Go and its own .proto file declares the maps first, or {java} if it uses Java; \
+                 the manual's page on Protobuf has the other cases"
+            )
+        } else {
+            format!("use {normalizing} for such a producer, {go} for one in Go, and otherwise {java}")
+        };
+
         tracing::warn!(
             topic,
-            "Confluent's Java and Go clients count the nested message {full_name} differently, so one type may be read as \
-             another; use {go} if the producer uses Go and its .proto file declares the map before the nested messages, and \
-             otherwise {java}"
+            "{} gives the nested message {full_name} other indexes, so one type may be read as another; {advice}",
+            rival.client()
         );
     }
 }

@@ -12,11 +12,11 @@
 use std::collections::BTreeSet;
 
 use kafka_troupe_proto::input::excerpt;
-use kafka_troupe_proto::protobuf::File;
+use kafka_troupe_proto::protobuf::{File, is_map_entry};
 use prost_types::field_descriptor_proto::Type;
-use prost_types::{DescriptorProto, FieldDescriptorProto, MessageOptions};
+use prost_types::{DescriptorProto, FieldDescriptorProto};
 
-use super::indexing::{IndexCounting, Indexing, Settings};
+use super::indexing::{Audience, IndexCounting, Indexing};
 use crate::data::record::decoder::indexes::{may_lack_indexes, take_message_indexes};
 use crate::services::schema_registry::{Flaw, Format, Located, MAX_QUOTED_BYTES, ParsedSchema, Sources};
 
@@ -32,13 +32,23 @@ pub(super) struct Messages {
 
 struct Message {
     name: String,
-    /// Whether it belongs to a map or a group of a text, which does not spell it out as a message.
-    is_hidden: bool,
+    kind: Kind,
     nested: Vec<Message>,
+}
+
+/// What decides who counts a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Ordinary,
+    /// The entry of a map, which a text defines with `option map_entry = true`.
+    SpelledOutEntry,
+    /// The message of a map or a group of a text, which does not spell it out.
+    Hidden,
 }
 
 /// The message that a record names, with its data.
 pub(super) struct Named<'r> {
+    /// It is empty if the frame has none, and the message is then only assumed to be the file's first.
     pub(super) indexes: Vec<u32>,
     pub(super) full_name: String,
     pub(super) payload: &'r [u8],
@@ -68,18 +78,17 @@ impl Messages {
         // Each reference is used once, so a cycle of imports ends.
         let mut unused: Vec<_> = sources.references.iter().collect();
         while let Some(path) = file.forwards_to() {
-            let Some(position) = unused.iter().position(|source| source.name == path) else {
-                let path = excerpt(path, MAX_QUOTED_BYTES);
-                return Err(Flaw::Unusable(format!(
-                    "the file only imports {path:?}, but has no reference to it"
-                )));
+            file = match unused.iter().position(|source| source.name == path) {
+                Some(position) => File::parse(&unused.swap_remove(position).text)?,
+                None => File::built_in_outline(path).ok_or_else(|| {
+                    let path = excerpt(path, MAX_QUOTED_BYTES);
+                    Flaw::Unusable(format!("the file only imports {path:?}, but has no reference to it"))
+                })?,
             };
-            file = File::parse(&unused.swap_remove(position).text)?;
         }
 
         let File { descriptor, is_text, .. } = file;
-        let top_level =
-            descriptor.message_type.iter().map(|message| Message::new(message, is_text)).collect();
+        let top_level = Message::all(&descriptor.message_type, descriptor.extension.iter(), is_text);
         Ok(Self { package: descriptor.package().to_owned(), top_level })
     }
 
@@ -101,9 +110,19 @@ impl Messages {
         Some(encoded)
     }
 
-    /// Whether Java and Go give a message different indexes.
-    pub(super) fn is_counted_differently(&self, full_name: &str) -> bool {
-        self.indexes(full_name, IndexCounting::Java) != self.indexes(full_name, IndexCounting::Go)
+    pub(super) fn defines(&self, full_name: &str) -> bool {
+        self.indexes(full_name, IndexCounting::Java).is_some()
+    }
+
+    #[cfg(feature = "protobuf-json")]
+    pub(super) fn has_several(&self) -> bool {
+        self.top_level.len() > 1
+    }
+
+    /// Returns a way to count that gives a message other indexes than Java's, if there is one.
+    pub(super) fn rival_counting(&self, full_name: &str) -> Option<IndexCounting> {
+        let of_java = self.indexes(full_name, IndexCounting::Java);
+        IndexCounting::ALL.into_iter().find(|counting| self.indexes(full_name, *counting) != of_java)
     }
 
     fn indexes(&self, full_name: &str, counting: IndexCounting) -> Option<Vec<usize>> {
@@ -115,7 +134,7 @@ impl Messages {
         let mut indexes = Vec::new();
         let mut candidates = &self.top_level;
         for name in within_package.split('.') {
-            let is_wanted = |message: &Message| message.name == name && !message.is_hidden;
+            let is_wanted = |message: &Message| message.name == name && message.kind != Kind::Hidden;
             let (index, message) =
                 counted(candidates, counting).enumerate().find(|(_, message)| is_wanted(message))?;
 
@@ -131,49 +150,76 @@ impl Messages {
         located: &Located<'r>,
         indexing: Indexing,
     ) -> Result<Named<'r>, String> {
+        let named = self.named_by_indexes(located, indexing.counting.unwrap_or_default());
+
+        // Fields that look like four or more indexes hardly ever lead to a message.
+        if named.is_err()
+            && indexing.is_optional
+            && may_lack_indexes(located.header_rest, located.payload)
+            && let Some(full_name) = self.full_name(&[0], IndexCounting::Java)
+        {
+            return Ok(Named { indexes: Vec::new(), full_name, payload: located.payload });
+        }
+
+        named.map_err(|indexes| {
+            let Some(indexes) = indexes else { return "its message indexes are invalid".to_owned() };
+
+            let indexes = format!("{indexes:?}");
+            let indexes = excerpt(&indexes, MAX_QUOTED_BYTES);
+            format!("the schema has no message at the indexes {indexes}; {}", self.listed())
+        })
+    }
+
+    /// The error has the indexes, unless they are invalid.
+    fn named_by_indexes<'r>(
+        &self,
+        located: &Located<'r>,
+        counting: IndexCounting,
+    ) -> Result<Named<'r>, Option<Vec<u32>>> {
         let mut payload = located.payload;
         let mut header_rest = located.header_rest;
 
-        let indexes = if indexing.is_optional && may_lack_indexes(header_rest, payload) {
-            vec![0]
-        } else {
-            let after_id = header_rest.as_mut().unwrap_or(&mut payload);
-            take_message_indexes(after_id).ok_or("its message indexes are invalid")?
-        };
+        let after_id = header_rest.as_mut().unwrap_or(&mut payload);
+        let indexes = take_message_indexes(after_id).ok_or(None)?;
 
-        let Some(full_name) = self.full_name(&indexes, indexing.counting.unwrap_or_default()) else {
-            let indexes = format!("{indexes:?}");
-            let indexes = excerpt(&indexes, MAX_QUOTED_BYTES);
-            return Err(format!("the schema has no message at the indexes {indexes}; {}", self.listed()));
-        };
-        Ok(Named { indexes, full_name, payload })
+        match self.full_name(&indexes, counting) {
+            Some(full_name) => Ok(Named { indexes, full_name, payload }),
+            None => Err(Some(indexes)),
+        }
     }
 
-    /// Names the setting under which a record would be read differently, if there is one. The text begins with `; `.
+    /// Names the settings under which a record would be read differently. The text is empty, or begins with `; `.
     #[cold]
-    pub(super) fn advice(
-        &self,
-        located: &Located<'_>,
-        indexing: Indexing,
-        settings: &Settings,
-    ) -> Option<String> {
+    pub(super) fn advice(&self, located: &Located<'_>, indexing: Indexing, audience: Audience) -> String {
         let name_under = |indexing| self.named_by(located, indexing).ok().map(|named| named.full_name);
 
-        let other = indexing.counting.unwrap_or_default().other();
-        if let Some(other_name) = name_under(Indexing { counting: Some(other), ..indexing })
-            && name_under(indexing).as_ref() != Some(&other_name)
-        {
-            let name = excerpt(&other_name, MAX_QUOTED_BYTES);
-            let setting = if other == IndexCounting::Go { settings.go } else { settings.java };
-            return Some(format!(
-                "; if Confluent's {other:?} client has written it, it is {name}, so use {setting}"
-            ));
+        let own_name = name_under(indexing);
+
+        let mut advice = String::new();
+        let mut advised_names = Vec::new();
+        for counting in IndexCounting::ALL {
+            let other_name = name_under(Indexing { counting: Some(counting), ..indexing });
+            if other_name == own_name || advised_names.contains(&other_name) {
+                continue;
+            }
+
+            if let Some(name) = &other_name {
+                let (name, setting) = (excerpt(name, MAX_QUOTED_BYTES), audience.counting(counting));
+                advice +=
+                    &format!("; if {} has written it, it is {name}, so use {setting}", counting.client());
+            }
+            advised_names.push(other_name);
         }
 
-        let may_lack = !indexing.is_optional && may_lack_indexes(located.header_rest, located.payload);
-        may_lack.then(|| {
-            format!("; if the producer writes no indexes, as kafkajs does, add {}", settings.optional)
-        })
+        if !advice.is_empty() && indexing.counting.is_some() {
+            advice +=
+                "; if no count fits all records, the producer must move these messages to the top level";
+        }
+        if !indexing.is_optional && may_lack_indexes(located.header_rest, located.payload) {
+            advice += "; if the producer writes no indexes, as kafkajs does, add ";
+            advice += audience.optional_indexes();
+        }
+        advice
     }
 
     fn full_name(&self, indexes: &[u32], counting: IndexCounting) -> Option<String> {
@@ -182,8 +228,9 @@ impl Messages {
 
         let mut candidates = &self.top_level;
         for index in indexes {
-            let message =
-                counted(candidates, counting).nth(*index as usize).filter(|message| !message.is_hidden)?;
+            let message = counted(candidates, counting)
+                .nth(*index as usize)
+                .filter(|message| message.kind != Kind::Hidden)?;
             if !full_name.is_empty() {
                 full_name.push('.');
             }
@@ -211,26 +258,41 @@ impl Messages {
 
 /// Returns those of a message's nested messages, or of a file's messages, that have an index.
 fn counted(messages: &[Message], counting: IndexCounting) -> impl Iterator<Item = &Message> {
-    messages.iter().filter(move |message| counting == IndexCounting::Go || !message.is_hidden)
+    messages.iter().filter(move |message| match message.kind {
+        Kind::Ordinary => true,
+        Kind::SpelledOutEntry => counting != IndexCounting::NormalizingJava,
+        Kind::Hidden => counting == IndexCounting::Go,
+    })
 }
 
 impl Message {
-    /// A descriptor has a nested message for each map and each group, and all clients that register a descriptor count
-    /// them. So only a text has hidden ones.
-    fn new(descriptor: &DescriptorProto, is_text: bool) -> Self {
-        let groups = descriptor.field.iter().filter(|field| field.r#type == Some(Type::Group.into()));
+    /// Converts the messages of one scope, beside which these fields are declared.
+    ///
+    /// A descriptor has a message for each map and each group, and all clients that register a descriptor count them. So
+    /// only a text has hidden ones.
+    fn all<'d>(
+        messages: &[DescriptorProto],
+        fields: impl Iterator<Item = &'d FieldDescriptorProto>,
+        is_text: bool,
+    ) -> Vec<Self> {
+        let groups = fields.filter(|field| field.r#type == Some(Type::Group.into()));
         let groups: BTreeSet<&str> = groups.map(FieldDescriptorProto::type_name).collect();
 
-        // The parser sets `map_entry` only on the entries that it has added.
-        let is_implied = |nested: &DescriptorProto| {
-            let is_map_entry = nested.options.as_ref().is_some_and(MessageOptions::map_entry);
-            is_map_entry || groups.contains(nested.name())
-        };
+        let convert = |message: &DescriptorProto| {
+            let kind = match &message.options {
+                _ if !is_text => Kind::Ordinary,
+                _ if groups.contains(message.name()) => Kind::Hidden,
+                // The parser sets `map_entry` only on the entries that it has added.
+                Some(options) if options.map_entry() => Kind::Hidden,
+                Some(options) if is_map_entry(options) => Kind::SpelledOutEntry,
+                _ => Kind::Ordinary,
+            };
 
-        let nested = descriptor.nested_type.iter();
-        let nested = nested
-            .map(|nested| Self { is_hidden: is_text && is_implied(nested), ..Self::new(nested, is_text) });
-        Self { name: descriptor.name().to_owned(), is_hidden: false, nested: nested.collect() }
+            let nested =
+                Self::all(&message.nested_type, message.field.iter().chain(&message.extension), is_text);
+            Self { name: message.name().to_owned(), kind, nested }
+        };
+        messages.iter().map(convert).collect()
     }
 }
 

@@ -65,6 +65,9 @@ pub(crate) trait ParsedSchema: Sized + Send + Sync + 'static {
     /// The format that the schema must have, or `None` if any will do.
     const FORMAT: Option<Format>;
 
+    /// Whether [`parse`](Self::parse) can do without a reference that the registry no longer has.
+    const TOLERATES_MISSING_REFERENCES: bool = false;
+
     /// Whether [`parse`](Self::parse) reads the schemas that this text refers to. They are only fetched if it does.
     fn needs_references(_text: &str) -> bool {
         false

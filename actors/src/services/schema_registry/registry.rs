@@ -1,7 +1,7 @@
 //! The cache of a registry's schemas, and the lookups that fill it.
 
 use std::any::{Any, TypeId};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, Weak};
@@ -45,6 +45,8 @@ pub(super) struct Shared {
     pub(super) capacity: usize,
     cache: Mutex<Cache>,
     permits: Semaphore,
+    /// What its decoders have warned of.
+    pub(super) warnings: Mutex<BTreeSet<String>>,
     /// The thread's runtime, and the sender whose drop ends it. Without a thread, lookups use the caller's runtime.
     thread: Option<(Handle, oneshot::Sender<()>)>,
 }
@@ -78,7 +80,15 @@ enum Entry {
 /// What a decoder gets of a schema.
 pub(super) struct Fetched<S: ?Sized> {
     pub(super) parsed: Arc<S>,
+    pub(super) caveats: Caveats,
+}
+
+/// Why the records of a schema may not be what that schema says.
+#[derive(Clone)]
+pub(super) struct Caveats {
     pub(super) encryption: Option<EncryptionRule>,
+    /// Describes a name for which its references have two versions.
+    pub(super) conflict: Option<String>,
 }
 
 /// Which failures of a lookup make its records undecodable. The others stop their partitions.
@@ -158,7 +168,7 @@ impl Registry {
         thread: Option<(Handle, oneshot::Sender<()>)>,
     ) -> Self {
         let (cache, permits) = (Mutex::default(), Semaphore::new(CONCURRENT_LOOKUPS));
-        Self(Arc::new(Shared { client, capacity, cache, permits, thread }))
+        Self(Arc::new(Shared { client, capacity, cache, permits, warnings: Mutex::default(), thread }))
     }
 
     pub(super) fn spawn<T: Send + 'static>(
@@ -175,9 +185,9 @@ impl Registry {
 
         let mut cache = lock(&self.0.cache);
         match cache.entries.get_mut(&key) {
-            Some(Entry::Parsed(Fetched { parsed, encryption })) => {
+            Some(Entry::Parsed(Fetched { parsed, caveats })) => {
                 let parsed = Arc::clone(parsed).downcast().expect("the key names the type of its entry");
-                return Ok(Fetched { parsed, encryption: encryption.clone() });
+                return Ok(Fetched { parsed, caveats: caveats.clone() });
             }
             Some(Entry::Foreign(why)) => return Err(why.as_str().into()),
             Some(Entry::Failed { state, why, expires }) if blame.covers(*state) => {
@@ -284,8 +294,11 @@ impl Shared {
             return Ok(Entry::Foreign(why));
         }
 
-        let parsed: S = sources::load(&self.client, &schema).await?;
-        Ok(Entry::Parsed(Fetched { parsed: Arc::new(parsed), encryption: EncryptionRule::of(&schema) }))
+        let mut sources = sources::needed_by::<S>(&self.client, &schema).await?;
+        let caveats = Caveats { encryption: EncryptionRule::of(&schema), conflict: sources.conflict.take() };
+
+        let parsed: S = sources::parse(sources)?;
+        Ok(Entry::Parsed(Fetched { parsed: Arc::new(parsed), caveats }))
     }
 
     fn cannot_fetch(&self, id: SchemaId, why: impl fmt::Display) -> String {

@@ -1,6 +1,6 @@
 //! Fetches the schemas that a schema refers to. Every request goes to the registry, whatever a reference is called.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use kafka_troupe_proto::input::excerpt;
 use serde_json::Value;
@@ -25,6 +25,10 @@ pub(crate) struct Sources {
         expect(dead_code, reason = "a title needs none")
     )]
     pub(crate) references: Vec<Source>,
+    /// Describes the first name for which the references have two versions.
+    pub(super) conflict: Option<String>,
+    /// Describes the first reference that was left out, because the registry no longer has it.
+    missing: Option<String>,
 }
 
 /// The text of one schema.
@@ -42,20 +46,43 @@ pub(crate) struct Source {
     pub(crate) refers_to: Vec<String>,
 }
 
-/// Parses a schema in the registry's JSON form. Fetches its references if `S` needs them.
-pub(super) async fn load<S: ParsedSchema>(client: &RegistryClient, schema: &Value) -> Result<S, Problem> {
-    let has_references = references_of(schema).next().is_some();
-    let with_references =
-        has_references && S::needs_references(schema["schema"].as_str().unwrap_or_default());
-
-    let sources = fetch(client, schema, S::FORMAT, with_references).await?;
-    parse(sources)
+/// Which references of a schema are fetched.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum References {
+    Unneeded,
+    IfPresent,
+    Required,
 }
 
-pub(super) fn parse<S: ParsedSchema>(sources: Sources) -> Result<S, Problem> {
+/// Parses a schema in the registry's JSON form. Fetches its references if `S` needs them.
+pub(super) async fn load<S: ParsedSchema>(client: &RegistryClient, schema: &Value) -> Result<S, Problem> {
+    parse(needed_by::<S>(client, schema).await?)
+}
+
+/// Collects the texts that `S` needs of a schema in the registry's JSON form.
+pub(super) async fn needed_by<S: ParsedSchema>(
+    client: &RegistryClient,
+    schema: &Value,
+) -> Result<Sources, Problem> {
+    let has_references = references_of(schema).next().is_some();
+    let references = if !has_references || !S::needs_references(schema["schema"].as_str().unwrap_or_default())
+    {
+        References::Unneeded
+    } else if S::TOLERATES_MISSING_REFERENCES {
+        References::IfPresent
+    } else {
+        References::Required
+    };
+
+    fetch(client, schema, S::FORMAT, references).await
+}
+
+pub(super) fn parse<S: ParsedSchema>(mut sources: Sources) -> Result<S, Problem> {
     let format = sources.format;
+    let missing = sources.missing.take();
+
     S::parse(sources).map_err(|flaw| match flaw {
-        Flaw::Invalid(why) => invalid(format, &why),
+        Flaw::Invalid(why) => missing.map_or_else(|| invalid(format, &why), Problem::Refused),
         #[cfg(any(feature = "json-schema", feature = "protobuf"))]
         Flaw::Unusable(why) => Problem::Refused(why),
     })
@@ -70,18 +97,27 @@ pub(super) async fn fetch(
     client: &RegistryClient,
     schema: &Value,
     wanted: Option<Format>,
-    with_references: bool,
+    references: References,
 ) -> Result<Sources, Problem> {
     let format = format_of(schema, wanted)?;
 
-    let mut walk =
-        Walk { client, format, chain: Vec::new(), names: BTreeSet::new(), finished: Vec::new(), bytes: 0 };
+    let mut walk = Walk {
+        client,
+        format,
+        references,
+        chain: Vec::new(),
+        links: BTreeMap::new(),
+        conflict: None,
+        missing: None,
+        finished: Vec::new(),
+        bytes: 0,
+    };
     let root = walk.source("", schema)?;
-    if with_references {
+    if references != References::Unneeded {
         walk.visit_references(schema).await?;
     }
 
-    Ok(Sources { format, root, references: walk.finished })
+    Ok(Sources { format, root, references: walk.finished, conflict: walk.conflict, missing: walk.missing })
 }
 
 fn format_of(schema: &Value, wanted: Option<Format>) -> Result<Format, Problem> {
@@ -93,10 +129,13 @@ fn format_of(schema: &Value, wanted: Option<Format>) -> Result<Format, Problem> 
 struct Walk<'c> {
     client: &'c RegistryClient,
     format: Format,
+    references: References,
     /// The references from the root to the current schema.
     chain: Vec<String>,
-    /// The names that have been fetched. As in Confluent's clients, the first version of a name is used everywhere.
-    names: BTreeSet<String>,
+    /// The subject and the version of each name so far. As in Confluent's Java client, the first one is used everywhere.
+    links: BTreeMap<String, String>,
+    conflict: Option<String>,
+    missing: Option<String>,
     /// The finished schemas, each after its references.
     finished: Vec<Source>,
     /// The length of all texts so far.
@@ -118,6 +157,23 @@ impl Walk<'_> {
             text: text.to_owned(),
             refers_to: names.map(str::to_owned).collect(),
         })
+    }
+
+    /// Returns whether the name of a reference is new, and notes a conflict if it has had another version.
+    fn add_name(&mut self, name: &str, link: &str) -> bool {
+        let Some(first) = self.links.get(name) else {
+            self.links.insert(name.to_owned(), link.to_owned());
+            return true;
+        };
+
+        if first != link && self.conflict.is_none() {
+            let [name, first, link] = [name, first, link].map(|text| excerpt(text, MAX_QUOTED_BYTES));
+            self.conflict = Some(format!(
+                "the schema's references give {name} as both {first} and {link}; Troupe uses the first, as Java does, but \
+                 Python writes Avro with the last; register a version whose references agree"
+            ));
+        }
+        false
     }
 
     async fn visit_references(&mut self, schema: &Value) -> Result<(), Problem> {
@@ -144,11 +200,10 @@ impl Walk<'_> {
             }
 
             let name = reference["name"].as_str().unwrap_or(&link).to_owned();
-            let is_new = self.names.insert(name.clone());
-            if !is_new {
+            if !self.add_name(&name, &link) {
                 continue;
             }
-            if self.chain.len() >= MAX_DEPTH || self.names.len() > MAX_REFERENCES {
+            if self.chain.len() >= MAX_DEPTH || self.links.len() > MAX_REFERENCES {
                 return refused(format!(
                     "the schema has over {MAX_REFERENCES} references, or a chain of over {MAX_DEPTH}"
                 ));
@@ -156,12 +211,19 @@ impl Walk<'_> {
 
             // a version that was deleted softly is still needed for the records that use it
             let path = format!("/subjects/{}/versions/{version}?deleted=true", escaped(&subject));
+            let described = format!("its reference to {}", excerpt(&link, 2 * MAX_QUOTED_BYTES));
             let referred = match self.client.request_patiently(&path, None).await {
                 Err(Problem::NotFound(why)) => {
-                    return refused(format!(
-                        "its reference to {} is missing: {why}",
-                        excerpt(&link, 2 * MAX_QUOTED_BYTES)
-                    ));
+                    let why = format!("{described} is missing: {why}");
+                    if self.references == References::Required {
+                        return refused(why);
+                    }
+
+                    self.missing.get_or_insert(why);
+                    continue;
+                }
+                Err(Problem::Declined(why, status)) => {
+                    return Err(Problem::Declined(format!("{described}: {why}"), status));
                 }
                 other => other?,
             };

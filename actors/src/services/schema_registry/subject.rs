@@ -4,6 +4,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::encryption::EncryptionRule;
+use super::sources::References;
 use super::{Format, ParsedSchema, Registry, RegistryError, sources};
 use crate::clients::schema_registry::{Problem, context_of, escaped, outlasting_restart};
 
@@ -226,7 +227,8 @@ impl Subject {
 
         let mut given = self.body(S::ENCODES, &compact);
         given["subject"] = subject.into();
-        let sources = sources::fetch(&self.registry.0.client, &given, S::FORMAT, true).await?;
+        let sources =
+            sources::fetch(&self.registry.0.client, &given, S::FORMAT, References::Required).await?;
 
         Ok(Given { compact, schema: sources::parse(sources)? })
     }

@@ -1,23 +1,23 @@
 //! Gives a decoder the schema with which each record was written.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use thread_local::ThreadLocal;
 
 use super::encryption::EncryptionRule;
 use super::query::{Query, original_topic};
-use super::registry::{Blame, Fetched};
+use super::registry::{Blame, Caveats, Fetched};
 use super::{Decoded, Located, OnEncryption, ParsedSchema, Part, Registry};
 use crate::base::sync::lock;
 use crate::data::record::Record;
 use crate::data::record::decoder::NotReady;
 use crate::data::record::decoder::schema_id::SchemaId;
 
-/// The most distinct warnings of one decoder.
+/// The most distinct warnings of one client's decoders.
 const MAX_WARNINGS: usize = 1000;
 
 /// The schemas that one decoder has met. `R` is what the decoder has prepared for reading the records of one schema.
@@ -28,15 +28,13 @@ pub(crate) struct WriterSchemas<R: Send> {
     on_encryption: OnEncryption,
     /// Each stream has its own copy, which it reads without a lock.
     seen: ThreadLocal<RefCell<Seen<Prepared<R>>>>,
-    /// What the decoder has warned of, in any stream.
-    warnings: Mutex<BTreeSet<String>>,
 }
 
 /// A writer's schema, ready for its records.
 pub(crate) struct Prepared<R> {
     pub(crate) schema: R,
     id: SchemaId,
-    encryption: Option<EncryptionRule>,
+    caveats: Caveats,
 }
 
 /// The schemas of one stream.
@@ -64,7 +62,6 @@ impl<R: Send> WriterSchemas<R> {
             blame: Blame::Nothing,
             on_encryption: OnEncryption::default(),
             seen: ThreadLocal::new(),
-            warnings: Mutex::default(),
         }
     }
 
@@ -110,8 +107,8 @@ impl<R: Send> WriterSchemas<R> {
             return read(prepared);
         }
 
-        let Fetched { parsed, encryption } = self.fetch(located, topic)?;
-        let prepared = Prepared { schema: prepare(parsed), id: located.id, encryption };
+        let Fetched { parsed, caveats } = self.fetch(located, topic)?;
+        let prepared = Prepared { schema: prepare(parsed), id: located.id, caveats };
 
         let result = read(&prepared);
         self.remember(located.id, topic, prepared);
@@ -124,8 +121,14 @@ impl<R: Send> WriterSchemas<R> {
         let query = Query::new(located.id, topic, self.part, is_in_prefix);
 
         let fetched = self.registry.schema(query, self.blame)?;
-        if let Some(rule) = &fetched.encryption {
+        if let Some(rule) = &fetched.caveats.encryption {
             self.admit(rule, located.id, topic)?;
+        }
+
+        if let Some(conflict) = &fetched.caveats.conflict
+            && self.is_first_warning(topic, conflict)
+        {
+            tracing::warn!(topic, id = %located.id, "records may be misread, because {conflict}");
         }
         Ok(fetched)
     }
@@ -141,7 +144,7 @@ impl<R: Send> WriterSchemas<R> {
             )));
         }
 
-        if self.is_first_warning(format!("{rule} in {topic}")) {
+        if self.is_first_warning(topic, &rule.to_string()) {
             tracing::warn!(
                 topic,
                 %id,
@@ -152,10 +155,10 @@ impl<R: Send> WriterSchemas<R> {
         Ok(())
     }
 
-    /// Returns `true` the first time that any stream calls it with this subject of a warning.
-    pub(crate) fn is_first_warning(&self, subject: String) -> bool {
-        let mut warnings = lock(&self.warnings);
-        warnings.len() < MAX_WARNINGS && warnings.insert(subject)
+    /// Returns `true` the first time that any stream of the client has this cause for a warning in this topic.
+    pub(crate) fn is_first_warning(&self, topic: &str, cause: &str) -> bool {
+        let mut warnings = lock(&self.registry.0.warnings);
+        warnings.len() < MAX_WARNINGS && warnings.insert(format!("{topic} {} {cause}", self.part))
     }
 
     #[cold]
@@ -186,8 +189,11 @@ impl<R: Send> WriterSchemas<R> {
         writer: &Prepared<R>,
         why: &dyn Display,
     ) -> Box<dyn Error + Send + Sync> {
-        let error = self.error(writer, why);
-        let Some(rule) = &writer.encryption else { return error };
+        let error = match &writer.caveats.conflict {
+            Some(conflict) => self.error(writer, &format_args!("{why}; {conflict}")),
+            None => self.error(writer, why),
+        };
+        let Some(rule) = &writer.caveats.encryption else { return error };
 
         let why = format!("{error}; the schema has {rule}, and Troupe does not decrypt");
         if self.on_encryption == OnEncryption::ApplyFailurePolicy {
@@ -195,8 +201,8 @@ impl<R: Send> WriterSchemas<R> {
         }
 
         Box::new(NotReady::stop(format!(
-            "{why}; read the topic through a gateway that decrypts, or give such records to the failure policy with \
-             `.on_encryption(OnEncryption::ApplyFailurePolicy)`"
+            "{why}; read the topic through a gateway that decrypts; if you do, give such records to the failure policy \
+             with `.on_encryption(OnEncryption::ApplyFailurePolicy)`"
         )))
     }
 }

@@ -1,5 +1,6 @@
-//! The types that registries know without a reference.
+//! The definitions of the types that registries know without a reference.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use prost_reflect::DescriptorPool;
@@ -7,13 +8,26 @@ use prost_reflect::DescriptorPool;
 use super::Catalog;
 use crate::protobuf::File;
 
-/// The types of `google/protobuf`, `google/type` and `confluent/type`.
-pub(super) static BUILT_IN: LazyLock<Catalog> = LazyLock::new(|| {
+/// A text with all types of a folder.
+const FOLDERS: [(&str, &str); 2] = [
+    ("google/type/", include_str!("google_type.proto")),
+    ("confluent/type/", include_str!("confluent_type.proto")),
+];
+
+/// All built-in types. An `Any` can hold one that no file imports.
+pub(super) static BUILT_IN: LazyLock<Catalog> = LazyLock::new(|| Catalog::new(files(|_| true)));
+
+/// Returns the built-in files among these imports.
+pub(super) fn imported(imports: &BTreeSet<String>) -> Vec<File> {
+    files(|file_or_folder| imports.iter().any(|import| import.starts_with(file_or_folder)))
+}
+
+fn files(is_wanted: impl Fn(&str) -> bool) -> Vec<File> {
     let pool = DescriptorPool::global();
-    let of_protobuf = pool.file_descriptor_protos().cloned().map(File::from);
+    let of_protobuf = pool.file_descriptor_protos().filter(|file| is_wanted(file.name()));
 
-    let texts = [include_str!("google_type.proto"), include_str!("confluent_type.proto")];
-    let others = texts.map(|text| File::parse(text).expect("the built-in files are valid"));
+    let folders = FOLDERS.iter().filter(|(folder, _)| is_wanted(folder));
+    let others = folders.map(|(_, text)| File::parse(text).expect("the built-in files are valid"));
 
-    Catalog::new(of_protobuf.chain(others))
-});
+    of_protobuf.cloned().map(File::from).chain(others).collect()
+}

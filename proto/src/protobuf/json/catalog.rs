@@ -1,14 +1,15 @@
 //! The types of several files, in a tree of their names.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use prost_types::field_descriptor_proto::{Label, Type};
-use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, MessageOptions};
+use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto};
 
-use super::built_in::BUILT_IN;
+use super::built_in::{self, BUILT_IN};
+use super::imports::Imports;
 use crate::protobuf::File;
-use crate::protobuf::text::camel_case;
+use crate::protobuf::text::{camel_case, is_map_entry};
 
 /// The position of the scope that contains all packages.
 const ROOT: usize = 0;
@@ -19,6 +20,7 @@ const MAX_SEARCHED: usize = 128;
 #[derive(Debug)]
 pub struct Catalog {
     scopes: Vec<Scope>,
+    imports: Imports,
 }
 
 /// A package, a message or an enum.
@@ -29,6 +31,8 @@ struct Scope {
     children: HashMap<String, usize>,
     /// It is `None` for a package.
     definition: Option<Definition>,
+    /// The position of the file that has its definition.
+    file: usize,
 }
 
 #[derive(Debug)]
@@ -52,6 +56,8 @@ pub(super) struct Field {
     name: String,
     /// The scope in which it is declared.
     scope: usize,
+    /// The position of the file in which it is declared.
+    file: usize,
     pub(super) declared_type: DeclaredType,
     pub(super) is_repeated: bool,
     pub(super) is_extension: bool,
@@ -76,6 +82,8 @@ pub(super) struct Found<'c> {
 
 /// What the definitions of one file have in common.
 struct Origin {
+    /// The file's position.
+    file: usize,
     is_proto3: bool,
     skipped: Option<Arc<str>>,
 }
@@ -90,11 +98,19 @@ struct Extension {
 impl Catalog {
     /// Collects the types of these files. If several define a name, the first one applies.
     pub fn new(files: impl IntoIterator<Item = File>) -> Self {
-        let mut catalog = Self { scopes: vec![Scope::default()] };
+        let mut files: Vec<File> = files.into_iter().collect();
+
+        // The files may extend built-in types, or name them relative to the package `google`.
+        let paths: BTreeSet<String> =
+            files.iter().flat_map(|file| &file.descriptor.dependency).cloned().collect();
+        files.extend(built_in::imported(&paths));
+
+        let descriptors: Vec<_> = files.iter().map(|file| &file.descriptor).collect();
+        let mut catalog = Self { scopes: vec![Scope::default()], imports: Imports::new(&descriptors) };
 
         let mut extensions = Vec::new();
-        for file in files {
-            catalog.add_file(file, &mut extensions);
+        for (position, file) in files.into_iter().enumerate() {
+            catalog.add_file(position, file, &mut extensions);
         }
 
         for extension in extensions {
@@ -117,19 +133,22 @@ impl Catalog {
 
     /// Finds a type by its full name.
     pub(super) fn find(&self, full_name: &str) -> Option<Found<'_>> {
-        self.resolve(ROOT, full_name)
+        let full_name = full_name.trim_start_matches('.');
+        self.descend(ROOT, full_name).or_else(|| BUILT_IN.descend(ROOT, full_name))
     }
 
-    fn resolve(&self, scope: usize, name: &str) -> Option<Found<'_>> {
-        self.resolve_own(scope, name).or_else(|| BUILT_IN.resolve_own(ROOT, name))
-    }
-
-    /// Looks for a name in `scope`, and then in the scopes around it. A name that starts with a dot is a full name.
-    fn resolve_own(&self, scope: usize, name: &str) -> Option<Found<'_>> {
+    /// Looks for a name in the scope of a field, and then in the scopes around it. A name that starts with a dot is a full
+    /// name. A type that the field's file has not imported is the last resort.
+    fn resolve(&self, field: &Field, name: &str) -> Option<Found<'_>> {
         if let Some(full_name) = name.strip_prefix('.') {
             return self.descend(ROOT, full_name);
         }
-        self.ancestry(scope).take(MAX_SEARCHED).find_map(|enclosing| self.descend(enclosing, name))
+
+        let searched = || self.ancestry(field.scope).take(MAX_SEARCHED);
+        let candidates = || searched().filter_map(|enclosing| self.descend(enclosing, name));
+
+        let is_imported = |found: &Found<'_>| self.imports.can_see(field.file, self.scopes[found.scope].file);
+        candidates().find(is_imported).or_else(|| candidates().next())
     }
 
     fn descend(&self, mut scope: usize, name: &str) -> Option<Found<'_>> {
@@ -154,18 +173,22 @@ impl Catalog {
         parts.join(".")
     }
 
-    fn add_file(&mut self, file: File, extensions: &mut Vec<Extension>) {
+    fn add_file(&mut self, position: usize, file: File, extensions: &mut Vec<Extension>) {
         let File { descriptor, skipped, .. } = file;
-        let origin = Origin { is_proto3: descriptor.syntax() == "proto3", skipped: skipped.map(Arc::from) };
+        let origin = Origin {
+            file: position,
+            is_proto3: descriptor.syntax() == "proto3",
+            skipped: skipped.map(Arc::from),
+        };
         let package = self.add_scope(ROOT, descriptor.package());
 
         for message in &descriptor.message_type {
             self.add_message(package, message, &origin, extensions);
         }
         for enumeration in &descriptor.enum_type {
-            self.add_enum(package, enumeration);
+            self.add_enum(package, enumeration, &origin);
         }
-        extensions.extend(descriptor.extension.iter().map(|field| Extension::new(package, field)));
+        extensions.extend(descriptor.extension.iter().map(|field| Extension::new(package, field, &origin)));
     }
 
     fn add_message(
@@ -176,31 +199,37 @@ impl Catalog {
         extensions: &mut Vec<Extension>,
     ) {
         let scope = self.add_scope(parent, message.name());
-        self.scopes[scope]
-            .definition
-            .get_or_insert_with(|| Definition::Message(Message::new(scope, message, origin)));
+        self.define(scope, Definition::Message(Message::new(scope, message, origin)), origin);
 
         for nested in &message.nested_type {
             self.add_message(scope, nested, origin, extensions);
         }
         for enumeration in &message.enum_type {
-            self.add_enum(scope, enumeration);
+            self.add_enum(scope, enumeration, origin);
         }
-        extensions.extend(message.extension.iter().map(|field| Extension::new(scope, field)));
+        extensions.extend(message.extension.iter().map(|field| Extension::new(scope, field, origin)));
     }
 
-    fn add_enum(&mut self, parent: usize, enumeration: &EnumDescriptorProto) {
+    fn add_enum(&mut self, parent: usize, enumeration: &EnumDescriptorProto, origin: &Origin) {
         let mut names = BTreeMap::new();
         for value in &enumeration.value {
             names.entry(value.number()).or_insert_with(|| value.name().to_owned());
         }
 
         let scope = self.add_scope(parent, enumeration.name());
-        self.scopes[scope].definition.get_or_insert(Definition::Enum(names));
+        self.define(scope, Definition::Enum(names), origin);
+    }
+
+    fn define(&mut self, scope: usize, definition: Definition, origin: &Origin) {
+        let scope = &mut self.scopes[scope];
+        if scope.definition.is_none() {
+            scope.definition = Some(definition);
+            scope.file = origin.file;
+        }
     }
 
     fn add_extension(&mut self, Extension { extendee, number, field }: Extension) {
-        let Some(Found { scope, .. }) = self.resolve_own(field.scope, &extendee) else { return };
+        let Some(Found { scope, .. }) = self.resolve(&field, &extendee) else { return };
 
         if let Some(Definition::Message(message)) = &mut self.scopes[scope].definition {
             message.fields.entry(number).or_insert(field);
@@ -225,7 +254,7 @@ impl Catalog {
 impl<'c> Found<'c> {
     /// Finds the type that a field of this message names.
     pub(super) fn type_of(self, field: &Field, type_name: &str) -> Option<Found<'c>> {
-        self.catalog.resolve(field.scope, type_name)
+        self.catalog.resolve(field, type_name).or_else(|| BUILT_IN.find(type_name))
     }
 
     /// The key in JSON of a field of this message.
@@ -254,7 +283,7 @@ impl Message {
 
         let mut fields = BTreeMap::new();
         for declared in &descriptor.field {
-            let mut field = Field::new(scope, declared);
+            let mut field = Field::new(scope, declared, origin);
             field.has_presence = !origin.is_proto3 || declared.proto3_optional() || field.oneof.is_some();
 
             // `order_id` and `orderId` would have the same key, so both keep their names
@@ -271,7 +300,7 @@ impl Message {
 }
 
 impl Field {
-    fn new(scope: usize, descriptor: &FieldDescriptorProto) -> Self {
+    fn new(scope: usize, descriptor: &FieldDescriptorProto, origin: &Origin) -> Self {
         let declared_type = match descriptor.type_name() {
             "" => DeclaredType::Scalar(descriptor.r#type()),
             name => DeclaredType::Named(name.to_owned()),
@@ -280,6 +309,7 @@ impl Field {
         Self {
             name: descriptor.name().to_owned(),
             scope,
+            file: origin.file,
             declared_type,
             is_repeated: descriptor.label() == Label::Repeated,
             is_extension: false,
@@ -290,23 +320,15 @@ impl Field {
 }
 
 impl Extension {
-    fn new(scope: usize, descriptor: &FieldDescriptorProto) -> Self {
+    fn new(scope: usize, descriptor: &FieldDescriptorProto, origin: &Origin) -> Self {
         Self {
             extendee: descriptor.extendee().to_owned(),
             number: descriptor.number().cast_unsigned(),
-            field: Field { is_extension: true, oneof: None, ..Field::new(scope, descriptor) },
+            field: Field { is_extension: true, oneof: None, ..Field::new(scope, descriptor, origin) },
         }
     }
 }
 
 fn json_name(field: &FieldDescriptorProto) -> String {
     field.json_name.clone().unwrap_or_else(|| camel_case(field.name()))
-}
-
-fn is_map_entry(options: &MessageOptions) -> bool {
-    let is_spelled_out = options.uninterpreted_option.iter().any(|option| {
-        matches!(&option.name[..], [name] if name.name_part == "map_entry")
-            && option.identifier_value() == "true"
-    });
-    options.map_entry() || is_spelled_out
 }

@@ -5,6 +5,7 @@
 
 mod built_in;
 mod catalog;
+mod imports;
 mod printer;
 mod scalar;
 mod wire;

@@ -18,7 +18,7 @@ const MAX_JSON_BYTES: usize = 512 << 20;
 /// The most bytes of a name that an error quotes.
 const MAX_QUOTED_BYTES: usize = 200;
 
-/// The types of `google.protobuf` that have their own form in JSON, and cannot contain an `Any`. prost-reflect prints them.
+/// The types of `google.protobuf` that have their own form in JSON, and cannot contain an `Any`.
 const SPECIAL_TYPES: [&str; 16] = [
     "BoolValue",
     "BytesValue",
@@ -106,6 +106,9 @@ impl<'c> Printer<'c> {
 
         match message_type.special_name() {
             Some("Any") => self.any(message_type, parts)?,
+            // prost-reflect would print NaN and the infinities as null, which means that the field is not set
+            Some("DoubleValue") => self.wrapped(Type::Double, message_type, parts)?,
+            Some("FloatValue") => self.wrapped(Type::Float, message_type, parts)?,
             Some(name) => self.json += &special_json(name, parts)?,
             None => {
                 self.json.push('{');
@@ -116,6 +119,11 @@ impl<'c> Printer<'c> {
 
         self.levels -= 1;
         Ok(())
+    }
+
+    fn wrapped(&mut self, scalar: Type, wrapper: MessageType<'c>, parts: &[&[u8]]) -> Printed {
+        let occurrences = wrapper.values(parts)?.remove(&1).unwrap_or_default();
+        self.value(FieldType::Scalar(scalar), &occurrences)
     }
 
     fn any(&mut self, any_type: MessageType<'c>, parts: &[&[u8]]) -> Printed {
@@ -384,7 +392,7 @@ fn fields_of(value: Wire<'_>) -> Result<&[u8], String> {
     }
 }
 
-/// Prints one of the [`SPECIAL_TYPES`].
+/// Lets prost-reflect print one of the [`SPECIAL_TYPES`].
 fn special_json(name: &str, parts: &[&[u8]]) -> Result<String, String> {
     let descriptor = DescriptorPool::global().get_message_by_name(&format!("google.protobuf.{name}"));
     let descriptor = descriptor.expect("the global pool has the types of google.protobuf");

@@ -20,6 +20,9 @@ pub(super) struct Occurrence<'m> {
     pub(super) value: Wire<'m>,
 }
 
+/// The deepest nesting of groups. A group has no length, so each level is scanned once for each group around it.
+const MAX_GROUP_LEVELS: usize = 100;
+
 const CUT_OFF: &str = "a value is cut off";
 
 impl<'m> Occurrence<'m> {
@@ -73,6 +76,9 @@ fn take_group<'m>(group_number: u32, rest: &mut &'m [u8]) -> Result<&'m [u8], St
         let (number, wire_type) = decode_key(rest).map_err(|_| "a group has no end")?;
 
         match wire_type {
+            WireType::StartGroup if inner_groups + 1 == MAX_GROUP_LEVELS => {
+                return Err(format!("its groups are nested past the limit of {MAX_GROUP_LEVELS} levels"));
+            }
             WireType::StartGroup => inner_groups += 1,
             WireType::EndGroup if inner_groups > 0 => inner_groups -= 1,
             WireType::EndGroup if number == group_number => return Ok(fields),

@@ -103,11 +103,16 @@ fn write(schema: &Value, id: i64, rng: &mut Rng) -> Written<Order> {
     Written { value, expected }
 }
 
-/// Registries drop white space, or keep it and the comments. Normalization writes the full name of a record.
+/// Registries drop white space, or keep the text with its comments and any JSON. Normalization writes full names.
 fn printed(schema: &Value, rng: &mut Rng) -> String {
-    match rng.u8(..3) {
+    match rng.u8(..4) {
         0 => schema.to_string(),
         1 => format!("// an order\r\n{schema:#}"),
+        2 => {
+            let deep = "[".repeat(200) + &"]".repeat(200);
+            let value = choose(rng, &[r#""\ud83d""#, "1e400", &deep]);
+            schema.to_string().replacen('{', &format!("{{\"doc\":{value},"), 2)
+        }
         _ => {
             let mut normalized = schema.clone();
             let namespace = normalized.as_object_mut().unwrap().remove("namespace").unwrap();
@@ -136,4 +141,70 @@ fn each_record_is_read_or_an_error_names_a_setting_that_works() {
         read_following_advice(Reader { registry: registry.client(), has_schema: false }, &records).await
     });
     assert_eq!(needed, ["reader_schema"].into());
+}
+
+/// avro.md, "Changes that mislead"
+#[test]
+fn a_new_unit_of_time_needs_a_type_of_time_and_new_bytes_a_generic_value() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        let record = |schema: Value, data: &[u8]| {
+            let id = registry.insert("orders-value", &json!({ "schema": schema.to_string() }));
+            TestRecord::value(framed(id, data)).into_record("orders", 0)
+        };
+        let in_millis = record(json!({ "type": "long", "logicalType": "timestamp-millis" }), &[2]);
+        let in_micros = record(json!({ "type": "long", "logicalType": "timestamp-micros" }), &[0xd0, 0x0f]);
+        let with_bytes = record(json!({ "type": "array", "items": "bytes" }), &[2, 2, 0xff, 0]);
+        let client = registry.client();
+
+        let as_integer = Avro::<i64>::new(&client);
+        assert_eq!(
+            [decode(&as_integer, &in_millis).await, decode(&as_integer, &in_micros).await],
+            [Ok(1), Ok(1000)]
+        );
+
+        let as_time = Avro::<std::time::SystemTime>::new(&client);
+        assert_eq!(decode(&as_time, &in_millis).await.unwrap(), decode(&as_time, &in_micros).await.unwrap());
+
+        let error = decode(&Avro::<Value>::new(&client), &with_bytes).await.unwrap_err();
+        assert_mentions(&error, &["`Avro::generic`"]);
+        assert_eq!(decode(&Avro::generic(&client), &with_bytes).await.unwrap().to_string(), r#"["/w=="]"#);
+
+        // PostgreSQL's largest scale is past the limit of a plain number
+        let decimal =
+            json!({ "type": "bytes", "logicalType": "decimal", "precision": 131_072, "scale": 16_383 });
+        let tiny = record(json!({ "type": "array", "items": decimal }), &[2, 2, 15, 0]);
+        assert_eq!(decode(&Avro::generic(&client), &tiny).await.unwrap().to_string(), r#"["1.5e-16382"]"#);
+    });
+}
+
+#[test]
+fn the_attributes_that_the_errors_name_work_without_a_readers_schema() {
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Lenient {
+        #[serde(default)]
+        note: String,
+        #[serde(alias = "voucher")]
+        coupon: Option<i64>,
+        state: LenientState,
+    }
+
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    enum LenientState {
+        Open,
+        #[serde(other)]
+        Other,
+    }
+
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        let state = json!({ "type": "enum", "name": "State", "symbols": ["Open", "Held"] });
+        let fields = json!([{ "name": "voucher", "type": "long" }, { "name": "state", "type": state }]);
+        let schema = json!({ "type": "record", "name": "Order", "fields": fields });
+        registry.insert("orders-value", &json!({ "schema": schema.to_string() }));
+
+        let record = TestRecord::value(framed(1, &[14, 2])).into_record("orders", 0);
+        let expected = Lenient { note: String::new(), coupon: Some(7), state: LenientState::Other };
+        assert_eq!(decode(&Avro::new(&registry.client()), &record).await, Ok(expected));
+    });
 }

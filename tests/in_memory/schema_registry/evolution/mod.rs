@@ -73,7 +73,10 @@ where
     for Written { value, expected } in records {
         let outcome = decode(decoder, &TestRecord::value(value.clone()).into_record("orders", 0)).await;
 
-        if let Some(warning) = log.warnings().pop() {
+        // The tool always says which type it has assumed for a frame without indexes.
+        if let Some(warning) =
+            log.warnings().into_iter().find(|warning| !warning.contains("so it is printed as"))
+        {
             return Some(warning);
         }
         match outcome {

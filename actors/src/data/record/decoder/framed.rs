@@ -30,7 +30,7 @@ impl<D> Framed<D> {
 
 impl<M> Framed<Protobuf<M>> {
     /// Also accepts a message that follows its schema id directly, without the indexes of its type. kafkajs writes such
-    /// frames. A frame with up to three indexes is still recognized.
+    /// frames. Frames with indexes are still recognized.
     pub fn optional_indexes(mut self) -> Self {
         self.has_optional_indexes = true;
         self
@@ -97,8 +97,10 @@ impl<M: prost::Message + Default> Framed<Protobuf<M>> {
         let without_indexes = M::decode(unframed.payload);
 
         if self.has_optional_indexes {
-            let value = without_indexes.map_err(|error| format!("{id}: {error}"))?;
-            return Ok(WithSchema::new(id, Vec::new(), value));
+            return match without_indexes {
+                Ok(value) => Ok(WithSchema::new(id, Vec::new(), value)),
+                Err(error) => unframed.decode_after_indexes().map_err(|_| format!("{id}: {error}").into()),
+            };
         }
 
         let with_indexes = unframed.decode_after_indexes::<M>();

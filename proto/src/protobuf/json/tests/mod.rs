@@ -142,3 +142,68 @@ fn bytes_that_do_not_fit_are_refused() {
         assert!(error.ends_with(expected), "{error}");
     }
 }
+
+#[test]
+fn an_imported_built_in_type_can_be_extended_and_named_relatively() {
+    let text = r#"package google.cloud; import "google/protobuf/descriptor.proto"; import "google/type/date.proto";
+        extend protobuf.FieldOptions { optional int32 mine = 1000; }
+        message A { optional protobuf.FieldOptions options = 1; optional type.Date day = 2; }"#;
+    assert_eq!(
+        catalog(&[text]).json("google.cloud.A", b"\x0a\x03\xc0\x3e\x07\x12\x02\x10\x03").unwrap(),
+        r#"{"options":{"[google.cloud.mine]":7},"day":{"month":3}}"#
+    );
+}
+
+#[test]
+fn the_outline_of_each_built_in_file_has_its_messages() {
+    let names_in = |file: &prost_types::FileDescriptorProto| -> Vec<String> {
+        file.message_type.iter().map(|message| format!("{}.{}", file.package(), message.name())).collect()
+    };
+
+    for (path, _) in crate::protobuf::built_in::OUTLINES {
+        let names = names_in(&File::built_in_outline(path).unwrap().descriptor);
+        assert!(names.iter().all(|name| catalog(&[]).has_message(name)), "{path}");
+
+        if path.starts_with("google/protobuf/") {
+            let whole = prost_reflect::DescriptorPool::global().get_file_by_name(path).unwrap();
+            assert_eq!(names, names_in(whole.file_descriptor_proto()));
+        }
+    }
+}
+
+#[test]
+fn a_type_that_a_file_has_not_imported_hides_no_other() {
+    let print = |import: &str| {
+        let files = [
+            ("a", r#"package shop; import "top"; import "middle"; message A { Money total = 1; }"#),
+            ("top", "message Money { int32 cents = 1; }"),
+            ("middle", import),
+            ("deep", "package shop; message Money { int32 euros = 1; }"),
+        ];
+        let named = files.map(|(name, text)| {
+            let mut file = File::parse(text).unwrap();
+            file.descriptor.name = Some(name.to_owned());
+            file
+        });
+        Catalog::new(named).json("shop.A", b"\x0a\x02\x08\x05").unwrap()
+    };
+
+    assert_eq!(print(r#"import "deep";"#), r#"{"total":{"cents":5}}"#);
+    assert_eq!(print(r#"import public "deep";"#), r#"{"total":{"euros":5}}"#);
+}
+
+#[test]
+fn a_wrapped_number_that_json_lacks_is_a_string() {
+    let text = "message A { repeated google.protobuf.DoubleValue all = 1; }";
+    let encoded = [f64::INFINITY, 0.0, 0.1]
+        .map(|number| [&[0x0a][..], &number.encode_length_delimited_to_vec()].concat());
+    assert_eq!(json(text, &encoded.concat()).unwrap(), r#"{"all":["Infinity",0.0,0.1]}"#);
+}
+
+#[test]
+fn groups_have_a_limit_of_their_own() {
+    let nested =
+        |levels| json("message A { A next = 1; }", &[vec![0x0b; levels], vec![0x0c; levels]].concat());
+    nested(100).unwrap();
+    assert!(nested(101).unwrap_err().ends_with("its groups are nested past the limit of 100 levels"));
+}

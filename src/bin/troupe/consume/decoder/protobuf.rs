@@ -51,7 +51,7 @@ impl Protobuf {
 
         let Some(after_id) = protobuf_without_indexes(bytes) else { return json_of(protobuf_payload(bytes)) };
         if self.has_optional_indexes {
-            return json_of(after_id);
+            return json_of(after_id).or_else(|why| json_of(protobuf_payload(bytes)).map_err(|_| why));
         }
 
         match (json_of(protobuf_payload(bytes)), json_of(after_id)) {

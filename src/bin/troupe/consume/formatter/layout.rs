@@ -120,7 +120,8 @@ fn index_counting(key: &str, value: &str) -> Result<IndexCounting, String> {
     match value.trim().to_ascii_lowercase().as_str() {
         "java" => Ok(IndexCounting::Java),
         "go" => Ok(IndexCounting::Go),
-        _ => Err(format!("{key}: must be java or go, not `{value}`")),
+        "normalizing-java" => Ok(IndexCounting::NormalizingJava),
+        _ => Err(format!("{key}: must be java, go or normalizing-java, not `{value}`")),
     }
 }
 

@@ -49,6 +49,7 @@ impl<const TYPE: usize> From<Generated<TYPE>> for Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Producer {
     Java,
+    NormalizingJava,
     Go,
     KafkaJs,
 }
@@ -56,8 +57,11 @@ enum Producer {
 impl Producer {
     /// Returns the bytes between the schema id and the message, and that message.
     fn indexes<'f>(self, file: &'f File, form: Form, type_name: &str) -> (Vec<u8>, &'f Message) {
-        let counts_maps =
-            self == Self::Go || matches!(form, Form::Descriptor | Form::ConfluentFromDescriptor);
+        let counts_maps = match self {
+            Self::Go => true,
+            Self::NormalizingJava => false,
+            Self::Java | Self::KafkaJs => matches!(form, Form::Descriptor | Form::ConfluentFromDescriptor),
+        };
 
         let mut indexes = Vec::new();
         let mut parent: Option<&Message> = None;
@@ -85,14 +89,17 @@ impl Producer {
             return Some("optional_indexes");
         }
 
-        let names_go = advice.contains("IndexCounting::Go") || advice.contains("protobuf.index.counting=go");
-        let names_java =
-            advice.contains("IndexCounting::Java") || advice.contains("protobuf.index.counting=java");
-        let (counting, name) = match self {
-            Self::Go if names_go => (IndexCounting::Go, "Go"),
-            Self::Java | Self::KafkaJs if names_java => (IndexCounting::Java, "Java"),
-            _ => return None,
+        let (counting, name, value) = match self {
+            Self::Java | Self::KafkaJs => (IndexCounting::Java, "Java", "java"),
+            Self::NormalizingJava => (IndexCounting::NormalizingJava, "NormalizingJava", "normalizing-java"),
+            Self::Go => (IndexCounting::Go, "Go", "go"),
         };
+        if !advice.contains(&format!("IndexCounting::{name}"))
+            && !advice.contains(&format!("counting={value}"))
+        {
+            return None;
+        }
+
         indexing.counting = Some(counting);
         Some(name)
     }
@@ -104,6 +111,8 @@ struct Service {
     producer: Producer,
     indexing: Indexing,
     other_names: Vec<String>,
+    /// Whether the reader has said that frames without indexes are of the first type.
+    has_chosen_type: bool,
 }
 
 impl Settings for Service {
@@ -120,6 +129,9 @@ impl Settings for Service {
             for name in self.other_names.iter().filter(|name| name.ends_with(type_name)) {
                 events = events.also_named(name);
             }
+            if self.has_chosen_type && position == 0 {
+                events = events.for_frames_without_indexes();
+            }
         }
 
         if let Some(counting) = self.indexing.counting {
@@ -129,6 +141,11 @@ impl Settings for Service {
     }
 
     fn follow(&mut self, advice: &str) -> Option<&'static str> {
+        if advice.contains("`.for_frames_without_indexes()`") {
+            self.has_chosen_type = true;
+            return Some("for_frames_without_indexes");
+        }
+
         self.producer.follow(advice, &mut self.indexing).or_else(|| {
             self.other_names.push(advised_name(advice)?);
             Some("also_named")
@@ -187,10 +204,12 @@ fn encode(message: &Message, id: i64, out: &mut Vec<u8>) -> Value {
 }
 
 /// Registers a version, perhaps behind a file that only imports it, and returns its id and its form.
-fn register(registry: &MemoryRegistry, file: &File, rng: &mut Rng) -> (u32, Form) {
+fn register(registry: &MemoryRegistry, file: &File, producer: Producer, rng: &mut Rng) -> (u32, Form) {
     use Form::*;
 
     let form = match choose(rng, &[AsWritten, Karapace, Confluent, ConfluentFromDescriptor, Descriptor]) {
+        // it sends this text, which Karapace and Apicurio do not normalize
+        _ if producer == Producer::NormalizingJava => ConfluentFromDescriptor,
         Descriptor if !file.has_descriptor() => AsWritten,
         form => form,
     };
@@ -210,15 +229,17 @@ fn register(registry: &MemoryRegistry, file: &File, rng: &mut Rng) -> (u32, Form
 fn each_record_is_read_or_an_error_or_a_warning_names_a_setting_that_works() {
     let needed = run_stories(async |rng| {
         let registry = MemoryRegistry::new();
-        let producer =
-            choose(rng, &[Producer::Java, Producer::Java, Producer::Go, Producer::Go, Producer::KafkaJs]);
+        let producer = choose(
+            rng,
+            &[Producer::Java, Producer::NormalizingJava, Producer::Go, Producer::Go, Producer::KafkaJs],
+        );
         let types = if producer == Producer::KafkaJs { &TYPES[..1] } else { &TYPES };
         let mut file = File::first(rng);
 
         let mut events = Vec::new();
         let mut lines = Vec::new();
         for _ in 0..4 {
-            let (schema_id, form) = register(&registry, &file, rng);
+            let (schema_id, form) = register(&registry, &file, producer, rng);
 
             for &type_name in types {
                 let (indexes, message) = producer.indexes(&file, form, type_name);
@@ -239,9 +260,19 @@ fn each_record_is_read_or_an_error_or_a_warning_names_a_setting_that_works() {
         }
 
         let indexing = Indexing::default();
-        let service = Service { registry: registry.client(), producer, indexing, other_names: Vec::new() };
+        let service = Service {
+            registry: registry.client(),
+            producer,
+            indexing,
+            other_names: Vec::new(),
+            has_chosen_type: false,
+        };
         let tool = Tool { registry: registry.client(), producer, indexing };
         [read_following_advice(service, &events).await, read_following_advice(tool, &lines).await].concat()
     });
-    assert_eq!(needed, ["Go", "Java", "also_named", "optional_indexes"].into());
+    assert_eq!(
+        needed,
+        ["Go", "Java", "NormalizingJava", "also_named", "for_frames_without_indexes", "optional_indexes"]
+            .into()
+    );
 }

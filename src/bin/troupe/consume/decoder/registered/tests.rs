@@ -119,3 +119,13 @@ fn an_error_names_the_property_for_another_clients_indexes() {
         assert_eq!(print_with(&schema, indexing, after_id).unwrap(), expected);
     }
 }
+
+#[test]
+fn a_reference_that_the_registry_has_lost_fails_only_the_records_that_use_it() {
+    let mut schema = protobuf(r#"import "lost.proto"; message Row { int32 id = 1; Lost lost = 2; }"#);
+    schema["references"] = json!([{ "name": "lost.proto", "subject": "lost", "version": 1 }]);
+    let print = |after_id| print_with(&schema, Indexing::default(), after_id);
+
+    assert_eq!(print(b"\x00\x08\x07").unwrap(), r#"{"id":7}"#);
+    assert!(print(b"\x00\x12\x00").unwrap_err().contains("no file defines its type Lost"));
+}
