@@ -30,11 +30,7 @@ impl ParsedSchema for Validator {
 
     fn parse(sources: Sources) -> Result<Self, Flaw> {
         const ADVICE: &str = "if the registry accepts this schema, write with `.json().without_validation()`";
-
-        Self::compile(&sources).map_err(|flaw| match flaw {
-            Flaw::Invalid(why) => Flaw::Invalid(format!("{why}; {ADVICE}")),
-            Flaw::Unusable(why) => Flaw::Unusable(format!("{why}; {ADVICE}")),
-        })
+        Self::compile(&sources).map_err(|flaw| flaw.with_advice(ADVICE))
     }
 }
 

@@ -54,6 +54,11 @@ pub(super) struct Named<'r> {
     pub(super) payload: &'r [u8],
 }
 
+enum BadIndexes {
+    Malformed,
+    OfNoMessage(Vec<u32>),
+}
+
 impl ParsedSchema for Messages {
     const FORMAT: Option<Format> = Some(Format::Protobuf);
 
@@ -63,11 +68,7 @@ impl ParsedSchema for Messages {
 
     fn parse(sources: Sources) -> Result<Self, Flaw> {
         const ADVICE: &str = "to read its records without checking their type, use `.framed()`";
-
-        Self::of(&sources).map_err(|flaw| match flaw {
-            Flaw::Invalid(why) => Flaw::Invalid(format!("{why}; {ADVICE}")),
-            Flaw::Unusable(why) => Flaw::Unusable(format!("{why}; {ADVICE}")),
-        })
+        Self::of(&sources).map_err(|flaw| flaw.with_advice(ADVICE))
     }
 }
 
@@ -161,30 +162,30 @@ impl Messages {
             return Ok(Named { indexes: Vec::new(), full_name, payload: located.payload });
         }
 
-        named.map_err(|indexes| {
-            let Some(indexes) = indexes else { return "its message indexes are invalid".to_owned() };
-
-            let indexes = format!("{indexes:?}");
-            let indexes = excerpt(&indexes, MAX_QUOTED_BYTES);
-            format!("the schema has no message at the indexes {indexes}; {}", self.listed())
+        named.map_err(|bad_indexes| match bad_indexes {
+            BadIndexes::Malformed => "its message indexes are invalid".to_owned(),
+            BadIndexes::OfNoMessage(indexes) => {
+                let indexes = format!("{indexes:?}");
+                let indexes = excerpt(&indexes, MAX_QUOTED_BYTES);
+                format!("the schema has no message at the indexes {indexes}; {}", self.listed())
+            }
         })
     }
 
-    /// The error has the indexes, unless they are invalid.
     fn named_by_indexes<'r>(
         &self,
         located: &Located<'r>,
         counting: IndexCounting,
-    ) -> Result<Named<'r>, Option<Vec<u32>>> {
+    ) -> Result<Named<'r>, BadIndexes> {
         let mut payload = located.payload;
         let mut header_rest = located.header_rest;
 
         let after_id = header_rest.as_mut().unwrap_or(&mut payload);
-        let indexes = take_message_indexes(after_id).ok_or(None)?;
+        let indexes = take_message_indexes(after_id).ok_or(BadIndexes::Malformed)?;
 
         match self.full_name(&indexes, counting) {
             Some(full_name) => Ok(Named { indexes, full_name, payload }),
-            None => Err(Some(indexes)),
+            None => Err(BadIndexes::OfNoMessage(indexes)),
         }
     }
 
@@ -192,7 +193,6 @@ impl Messages {
     #[cold]
     pub(super) fn advice(&self, located: &Located<'_>, indexing: Indexing, audience: Audience) -> String {
         let name_under = |indexing| self.named_by(located, indexing).ok().map(|named| named.full_name);
-
         let own_name = name_under(indexing);
 
         let mut advice = String::new();

@@ -85,6 +85,16 @@ pub(crate) enum Flaw {
     Unusable(String),
 }
 
+#[cfg(any(feature = "json-schema", feature = "protobuf"))]
+impl Flaw {
+    pub(crate) fn with_advice(self, advice: &str) -> Self {
+        match self {
+            Self::Invalid(why) => Self::Invalid(format!("{why}; {advice}")),
+            Self::Unusable(why) => Self::Unusable(format!("{why}; {advice}")),
+        }
+    }
+}
+
 impl From<String> for Flaw {
     fn from(why: String) -> Self {
         Self::Invalid(why)

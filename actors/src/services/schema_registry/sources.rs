@@ -55,6 +55,7 @@ pub(super) enum References {
 }
 
 /// Parses a schema in the registry's JSON form. Fetches its references if `S` needs them.
+#[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
 pub(super) async fn load<S: ParsedSchema>(client: &RegistryClient, schema: &Value) -> Result<S, Problem> {
     parse(needed_by::<S>(client, schema).await?)
 }
