@@ -40,6 +40,12 @@ impl Error {
     }
 
     #[cold]
+    pub(super) fn with_advice(mut self, advice: &str) -> Self {
+        self.0.why = format!("{}; {advice}", self.0.why);
+        self
+    }
+
+    #[cold]
     pub(super) fn in_field(mut self, name: &str) -> Self {
         self.0.path.push(format!(".{}", excerpt(name, MAX_TEXT)));
         self
@@ -90,7 +96,8 @@ impl serde::de::Error for Error {
 
     fn missing_field(field: &'static str) -> Self {
         Self::new(format_args!(
-            "missing field `{field}`; give it `#[serde(default)]`, or a default or an alias in `.reader_schema(..)`"
+            "missing field `{field}`; if it was renamed, give it `#[serde(alias)]` with its new name; if it was removed, \
+             give it `#[serde(default)]`, or a default in `.reader_schema(..)`"
         ))
     }
 

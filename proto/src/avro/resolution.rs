@@ -11,6 +11,11 @@ use super::error::{Error, Result};
 use super::input::{Input, put_size, put_sized};
 use super::layout::{Field, Kind, Layout, Logical, Node};
 
+/// How to read data that a registry has allowed and the reader's schema does not fit.
+const FOR_MISSING_FIELD: &str =
+    "in the reader's schema, give it its new name as an alias if it was renamed, or else a default";
+const FOR_OTHER_TYPE: &str = "update the reader's schema, or read without one";
+
 /// What to do with a value of one of the writer's types, to get one of the reader's. Other steps are named by position.
 enum Step {
     Simple(Conversion),
@@ -197,6 +202,7 @@ impl Planner<'_> {
             Error::new(format_args!(
                 "the value is written as {written}, which the reader's {read} cannot hold"
             ))
+            .with_advice(FOR_OTHER_TYPE)
         };
         Ok(match (&written.kind, &read.kind) {
             (Kind::Union(branches), _) => {
@@ -238,7 +244,8 @@ impl Planner<'_> {
                 return Ok(Source::Written { field: at, step: self.later(written[at].node, field.node) });
             }
             let mut bytes = Vec::new();
-            put_default(self.reader, field, &mut bytes)?;
+            put_default(self.reader, field, &mut bytes)
+                .map_err(|error| error.with_advice(FOR_MISSING_FIELD))?;
             Ok(Source::Default(bytes))
         };
         read.iter().map(source).collect()

@@ -57,7 +57,7 @@ fn another_title_is_undecodable_and_the_error_names_both() {
             decoded(Json::<Order>::new().checked(&registry.client(), "Order"), records()).await,
             [
                 "Order { id: 7 }",
-                r#"value with schema id 2: the schema's title is "Count", but the decoder reads "Order"; if only the title has changed, add `.also_named("Count")`"#,
+                r#"value with schema id 2: the schema's title is "Count", but the decoder reads "Order"; if only the title has changed, add `.also_named("Count")` directly after the case of that type"#,
                 r#"value with schema id 3: the schema has no title, but the decoder reads "Order"; to accept any schema, use `.checked_without_title(..)`, or add `.also_named("")` after one case"#,
                 not_json,
             ]

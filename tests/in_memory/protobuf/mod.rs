@@ -93,7 +93,7 @@ fn another_message_type_is_undecodable_and_the_error_names_both() {
                 "value with schema id 1: the message is shop.Refunded, but the decoder reads shop.Placed",
                 "value with schema id 1: the message is shop.Refunded.Line, but the decoder reads shop.Placed",
                 "value with schema id 2: the message is shopping.Placed, but the decoder reads shop.Placed; if only its name or \
-                 its package has changed, add `.also_named(\"shopping.Placed\")`",
+                 its package has changed, add `.also_named(\"shopping.Placed\")` directly after the case of that type",
             ]
         );
 
@@ -119,7 +119,7 @@ fn a_topic_with_several_types_is_read_by_name_whatever_their_order() {
             "Line(Line { id: 7 })",
             "Placed(Placed { id: 0 })",
             "value with schema id 2: the message is shop.Shipped, but the decoder reads shop.Placed or shop.Refunded.Line; \
-             if only its name or its package has changed, add `.also_named(\"shop.Shipped\")`",
+             if only its name or its package has changed, add `.also_named(\"shop.Shipped\")` directly after the case of that type",
         ];
         assert_eq!(decoded(events(), records()).await, expected);
 
@@ -287,7 +287,7 @@ fn map_entries_count_in_a_descriptor_and_only_where_a_text_spells_them_out() {
 
         let extension = "extend Bare { optional group Part = 100 {} }";
         let extended = format!("{extension} message Bare {{ {extension} message Inner {{}} }}");
-        assert_eq!(indexes_of::<Inner>(&extended).await, [4, 0, 0]);
+        assert_eq!(indexes_of::<Inner>(&extended).await, [4, 2, 2]);
     });
 }
 

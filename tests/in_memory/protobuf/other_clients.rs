@@ -138,6 +138,19 @@ fn the_reader_chooses_the_type_of_a_frame_without_indexes_unless_only_the_first_
 
         let outcomes = decoded(events().for_frames_without_indexes(), records()).await;
         assert_eq!(outcomes, ["Line(Line { id: 7 })", "Placed(Placed { id: 7 })"]);
+
+        let both = Protobuf::one_of(&registry.client()).case(Event::Placed).for_frames_without_indexes();
+        let outcomes = decoded(both.case(Event::Line).for_frames_without_indexes(), records()).await;
+        assert_mentions(&outcomes[0], &["its type is unknown", "remove it from one"]);
+        assert_eq!(outcomes[1], "Placed(Placed { id: 7 })");
+
+        // the producer may have written a message for which the reader has no case
+        let (log, _guard) = Log::begin();
+        let placed = || Protobuf::<Placed>::new().checked(&registry.client());
+        for decoder in [placed().optional_indexes(), placed().for_frames_without_indexes()] {
+            assert_eq!(decoded(decoder, records()).await, ["Placed { id: 7 }"; 2]);
+            assert_eq!(log.count("so it is read as shop.Placed"), 1);
+        }
     });
 }
 

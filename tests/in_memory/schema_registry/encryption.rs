@@ -123,3 +123,69 @@ fn a_record_of_another_type_is_undecodable_under_a_rule_too() {
         assert!(outcomes[0].starts_with("value with schema id 1: the schema has no title"), "{outcomes:?}");
     });
 }
+
+#[test]
+fn many_other_warnings_do_not_hide_the_one_of_a_rule() {
+    kafka_troupe::testkit::run(async {
+        let (log, _guard) = Log::begin();
+        let registry = MemoryRegistry::new();
+        let [rule_set, _] = rule_sets();
+
+        let records = (0..=1001).map(|title| {
+            let mut schema =
+                json!({ "schemaType": "JSON", "schema": json!({ "title": title.to_string() }).to_string() });
+            if title == 1001 {
+                schema["ruleSet"] = rule_set.clone();
+            }
+
+            // each context is searched separately, which keeps the registry in memory quick
+            TestRecord::value(framed(registry.insert(&format!(":.c{title}:t{title}-value"), &schema), b"7"))
+                .header("kafka_original-topic", format!("t{title}"))
+        });
+
+        decoded(Json::one_of(&registry.client()).otherwise(str::len), records).await;
+        assert_eq!((log.count("no case has the title"), log.count(WARNING)), (1000, 1));
+    });
+}
+
+#[test]
+fn ciphertext_that_starts_like_a_prefix_is_recognized_by_its_header() {
+    kafka_troupe::testkit::run(async {
+        let [_, rule_set] = rule_sets();
+
+        for (schema_type, schema, indexes) in
+            [("JSON", "{}", &[][..]), ("PROTOBUF", "message Other {}", &[0])]
+        {
+            let registry = MemoryRegistry::new();
+            let mut version = json!({ "schemaType": schema_type, "schema": schema });
+            registry.insert("orders-value", &version);
+            registry.insert("avro", &json!({ "schema": "\"long\"" }));
+            version["ruleSet"] = rule_set.clone();
+            let id = registry.insert("orders-value", &version);
+
+            // The key's version reads as an id of another type, of another format, of nothing, or as no id at all.
+            let with_header =
+                |value, id| TestRecord::value(value).header("__value_schema_id", framed(id, indexes));
+            let encrypted =
+                [1, 2, 9, u32::MAX].map(|key_version| with_header(framed(key_version, b"\x00\xff\x13"), id));
+
+            // These headers were copied from other records.
+            let plain = framed(1, &[indexes, b"  0 "].concat());
+            let others = [with_header(plain, id), with_header(framed(1, b"\x00\xff"), 9)];
+
+            let (client, records) = (registry.client(), encrypted.into_iter().chain(others));
+            let outcomes = match schema_type {
+                "JSON" => decoded(Json::one_of(&client).otherwise(|_| "other"), records).await,
+                _ => decoded(Protobuf::one_of(&client).otherwise(|_| "other"), records).await,
+            };
+
+            for outcome in &outcomes[..4] {
+                assert_mentions(
+                    outcome,
+                    &["stopped: value with schema id 3", "the ENCRYPT_PAYLOAD rule \"pii\""],
+                );
+            }
+            assert_eq!(outcomes[4..], ["\"other\""; 2]);
+        }
+    });
+}

@@ -5,13 +5,14 @@ use std::fmt;
 use std::sync::Arc;
 
 use kafka_troupe_proto::input::excerpt;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::title::Title;
 use crate::data::record::Record;
 use crate::data::record::decoder::{Decoder, Json, NotReady};
 use crate::services::schema_registry::{
-    Decoded, Located, MAX_QUOTED_BYTES, Nullable, OnEncryption, Part, Prepared, Registry, WriterSchemas,
+    Decoded, Located, MAX_QUOTED_BYTES, Nullable, OnEncryption, Part, Prepared, Registry, Warning,
+    WriterSchemas,
 };
 
 type Decode<T> = Box<dyn Fn(&[u8]) -> serde_json::Result<T> + Send + Sync>;
@@ -159,7 +160,7 @@ impl<T> CheckedJson<T> {
     fn warn_of_fallback(&self, title: &str, topic: &str) {
         let title = excerpt(title, MAX_QUOTED_BYTES);
 
-        if self.writers.is_first_warning(topic, &format!("no case for {title}")) {
+        if self.writers.is_first_warning(Warning::NoCase, topic, &title) {
             tracing::warn!(
                 topic,
                 "no case has the title {title:?}, so `.otherwise` gets its records; if it is another title of a case, add \
@@ -169,14 +170,28 @@ impl<T> CheckedJson<T> {
     }
 
     #[inline]
-    fn read(&self, writer: &Prepared<Writer>, located: &Located<'_>) -> Decoded<T> {
+    fn locate_and_read(&self, record: &Record) -> Decoded<T> {
+        let located = self.writers.part.locate_prefix_first(record)?;
+        self.writers.read(
+            record,
+            &located,
+            |title| self.prepare(title, record.topic()),
+            |writer| self.read(writer, &located, record),
+        )
+    }
+
+    #[inline]
+    fn read(&self, writer: &Prepared<Writer>, located: &Located<'_>, record: &Record) -> Decoded<T> {
         if let Some(position) = writer.schema.position {
             let decoded = (self.cases[position].decode)(located.payload);
             return decoded.map_err(|why| self.writers.payload_error(writer, &why));
         }
 
         match (&*writer.schema.title, &self.fallback) {
-            (Title::Known(title), Some(fallback)) => Ok(fallback(title)),
+            (Title::Known(title), Some(fallback)) => {
+                self.writers.check_false_prefix(record, is_well_formed)?;
+                Ok(fallback(title))
+            }
             _ => Err(self.mismatch(writer)),
         }
     }
@@ -202,7 +217,7 @@ impl<T> CheckedJson<T> {
                 let title = excerpt(title, MAX_QUOTED_BYTES);
                 format!(
                     "the schema's title is {title:?}, but the decoder reads {expected}; if only the title has changed, add \
-                     `.also_named({title:?})`"
+                     `.also_named({title:?})` directly after the case of that type"
                 )
             }
         };
@@ -232,18 +247,22 @@ impl<T> Case<T> {
     }
 }
 
+fn is_well_formed(payload: &[u8]) -> bool {
+    serde_json::from_slice::<IgnoredAny>(payload).is_ok()
+}
+
 impl<T: 'static> Decoder for CheckedJson<T> {
     type Output = T;
 
     #[inline]
     fn decode(&self, record: &Record) -> Decoded<T> {
-        let located = self.writers.part.locate_prefix_first(record)?;
-        self.writers.read(
-            record,
-            &located,
-            |title| self.prepare(title, record.topic()),
-            |writer| self.read(writer, &located),
-        )
+        let mut decoded = self.locate_and_read(record);
+
+        // The error is replaced in place, so that a large `T` is not moved.
+        if let Err(error) = &mut decoded {
+            self.writers.review(error, record, is_well_formed);
+        }
+        decoded
     }
 
     fn may_wait(&self) -> bool {

@@ -6,10 +6,10 @@ use kafka_troupe_proto::input::excerpt;
 use kafka_troupe_proto::protobuf::{Catalog, File};
 
 use super::indexing::{Audience, Indexing};
-use super::messages::{Messages, Named};
+use super::messages::{Messages, Named, is_well_formed};
 use crate::data::record::Record;
 use crate::services::schema_registry::{
-    Decoded, Flaw, Format, Located, MAX_QUOTED_BYTES, ParsedSchema, Prepared, Registry, Sources,
+    Decoded, Flaw, Format, Located, MAX_QUOTED_BYTES, ParsedSchema, Prepared, Registry, Sources, Warning,
     WriterSchemas,
 };
 
@@ -58,6 +58,8 @@ impl MessagePrinter {
     /// # Errors
     /// Those of a [`Decoder`](crate::data::record::decoder::Decoder).
     pub fn json(&self, record: &Record) -> Decoded<String> {
+        self.writers.check_false_prefix(record, is_well_formed)?;
+
         let located = self.writers.part.locate_prefix_first(record)?;
         self.writers.read(
             record,
@@ -78,13 +80,13 @@ impl MessagePrinter {
         let name = excerpt(&full_name, MAX_QUOTED_BYTES);
         if self.indexing.counting.is_none()
             && let Some(rival) = messages.rival_counting(&full_name)
-            && self.writers.is_first_warning(topic, &format!("the count of {name}"))
+            && self.writers.is_first_warning(Warning::IndexCounting, topic, &name)
         {
-            Audience::Console.warn_of_counting(rival, topic, &name);
+            Audience::Console.warn_of_counting(rival, topic, self.writers.part, &name);
         }
 
         let is_assumed = indexes.is_empty() && messages.has_several();
-        if is_assumed && self.writers.is_first_warning(topic, &format!("no indexes for {name}")) {
+        if is_assumed && self.writers.is_first_warning(Warning::AssumedType, topic, &name) {
             tracing::warn!(
                 topic,
                 "a record has no indexes, so it is printed as {name}, the first message of its file; for another type, \

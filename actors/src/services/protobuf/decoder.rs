@@ -10,11 +10,12 @@ use kafka_troupe_proto::input::excerpt;
 use prost::{DecodeError, Name};
 
 use super::indexing::{Audience, IndexCounting, Indexing};
-use super::messages::{Messages, Named, without_leading_dot};
+use super::messages::{Messages, Named, is_well_formed, without_leading_dot};
 use crate::data::record::Record;
 use crate::data::record::decoder::{Decoder, Protobuf};
 use crate::services::schema_registry::{
-    Decoded, Located, MAX_QUOTED_BYTES, Nullable, OnEncryption, Part, Prepared, Registry, WriterSchemas,
+    Decoded, Located, MAX_QUOTED_BYTES, Nullable, OnEncryption, Part, Prepared, Registry, Warning,
+    WriterSchemas,
 };
 
 /// Decodes a payload. It is given the means to wrap an error, so that no caller has to move a large `T` into another `Result`.
@@ -32,14 +33,14 @@ pub struct CheckedProtobuf<T> {
     cases: Vec<Case<T>>,
     fallback: Option<Fallback<T>>,
     indexing: Indexing,
-    /// The position in `cases` of the type that frames without indexes have, if the application has chosen one.
-    case_without_indexes: Option<usize>,
 }
 
 /// A message type that the application reads.
 struct Case<T> {
     /// The full names that its records may have.
     names: Vec<String>,
+    /// Whether the application has said that frames without indexes have this type.
+    takes_frames_without_indexes: bool,
     decode: Decode<T>,
 }
 
@@ -85,13 +86,7 @@ impl Protobuf<()> {
     /// each, as in `Protobuf::one_of(&registry).case(Event::Placed).case(Event::Refunded)`.
     pub fn one_of<T>(registry: &Registry) -> CheckedProtobuf<T> {
         let writers = WriterSchemas::new(registry);
-        CheckedProtobuf {
-            writers,
-            cases: Vec::new(),
-            fallback: None,
-            indexing: Indexing::default(),
-            case_without_indexes: None,
-        }
+        CheckedProtobuf { writers, cases: Vec::new(), fallback: None, indexing: Indexing::default() }
     }
 }
 
@@ -108,7 +103,7 @@ impl<T> CheckedProtobuf<T> {
             message.merge(payload).map_err(wrap_error)?;
             Ok(convert(message))
         });
-        self.cases.push(Case { names: vec![full_name], decode });
+        self.cases.push(Case { names: vec![full_name], takes_frames_without_indexes: false, decode });
         self.writers.forget();
         self
     }
@@ -154,26 +149,24 @@ impl<T> CheckedProtobuf<T> {
     /// Also accepts a message that follows its schema id directly, without indexes. kafkajs writes the first message of a
     /// file in this way, unless it is given a `messageName`. Frames with indexes are still recognized.
     ///
-    /// Such a record is undecodable if its file also defines a case that is not its first message, because it may be of that
-    /// type. [`for_frames_without_indexes`](Self::for_frames_without_indexes) then chooses.
+    /// If the file has several messages, the decoder warns once of that assumption. If it defines a case that is not its first
+    /// message, the record is undecodable. [`for_frames_without_indexes`](Self::for_frames_without_indexes) ends both.
     pub fn optional_indexes(mut self) -> Self {
         self.indexing.is_optional = true;
         self
     }
 
     /// Like [`optional_indexes`](Self::optional_indexes), and reads such frames as the case that was added last, whenever
-    /// their file defines it.
+    /// their file defines it. Several cases may be marked, but a record is undecodable if its file defines two of those.
     ///
     /// # Panics
     /// If the decoder has no case yet.
     pub fn for_frames_without_indexes(mut self) -> Self {
-        let position = self.cases.len().checked_sub(1);
-        assert!(
-            position.is_some(),
-            "`.for_frames_without_indexes()` must follow the `.case(..)` that it chooses"
-        );
-
-        self.case_without_indexes = position;
+        let case = self
+            .cases
+            .last_mut()
+            .expect("`.for_frames_without_indexes()` must follow the `.case(..)` that it marks");
+        case.takes_frames_without_indexes = true;
         self.optional_indexes()
     }
 
@@ -217,15 +210,26 @@ impl<T> CheckedProtobuf<T> {
 
                 if counting.is_none()
                     && let Some(rival) = messages.rival_counting(name)
-                    && self.writers.is_first_warning(topic, &format!("the count of {name}"))
+                    && self.writers.is_first_warning(Warning::IndexCounting, topic, name)
                 {
-                    Audience::Program.warn_of_counting(rival, topic, name);
+                    Audience::Program.warn_of_counting(rival, topic, self.writers.part, name);
                 }
 
                 known.push(KnownCase { encoded_indexes, position });
             }
         }
         Writer { messages, known, unknown: RefCell::default() }
+    }
+
+    #[inline]
+    fn locate_and_read(&self, record: &Record) -> Decoded<T> {
+        let located = self.writers.part.locate_prefix_first(record)?;
+        self.writers.read(
+            record,
+            &located,
+            |messages| self.prepare(messages, record.topic()),
+            |writer| self.read(writer, &located, record),
+        )
     }
 
     /// Recognizes the usual record by comparing bytes: its indexes are in the prefix, and in their shortest form.
@@ -252,15 +256,20 @@ impl<T> CheckedProtobuf<T> {
                 }
             };
 
-        if indexes.is_empty()
-            && let Some(case) = self.case_without_indexes(writer, &full_name)?
-        {
-            return self.decode_case(case, payload, writer, located);
+        if indexes.is_empty() {
+            let case = self.case_without_indexes(&full_name, writer, record.topic())?;
+            if let Some(case) = case {
+                return self.decode_case(case, payload, writer, located);
+            }
         }
         if let Some(case) = self.cases.iter().find(|case| case.names.contains(&full_name)) {
             return self.decode_case(case, payload, writer, located);
         }
-        let Some(fallback) = &self.fallback else { return Err(self.mismatch(&full_name, writer, located)) };
+        let Some(fallback) = &self.fallback else {
+            return Err(self.mismatch(&indexes, &full_name, writer, located));
+        };
+
+        self.writers.check_false_prefix(record, is_well_formed)?;
 
         let is_new = writer.schema.unknown.borrow_mut().insert(indexes);
         if is_new {
@@ -269,32 +278,45 @@ impl<T> CheckedProtobuf<T> {
         Ok(fallback(&full_name))
     }
 
-    /// Returns the case that the application has chosen for frames without indexes, or `None` if the file's first message
-    /// applies.
+    /// Returns the case of a frame without indexes, or `None` if its file defines none.
     fn case_without_indexes(
         &self,
-        writer: &Prepared<Writer>,
         first_message: &str,
+        writer: &Prepared<Writer>,
+        topic: &str,
     ) -> Decoded<Option<&Case<T>>> {
-        let defined = || writer.schema.known.iter().map(|known| known.position);
+        let Writer { messages, known, .. } = &writer.schema;
+        let defined = || known.iter().map(|known| &self.cases[known.position]);
+        let unknown_type = |advice: &str| {
+            let why = format!("it has no indexes, so its type is unknown; {}; {advice}", messages.listed());
+            Err(self.writers.error(writer, &why))
+        };
 
-        if let Some(chosen) = self.case_without_indexes
-            && defined().any(|position| position == chosen)
+        let mut marked = defined().filter(|case| case.takes_frames_without_indexes);
+        if let Some(case) = marked.next() {
+            if marked.any(|other| other.names != case.names) {
+                return unknown_type(
+                    "two of those have `.for_frames_without_indexes()`, so remove it from one",
+                );
+            }
+            return Ok(Some(case));
+        }
+
+        const ADVICE: &str = "add `.for_frames_without_indexes()` directly after the case of the type that the producer writes";
+        if defined().any(|case| case.names.iter().all(|name| name != first_message)) {
+            return unknown_type(ADVICE);
+        }
+
+        let Some(case) = defined().next() else { return Ok(None) };
+        if messages.has_several() && self.writers.is_first_warning(Warning::AssumedType, topic, first_message)
         {
-            return Ok(Some(&self.cases[chosen]));
+            tracing::warn!(
+                topic,
+                "a record has no indexes, so it is read as {first_message}, although its file has other messages too; if the \
+                 producer writes only one type, {ADVICE}"
+            );
         }
-
-        let is_first = |position: usize| self.cases[position].names.iter().any(|name| name == first_message);
-        if defined().all(is_first) {
-            return Ok(None);
-        }
-
-        let why = format!(
-            "it has no indexes, so its type is unknown; {}; add `.for_frames_without_indexes()` after the case of the type \
-             that the producer writes",
-            writer.schema.messages.listed()
-        );
-        Err(self.writers.error(writer, &why))
+        Ok(Some(case))
     }
 
     #[inline]
@@ -315,7 +337,7 @@ impl<T> CheckedProtobuf<T> {
     fn warn_of_fallback(&self, full_name: &str, topic: &str) {
         let name = excerpt(full_name, MAX_QUOTED_BYTES);
 
-        if self.writers.is_first_warning(topic, &format!("no case for {name}")) {
+        if self.writers.is_first_warning(Warning::NoCase, topic, &name) {
             tracing::warn!(
                 topic,
                 "no case has the message {name}, so `.otherwise` gets its records; if it is another name of a case, add \
@@ -328,6 +350,7 @@ impl<T> CheckedProtobuf<T> {
     #[cold]
     fn mismatch(
         &self,
+        indexes: &[u32],
         full_name: &str,
         writer: &Prepared<Writer>,
         located: &Located<'_>,
@@ -339,8 +362,16 @@ impl<T> CheckedProtobuf<T> {
         let may_be_renamed = (0..self.cases.len())
             .any(|position| writer.schema.known.iter().all(|known| known.position != position));
 
+        if indexes.is_empty() {
+            why += &format!(
+                "; it has no indexes, so that is only the first message of its file, and {}",
+                writer.schema.messages.listed()
+            );
+        }
         if may_be_renamed {
-            why += &format!("; if only its name or its package has changed, add `.also_named({name:?})`");
+            why += &format!(
+                "; if only its name or its package has changed, add `.also_named({name:?})` directly after the case of that type"
+            );
         }
 
         why += &self.advice(writer, located);
@@ -367,13 +398,13 @@ impl<T: 'static> Decoder for CheckedProtobuf<T> {
 
     #[inline]
     fn decode(&self, record: &Record) -> Decoded<T> {
-        let located = self.writers.part.locate_prefix_first(record)?;
-        self.writers.read(
-            record,
-            &located,
-            |messages| self.prepare(messages, record.topic()),
-            |writer| self.read(writer, &located, record),
-        )
+        let mut decoded = self.locate_and_read(record);
+
+        // The error is replaced in place, so that a large `T` is not moved.
+        if let Err(error) = &mut decoded {
+            self.writers.review(error, record, is_well_formed);
+        }
+        decoded
     }
 
     fn may_wait(&self) -> bool {

@@ -1,5 +1,7 @@
 //! The ways in which producers write the indexes of a message.
 
+use crate::services::schema_registry::Part;
+
 /// Whose way to number the nested messages of a Protobuf file applies. Pass it to `index_counting` of a decoder or a subject.
 ///
 /// Each `map` has a hidden nested message. Confluent's Java client does not count it, and its Go client does. In
@@ -74,7 +76,7 @@ impl Audience {
     }
 
     /// Warns a reader that a producer may count a message in the `rival` way, and not in Java's.
-    pub(super) fn warn_of_counting(self, rival: IndexCounting, topic: &str, full_name: &str) {
+    pub(super) fn warn_of_counting(self, rival: IndexCounting, topic: &str, part: Part, full_name: &str) {
         let [java, go, normalizing] = IndexCounting::ALL.map(|counting| self.counting(counting));
 
         let advice = if rival == IndexCounting::Go {
@@ -88,7 +90,7 @@ impl Audience {
 
         tracing::warn!(
             topic,
-            "{} gives the nested message {full_name} other indexes, so one type may be read as another; {advice}",
+            "{} gives the nested message {full_name} other indexes, so one type of {part} may be read as another; {advice}",
             rival.client()
         );
     }

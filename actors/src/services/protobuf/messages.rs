@@ -61,6 +61,7 @@ enum BadIndexes {
 
 impl ParsedSchema for Messages {
     const FORMAT: Option<Format> = Some(Format::Protobuf);
+    const TOLERATES_MISSING_REFERENCES: bool = true;
 
     fn needs_references(text: &str) -> bool {
         File::parse(text).is_ok_and(|file| file.forwards_to().is_some())
@@ -83,13 +84,15 @@ impl Messages {
                 Some(position) => File::parse(&unused.swap_remove(position).text)?,
                 None => File::built_in_outline(path).ok_or_else(|| {
                     let path = excerpt(path, MAX_QUOTED_BYTES);
-                    Flaw::Unusable(format!("the file only imports {path:?}, but has no reference to it"))
+                    Flaw::Unusable(format!(
+                        "the file only imports {path:?}, which is not among its references in the registry"
+                    ))
                 })?,
             };
         }
 
         let File { descriptor, is_text, .. } = file;
-        let top_level = Message::all(&descriptor.message_type, descriptor.extension.iter(), is_text);
+        let top_level = Message::all(&descriptor.message_type, &[], is_text);
         Ok(Self { package: descriptor.package().to_owned(), top_level })
     }
 
@@ -115,7 +118,6 @@ impl Messages {
         self.indexes(full_name, IndexCounting::Java).is_some()
     }
 
-    #[cfg(feature = "protobuf-json")]
     pub(super) fn has_several(&self) -> bool {
         self.top_level.len() > 1
     }
@@ -269,13 +271,9 @@ impl Message {
     /// Converts the messages of one scope, beside which these fields are declared.
     ///
     /// A descriptor has a message for each map and each group, and all clients that register a descriptor count them. So
-    /// only a text has hidden ones.
-    fn all<'d>(
-        messages: &[DescriptorProto],
-        fields: impl Iterator<Item = &'d FieldDescriptorProto>,
-        is_text: bool,
-    ) -> Vec<Self> {
-        let groups = fields.filter(|field| field.r#type == Some(Type::Group.into()));
+    /// only a text has hidden ones. The group of an extension is not hidden, because Java never registers such a text.
+    fn all(messages: &[DescriptorProto], fields: &[FieldDescriptorProto], is_text: bool) -> Vec<Self> {
+        let groups = fields.iter().filter(|field| field.r#type == Some(Type::Group.into()));
         let groups: BTreeSet<&str> = groups.map(FieldDescriptorProto::type_name).collect();
 
         let convert = |message: &DescriptorProto| {
@@ -288,12 +286,20 @@ impl Message {
                 _ => Kind::Ordinary,
             };
 
-            let nested =
-                Self::all(&message.nested_type, message.field.iter().chain(&message.extension), is_text);
+            let nested = Self::all(&message.nested_type, &message.field, is_text);
             Self { name: message.name().to_owned(), kind, nested }
         };
         messages.iter().map(convert).collect()
     }
+}
+
+/// Whether what follows a schema id has the form of a message, with or without indexes.
+pub(super) fn is_well_formed(after_id: &[u8]) -> bool {
+    let is_message = |bytes: &[u8]| <() as prost::Message>::decode(bytes).is_ok();
+
+    let mut after_indexes = after_id;
+    let has_indexes = take_message_indexes(&mut after_indexes).is_some();
+    (has_indexes && is_message(after_indexes)) || is_message(after_id)
 }
 
 /// Returns a full name as records have it. `prost::Name` puts a dot before the name of a message without a package, unless

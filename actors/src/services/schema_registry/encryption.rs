@@ -7,6 +7,8 @@ use serde_json::Value;
 
 use super::MAX_QUOTED_BYTES;
 
+const PAYLOAD: &str = "ENCRYPT_PAYLOAD";
+
 /// What a decoder does with a record whose schema has an `ENCRYPT` or `ENCRYPT_PAYLOAD` rule. Pass it to the decoder's
 /// `on_encryption`.
 ///
@@ -32,7 +34,7 @@ pub(super) struct EncryptionRule {
 }
 
 impl EncryptionRule {
-    /// Finds the first such rule of a schema in the registry's JSON form.
+    /// Finds such a rule of a schema in the registry's JSON form, preferably one that encrypts whole payloads.
     pub(super) fn of(schema: &Value) -> Option<Self> {
         let rule_set = &schema["ruleSet"];
         if matches!(rule_set["enableAt"].as_str(), Some("GATEWAY" | "SERVER" | "NONE")) {
@@ -40,15 +42,20 @@ impl EncryptionRule {
         }
 
         let phases = ["domainRules", "encodingRules"].into_iter();
-        let mut rules = phases.filter_map(|phase| rule_set[phase].as_array()).flatten();
+        let rules = phases.filter_map(|phase| rule_set[phase].as_array()).flatten();
 
-        rules.find_map(|rule| {
+        let encrypting = rules.filter_map(|rule| {
             let kind = rule["type"].as_str()?.to_ascii_uppercase();
-            let encrypts = matches!(&*kind, "ENCRYPT" | "ENCRYPT_PAYLOAD") && rule["disabled"] != true;
+            let encrypts = matches!(&*kind, "ENCRYPT" | PAYLOAD) && rule["disabled"] != true;
 
             let name = excerpt(rule["name"].as_str().unwrap_or_default(), MAX_QUOTED_BYTES);
             encrypts.then(|| Self { kind, name: name.into_owned() })
-        })
+        });
+        encrypting.min_by_key(|rule| !rule.hides_payload())
+    }
+
+    pub(super) fn hides_payload(&self) -> bool {
+        self.kind == PAYLOAD
     }
 }
 

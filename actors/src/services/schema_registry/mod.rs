@@ -12,6 +12,7 @@
 //! | `query` | The requests of one lookup |
 //! | `sources` | Fetches the references of a schema, within the limits |
 //! | `encryption` | Recognizes the rules by which a producer encrypts |
+//! | `warnings` | Gives each warning once |
 //! | `subject` | Finds or registers the schema of an encoder |
 
 mod encryption;
@@ -24,6 +25,7 @@ mod registry;
 mod sources;
 #[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
 pub(crate) mod subject;
+mod warnings;
 mod writer_schemas;
 
 pub use encryption::OnEncryption;
@@ -36,6 +38,7 @@ pub use registry::Registry;
 #[cfg(feature = "json-schema")]
 pub(crate) use sources::Source;
 pub(crate) use sources::Sources;
+pub(crate) use warnings::Warning;
 pub(crate) use writer_schemas::{Prepared, WriterSchemas};
 
 /// What a decoder returns.

@@ -22,6 +22,9 @@ pub(crate) struct Located<'r> {
     pub(crate) payload: &'r [u8],
 }
 
+/// Tells whether the bytes after a schema id have the syntax of a format.
+pub(crate) type IsWellFormed = fn(&[u8]) -> bool;
+
 impl Part {
     /// Returns `None` for a null key or a tombstone.
     #[inline]
@@ -44,7 +47,7 @@ impl Part {
     }
 
     /// Takes the schema id from a prefix, or else from its header, which may have been copied from another record. This
-    /// order is for Protobuf and JSON, which cannot start like a prefix.
+    /// order is for Protobuf and JSON, which cannot start like a prefix unless they are encrypted.
     #[inline]
     pub(crate) fn locate_prefix_first(self, record: &Record) -> Decoded<Located<'_>> {
         let bytes = self.non_null(record)?;
@@ -53,6 +56,19 @@ impl Part {
             None => self.in_header(record, bytes)?,
         };
         self.valid(located, bytes)
+    }
+
+    /// Locates a payload by its header, if it also starts like a prefix and what follows that is not `is_well_formed`.
+    pub(super) fn locate_behind_false_prefix(
+        self,
+        record: &Record,
+        is_well_formed: IsWellFormed,
+    ) -> Option<Located<'_>> {
+        let bytes = self.bytes(record)?;
+        let by_header = self.in_header(record, bytes).ok()??;
+
+        let by_prefix = in_prefix(bytes)?;
+        (!is_well_formed(by_prefix.payload)).then_some(by_header)
     }
 
     #[inline]

@@ -1,7 +1,7 @@
 //! The cache of a registry's schemas, and the lookups that fill it.
 
 use std::any::{Any, TypeId};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, Weak};
@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::encryption::EncryptionRule;
 use super::query::Query;
+use super::warnings::Warnings;
 use super::{Decoded, Format, ParsedSchema, RegistryError, sources};
 use crate::base::log_target;
 use crate::base::retry::backoff;
@@ -45,8 +46,7 @@ pub(super) struct Shared {
     pub(super) capacity: usize,
     cache: Mutex<Cache>,
     permits: Semaphore,
-    /// What its decoders have warned of.
-    pub(super) warnings: Mutex<BTreeSet<String>>,
+    pub(super) warnings: Warnings,
     /// The thread's runtime, and the sender whose drop ends it. Without a thread, lookups use the caller's runtime.
     thread: Option<(Handle, oneshot::Sender<()>)>,
 }
@@ -168,7 +168,7 @@ impl Registry {
         thread: Option<(Handle, oneshot::Sender<()>)>,
     ) -> Self {
         let (cache, permits) = (Mutex::default(), Semaphore::new(CONCURRENT_LOOKUPS));
-        Self(Arc::new(Shared { client, capacity, cache, permits, warnings: Mutex::default(), thread }))
+        Self(Arc::new(Shared { client, capacity, cache, permits, warnings: Warnings::default(), thread }))
     }
 
     pub(super) fn spawn<T: Send + 'static>(

@@ -9,16 +9,13 @@ use std::sync::Arc;
 use thread_local::ThreadLocal;
 
 use super::encryption::EncryptionRule;
+use super::part::IsWellFormed;
 use super::query::{Query, original_topic};
 use super::registry::{Blame, Caveats, Fetched};
-use super::{Decoded, Located, OnEncryption, ParsedSchema, Part, Registry};
-use crate::base::sync::lock;
+use super::{Decoded, Format, Located, OnEncryption, ParsedSchema, Part, Registry, Warning};
 use crate::data::record::Record;
 use crate::data::record::decoder::NotReady;
 use crate::data::record::decoder::schema_id::SchemaId;
-
-/// The most distinct warnings of one client's decoders.
-const MAX_WARNINGS: usize = 1000;
 
 /// The schemas that one decoder has met. `R` is what the decoder has prepared for reading the records of one schema.
 pub(crate) struct WriterSchemas<R: Send> {
@@ -126,11 +123,51 @@ impl<R: Send> WriterSchemas<R> {
         }
 
         if let Some(conflict) = &fetched.caveats.conflict
-            && self.is_first_warning(topic, conflict)
+            && self.is_first_warning(Warning::ConflictingReferences, topic, conflict)
         {
             tracing::warn!(topic, id = %located.id, "records may be misread, because {conflict}");
         }
         Ok(fetched)
+    }
+
+    /// Fails if a record has its schema id in a header, and an encrypted payload that starts like a prefix. Call it before a
+    /// record is given up or goes to a fallback.
+    ///
+    /// When keys are rotated, each ciphertext starts with a zero byte and the key's version, such as `00 00 00 00 01`. That
+    /// reads as the schema id 1, which has no rule.
+    pub(crate) fn check_false_prefix(&self, record: &Record, is_well_formed: IsWellFormed) -> Decoded<()> {
+        let Some(Located { id, .. }) = self.part.locate_behind_false_prefix(record, is_well_formed) else {
+            return Ok(());
+        };
+        let topic = original_topic(record);
+
+        // The header may also have been copied from another record, and then need not name a schema at all.
+        let query = Query::new(id, topic, self.part, false);
+        let caveats = match self.registry.schema::<Format>(query, Blame::UnusableSchema) {
+            Ok(fetched) => fetched.caveats,
+            Err(error) if error.is::<NotReady>() => return Err(error),
+            Err(_) => return Ok(()),
+        };
+
+        let Some(rule) = caveats.encryption.as_ref().filter(|rule| rule.hides_payload()) else {
+            return Ok(());
+        };
+        self.admit(rule, id, topic)?;
+        Err(self
+            .payload_error(&Prepared { schema: (), id, caveats }, &"it is not in the format of its schema"))
+    }
+
+    /// Replaces a decoder's error with that of [`check_false_prefix`](Self::check_false_prefix), if there is one.
+    #[cold]
+    pub(crate) fn review(
+        &self,
+        error: &mut Box<dyn Error + Send + Sync>,
+        record: &Record,
+        is_well_formed: IsWellFormed,
+    ) {
+        if let Err(of_encryption) = self.check_false_prefix(record, is_well_formed) {
+            *error = of_encryption;
+        }
     }
 
     /// Stops the partition of an encrypted record, or warns of its rule.
@@ -144,7 +181,7 @@ impl<R: Send> WriterSchemas<R> {
             )));
         }
 
-        if self.is_first_warning(topic, &rule.to_string()) {
+        if self.is_first_warning(Warning::Encryption, topic, &rule.to_string()) {
             tracing::warn!(
                 topic,
                 %id,
@@ -156,9 +193,8 @@ impl<R: Send> WriterSchemas<R> {
     }
 
     /// Returns `true` the first time that any stream of the client has this cause for a warning in this topic.
-    pub(crate) fn is_first_warning(&self, topic: &str, cause: &str) -> bool {
-        let mut warnings = lock(&self.registry.0.warnings);
-        warnings.len() < MAX_WARNINGS && warnings.insert(format!("{topic} {} {cause}", self.part))
+    pub(crate) fn is_first_warning(&self, kind: Warning, topic: &str, cause: &str) -> bool {
+        self.registry.0.warnings.is_first(kind, format!("{topic} {} {cause}", self.part))
     }
 
     #[cold]
@@ -177,16 +213,16 @@ impl<R: Send> WriterSchemas<R> {
 
     /// Says which part of a record and which schema an error is about.
     #[cold]
-    pub(crate) fn error(&self, writer: &Prepared<R>, why: &dyn Display) -> Box<dyn Error + Send + Sync> {
+    pub(crate) fn error<S>(&self, writer: &Prepared<S>, why: &dyn Display) -> Box<dyn Error + Send + Sync> {
         format!("{} with {}: {why}", self.part, writer.id).into()
     }
 
     /// Like [`error`](Self::error), for a payload that cannot be decoded. Under an encryption rule, no later one may be
     /// either, so the error stops the partition.
     #[cold]
-    pub(crate) fn payload_error(
+    pub(crate) fn payload_error<S>(
         &self,
-        writer: &Prepared<R>,
+        writer: &Prepared<S>,
         why: &dyn Display,
     ) -> Box<dyn Error + Send + Sync> {
         let error = match &writer.caveats.conflict {
@@ -201,8 +237,8 @@ impl<R: Send> WriterSchemas<R> {
         }
 
         Box::new(NotReady::stop(format!(
-            "{why}; read the topic through a gateway that decrypts; if you do, give such records to the failure policy \
-             with `.on_encryption(OnEncryption::ApplyFailurePolicy)`"
+            "{why}; read the topic through a gateway that decrypts; if you do, give such records to the failure policy, \
+             or to `.as_value()`, with `.on_encryption(OnEncryption::ApplyFailurePolicy)`"
         )))
     }
 }

@@ -131,7 +131,7 @@ fn an_error_has_the_path_and_both_types() {
     );
     assert_eq!(
         json(&reading(&schema, Some(&schema.replace("string", "int"))), &bytes(data)),
-        r#"field lines["k"][0].id: the value is written as string, which the reader's [null, int] cannot hold"#
+        r#"field lines["k"][0].id: the value is written as string, which the reader's [null, int] cannot hold; update the reader's schema, or read without one"#
     );
     let long = write("'int'", "x".repeat(1 << 20)).unwrap_err();
     assert!(long.len() < 500 && long.ends_with("does not fit the type"), "{long}");
