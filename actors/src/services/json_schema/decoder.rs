@@ -61,7 +61,8 @@ impl Json<()> {
     /// Decodes a topic with several schemas into one type, usually an enum. Add a [`case`](CheckedJson::case) for each title,
     /// as in `Json::one_of(&registry).case("Placed", Event::Placed).case("Refunded", Event::Refunded)`.
     pub fn one_of<T>(registry: &Registry) -> CheckedJson<T> {
-        CheckedJson { writers: WriterSchemas::new(registry), cases: Vec::new(), fallback: None }
+        let writers = WriterSchemas::new(registry).preferring_prefix(is_well_formed);
+        CheckedJson { writers, cases: Vec::new(), fallback: None }
     }
 }
 
@@ -170,28 +171,16 @@ impl<T> CheckedJson<T> {
     }
 
     #[inline]
-    fn locate_and_read(&self, record: &Record) -> Decoded<T> {
-        let located = self.writers.part.locate_prefix_first(record)?;
-        self.writers.read(
-            record,
-            &located,
-            |title| self.prepare(title, record.topic()),
-            |writer| self.read(writer, &located, record),
-        )
-    }
-
-    #[inline]
     fn read(&self, writer: &Prepared<Writer>, located: &Located<'_>, record: &Record) -> Decoded<T> {
         if let Some(position) = writer.schema.position {
             let decoded = (self.cases[position].decode)(located.payload);
-            return decoded.map_err(|why| self.writers.payload_error(writer, &why));
+            return decoded
+                .map_err(|why| self.writers.reviewed(record, self.writers.payload_error(writer, &why)));
         }
 
+        self.writers.check_false_prefix(record)?;
         match (&*writer.schema.title, &self.fallback) {
-            (Title::Known(title), Some(fallback)) => {
-                self.writers.check_false_prefix(record, is_well_formed)?;
-                Ok(fallback(title))
-            }
+            (Title::Known(title), Some(fallback)) => Ok(fallback(title)),
             _ => Err(self.mismatch(writer)),
         }
     }
@@ -256,13 +245,13 @@ impl<T: 'static> Decoder for CheckedJson<T> {
 
     #[inline]
     fn decode(&self, record: &Record) -> Decoded<T> {
-        let mut decoded = self.locate_and_read(record);
-
-        // The error is replaced in place, so that a large `T` is not moved.
-        if let Err(error) = &mut decoded {
-            self.writers.review(error, record, is_well_formed);
-        }
-        decoded
+        let located = self.writers.locate_prefix_first(record)?;
+        self.writers.read(
+            record,
+            &located,
+            |title| self.prepare(title, record.topic()),
+            |writer| self.read(writer, &located, record),
+        )
     }
 
     fn may_wait(&self) -> bool {

@@ -50,7 +50,8 @@ impl ParsedSchema for Files {
 impl MessagePrinter {
     /// Creates a printer of keys or of values.
     pub fn new(registry: &Registry, is_key: bool, indexing: Indexing) -> Self {
-        Self { writers: WriterSchemas::for_console(registry, is_key), indexing }
+        let writers = WriterSchemas::for_console(registry, is_key).preferring_prefix(is_well_formed);
+        Self { writers, indexing }
     }
 
     /// Returns the key or the value of a record in Protobuf's canonical JSON.
@@ -58,9 +59,9 @@ impl MessagePrinter {
     /// # Errors
     /// Those of a [`Decoder`](crate::data::record::decoder::Decoder).
     pub fn json(&self, record: &Record) -> Decoded<String> {
-        self.writers.check_false_prefix(record, is_well_formed)?;
+        self.writers.check_false_prefix(record)?;
 
-        let located = self.writers.part.locate_prefix_first(record)?;
+        let located = self.writers.locate_prefix_first(record)?;
         self.writers.read(
             record,
             &located,

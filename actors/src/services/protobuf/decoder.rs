@@ -85,7 +85,7 @@ impl Protobuf<()> {
     /// Decodes a topic with several message types into one type, usually an enum. Add a [`case`](CheckedProtobuf::case) for
     /// each, as in `Protobuf::one_of(&registry).case(Event::Placed).case(Event::Refunded)`.
     pub fn one_of<T>(registry: &Registry) -> CheckedProtobuf<T> {
-        let writers = WriterSchemas::new(registry);
+        let writers = WriterSchemas::new(registry).preferring_prefix(is_well_formed);
         CheckedProtobuf { writers, cases: Vec::new(), fallback: None, indexing: Indexing::default() }
     }
 }
@@ -221,24 +221,13 @@ impl<T> CheckedProtobuf<T> {
         Writer { messages, known, unknown: RefCell::default() }
     }
 
-    #[inline]
-    fn locate_and_read(&self, record: &Record) -> Decoded<T> {
-        let located = self.writers.part.locate_prefix_first(record)?;
-        self.writers.read(
-            record,
-            &located,
-            |messages| self.prepare(messages, record.topic()),
-            |writer| self.read(writer, &located, record),
-        )
-    }
-
     /// Recognizes the usual record by comparing bytes: its indexes are in the prefix, and in their shortest form.
     #[inline]
     fn read(&self, writer: &Prepared<Writer>, located: &Located<'_>, record: &Record) -> Decoded<T> {
         if located.header_rest.is_none() {
             for known in &writer.schema.known {
                 if let Some(payload) = known.strip_from(located.payload) {
-                    return self.decode_case(&self.cases[known.position], payload, writer, located);
+                    return self.decode_case(&self.cases[known.position], payload, writer, record);
                 }
             }
         }
@@ -247,6 +236,10 @@ impl<T> CheckedProtobuf<T> {
 
     #[inline(never)]
     fn read_by_name(&self, writer: &Prepared<Writer>, located: &Located<'_>, record: &Record) -> Decoded<T> {
+        if located.header_rest.is_none() {
+            self.writers.check_false_prefix(record)?;
+        }
+
         let Named { indexes, full_name, payload } =
             match writer.schema.messages.named_by(located, self.indexing) {
                 Ok(named) => named,
@@ -259,17 +252,15 @@ impl<T> CheckedProtobuf<T> {
         if indexes.is_empty() {
             let case = self.case_without_indexes(&full_name, writer, record.topic())?;
             if let Some(case) = case {
-                return self.decode_case(case, payload, writer, located);
+                return self.decode_case(case, payload, writer, record);
             }
         }
         if let Some(case) = self.cases.iter().find(|case| case.names.contains(&full_name)) {
-            return self.decode_case(case, payload, writer, located);
+            return self.decode_case(case, payload, writer, record);
         }
         let Some(fallback) = &self.fallback else {
             return Err(self.mismatch(&indexes, &full_name, writer, located));
         };
-
-        self.writers.check_false_prefix(record, is_well_formed)?;
 
         let is_new = writer.schema.unknown.borrow_mut().insert(indexes);
         if is_new {
@@ -325,11 +316,14 @@ impl<T> CheckedProtobuf<T> {
         case: &Case<T>,
         payload: &[u8],
         writer: &Prepared<Writer>,
-        located: &Located<'_>,
+        record: &Record,
     ) -> Decoded<T> {
         (case.decode)(payload, &|why| {
-            let advice = self.advice(writer, located);
-            self.writers.payload_error(writer, &format!("{why}{advice}"))
+            let located = self.writers.part.locate_prefix_first(record);
+            let advice = located.map(|located| self.advice(writer, &located)).unwrap_or_default();
+
+            let error = self.writers.payload_error(writer, &format!("{why}{advice}"));
+            self.writers.reviewed(record, error)
         })
     }
 
@@ -398,13 +392,13 @@ impl<T: 'static> Decoder for CheckedProtobuf<T> {
 
     #[inline]
     fn decode(&self, record: &Record) -> Decoded<T> {
-        let mut decoded = self.locate_and_read(record);
-
-        // The error is replaced in place, so that a large `T` is not moved.
-        if let Err(error) = &mut decoded {
-            self.writers.review(error, record, is_well_formed);
-        }
-        decoded
+        let located = self.writers.locate_prefix_first(record)?;
+        self.writers.read(
+            record,
+            &located,
+            |messages| self.prepare(messages, record.topic()),
+            |writer| self.read(writer, &located, record),
+        )
     }
 
     fn may_wait(&self) -> bool {

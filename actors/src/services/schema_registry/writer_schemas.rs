@@ -23,6 +23,8 @@ pub(crate) struct WriterSchemas<R: Send> {
     pub(crate) part: Part,
     blame: Blame,
     on_encryption: OnEncryption,
+    /// It is set if the format prefers a prefix to a header.
+    is_well_formed: Option<IsWellFormed>,
     /// Each stream has its own copy, which it reads without a lock.
     seen: ThreadLocal<RefCell<Seen<Prepared<R>>>>,
 }
@@ -58,6 +60,7 @@ impl<R: Send> WriterSchemas<R> {
             part: Part::Value,
             blame: Blame::Nothing,
             on_encryption: OnEncryption::default(),
+            is_well_formed: None,
             seen: ThreadLocal::new(),
         }
     }
@@ -70,6 +73,16 @@ impl<R: Send> WriterSchemas<R> {
             on_encryption: OnEncryption::ApplyFailurePolicy,
             ..Self::new(registry)
         }
+    }
+
+    /// Prepares for a format whose records are found with [`locate_prefix_first`](Self::locate_prefix_first).
+    pub(crate) fn preferring_prefix(self, is_well_formed: IsWellFormed) -> Self {
+        Self { is_well_formed: Some(is_well_formed), ..self }
+    }
+
+    #[inline]
+    pub(crate) fn locate_prefix_first<'r>(&self, record: &'r Record) -> Decoded<Located<'r>> {
+        self.part.locate_prefix_first(record).map_err(|error| self.reviewed(record, error))
     }
 
     /// Lets an id that the registry does not know make its record undecodable, instead of stopping its partition.
@@ -104,7 +117,8 @@ impl<R: Send> WriterSchemas<R> {
             return read(prepared);
         }
 
-        let Fetched { parsed, caveats } = self.fetch(located, topic)?;
+        let Fetched { parsed, caveats } =
+            self.fetch(located, topic).map_err(|error| self.reviewed(record, error))?;
         let prepared = Prepared { schema: prepare(parsed), id: located.id, caveats };
 
         let result = read(&prepared);
@@ -135,7 +149,8 @@ impl<R: Send> WriterSchemas<R> {
     ///
     /// When keys are rotated, each ciphertext starts with a zero byte and the key's version, such as `00 00 00 00 01`. That
     /// reads as the schema id 1, which has no rule.
-    pub(crate) fn check_false_prefix(&self, record: &Record, is_well_formed: IsWellFormed) -> Decoded<()> {
+    pub(crate) fn check_false_prefix(&self, record: &Record) -> Decoded<()> {
+        let Some(is_well_formed) = self.is_well_formed else { return Ok(()) };
         let Some(Located { id, .. }) = self.part.locate_behind_false_prefix(record, is_well_formed) else {
             return Ok(());
         };
@@ -157,17 +172,14 @@ impl<R: Send> WriterSchemas<R> {
             .payload_error(&Prepared { schema: (), id, caveats }, &"it is not in the format of its schema"))
     }
 
-    /// Replaces a decoder's error with that of [`check_false_prefix`](Self::check_false_prefix), if there is one.
+    /// Returns the error of [`check_false_prefix`](Self::check_false_prefix) if there is one, and otherwise `error`.
     #[cold]
-    pub(crate) fn review(
+    pub(crate) fn reviewed(
         &self,
-        error: &mut Box<dyn Error + Send + Sync>,
         record: &Record,
-        is_well_formed: IsWellFormed,
-    ) {
-        if let Err(of_encryption) = self.check_false_prefix(record, is_well_formed) {
-            *error = of_encryption;
-        }
+        error: Box<dyn Error + Send + Sync>,
+    ) -> Box<dyn Error + Send + Sync> {
+        self.check_false_prefix(record).err().unwrap_or(error)
     }
 
     /// Stops the partition of an encrypted record, or warns of its rule.

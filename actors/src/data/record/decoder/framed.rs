@@ -85,7 +85,7 @@ impl<M: prost::Message + Default + 'static> Decoder for Framed<Protobuf<M>> {
         if may_lack_indexes(unframed.header_rest, unframed.payload) {
             return self.decode_doubtful(unframed);
         }
-        Ok(unframed.decode_after_indexes()?)
+        unframed.decode_after_indexes()
     }
 }
 
@@ -104,7 +104,7 @@ impl<M: prost::Message + Default> Framed<Protobuf<M>> {
         }
 
         let with_indexes = unframed.decode_after_indexes::<M>();
-        let Ok(without_indexes) = without_indexes else { return Ok(with_indexes?) };
+        let Ok(without_indexes) = without_indexes else { return with_indexes };
 
         let why = match with_indexes {
             Ok(decoded) if decoded.value.encoded_len() == without_indexes.encoded_len() => {
@@ -113,7 +113,7 @@ impl<M: prost::Message + Default> Framed<Protobuf<M>> {
             Ok(_) => {
                 format!("{id}: its first bytes may be indexes or fields, which `.checked(..)` can tell apart")
             }
-            Err(why) => why,
+            Err(why) => why.to_string(),
         };
         Err(format!("{why}; if the producer writes no indexes, as kafkajs does, add `.optional_indexes()`")
             .into())
@@ -131,14 +131,14 @@ struct Unframed<'r> {
 }
 
 impl Unframed<'_> {
-    #[inline]
-    fn decode_after_indexes<M: prost::Message + Default>(self) -> Result<WithSchema<M>, String> {
+    #[inline(always)]
+    fn decode_after_indexes<M: prost::Message + Default>(self) -> DecodeResult<WithSchema<M>> {
         let Self { id, mut header_rest, mut payload } = self;
 
         // The indexes follow the schema id, in the header or in the value.
         let after_id = header_rest.as_mut().unwrap_or(&mut payload);
         let Some(message_indexes) = take_message_indexes(after_id) else {
-            return Err(format!("{id}: invalid message indexes; is it a Protobuf schema?"));
+            return Err(format!("{id}: invalid message indexes; is it a Protobuf schema?").into());
         };
 
         let value = M::decode(payload).map_err(|error| format!("{id}: {error}"))?;
