@@ -56,7 +56,7 @@ fn change(schema: &mut Value, rng: &mut Rng) {
 
     match (rng.u8(..9), position_of("id"), position_of("note"), position_of("state")) {
         (0, ..) => {
-            fields.insert(anywhere, json!({ "name": name, "type": ["null", "State"], "default": null }))
+            fields.insert(anywhere, json!({ "name": name, "type": ["null", "State"], "default": null }));
         }
         (1, ..) => {
             let logical = json!({ "type": "long", "logicalType": "unknown", "connect.version": 1 });
@@ -66,7 +66,7 @@ fn change(schema: &mut Value, rng: &mut Rng) {
         (3, _, Some(note), _) => fields[note]["type"] = "bytes".into(),
         (4, Some(id), ..) => fields[id]["type"] = "int".into(),
         (5, _, _, Some(state)) => {
-            fields[state]["type"]["symbols"].as_array_mut().unwrap().insert(0, name.into())
+            fields[state]["type"]["symbols"].as_array_mut().unwrap().insert(0, name.into());
         }
         // Python's library, which Karapace uses, does not check aliases
         (6, ..) => fields[anywhere]["aliases"] = name.into(),

@@ -57,7 +57,10 @@ fn change(schema: &mut Value, order: &mut Value, rng: &mut Rng) {
         2 => add(json!({ "$ref": "#/definitions/Größe" }), json!(3)),
         3 => add(json!({ "$ref": "money.json" }), json!(3)),
         4 => {
-            add(json!({ "oneOf": [{ "type": "null" }, { "title": "Inner", "type": "number" }] }), json!(null))
+            add(
+                json!({ "oneOf": [{ "type": "null" }, { "title": "Inner", "type": "number" }] }),
+                json!(null),
+            );
         }
         5 => add((0..70).fold(json!({}), |inner, _| json!({ "properties": { "next": inner } })), json!({})),
         6 => schema["properties"]["id"]["type"] = "number".into(),
@@ -65,7 +68,7 @@ fn change(schema: &mut Value, order: &mut Value, rng: &mut Rng) {
         8 => _ = schema.as_object_mut().unwrap().remove("title"),
         9 => {
             schema["$id"] =
-                choose(rng, &["urn:shop:order", "https://shop.example/order.json", "order"]).into()
+                choose(rng, &["urn:shop:order", "https://shop.example/order.json", "order"]).into();
         }
         10 => {
             let drafts = ["draft-06/schema#", "draft-07/schema", "draft/2020-12/schema", "schema#"];
