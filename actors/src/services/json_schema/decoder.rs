@@ -175,7 +175,7 @@ impl<T> CheckedJson<T> {
         if let Some(position) = writer.schema.position {
             let decoded = (self.cases[position].decode)(located.payload);
             return decoded
-                .map_err(|why| self.writers.reviewed(record, self.writers.payload_error(writer, &why)));
+                .map_err(|why| self.writers.real_cause(record, self.writers.payload_error(writer, &why)));
         }
 
         self.writers.check_false_prefix(record)?;

@@ -323,7 +323,7 @@ impl<T> CheckedProtobuf<T> {
             let advice = located.map(|located| self.advice(writer, &located)).unwrap_or_default();
 
             let error = self.writers.payload_error(writer, &format!("{why}{advice}"));
-            self.writers.reviewed(record, error)
+            self.writers.real_cause(record, error)
         })
     }
 

@@ -1,4 +1,4 @@
-//! Gives a decoder the schema with which each record was written.
+//! Gives a decoder the schema with which each record was written, and applies the decoder's choice for encrypted records.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -82,7 +82,7 @@ impl<R: Send> WriterSchemas<R> {
 
     #[inline]
     pub(crate) fn locate_prefix_first<'r>(&self, record: &'r Record) -> Decoded<Located<'r>> {
-        self.part.locate_prefix_first(record).map_err(|error| self.reviewed(record, error))
+        self.part.locate_prefix_first(record).map_err(|error| self.real_cause(record, error))
     }
 
     /// Lets an id that the registry does not know make its record undecodable, instead of stopping its partition.
@@ -118,7 +118,7 @@ impl<R: Send> WriterSchemas<R> {
         }
 
         let Fetched { parsed, caveats } =
-            self.fetch(located, topic).map_err(|error| self.reviewed(record, error))?;
+            self.fetch(located, topic).map_err(|error| self.real_cause(record, error))?;
         let prepared = Prepared { schema: prepare(parsed), id: located.id, caveats };
 
         let result = read(&prepared);
@@ -174,7 +174,7 @@ impl<R: Send> WriterSchemas<R> {
 
     /// Returns the error of [`check_false_prefix`](Self::check_false_prefix) if there is one, and otherwise `error`.
     #[cold]
-    pub(crate) fn reviewed(
+    pub(crate) fn real_cause(
         &self,
         record: &Record,
         error: Box<dyn Error + Send + Sync>,

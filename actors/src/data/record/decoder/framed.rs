@@ -149,7 +149,7 @@ impl Unframed<'_> {
 /// Finds the schema id in the value's prefix, or else in the header.
 ///
 /// A prefix overrides a header, which may have been copied from another record. That is safe, because neither JSON nor
-/// Protobuf can start like a prefix.
+/// Protobuf can start like a prefix. An encrypted payload can, but only a decoder with a registry knows of encryption.
 fn unframe(record: &Record) -> Result<Unframed<'_>, String> {
     let mut payload = value(record)?;
     if let Some(id) = SchemaId::take(&mut payload) {
