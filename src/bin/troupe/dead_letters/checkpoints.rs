@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use kafka_troupe::admin::{AdminError, KafkaAdmin, StartAt};
+use kafka_troupe::admin::{AdminError, KafkaAdmin, LogOffsets, StartAt};
 use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
 use kafka_troupe::{Record, TopicPartition};
 
@@ -11,6 +11,7 @@ use super::checkpoint::Checkpoint;
 use super::{partition_of, partitions};
 use crate::exit::Failure;
 
+/// The progress of a group's redrives is committed under this prefix and the group's name.
 const GROUP_PREFIX: &str = "troupe-redrive.";
 
 /// The offsets and metadata that `groups reset` commits. When it skips a rejected letter, the later letters that were
@@ -22,17 +23,25 @@ pub async fn commits_of_reset(
 ) -> Result<Vec<(TopicPartition, i64, String)>, AdminError> {
     let mut stored =
         if group.starts_with(GROUP_PREFIX) { admin.committed(group, None).await? } else { BTreeMap::new() };
-    let commits = offsets.iter().map(|(key, offset)| {
-        let kept = stored
-            .remove(key)
-            .filter(|it| it.offset <= *offset && Checkpoint::skips_letter(&it.metadata, *offset));
-        (key.clone(), *offset, kept.map(|it| it.metadata).unwrap_or_default())
-    });
-    Ok(commits.collect())
+
+    let mut commits = Vec::new();
+    for (key, offset) in offsets {
+        let previous = stored.remove(key);
+        let kept = previous.filter(|previous| {
+            previous.offset <= *offset && Checkpoint::skips_letter(&previous.metadata, *offset)
+        });
+        let metadata = kept.map(|kept| kept.metadata).unwrap_or_default();
+        commits.push((key.clone(), *offset, metadata));
+    }
+
+    Ok(commits)
 }
 
+/// One group's progress in each partition of a dead-letter topic.
 pub struct Checkpoints {
+    /// The group that stores the progress: `troupe-redrive.GROUP`.
     group: String,
+    /// Whether no earlier run has stored progress for the topic.
     pub is_first_run: bool,
     by_partition: BTreeMap<TopicPartition, Checkpoint>,
 }
@@ -40,34 +49,44 @@ pub struct Checkpoints {
 impl Checkpoints {
     /// Reads the stored progress, and compares it with the logs.
     pub async fn load(admin: &KafkaAdmin, topic: &str, group: &str) -> Result<Self, Failure> {
-        let (keys, group) = (partitions(admin, "--topic", topic).await?, format!("{GROUP_PREFIX}{group}"));
+        let keys = partitions(admin, "--topic", topic).await?;
+        let group = format!("{GROUP_PREFIX}{group}");
         let mut stored = admin.committed(&group, Some(&keys)).await?;
-        let bounds = [admin.log_offsets(&keys, EARLIEST).await, admin.log_offsets(&keys, LATEST).await];
+        let log_starts = admin.log_offsets(&keys, EARLIEST).await;
+        let log_ends = admin.log_offsets(&keys, LATEST).await;
+
         let mut loaded = Self { group, is_first_run: stored.is_empty(), by_partition: BTreeMap::new() };
         for key in keys {
-            let unavailable = |why| Failure::work(format!("{key}: {why}"));
-            let [start, end] = bounds.each_ref().map(|it| it[&key].clone().map_err(unavailable));
-            let (start, end) = (start?.unwrap_or(0), end?.unwrap_or(0));
-            let checkpoint = stored
-                .remove(&key)
-                .map_or(Checkpoint::at(start), |it| Checkpoint::decode(it.offset, &it.metadata));
-            if checkpoint.end > end {
-                return Err(loaded.replaced(&key, checkpoint.end));
+            let log_start = log_offset(&log_starts, &key)?;
+            let log_end = log_offset(&log_ends, &key)?;
+            let checkpoint = match stored.remove(&key) {
+                Some(committed) => Checkpoint::decode(committed.offset, &committed.metadata),
+                None => Checkpoint::at(log_start),
+            };
+
+            if checkpoint.end > log_end {
+                return Err(loaded.log_replaced(&key, checkpoint.end));
             }
             let offset = checkpoint.offset();
-            if offset < start {
+            if offset < log_start {
                 say!(
                     "warning: offsets {offset} to {} of {key} were deleted before they were redriven",
-                    start - 1
+                    log_start - 1
                 );
             }
-            loaded.by_partition.insert(key, checkpoint.skip_to(start));
+
+            loaded.by_partition.insert(key, checkpoint.skip_to(log_start));
         }
+
         Ok(loaded)
     }
 
+    /// Where reading starts in each partition.
     pub fn starts(&self) -> Vec<(TopicPartition, StartAt)> {
-        self.by_partition.iter().map(|(key, it)| (key.clone(), StartAt::Offset(it.read_from()))).collect()
+        self.by_partition
+            .iter()
+            .map(|(key, checkpoint)| (key.clone(), StartAt::Offset(checkpoint.read_from())))
+            .collect()
     }
 
     /// Whether an earlier run has finished this record. Fails if that run saw another record at its offset.
@@ -75,8 +94,9 @@ impl Checkpoints {
         let key = partition_of(record);
         let checkpoint = &self.by_partition[&key];
         if checkpoint.contradicts(record) {
-            return Err(self.replaced(&key, checkpoint.end));
+            return Err(self.log_replaced(&key, checkpoint.end));
         }
+
         Ok(checkpoint.is_finished(record.offset()))
     }
 
@@ -85,11 +105,19 @@ impl Checkpoints {
         self.by_partition.entry(partition_of(record)).or_default().finish(record, failed);
     }
 
+    /// Stores the checkpoints of all partitions. Fails if any of them is rejected.
     pub async fn commit(&self, admin: &KafkaAdmin) -> Result<(), Failure> {
         let failed = |why| Failure::work(format!("cannot store the progress in group {}: {why}", self.group));
-        let commits = self.by_partition.iter().map(|(key, it)| (key.clone(), it.offset(), it.metadata()));
-        let answers = admin.commit_with_metadata(&self.group, &Vec::from_iter(commits)).await;
-        answers.map_err(|error| error.to_string()).and_then(|it| it.into_values().collect()).map_err(failed)
+        let commits: Vec<_> = self
+            .by_partition
+            .iter()
+            .map(|(key, checkpoint)| (key.clone(), checkpoint.offset(), checkpoint.metadata()))
+            .collect();
+
+        match admin.commit_with_metadata(&self.group, &commits).await {
+            Ok(answers) => answers.into_values().try_for_each(|answer| answer.map_err(failed)),
+            Err(error) => Err(failed(error.to_string())),
+        }
     }
 
     /// The command that moves a partition's checkpoint.
@@ -98,11 +126,20 @@ impl Checkpoints {
         format!("`troupe groups reset --group {} --topic {topic}:{partition} {to} --execute`", self.group)
     }
 
-    fn replaced(&self, key: &TopicPartition, offset: i64) -> Failure {
+    /// The failure for a log that no longer has the records that were redriven up to `offset`.
+    fn log_replaced(&self, key: &TopicPartition, offset: i64) -> Failure {
         Failure::No(format!(
             "{key} was truncated or recreated after it was redriven up to offset {offset}. To redrive all its \
              letters, first run {}",
             self.reset_command(key, "--to-earliest")
         ))
+    }
+}
+
+/// A partition's log start or log end, or 0 if its leader returned none.
+fn log_offset(offsets: &LogOffsets, key: &TopicPartition) -> Result<i64, Failure> {
+    match &offsets[key] {
+        Ok(offset) => Ok(offset.unwrap_or(0)),
+        Err(why) => Err(Failure::work(format!("{key}: {why}"))),
     }
 }

@@ -9,52 +9,58 @@ use super::redrive::Args;
 use crate::exit::Failure;
 use crate::output::joined;
 
-/// What the letters reveal about the topic of `--to`.
+/// What the letters reveal about the target, which is the topic that `--to` names.
 #[derive(Default)]
 pub struct Mix {
-    /// The topics whose records it has, or would get.
+    /// The topics whose records the target has, or would get.
     sources: BTreeSet<String>,
-    /// The sources of the letters that it would get, although it is neither their source nor their retry topic.
-    strangers: BTreeSet<String>,
-    /// The sources whose records the group retries in it. Its handler expects their other letters too, such as those
-    /// that were written before the subscription had retry topics.
+    /// The sources of the letters that the target would get, although it is neither their source nor their
+    /// retry topic.
+    unrelated_sources: BTreeSet<String>,
+    /// The sources whose records the group retries in the target. Its handler expects their other letters
+    /// too, such as those that were written before the subscription had retry topics.
     retried_sources: BTreeSet<String>,
-    /// The groups whose letters name it as their retry topic.
-    retrying: BTreeSet<String>,
+    /// The groups whose letters name the target as their retry topic.
+    retrying_groups: BTreeSet<String>,
 }
 
 impl Mix {
-    /// Letters that are finished, or belong to other groups, also show what a topic is for.
+    /// Notes a letter. Those that are finished, or belong to other groups, also show what the target is for.
     pub fn add(&mut self, args: &Args, stored: &StoredLetter, is_finished: bool) {
         let Some(to) = &args.to else { return };
         let is_retry_topic = stored.retry_topic.as_ref() == Some(to);
-        let is_at_home = is_retry_topic || stored.letter.topic == *to;
+        let is_related = is_retry_topic || stored.letter.topic == *to;
         let is_written = !is_finished && belongs_to(stored, &args.group);
-        if is_at_home || is_written {
+
+        if is_related || is_written {
             self.sources.insert(stored.letter.topic.clone());
         }
         if is_retry_topic {
-            self.retrying.insert(stored.letter.group.clone());
+            self.retrying_groups.insert(stored.letter.group.clone());
         }
         if is_retry_topic && stored.letter.group == args.group {
             self.retried_sources.insert(stored.letter.topic.clone());
         }
-        if is_written && !is_at_home {
-            self.strangers.insert(stored.letter.topic.clone());
+        if is_written && !is_related {
+            self.unrelated_sources.insert(stored.letter.topic.clone());
         }
     }
 
+    /// Refuses a target that would mix several topics or is another group's retry topic, unless `--force` is
+    /// given. Any other target that gets unrelated letters causes only a warning.
     pub fn check(&self, args: &Args) -> Result<(), Failure> {
         let Some(to) = &args.to else { return Ok(()) };
-        if args.force || self.strangers.is_subset(&self.retried_sources) {
+        if args.force || self.unrelated_sources.is_subset(&self.retried_sources) {
             return Ok(());
         }
 
         let sources = joined(&self.sources, ", ");
+        let is_of_other_groups =
+            !self.retrying_groups.is_empty() && !self.retrying_groups.contains(&args.group);
         let why = if self.sources.len() > 1 {
             format!("would mix the records of several topics: {sources}")
-        } else if !self.retrying.is_empty() && !self.retrying.contains(&args.group) {
-            let groups = joined(&self.retrying, ", ");
+        } else if is_of_other_groups {
+            let groups = joined(&self.retrying_groups, ", ");
             format!(
                 "is the retry topic of group {groups}, whose members skip the letters of other groups unless \
                  troupe.former.group.ids names them"
@@ -63,6 +69,7 @@ impl Mix {
             say!("warning: {to} receives records of {sources}; check that its consumers expect them");
             return Ok(());
         };
+
         Err(Failure::usage(format!(
             "--to {to} {why}. Replace it with `--to-source` to return each letter to its own topic, or add \
              `--force` if the group handles all these letters in {to}"

@@ -1,4 +1,9 @@
 //! `troupe dead-letters`: shows and redrives the records that a group gave up.
+//!
+//! - `list` and `redrive` are the two commands.
+//! - `plan` counts what a redrive would write. `mix` checks its target topic, and `placement` its partitions.
+//! - `checkpoints` stores the progress of redrives, with one `checkpoint` for each partition.
+//! - `of_brokers` reads the letters that brokers write for a share group.
 
 mod checkpoint;
 mod checkpoints;
@@ -41,6 +46,7 @@ impl Command {
     }
 }
 
+/// Reads a record as a dead letter of any known format. Returns `None` if it is not one.
 fn letter_in(record: &Record) -> Option<StoredLetter> {
     if of_brokers::is_letter(record) {
         return of_brokers::read(record);
@@ -48,7 +54,8 @@ fn letter_in(record: &Record) -> Option<StoredLetter> {
     letters::read(record.key(), record.value(), record.timestamp(), record.headers())
 }
 
-/// Spring does not always name the group, so a letter without one belongs to any.
+/// Whether a letter belongs to the group. Spring does not always name the group, so a letter without one
+/// belongs to every group.
 fn belongs_to(stored: &StoredLetter, group: &str) -> bool {
     stored.letter.group.is_empty() || stored.letter.group == group
 }
@@ -57,6 +64,7 @@ fn partition_of(record: &Record) -> TopicPartition {
     TopicPartition::new(record.topic(), record.partition())
 }
 
+/// A record's position for messages, such as `letters-0 offset 7`.
 fn place(record: &Record) -> String {
     format!("{}-{} offset {}", record.topic(), record.partition(), record.offset())
 }

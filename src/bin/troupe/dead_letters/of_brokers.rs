@@ -8,7 +8,8 @@ use kafka_troupe::{DeadLetter, LetterFormat, Record};
 
 const PREFIX: &str = "__dlq.errors.";
 
-/// Reads a broker's letter. `LetterFormat` lists what members can write, so this has the format that resembles it most.
+/// Reads a broker's letter. `LetterFormat` lists only the formats that members can write, so the result has
+/// the most similar one, Spring's.
 pub fn read(record: &Record) -> Option<StoredLetter> {
     let letter = DeadLetter {
         topic: header(record, "topic")?,
@@ -36,6 +37,7 @@ pub fn lacks_record(record: &Record) -> bool {
     record.key().is_none() && record.value().is_none() && is_letter(record)
 }
 
+/// The text of the header `__dlq.errors.NAME`.
 fn header(record: &Record, name: &str) -> Option<String> {
     let key = format!("{PREFIX}{name}");
     let header = record.headers().find(|header| header.key == key.as_bytes())?;

@@ -20,12 +20,15 @@ pub fn partitioner(name: &str) -> Result<Partitioner, &'static str> {
 /// key only on request.
 #[derive(Default)]
 pub struct Placement {
+    /// The topic's current partition count, or 0 if it does not exist.
     partitions: u32,
+    /// `--partitioner`.
     partitioner: Option<Partitioner>,
     /// A partition that a letter needs, and that the topic lacks.
     missing: Option<i32>,
-    /// How many letters came from another partition than each partitioner would choose now.
+    /// How many letters came from another partition than `murmur2_random` would choose now.
     moved_by_murmur2: u64,
+    /// How many letters came from another partition than `consistent_random` would choose now.
     moved_by_crc32: u64,
 }
 
@@ -34,10 +37,15 @@ impl Placement {
         Self { partitions: partitions as u32, partitioner, ..Self::default() }
     }
 
+    /// The partition to which a letter returns.
     pub fn partition_of(&self, letter: &DeadLetter) -> i32 {
-        self.partitioner.map_or(letter.partition, |it| self.by_key(it, letter))
+        match self.partitioner {
+            Some(partitioner) => self.by_key(partitioner, letter),
+            None => letter.partition,
+        }
     }
 
+    /// The partition that the partitioner chooses. A letter without a key keeps its original partition.
     fn by_key(&self, partitioner: Partitioner, letter: &DeadLetter) -> i32 {
         match (&letter.key, NonZeroU32::new(self.partitions)) {
             (Some(key), Some(count)) => partitioner.partition_of(key, count),
@@ -45,20 +53,24 @@ impl Placement {
         }
     }
 
+    /// Notes whether the letter's partition exists, and whether a partitioner would move the letter.
     pub fn add(&mut self, letter: &DeadLetter) {
         if self.partition_of(letter).cast_unsigned() >= self.partitions {
             self.missing = Some(letter.partition);
         }
+
         self.moved_by_murmur2 += u64::from(self.by_key(Partitioner::Murmur2, letter) != letter.partition);
         self.moved_by_crc32 += u64::from(self.by_key(Partitioner::Crc32, letter) != letter.partition);
     }
 
+    /// Fails if a letter's partition does not exist. Otherwise warns of the effects on the topic's consumers.
     pub fn check(&self, topic: &str) -> Result<(), Failure> {
         if let Some(gone) = self.missing {
             return Err(Failure::No(format!(
                 "a letter came from partition {gone} of {topic}, which does not exist: add it, or use another --to"
             )));
         }
+
         say!("warning: every group that consumes {topic} receives the redriven records");
         if self.partitioner.is_none() && self.moved_by_murmur2 > 0 {
             say!(
@@ -69,6 +81,7 @@ impl Placement {
                 self.moved_by_crc32
             );
         }
+
         Ok(())
     }
 }

@@ -18,8 +18,9 @@ use crate::reading::{Purpose, Reading};
 use crate::servers::Servers;
 use crate::shutdown_signals::ShutdownSignals;
 
-/// The limits of a window: the records between two commits, which a killed run may repeat.
+/// The most records in a window: the records between two commits, which a killed run may repeat.
 const WINDOW_RECORDS: usize = 1_000;
+/// The size at which a window is full, even if it has fewer than [`WINDOW_RECORDS`] records.
 const WINDOW_BYTES: usize = 4 << 20;
 
 #[derive(clap::Args)]
@@ -61,39 +62,39 @@ impl Args {
         record: &Record,
         stored: &'a StoredLetter,
     ) -> Result<Option<&'a str>, Failure> {
+        if !belongs_to(stored, &self.group) || of_brokers::lacks_record(record) {
+            return Ok(None);
+        }
+
         let source = self.to_source.then_some(stored.letter.topic.as_str());
-        match self.to.as_deref().or(source).or(stored.retry_topic.as_deref()) {
-            _ if !belongs_to(stored, &self.group) || of_brokers::lacks_record(record) => Ok(None),
-            Some(to) if to != self.topic => Ok(Some(to)),
-            Some(to) => {
-                Err(Failure::usage(format!("{to} is the dead-letter topic itself: use another --to")))
-            }
-            None => Err(Failure::usage(format!(
+        let Some(to) = self.to.as_deref().or(source).or(stored.retry_topic.as_deref()) else {
+            return Err(Failure::usage(format!(
                 "the letter at {} names no retry topic: add `--to-source` to return each letter to its own topic \
                  (this one to {}), where every group receives it again, or name another topic with --to",
                 place(record),
                 stored.letter.topic
-            ))),
+            )));
+        };
+        if to == self.topic {
+            return Err(Failure::usage(format!("{to} is the dead-letter topic itself: use another --to")));
         }
+
+        Ok(Some(to))
     }
 }
 
+/// Prints the plan, and with `--execute` writes the letters.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let admin = args.servers.kafka().await?;
     if let Some(to) = &args.to {
         partitions(&admin, "--to", to).await?;
     }
+
     let checkpoints = Checkpoints::load(&admin, &args.topic, &args.group).await?;
     let mut reading = Reading::start(&admin, checkpoints.starts(), Purpose::Process, true).await;
-    let mut plan = Plan::new(&admin).await?;
-    while let Some(record) = reading.next().await {
-        plan.add(&args, &record, checkpoints.is_finished(&record)?)?;
-    }
-    if checkpoints.is_first_run && reading.unread().is_none() {
-        plan.check_names(&admin, &args).await?;
-    }
-    plan.check_routes(&admin, &args).await?;
-    // the warnings must not mix with the table or the progress bar
+    let plan = checked_plan(&args, &admin, &checkpoints, &mut reading).await?;
+
+    // The warnings must not mix with the table or the progress bar.
     diagnostics::flush();
     let printed = output.print(&plan.rows());
     let since = if checkpoints.is_first_run { "from the start of the topic" } else { "after the last run" };
@@ -104,95 +105,146 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         );
         return finish(printed, outcome(reading.unread(), true));
     }
-    let (mut signals, is_stopped) = (ShutdownSignals::new()?, Cell::new(false));
-    let signals = async {
+
+    let mut signals = ShutdownSignals::new()?;
+    let is_stopped = Cell::new(false);
+    let second_signal = async {
         signals.next().await;
         is_stopped.set(true);
         say!("waiting for the writes in flight; interrupt again to exit at once");
         signals.next().await;
     };
+
     let mut redrive = Redrive { args: &args, admin: &admin, plan: &plan, checkpoints, written: 0 };
     let result = tokio::select! {
         result = redrive.write(reading, &is_stopped) => result,
-        () = signals => Err(Failure::work("interrupted: the next run may repeat the last writes")),
+        () = second_signal => Err(Failure::work("interrupted: the next run may repeat the last writes")),
     };
+
     say!("letters redriven: {} of {}, {since}", redrive.written, plan.letters());
     finish(printed, outcome(result.err(), true))
 }
 
+/// Reads the letters for the first time, and checks that they can be redriven.
+async fn checked_plan(
+    args: &Args,
+    admin: &KafkaAdmin,
+    checkpoints: &Checkpoints,
+    reading: &mut Reading,
+) -> Result<Plan, Failure> {
+    let mut plan = Plan::new(admin).await?;
+    while let Some(record) = reading.next().await {
+        let is_finished = checkpoints.is_finished(&record)?;
+        plan.add(args, &record, is_finished)?;
+    }
+
+    let covers_whole_topic = checkpoints.is_first_run && reading.unread().is_none();
+    if covers_whole_topic {
+        plan.check_names(admin, args).await?;
+    }
+    plan.check_routes(admin, args).await?;
+
+    Ok(plan)
+}
+
+/// Writes the letters of a plan in windows, and commits the progress after each window.
 struct Redrive<'a> {
     args: &'a Args,
     admin: &'a KafkaAdmin,
     plan: &'a Plan,
     checkpoints: Checkpoints,
+    /// How many letters the brokers have acknowledged.
     written: u64,
 }
 
 impl Redrive<'_> {
+    /// Reads the letters again and writes them. Starts no further window once `is_stopped` is set.
     async fn write(&mut self, mut reading: Reading, is_stopped: &Cell<bool>) -> Result<(), Failure> {
-        // a missing ACL on the group must show before anything is written
+        // This commit reveals a missing ACL on the group before anything is written.
         self.checkpoints.commit(self.admin).await?;
+
         let out = self.admin.output();
         reading.rewind("redriving");
         while !is_stopped.get() {
-            let (mut window, mut bytes) = (Vec::new(), 0);
-            while window.len() < WINDOW_RECORDS
-                && bytes < WINDOW_BYTES
-                && let Some(record) = reading.next().await
-            {
-                if !self.checkpoints.is_finished(&record)? {
-                    let parts = record.headers().flat_map(|it| [Some(it.key), it.value]);
-                    bytes +=
-                        parts.chain([record.key(), record.value()]).flatten().map(<[u8]>::len).sum::<usize>();
-                    window.push(record);
-                }
-            }
+            let window = self.next_window(&mut reading).await?;
             if window.is_empty() {
                 return reading.unread().map_or(Ok(()), Err);
             }
             self.store(&out, &window).await?;
         }
+
         Err(Failure::work("interrupted: run the command again to continue"))
+    }
+
+    /// Reads unfinished records until a window is full. The window is empty if no such record is left.
+    async fn next_window(&self, reading: &mut Reading) -> Result<Vec<Record>, Failure> {
+        let mut window = Vec::new();
+        let mut bytes = 0;
+        while window.len() < WINDOW_RECORDS && bytes < WINDOW_BYTES {
+            let Some(record) = reading.next().await else { break };
+            if !self.checkpoints.is_finished(&record)? {
+                bytes += payload_bytes(&record);
+                window.push(record);
+            }
+        }
+
+        Ok(window)
     }
 
     /// Writes a window, and commits which of its letters were stored.
     async fn store(&mut self, out: &kafka_troupe::Output, window: &[Record]) -> Result<(), Failure> {
         let results = join_all(window.iter().map(|record| self.send(out, record))).await;
-        let mut failed_offsets = BTreeMap::<i32, Vec<i64>>::new();
+
+        let mut failed_by_partition = BTreeMap::<i32, Vec<i64>>::new();
         let mut first_failure = None;
         for (record, result) in window.iter().zip(results) {
-            let failed = failed_offsets.entry(record.partition()).or_default();
+            let failed_offsets = failed_by_partition.entry(record.partition()).or_default();
             match result {
                 Ok(is_letter) => {
                     self.written += u64::from(is_letter);
-                    self.checkpoints.finish(record, failed);
+                    self.checkpoints.finish(record, failed_offsets);
                 }
                 Err(why) => {
-                    failed.push(record.offset());
+                    failed_offsets.push(record.offset());
                     first_failure.get_or_insert((record, why));
                 }
             }
         }
+
         let committed = self.checkpoints.commit(self.admin).await;
         let Some((record, why)) = first_failure else { return committed };
+
         let failed = format!("cannot redrive the letter at {}: {why}", place(record));
-        committed.map_err(|it| it.map_message(|why| format!("{failed}; {why}")))?;
+        if let Err(not_committed) = committed {
+            return Err(not_committed.map_message(|why| format!("{failed}; {why}")));
+        }
+
         let next = record.offset() + 1;
         let skip = self.checkpoints.reset_command(&partition_of(record), format!("--to-offset {next}"));
         Err(Failure::work(format!("{failed}. The next run tries it again; to skip it, run {skip}")))
     }
 
-    /// Returns whether the record was a letter to write.
+    /// Writes a letter to its target. Returns `false` if the record is not a letter that has a target.
     async fn send(&self, out: &kafka_troupe::Output, record: &Record) -> Result<bool, Failure> {
         let Some(stored) = letter_in(record) else { return Ok(false) };
-        let outgoing = match self.args.target(record, &stored)? {
-            Some(to) if to == stored.letter.topic => {
-                letters::original(&stored.letter, to).partition(self.plan.partition_of(&stored.letter))
-            }
-            Some(to) => letters::with_origin(&stored.letter, to),
-            None => return Ok(false),
+        let Some(to) = self.args.target(record, &stored)? else { return Ok(false) };
+
+        let letter = &stored.letter;
+        let outgoing = if to == letter.topic {
+            letters::original(letter, to).partition(self.plan.partition_of(letter))
+        } else {
+            letters::with_origin(letter, to)
         };
         out.send(outgoing).await?;
+
         Ok(true)
     }
+}
+
+/// The combined size of a record's headers, key and value.
+fn payload_bytes(record: &Record) -> usize {
+    let header_parts = record.headers().flat_map(|header| [Some(header.key), header.value]);
+    let parts = header_parts.chain([record.key(), record.value()]);
+
+    parts.flatten().map(<[u8]>::len).sum()
 }
