@@ -18,6 +18,7 @@ pub struct OffsetRow {
     pub old_offset: Option<i64>,
     /// `None` if there is no offset to write.
     pub new_offset: Option<i64>,
+    /// Remarks on the offset, separated by semicolons.
     pub note: Option<String>,
 }
 
@@ -39,15 +40,17 @@ impl OffsetRow {
 
     /// Writes the note to stderr, for formats that have no column for it.
     pub fn report_note(&self) {
-        self.note.iter().for_each(|note| say!("{}: {}: {note}", self.group, self.key()));
+        if let Some(note) = &self.note {
+            say!("{}: {}: {note}", self.group, self.key());
+        }
     }
 
     /// Appends to the note.
     pub fn add(&mut self, note: impl Display) {
-        self.note = Some(match self.note.take() {
-            Some(before) => format!("{before}; {note}"),
-            None => note.to_string(),
-        });
+        self.note = match &self.note {
+            Some(before) => Some(format!("{before}; {note}")),
+            None => Some(note.to_string()),
+        };
     }
 }
 
@@ -75,17 +78,23 @@ impl Changes {
     /// Prints the rows and the problems.
     pub fn report(self, output: Output, dry_run: bool) -> Outcome {
         let printed = match output {
-            // ImportZkOffsets prints nothing
+            // `ImportZkOffsets` prints nothing to stdout.
             Output::Old(_) => {
-                self.rows.iter().for_each(OffsetRow::report_note);
+                for row in &self.rows {
+                    row.report_note();
+                }
                 Ok(())
             }
             _ => output.print(&self.rows),
         };
-        self.problems.iter().for_each(|why| say!("{why}"));
+
+        for why in &self.problems {
+            say!("{why}");
+        }
         if dry_run {
             say!("dry run: no offset was set; omit --dry-run to apply the changes");
         }
+
         finish(printed, exit::outcome(self.failure, self.problems.is_empty()))
     }
 }

@@ -1,4 +1,4 @@
-//! `troupe offsets export`.
+//! `troupe offsets export`: writes the offsets that groups have in ZooKeeper to a file.
 
 use std::fs;
 use std::fs::File;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use futures_util::TryStreamExt;
 use futures_util::future::try_join3;
-use kafka_troupe::admin::{AdminError, ZooKeeperAdmin};
+use kafka_troupe::admin::{AdminError, OffsetNode, ZooKeeperAdmin};
 use kafka_troupe::proto::zk::offsets_file::OffsetLine;
 use kafka_troupe::proto::zk::paths::GroupPaths;
 use serde::Serialize;
@@ -44,15 +44,23 @@ pub struct Args {
 pub async fn run(args: Args, output: Output) -> Outcome {
     let exported = args.servers.with_zookeeper(async |zookeeper| read(zookeeper, &args.group).await);
     let Exported { lines, problems, failure } = exported.await?;
-    problems.iter().for_each(|why| say!("{why}"));
+    for why in &problems {
+        say!("{why}");
+    }
+
     let printed = match &args.output_file {
         Some(path) => {
             let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
-            let written = write(path, &text, failure.is_none());
-            written.map(|to| say!("wrote {} offsets to {}", lines.len(), to.display()))
+            let is_complete = failure.is_none();
+            let written = write(path, &text, is_complete);
+            if let Ok(file) = &written {
+                say!("wrote {} offsets to {}", lines.len(), file.display());
+            }
+            written.map(drop)
         }
         None => print(&lines, output),
     };
+
     let failure = failure.map(|why| Failure::work(format!("not every group could be read: {why}")));
     finish(printed, exit::outcome(failure, problems.is_empty()))
 }
@@ -66,97 +74,141 @@ struct Exported {
     failure: Option<AdminError>,
 }
 
-async fn read(zookeeper: &ZooKeeperAdmin, named: &[String]) -> Result<Exported, Failure> {
-    let mut groups = if named.is_empty() { zookeeper.groups().await? } else { named.to_vec() };
-    groups.sort_unstable();
-    groups.dedup();
-    let mut exported = Exported::default();
-    let progress = Progress::of("groups read", Some(groups.len() as u64));
-    let mut reads = pipeline::run(groups.into_iter().map(async |group| {
-        let read = match zookeeper.group_exists(&group).await? {
-            true => Some(
-                try_join3(zookeeper.offsets(&group), left_out(zookeeper, &group), zookeeper.is_moved(&group))
-                    .await,
-            ),
-            false => None,
-        };
-        Ok::<_, AdminError>((group, read))
-    }));
-    while let Some((group, read)) = reads.try_next().await? {
-        progress.add(1);
-        let (nodes, others, is_moved) = match read {
-            Some(Ok(read)) => read,
-            Some(Err(why)) => {
-                exported.problems.push(format!("group {group:?} is left out: {why}"));
-                exported.failure = Some(why);
-                continue;
-            }
-            // the group was deleted after it was listed
-            None if named.is_empty() => continue,
-            None => {
-                exported.problems.push(AdminError::NoSuchGroup { group }.to_string());
-                continue;
-            }
-        };
-        exported.problems.extend(others);
-        if is_moved {
-            let why = "has moved to the brokers, so its offsets in ZooKeeper may be out of date";
-            progress.beside(|| say!("warning: group {group:?} {why}"));
-        } else if nodes.is_empty() {
-            progress.beside(|| {
-                say!("group {group:?} has no offsets in ZooKeeper; offsets in Kafka are not exported");
-            });
-        }
-        for node in nodes {
-            match node.offset {
-                Ok(offset) => exported.lines.push(OffsetLine { group: group.clone(), key: node.key, offset }),
+impl Exported {
+    /// Adds a line for each valid offset of a group, and a problem for each invalid one.
+    fn add_offsets(&mut self, group: &str, nodes: Vec<OffsetNode>) {
+        for OffsetNode { key, offset, .. } in nodes {
+            match offset {
+                Ok(offset) => self.lines.push(OffsetLine { group: group.to_owned(), key, offset }),
                 Err(why) => {
-                    let path = GroupPaths::new(&group).offset(&node.key);
-                    exported.problems.push(format!("{path} is left out: {why}"));
+                    let path = GroupPaths::new(group).offset(&key);
+                    self.problems.push(format!("{path} is left out: {why}"));
                 }
             }
         }
     }
+}
+
+/// What ZooKeeper has of one group.
+enum GroupRead {
+    Found {
+        nodes: Vec<OffsetNode>,
+        /// A message for each node that belongs to no partition.
+        unrecognized: Vec<String>,
+        is_moved: bool,
+    },
+    /// The group exists, but its nodes could not be read.
+    Unreadable(AdminError),
+    Absent,
+}
+
+/// Reads the offsets of the `named` groups, or of all groups if none is named.
+async fn read(zookeeper: &ZooKeeperAdmin, named: &[String]) -> Result<Exported, Failure> {
+    let mut groups = if named.is_empty() { zookeeper.groups().await? } else { named.to_vec() };
+    groups.sort_unstable();
+    groups.dedup();
+
+    let mut exported = Exported::default();
+    let progress = Progress::of("groups read", Some(groups.len() as u64));
+    let mut reads = pipeline::run(groups.into_iter().map(async |group| {
+        let read = read_group(zookeeper, &group).await;
+        read.map(|read| (group, read))
+    }));
+
+    while let Some((group, read)) = reads.try_next().await? {
+        progress.add(1);
+        match read {
+            GroupRead::Found { nodes, unrecognized, is_moved } => {
+                if is_moved {
+                    let why = "has moved to the brokers, so its offsets in ZooKeeper may be out of date";
+                    progress.beside(|| say!("warning: group {group:?} {why}"));
+                } else if nodes.is_empty() {
+                    progress.beside(|| {
+                        say!(
+                            "group {group:?} has no offsets in ZooKeeper; offsets in Kafka are not exported"
+                        );
+                    });
+                }
+
+                exported.problems.extend(unrecognized);
+                exported.add_offsets(&group, nodes);
+            }
+            GroupRead::Unreadable(why) => {
+                exported.problems.push(format!("group {group:?} is left out: {why}"));
+                exported.failure = Some(why);
+            }
+            // The group was deleted after it was listed.
+            GroupRead::Absent if named.is_empty() => {}
+            GroupRead::Absent => exported.problems.push(AdminError::NoSuchGroup { group }.to_string()),
+        }
+    }
+
     Ok(exported)
+}
+
+/// Reads one group. Fails only if it remains unknown whether the group exists.
+async fn read_group(zookeeper: &ZooKeeperAdmin, group: &str) -> Result<GroupRead, AdminError> {
+    if !zookeeper.group_exists(group).await? {
+        return Ok(GroupRead::Absent);
+    }
+
+    match try_join3(zookeeper.offsets(group), left_out(zookeeper, group), zookeeper.is_moved(group)).await {
+        Ok((nodes, unrecognized, is_moved)) => Ok(GroupRead::Found { nodes, unrecognized, is_moved }),
+        Err(why) => Ok(GroupRead::Unreadable(why)),
+    }
 }
 
 /// Writes and syncs `FILE.partial`, and renames it if the export is complete. Returns the path that has the text.
 fn write(path: &Path, text: &str, is_complete: bool) -> io::Result<PathBuf> {
-    let named =
-        |path: &Path, error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-    // preserve a symlink, and write directly to a pipe or terminal
+    // A symlink is preserved: its target is replaced.
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let before = fs::metadata(&path).ok();
-    if before.as_ref().is_some_and(|it| !it.is_file()) {
-        return fs::write(&path, text).map_err(|error| named(&path, error)).map(|()| path);
+    let existing = fs::metadata(&path).ok();
+
+    // A pipe or a terminal is written directly.
+    if existing.as_ref().is_some_and(|metadata| !metadata.is_file()) {
+        fs::write(&path, text).map_err(|error| with_path(&path, error))?;
+        return Ok(path);
     }
+
     let mut partial = path.clone().into_os_string();
     partial.push(".partial");
     let partial = PathBuf::from(partial);
-    let written = File::create(&partial).and_then(|mut file| {
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
-    });
-    written.map_err(|error| named(&partial, error))?;
+    write_and_sync(&partial, text).map_err(|error| with_path(&partial, error))?;
     if !is_complete {
         return Ok(partial);
     }
-    if let Some(before) = before {
-        fs::set_permissions(&partial, before.permissions()).map_err(|error| named(&partial, error))?;
+
+    if let Some(existing) = existing {
+        fs::set_permissions(&partial, existing.permissions()).map_err(|error| with_path(&partial, error))?;
     }
-    fs::rename(&partial, &path).map_err(|error| named(&path, error)).map(|()| path)
+    fs::rename(&partial, &path).map_err(|error| with_path(&path, error))?;
+
+    Ok(path)
 }
 
+fn write_and_sync(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+/// Puts the path before the error's message.
+fn with_path(path: &Path, error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+#[derive(Serialize)]
+struct JsonRow<'a> {
+    group: &'a str,
+    topic: &'a str,
+    partition: i32,
+    offset: i64,
+}
+
+/// Prints the lines to stdout, in the file's format or as JSON.
 fn print(lines: &[OffsetLine], output: Output) -> io::Result<()> {
     if output == Output::Json {
-        #[derive(Serialize)]
-        struct Row<'a> {
-            group: &'a str,
-            topic: &'a str,
-            partition: i32,
-            offset: i64,
-        }
-        let rows = lines.iter().map(|OffsetLine { group, key, offset }| Row {
+        let rows = lines.iter().map(|OffsetLine { group, key, offset }| JsonRow {
             group,
             topic: &key.topic,
             partition: key.partition,
@@ -164,8 +216,11 @@ fn print(lines: &[OffsetLine], output: Output) -> io::Result<()> {
         });
         return print_json(&rows.collect::<Vec<_>>());
     }
+
     let mut out = io::stdout().lock();
-    lines.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+    for line in lines {
+        writeln!(out, "{line}")?;
+    }
     out.flush()
 }
 

@@ -1,4 +1,4 @@
-//! `troupe offsets import`.
+//! `troupe offsets import`: sets offsets in ZooKeeper from an exported file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -59,12 +59,15 @@ async fn check_logs(
     let kafka = servers.kafka_beside(zookeeper).await?;
     let topics = kafka.topics_including(lines.iter().map(|line| &line.key.topic)).await?;
     let exists = |key: &TopicPartition| {
-        topics.get(&key.topic).is_some_and(|it| it.partitions.contains(&key.partition))
+        topics.get(&key.topic).is_some_and(|topic| topic.partitions.contains(&key.partition))
     };
-    // old brokers auto-create a topic that a request names
+
+    // Old brokers auto-create a topic that a request names, so only existing partitions are looked up.
     let keys: BTreeSet<_> = lines.iter().map(|line| line.key.clone()).filter(exists).collect();
     let keys = Vec::from_iter(keys);
-    let (starts, ends) = (kafka.log_offsets(&keys, EARLIEST).await, kafka.log_offsets(&keys, LATEST).await);
+    let starts = kafka.log_offsets(&keys, EARLIEST).await;
+    let ends = kafka.log_offsets(&keys, LATEST).await;
+
     for OffsetLine { group, key, offset } in lines.iter().filter(|line| line.offset >= 0) {
         let why = match starts.get(key).zip(ends.get(key)) {
             None if topics.contains_key(&key.topic) => "the partition does not exist".to_owned(),
@@ -77,113 +80,152 @@ async fn check_logs(
         };
         say!("warning: {group}: {key}: {why}");
     }
+
     Ok(())
 }
 
 /// The existing offset znodes, by group and partition.
 type Nodes = BTreeMap<(String, TopicPartition), OffsetNode>;
 
+/// Checks the groups, and writes the offsets unless that finds a problem or this is a dry run.
 async fn import(zookeeper: &ZooKeeperAdmin, args: &Args, lines: Vec<OffsetLine>) -> Result<Changes, Failure> {
     if args.dry_run
         && let Err(why) = check_logs(&args.servers, zookeeper, &lines).await
     {
         say!("warning: could not compare the offsets with the logs: {why}");
     }
+
     let groups: BTreeSet<&String> = lines.iter().map(|line| &line.group).collect();
-    let mut nodes = Nodes::new();
-    let found: Vec<_> =
-        pipeline::run(groups.iter().map(|group| zookeeper.offsets(group))).try_collect().await?;
-    for (group, found) in groups.iter().zip(found) {
-        nodes.extend(found.into_iter().map(|node| (((*group).clone(), node.key.clone()), node)));
-    }
-    let rows = lines.iter().map(|line| row(line, &nodes)).collect();
-    let mut imported = Changes { rows, problems: Vec::new(), failure: None };
+    let nodes = read_nodes(zookeeper, &groups).await?;
+    let mut rows: Vec<_> = lines.iter().map(|line| planned_row(line, &nodes)).collect();
+
+    let mut problems = Vec::new();
     if !args.force {
-        let members = members(zookeeper, &groups).await?;
-        let why = |it| format!("nothing was set: {it} first, or use --force");
-        imported.problems = members.into_iter().map(why).collect();
-    }
-    imported.problems.extend(moved(zookeeper, &groups).await?);
-    if imported.problems.is_empty() && !args.dry_run {
-        imported.failure = write(zookeeper, args.force, &nodes, &mut imported.rows).await;
-        if !args.force && imported.failure.is_none() {
-            // a member that joined meanwhile may have read the old offsets
-            let members = members(zookeeper, &groups).await?;
-            let why = |it| format!("a member joined during the import; {it}, and import again");
-            imported.problems = members.into_iter().map(why).collect();
+        for active in active_groups(zookeeper, &groups).await? {
+            problems.push(format!("nothing was set: {active} first, or use --force"));
         }
     }
-    Ok(imported)
+    problems.extend(moved_groups(zookeeper, &groups).await?);
+    if !problems.is_empty() || args.dry_run {
+        return Ok(Changes { rows, problems, failure: None });
+    }
+
+    let failure = write(zookeeper, args.force, &nodes, &mut rows).await;
+    if !args.force && failure.is_none() {
+        // A member that joined meanwhile may have read the old offsets.
+        for active in active_groups(zookeeper, &groups).await? {
+            problems.push(format!("a member joined during the import; {active}, and import again"));
+        }
+    }
+
+    Ok(Changes { rows, problems, failure })
+}
+
+async fn read_nodes(zookeeper: &ZooKeeperAdmin, groups: &BTreeSet<&String>) -> Result<Nodes, Failure> {
+    let reads = groups.iter().map(|group| zookeeper.offsets(group));
+    let nodes_by_group: Vec<_> = pipeline::run(reads).try_collect().await?;
+
+    let mut nodes = Nodes::new();
+    for (&group, nodes_of_group) in groups.iter().zip(nodes_by_group) {
+        for node in nodes_of_group {
+            nodes.insert((group.clone(), node.key.clone()), node);
+        }
+    }
+
+    Ok(nodes)
 }
 
 /// A message for each group that has members.
-async fn members(zookeeper: &ZooKeeperAdmin, groups: &BTreeSet<&String>) -> Result<Vec<String>, Failure> {
-    let mut active = Vec::new();
-    let members: Vec<_> =
-        pipeline::run(groups.iter().map(|group| zookeeper.members(group))).try_collect().await?;
-    for (group, members) in groups.iter().zip(members) {
+async fn active_groups(
+    zookeeper: &ZooKeeperAdmin,
+    groups: &BTreeSet<&String>,
+) -> Result<Vec<String>, Failure> {
+    let reads = groups.iter().map(|group| zookeeper.members(group));
+    let members_by_group: Vec<_> = pipeline::run(reads).try_collect().await?;
+
+    let mut messages = Vec::new();
+    for (group, members) in groups.iter().zip(members_by_group) {
         if !members.is_empty() {
-            active.push(format!("group {group:?} has members: stop {}", members.join(", ")));
+            messages.push(format!("group {group:?} has members: stop {}", members.join(", ")));
         }
     }
-    Ok(active)
+
+    Ok(messages)
 }
 
 /// A refusal for each group that has moved to the brokers.
-async fn moved(zookeeper: &ZooKeeperAdmin, groups: &BTreeSet<&String>) -> Result<Vec<String>, Failure> {
-    let moved: Vec<_> =
-        pipeline::run(groups.iter().map(|group| zookeeper.is_moved(group))).try_collect().await?;
+async fn moved_groups(
+    zookeeper: &ZooKeeperAdmin,
+    groups: &BTreeSet<&String>,
+) -> Result<Vec<String>, Failure> {
+    let reads = groups.iter().map(|group| zookeeper.is_moved(group));
+    let is_moved_by_group: Vec<_> = pipeline::run(reads).try_collect().await?;
+
     let why = "has moved to the brokers and would ignore offsets in ZooKeeper: remove its lines, and use \
                `troupe groups reset` for it";
-    let moved = groups.iter().zip(moved).filter(|(_, is_moved)| *is_moved);
+    let moved = groups.iter().zip(is_moved_by_group).filter(|(_, is_moved)| *is_moved);
     Ok(moved.map(|(group, _)| format!("nothing was set: group {group:?} {why}")).collect())
 }
 
-fn row(line: &OffsetLine, nodes: &Nodes) -> OffsetRow {
-    let node = nodes.get(&(line.group.clone(), line.key.clone()));
-    let old = node.and_then(|node| node.offset.as_ref().ok().copied()).filter(|offset| *offset >= 0);
-    let mut row = OffsetRow::new(&line.group, &line.key, old);
-    match line.offset {
-        ..0 => row.add(format!("{} means no position: not set", line.offset)),
-        offset => row.new_offset = Some(offset),
+/// The change that one line of the file asks for.
+fn planned_row(line: &OffsetLine, nodes: &Nodes) -> OffsetRow {
+    let stored = nodes.get(&(line.group.clone(), line.key.clone())).map(|node| &node.offset);
+    let old_offset = match stored {
+        Some(Ok(offset)) if *offset >= 0 => Some(*offset),
+        _ => None,
+    };
+
+    let mut row = OffsetRow::new(&line.group, &line.key, old_offset);
+    if line.offset < 0 {
+        row.add(format!("{} means no position: not set", line.offset));
+    } else {
+        row.new_offset = Some(line.offset);
     }
-    node.and_then(|node| node.offset.as_ref().err()).into_iter().for_each(|why| row.add(why));
+    if let Some(Err(why)) = stored {
+        row.add(why);
+    }
+
     row
 }
 
-/// Pipelines the writes, and starts none after a failure.
+/// Pipelines the writes, and starts none after a failure. Notes in each row if its offset was not set, and
+/// returns the first failure.
 async fn write(
     zookeeper: &ZooKeeperAdmin,
     force: bool,
     nodes: &Nodes,
     rows: &mut [OffsetRow],
 ) -> Option<Failure> {
-    let (mut error, mut set) = (None, 0);
-    let mut rows: Vec<_> = rows.iter_mut().filter_map(|row| Some((row.new_offset?, row))).collect();
-    let progress = Progress::of("offsets set", Some(rows.len() as u64));
-    let writes = rows.iter().map(async |(offset, row)| {
+    let mut to_set: Vec<_> = rows.iter_mut().filter_map(|row| Some((row.new_offset?, row))).collect();
+    let progress = Progress::of("offsets set", Some(to_set.len() as u64));
+    let writes = to_set.iter().map(async |(offset, row)| {
         let key = row.key();
-        let version = nodes.get(&(row.group.clone(), key.clone())).map(|node| node.version);
-        let written = match force {
-            true => zookeeper.put_offset(&row.group, &key, *offset).await,
-            false => zookeeper.set_offset(&row.group, &key, *offset, version).await,
+        let written = if force {
+            zookeeper.put_offset(&row.group, &key, *offset).await
+        } else {
+            let version = nodes.get(&(row.group.clone(), key.clone())).map(|node| node.version);
+            zookeeper.set_offset(&row.group, &key, *offset, version).await
         };
         progress.add(1);
         written
     });
     let results = pipeline::write(writes, |_| true).await;
-    for ((_, row), result) in rows.iter_mut().zip(results) {
+
+    let mut first_error = None;
+    let mut set = 0;
+    for ((_, row), result) in to_set.iter_mut().zip(results) {
         match result {
             Some(Ok(())) => set += 1,
             Some(Err(why)) => {
                 row.add(format!("not set: {why}"));
-                error.get_or_insert(why);
+                first_error.get_or_insert(why);
             }
             None => row.add("not set"),
         }
     }
-    let said = |why| format!("only {set} offsets were set, see above: {why}");
-    error.map(|why| Failure::from(why).map_message(said))
+
+    let failure = Failure::from(first_error?);
+    Some(failure.map_message(|why| format!("only {set} offsets were set, see above: {why}")))
 }
 
 #[cfg(test)]

@@ -43,18 +43,21 @@ impl Row for GroupsPartition {
 pub async fn run(args: Args, output: Output) -> Outcome {
     let count = match args.count.and_then(NonZeroU32::new) {
         Some(count) => count,
-        None => asked(&args.servers).await?,
+        None => partition_count(&args.servers).await?,
     };
+
     let rows = args.group.into_iter().map(|group| GroupsPartition {
         partition: partition_for_group(&group, count),
         partitions: count.get(),
         group,
     });
     output.print(&rows.collect::<Vec<_>>())?;
+
     Ok(Answer::Yes)
 }
 
-async fn asked(servers: &Servers) -> Result<NonZeroU32, Failure> {
+/// Reads the partition count of `__consumer_offsets`. Without servers or that topic, returns the default.
+async fn partition_count(servers: &Servers) -> Result<NonZeroU32, Failure> {
     let count = if servers.bootstrap_server.is_some() {
         let topics = servers.kafka().await?.topics_including([OFFSETS_TOPIC]).await?;
         topics.get(OFFSETS_TOPIC).map(|topic| topic.partitions.len())
@@ -65,9 +68,11 @@ async fn asked(servers: &Servers) -> Result<NonZeroU32, Failure> {
     } else {
         return Ok(DEFAULT_COUNT);
     };
-    let count = count.and_then(|count| NonZeroU32::new(u32::try_from(count).ok()?));
-    Ok(count.unwrap_or_else(|| {
+
+    let count = count.and_then(|count| u32::try_from(count).ok());
+    let Some(count) = count.and_then(NonZeroU32::new) else {
         say!("there is no {OFFSETS_TOPIC} yet; assuming the default of {DEFAULT_COUNT} partitions");
-        DEFAULT_COUNT
-    }))
+        return Ok(DEFAULT_COUNT);
+    };
+    Ok(count)
 }

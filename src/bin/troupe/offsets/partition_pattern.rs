@@ -9,13 +9,15 @@ use kafka_troupe::TopicFilter;
 /// part matches everything.
 #[derive(Clone, Debug)]
 pub struct PartitionPattern {
+    /// `None` matches all topics.
     topic: Option<TopicFilter>,
     partitions: Range<i32>,
 }
 
 impl PartitionPattern {
     pub fn allows(&self, topic: &str, partition: i32) -> bool {
-        self.partitions.contains(&partition) && self.topic.as_ref().is_none_or(|it| it.allows(topic, &[]))
+        self.partitions.contains(&partition)
+            && self.topic.as_ref().is_none_or(|filter| filter.allows(topic, &[]))
     }
 }
 
@@ -28,27 +30,35 @@ impl FromStr for PartitionPattern {
             "" => None,
             regex => Some(TopicFilter::white_list(regex).map_err(|error| error.to_string())?),
         };
-        let number = |text: &str, other: i32| match text {
-            "" => Ok(other),
-            text if text.bytes().all(|it| it.is_ascii_digit()) => text.parse().map_err(|_| wrong(text)),
-            text => Err(wrong(text)),
-        };
-        let partitions = match partitions.split_once('-') {
-            Some((from, to)) => number(from, 0)?..number(to, i32::MAX)?,
-            None if partitions.is_empty() => 0..i32::MAX,
-            None => {
-                let one = number(partitions, 0)?;
-                one..one.saturating_add(1)
-            }
-        };
-        Ok(Self { topic, partitions })
+
+        Ok(Self { topic, partitions: parse_range(partitions)? })
     }
 }
 
-fn wrong(text: &str) -> String {
-    format!(
-        "invalid partition {text:?}: expected TOPIC, TOPIC:3, TOPIC:2-5 (excluding 5), TOPIC:2- or TOPIC:-5"
-    )
+/// Parses `3`, `2-5`, `2-`, `-5` or an empty text.
+fn parse_range(text: &str) -> Result<Range<i32>, String> {
+    if text.is_empty() {
+        return Ok(0..i32::MAX);
+    }
+    let Some((start, end)) = text.split_once('-') else {
+        let only = parse_partition(text)?;
+        return Ok(only..only.saturating_add(1));
+    };
+
+    let start = if start.is_empty() { 0 } else { parse_partition(start)? };
+    let end = if end.is_empty() { i32::MAX } else { parse_partition(end)? };
+    Ok(start..end)
+}
+
+/// Parses a partition number without a sign.
+fn parse_partition(text: &str) -> Result<i32, String> {
+    let has_only_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+    match text.parse() {
+        Ok(partition) if has_only_digits => Ok(partition),
+        _ => Err(format!(
+            "invalid partition {text:?}: expected TOPIC, TOPIC:3, TOPIC:2-5 (excluding 5), TOPIC:2- or TOPIC:-5"
+        )),
+    }
 }
 
 #[cfg(test)]

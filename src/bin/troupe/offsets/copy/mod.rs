@@ -1,4 +1,4 @@
-//! `troupe offsets copy`.
+//! `troupe offsets copy`: copies a group's offsets between ZooKeeper and Kafka.
 //!
 //! While members run, an offset is copied only if the partition has no owner and the destination has no offset. Commits
 //! to Kafka are not fenced, so the copy could otherwise undo a concurrent commit.
@@ -59,12 +59,14 @@ impl Store {
     }
 }
 
+/// Copies the offsets, and prints a row for each.
 pub async fn run(args: Args, output: Output) -> Outcome {
     if args.from == args.to {
         return Err(Failure::usage(
             "--from and --to name the same store: one must be zookeeper, the other kafka",
         ));
     }
+
     let copied = args.servers.with_zookeeper(async |zookeeper| copy(&args, zookeeper).await);
     copied.await?.report(output, args.dry_run)
 }
@@ -74,82 +76,84 @@ const FAILED: &str = "not every offset could be set: see above";
 
 /// The state of both stores before the copy.
 struct Found {
+    /// The offsets of the selected topics in the source and in the destination.
     copying: Copying,
-    used: Used,
+    membership: Membership,
+    /// The offset znodes of the selected topics, including those with invalid content.
     nodes: BTreeMap<TopicPartition, OffsetNode>,
+    /// All topics of the cluster.
     topics: BTreeSet<Arc<str>>,
 }
 
 /// The group's members and partition owners.
 #[derive(Default, PartialEq, Eq)]
-struct Used {
+struct Membership {
     members: Vec<String>,
     owners: BTreeMap<TopicPartition, String>,
     /// Subscribed partitions without an owner, as during a rebalance.
     unowned: Vec<TopicPartition>,
 }
 
-impl Used {
-    async fn look(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> Result<Self, Failure> {
+impl Membership {
+    async fn read(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> Result<Self, Failure> {
         let members = zookeeper.members(group).await?;
-        let mut used = Self { members, ..Self::default() };
-        if used.members.is_empty() {
-            return Ok(used);
+        let mut membership = Self { members, ..Self::default() };
+        if membership.members.is_empty() {
+            return Ok(membership);
         }
-        // a KRaft cluster has no topics in ZooKeeper, so the brokers are needed
-        for it in zookeeper.view(group, Some(kafka)).await?.partitions {
-            let key = TopicPartition::new(it.topic, it.partition);
-            match it.owner_thread.filter(|_| !it.owner_is_missing) {
-                Some(owner) => drop(used.owners.insert(key, owner)),
-                None if it.is_subscribed && it.exists == Some(true) => used.unowned.push(key),
-                None => {}
+
+        // A KRaft cluster has no topics in ZooKeeper, so the view needs the brokers.
+        for partition in zookeeper.view(group, Some(kafka)).await?.partitions {
+            let key = TopicPartition::new(partition.topic, partition.partition);
+            if let Some(owner) = partition.owner_thread
+                && !partition.owner_is_missing
+            {
+                membership.owners.insert(key, owner);
+            } else if partition.is_subscribed && partition.exists == Some(true) {
+                membership.unowned.push(key);
             }
         }
-        Ok(used)
+
+        Ok(membership)
     }
 
     /// The refusal for a group that is rebalancing.
-    fn rebalance(&self, group: &str) -> Option<String> {
-        (!self.unowned.is_empty()).then(|| {
-            format!(
-                "nothing was set: group {group:?} has members, but {} has no owner; try again after the rebalance",
-                joined(&self.unowned, ", ")
-            )
-        })
+    fn rebalance_refusal(&self, group: &str) -> Option<String> {
+        if self.unowned.is_empty() {
+            return None;
+        }
+
+        Some(format!(
+            "nothing was set: group {group:?} has members, but {} has no owner; try again after the rebalance",
+            joined(&self.unowned, ", ")
+        ))
     }
 }
 
+/// Plans the copy, and writes the offsets unless the plan has a problem or this is a dry run.
 async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Changes, Failure> {
     let kafka = args.servers.kafka_beside(zookeeper).await?;
     let found = find(args, zookeeper, &kafka).await?;
-    let (from, to) = (args.from.name(), args.to.name());
-    if args.from == Store::Zookeeper {
-        left_out(zookeeper, &args.group).await?.iter().for_each(|note| say!("{note}"));
-    }
-    for topic in
-        args.topic.iter().filter(|topic| !found.copying.from.keys().any(|key| *key.topic == ***topic))
-    {
-        say!("group {:?} has no offsets for topic {topic} in {from}", args.group);
-    }
-    let mut problems = Vec::from_iter(kafka_members(&kafka, &args.group).await?);
-    if args.from == Store::Zookeeper && zookeeper.is_moved(&args.group).await? {
-        let why = "has moved to the brokers, so its offsets in ZooKeeper may be out of date";
-        problems.push(format!("nothing was set: group {:?} {why}; use `troupe groups reset`", args.group));
-    }
-    problems.extend(found.used.rebalance(&args.group));
+    report_omissions(args, zookeeper, &found).await?;
+
+    let mut problems = group_refusals(args, zookeeper, &kafka, &found).await?;
     let steps = match found.copying.plan() {
         Ok(steps) => steps,
         Err(keys) => {
-            problems.push(one_sided(args, &found.copying.members, &keys));
-            let rows = keys.iter().map(|key| bare(args, &found, key)).collect();
+            problems.push(single_store_refusal(args, &found.copying.members, &keys));
+            let rows = keys.iter().map(|key| unchanged_row(args, &found, key)).collect();
             return Ok(Changes { rows, problems, failure: None });
         }
     };
-    let rows: Vec<_> = steps.into_iter().map(|(key, step)| row(args, &found, &key, step)).collect();
-    problems.extend(unreadable(args, &found));
+
+    let rows: Vec<_> = steps.into_iter().map(|(key, step)| planned_row(args, &found, &key, step)).collect();
+    problems.extend(invalid_offset_refusals(args, &found));
     if rows.is_empty() {
+        let from = args.from.name();
+        let to = args.to.name();
         problems.push(format!("group {:?} has no offsets in {from} to copy to {to}", args.group));
     }
+
     let mut copied = Changes { rows, problems, failure: None };
     if copied.problems.is_empty() && !args.dry_run {
         write(args, zookeeper, &kafka, &found, &mut copied).await?;
@@ -157,57 +161,112 @@ async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Changes, Failur
     Ok(copied)
 }
 
+/// Reads the group's members and its offsets in both stores.
 async fn find(args: &Args, zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin) -> Result<Found, Failure> {
-    // read the members first, so that the second check detects any that join later
-    let used = Used::look(zookeeper, kafka, &args.group).await?;
+    // The members are read first, so that the second check detects any that join later.
+    let membership = Membership::read(zookeeper, kafka, &args.group).await?;
     zookeeper.check_cluster(&args.group, kafka).await?;
     let topics: BTreeSet<_> = kafka.topics().await?.into_keys().collect();
-    // read the source first: a concurrent commit then makes the destination higher, which is kept
-    let (nodes, in_kafka) = match args.from {
+
+    // The source is read first: a concurrent commit then makes the destination higher, which is kept.
+    let (nodes, committed) = match args.from {
         Store::Zookeeper => {
             let nodes = zookeeper.offsets(&args.group).await?;
-            (nodes, kafka.committed(&args.group, None).await?)
+            let committed = kafka.committed(&args.group, None).await?;
+            (nodes, committed)
         }
         Store::Kafka => {
-            let in_kafka = kafka.committed(&args.group, None).await?;
-            (zookeeper.offsets(&args.group).await?, in_kafka)
+            let committed = kafka.committed(&args.group, None).await?;
+            let nodes = zookeeper.offsets(&args.group).await?;
+            (nodes, committed)
         }
     };
-    let is_wanted =
-        |key: &TopicPartition| args.topic.is_empty() || args.topic.iter().any(|it| *it == *key.topic);
-    let nodes = nodes.into_iter().map(|node| (node.key.clone(), node)).filter(|(key, _)| is_wanted(key));
-    let nodes: BTreeMap<_, _> = nodes.collect();
-    // brokers omit the offsets of a denied topic
+
+    let is_selected =
+        |key: &TopicPartition| args.topic.is_empty() || args.topic.iter().any(|topic| *topic == *key.topic);
+    let nodes = nodes.into_iter().filter(|node| is_selected(&node.key));
+    let nodes: BTreeMap<_, _> = nodes.map(|node| (node.key.clone(), node)).collect();
+    let committed = committed.into_iter().filter(|(key, _)| is_selected(key));
+
+    // Brokers omit the offsets of a topic to which access is denied, so that must be ruled out.
     let named = nodes.keys().map(|key| &*key.topic).chain(args.topic.iter().map(String::as_str));
     kafka.check_access(named.filter(|name| !topics.contains(*name))).await?;
+
     let in_zookeeper =
-        nodes.values().filter_map(|node| Some((node.key.clone(), *node.offset.as_ref().ok()?)));
-    let in_kafka = in_kafka.into_iter().map(|(key, it)| (key, it.offset)).filter(|(key, _)| is_wanted(key));
-    let (in_zookeeper, in_kafka) = (in_zookeeper.collect(), in_kafka.collect());
+        nodes.values().filter_map(|node| Some((node.key.clone(), *node.offset.as_ref().ok()?))).collect();
+    let in_kafka = committed.map(|(key, committed)| (key, committed.offset)).collect();
     let (from, to) = match args.from {
         Store::Zookeeper => (in_zookeeper, in_kafka),
         Store::Kafka => (in_kafka, in_zookeeper),
     };
-    let (members, owners) = (used.members.clone(), used.owners.clone());
-    let copying = Copying { from, to, members, owners, may_lower: args.allow_lower };
-    Ok(Found { copying, used, nodes, topics })
+
+    let copying = Copying {
+        from,
+        to,
+        members: membership.members.clone(),
+        owners: membership.owners.clone(),
+        may_lower: args.allow_lower,
+    };
+    Ok(Found { copying, membership, nodes, topics })
 }
 
-/// The refusal for a group with members in Kafka: brokers reject outside commits, and the offsets keep moving.
-async fn kafka_members(kafka: &KafkaAdmin, group: &str) -> Result<Option<String>, Failure> {
-    let members = match described(kafka, group).await? {
-        Some(KafkaGroup { name, group_type, .. }) if group_type == "share" => {
-            return Err(AdminError::OfAnotherType { group: name, group_type }.into());
+/// Names on stderr the source's nodes that belong to no partition, and each `--topic` without offsets.
+async fn report_omissions(args: &Args, zookeeper: &ZooKeeperAdmin, found: &Found) -> Result<(), Failure> {
+    if args.from == Store::Zookeeper {
+        for note in left_out(zookeeper, &args.group).await? {
+            say!("{note}");
         }
-        described => described.map(|it| it.members).unwrap_or_default(),
+    }
+
+    let from = args.from.name();
+    for topic in &args.topic {
+        let has_offsets = found.copying.from.keys().any(|key| *topic == *key.topic);
+        if !has_offsets {
+            say!("group {:?} has no offsets for topic {topic} in {from}", args.group);
+        }
+    }
+
+    Ok(())
+}
+
+/// The refusals that follow from the group's state, regardless of its offsets.
+async fn group_refusals(
+    args: &Args,
+    zookeeper: &ZooKeeperAdmin,
+    kafka: &KafkaAdmin,
+    found: &Found,
+) -> Result<Vec<String>, Failure> {
+    let mut refusals = Vec::from_iter(kafka_members_refusal(kafka, &args.group).await?);
+    if args.from == Store::Zookeeper && zookeeper.is_moved(&args.group).await? {
+        let why = "has moved to the brokers, so its offsets in ZooKeeper may be out of date";
+        refusals.push(format!("nothing was set: group {:?} {why}; use `troupe groups reset`", args.group));
+    }
+    refusals.extend(found.membership.rebalance_refusal(&args.group));
+
+    Ok(refusals)
+}
+
+/// The refusal for a group with members in Kafka. Brokers reject commits from outside such a group, and its
+/// offsets keep changing.
+async fn kafka_members_refusal(kafka: &KafkaAdmin, group: &str) -> Result<Option<String>, Failure> {
+    let Some(KafkaGroup { name, group_type, members, .. }) = described(kafka, group).await? else {
+        return Ok(None);
     };
+    if group_type == "share" {
+        return Err(AdminError::OfAnotherType { group: name, group_type }.into());
+    }
+    if members.is_empty() {
+        return Ok(None);
+    }
+
     let ids = joined(members.iter().map(|member| &member.id), ", ");
     let why =
         format!("nothing was set: group {group:?} has members that brokers coordinate: stop {ids} first");
-    Ok((!members.is_empty()).then_some(why))
+    Ok(Some(why))
 }
 
-fn one_sided(args: &Args, members: &[String], keys: &[TopicPartition]) -> String {
+/// The refusal for a running group whose owned partitions `keys` have no offset in the destination.
+fn single_store_refusal(args: &Args, members: &[String], keys: &[TopicPartition]) -> String {
     format!(
         "nothing was set: group {:?} has no offset in {} for owned partitions ({}), so its members do not commit to both \
          stores. Stop {} first, or restart them with offsets.storage=kafka and dual.commit.enabled=true",
@@ -218,18 +277,25 @@ fn one_sided(args: &Args, members: &[String], keys: &[TopicPartition]) -> String
     )
 }
 
-fn bare(args: &Args, found: &Found, key: &TopicPartition) -> OffsetRow {
-    let there = found.copying.to.get(key).copied().filter(|offset| *offset >= 0);
-    OffsetRow::new(&args.group, key, there)
+/// A row with the destination's offset, and no new one.
+fn unchanged_row(args: &Args, found: &Found, key: &TopicPartition) -> OffsetRow {
+    let old_offset = found.copying.to.get(key).copied().filter(|offset| *offset >= 0);
+    OffsetRow::new(&args.group, key, old_offset)
 }
 
-fn row(args: &Args, found: &Found, key: &TopicPartition, step: Step) -> OffsetRow {
-    let mut row = bare(args, found, key);
-    let (from, to) = (args.from.name(), args.to.name());
+/// A row with the offset to write, or with the reason why none is written.
+fn planned_row(args: &Args, found: &Found, key: &TopicPartition, step: Step) -> OffsetRow {
+    let mut row = unchanged_row(args, found, key);
+    if !found.topics.contains(&key.topic) {
+        row.add("no such topic: not set");
+        return row;
+    }
+
+    let from = args.from.name();
+    let to = args.to.name();
     let offset = found.copying.from.get(key).copied();
     let shown = offset.map(|offset| offset.to_string()).unwrap_or_default();
     match step {
-        _ if !found.topics.contains(&key.topic) => row.add("no such topic: not set"),
         Step::Write => row.new_offset = offset,
         Step::Same => row.add("the same in both"),
         Step::Lower => row.add(format!("{shown} in {from} is lower: not set (see --allow-lower)")),
@@ -238,15 +304,21 @@ fn row(args: &Args, found: &Found, key: &TopicPartition, step: Step) -> OffsetRo
             row.add(format!("{shown} in {from}; {to} has an offset and the group has members: not set"));
         }
     }
+
     row
 }
 
 /// A refusal for each invalid offset in the source.
-fn unreadable(args: &Args, found: &Found) -> Vec<String> {
-    let nodes = found.nodes.values().filter(|_| args.from == Store::Zookeeper);
-    nodes.filter_map(|node| Some(format!("nothing was set: {}", node.offset.as_ref().err()?))).collect()
+fn invalid_offset_refusals(args: &Args, found: &Found) -> Vec<String> {
+    if args.from != Store::Zookeeper {
+        return Vec::new();
+    }
+
+    let errors = found.nodes.values().filter_map(|node| node.offset.as_ref().err());
+    errors.map(|why| format!("nothing was set: {why}")).collect()
 }
 
+/// Writes the new offsets of the rows, and checks before and afterwards that the membership is unchanged.
 async fn write(
     args: &Args,
     zookeeper: &ZooKeeperAdmin,
@@ -256,11 +328,13 @@ async fn write(
 ) -> Result<(), Failure> {
     let offsets = copied.rows.iter().filter_map(|row| Some((row.key(), row.new_offset?)));
     let offsets: Vec<_> = offsets.collect();
-    if Used::look(zookeeper, kafka, &args.group).await? != found.used {
+
+    if Membership::read(zookeeper, kafka, &args.group).await? != found.membership {
         let why = "its members or partition owners have just changed; try again";
         copied.problems.push(format!("nothing was set: group {:?}: {why}", args.group));
         return Ok(());
     }
+
     let outcomes = match args.to {
         Store::Kafka => to_kafka(kafka, &args.group, &offsets).await,
         Store::Zookeeper => {
@@ -272,9 +346,10 @@ async fn write(
         }
     };
     note(copied, outcomes);
-    // offsets in Kafka are not fenced, and a member that joined meanwhile may have read the old ones
-    match Used::look(zookeeper, kafka, &args.group).await {
-        Ok(used) if used == found.used => {}
+
+    // Offsets in Kafka are not fenced, and a member that joined meanwhile may have read the old ones.
+    match Membership::read(zookeeper, kafka, &args.group).await {
+        Ok(membership) if membership == found.membership => {}
         Ok(_) => {
             let why = "its members or partition owners changed during the copy; check the offsets";
             copied.problems.push(format!("group {:?}: {why}, and copy them again", args.group));
@@ -284,6 +359,7 @@ async fn write(
             copied.problems.push(format!("cannot check whether a member joined meanwhile: {why}"));
         }
     }
+
     Ok(())
 }
 
@@ -292,21 +368,28 @@ async fn write(
 struct NotSet {
     why: String,
     /// Whether the cause is a server failure rather than the group's state.
-    failed: bool,
+    is_server_failure: bool,
 }
 
+impl NotSet {
+    fn server_failure(why: String) -> Self {
+        Self { why, is_server_failure: true }
+    }
+}
+
+/// The result of the write for each partition.
 type Outcomes = BTreeMap<TopicPartition, Result<(), NotSet>>;
 
+/// Commits all offsets in one call.
 async fn to_kafka(kafka: &KafkaAdmin, group: &str, offsets: &[(TopicPartition, i64)]) -> Outcomes {
-    let failed = |why| NotSet { why, failed: true };
     match kafka.commit(group, offsets).await {
-        Ok(results) => results
-            .into_iter()
-            .map(|(key, it)| (key, it.map_err(|why| failed(format!("not set: {why}")))))
-            .collect(),
+        Ok(results) => {
+            let rejected = |why| NotSet::server_failure(format!("not set: {why}"));
+            results.into_iter().map(|(key, result)| (key, result.map_err(rejected))).collect()
+        }
         Err(error) => {
-            let not_set = || Err(failed(format!("possibly not set: {error}")));
-            offsets.iter().map(|(key, _)| (key.clone(), not_set())).collect()
+            let in_doubt = || NotSet::server_failure(format!("possibly not set: {error}"));
+            offsets.iter().map(|(key, _)| (key.clone(), Err(in_doubt()))).collect()
         }
     }
 }
@@ -317,28 +400,36 @@ async fn to_zookeeper(
     set: impl AsyncFn(TopicPartition, i64) -> Result<(), AdminError>,
 ) -> Outcomes {
     let writes = offsets.iter().map(|(key, offset)| set(key.clone(), *offset));
-    let is_away = |error: &AdminError| matches!(error, AdminError::ZooKeeper(why) if why.is_in_doubt());
-    let outcomes = pipeline::write(writes, is_away).await.into_iter().map(|result| match result {
+    let is_unanswered = |error: &AdminError| matches!(error, AdminError::ZooKeeper(why) if why.is_in_doubt());
+    let results = pipeline::write(writes, is_unanswered).await;
+
+    let outcomes = results.into_iter().map(|result| match result {
         Some(Ok(())) => Ok(()),
-        Some(Err(error)) => Err(NotSet { why: format!("not set: {error}"), failed: !is_answer(&error) }),
-        None => Err(NotSet { why: "not set: ZooKeeper stopped responding".to_owned(), failed: true }),
+        Some(Err(error)) => {
+            Err(NotSet { why: format!("not set: {error}"), is_server_failure: !is_answer(&error) })
+        }
+        None => Err(NotSet::server_failure("not set: ZooKeeper stopped responding".to_owned())),
     });
     offsets.iter().map(|(key, _)| key.clone()).zip(outcomes).collect()
 }
 
 /// Records the outcome of each write.
 fn note(copied: &mut Changes, mut outcomes: Outcomes) {
-    let silent = || "not set: missing from the group coordinator's response".to_owned();
     for row in copied.rows.iter_mut().filter(|row| row.new_offset.is_some()) {
         let key = row.key();
-        let outcome = outcomes.remove(&key).unwrap_or_else(|| Err(NotSet { why: silent(), failed: true }));
-        if let Err(NotSet { why, failed }) = outcome {
-            row.new_offset = None;
-            row.add(&why);
-            copied.problems.push(format!("{key} is {why}"));
-            if failed {
-                copied.failure = Some(Failure::work(FAILED));
+        let NotSet { why, is_server_failure } = match outcomes.remove(&key) {
+            Some(Ok(())) => continue,
+            Some(Err(not_set)) => not_set,
+            None => {
+                NotSet::server_failure("not set: missing from the group coordinator's response".to_owned())
             }
+        };
+
+        row.new_offset = None;
+        row.add(&why);
+        copied.problems.push(format!("{key} is {why}"));
+        if is_server_failure {
+            copied.failure = Some(Failure::work(FAILED));
         }
     }
 }

@@ -7,11 +7,11 @@ use std::io::{self, IsTerminal, Write};
 use std::num::NonZeroU32;
 use std::str::FromStr;
 
-use kafka_troupe::TopicPartition;
 use kafka_troupe::admin::StartAt;
 use kafka_troupe::proto::kafka::offsets_topic::{
     OFFSETS_TOPIC, OffsetsFormatter, OffsetsRecord, decode, partition_for_group,
 };
+use kafka_troupe::{Record, TopicPartition};
 
 use crate::exit::{Answer, Failure, Outcome};
 use crate::output::Output;
@@ -65,7 +65,9 @@ impl FromStr for Kinds {
                         $OffsetsMessageFormatter or $GroupMetadataMessageFormatter"
                 .to_owned());
         }
-        Ok(Self { marks_unknown: formatters.len() == 2, formatters })
+
+        let selects_both = formatters.len() == 2;
+        Ok(Self { formatters, marks_unknown: selects_both })
     }
 }
 
@@ -73,15 +75,17 @@ impl Kinds {
     /// Formats a record, or returns `None` if its kind is not selected.
     fn line(&self, record: &OffsetsRecord) -> Option<String> {
         let line = self.formatters.iter().find_map(|formatter| formatter.line(record));
-        line.or_else(|| match record {
-            OffsetsRecord::Unknown { version, key, .. } if self.marks_unknown => {
+        if line.is_some() || !self.marks_unknown {
+            return line;
+        }
+
+        match record {
+            OffsetsRecord::Unknown { version, key, .. } => {
                 Some(format!("UNKNOWN[key of version {version}, {} bytes]", key.len()))
             }
-            OffsetsRecord::Damaged { key: None, .. } if self.marks_unknown => {
-                Some("DAMAGED[no key]".to_owned())
-            }
+            OffsetsRecord::Damaged { key: None, .. } => Some("DAMAGED[no key]".to_owned()),
             _ => None,
-        })
+        }
     }
 }
 
@@ -91,56 +95,106 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     let topics = admin.topics_including([OFFSETS_TOPIC]).await?;
     let partitions = topics.get(OFFSETS_TOPIC).map_or(&[][..], |topic| &topic.partitions);
     let Some(count) = u32::try_from(partitions.len()).ok().and_then(NonZeroU32::new) else {
-        say!("there is no __consumer_offsets: no group has stored anything in Kafka yet");
-        if output == Output::Json && !args.follow {
-            writeln!(io::stdout(), "[]")?;
-        }
-        return Ok(if args.group.is_some() { Answer::No } else { Answer::Yes });
+        return report_missing_topic(&args, output);
     };
-    let only = args.group.as_deref().map(|group| partition_for_group(group, count));
-    let wanted = partitions.iter().filter(|it| only.is_none_or(|only| only == **it));
-    let wanted = wanted.map(|it| (TopicPartition::new(OFFSETS_TOPIC, *it), StartAt::Earliest));
+
+    let group_partition = args.group.as_deref().map(|group| partition_for_group(group, count));
+    let starts = partitions
+        .iter()
+        .filter(|partition| group_partition.is_none_or(|only| only == **partition))
+        .map(|partition| (TopicPartition::new(OFFSETS_TOPIC, *partition), StartAt::Earliest));
     let purpose = if args.follow { Purpose::Follow } else { Purpose::Print };
-    let mut reading = Reading::start(&admin, wanted.collect(), purpose, args.latest).await;
+    let mut reading = Reading::start(&admin, starts.collect(), purpose, args.latest).await;
+
     let mut dump = Dump { kinds: &args.formatter, output, follow: args.follow, printed: 0 };
-    // copy the bytes, because a record keeps its whole fetch response in memory
-    let mut last = BTreeMap::<Vec<u8>, (Place, Vec<u8>)>::new();
-    let mut skipped = 0;
-    while let Some(record) = reading.next().await {
-        let decoded = decode(record.key(), record.value_bytes());
-        if !is_wanted(&decoded, args.group.as_deref())
-            || is_unidentified(&decoded) && args.formatter.line(&decoded).is_none()
-        {
-            skipped += u64::from(is_unidentified(&decoded));
-            continue;
-        }
-        let (place, key) = (Place::of(&record), record.key().unwrap_or_default());
-        match (args.latest, record.value()) {
-            (false, value) => dump.print(place, value.is_none(), &decoded)?,
-            (true, None) => drop(last.remove(key)),
-            (true, Some(value)) => {
-                last.insert(key.to_vec(), (place, value.to_vec()));
-            }
-        }
-    }
-    let mut last: Vec<_> = last.into_iter().collect();
-    last.sort_by_key(|(_, (place, _))| place.order());
-    for (key, (place, value)) in last {
-        dump.print(place, false, &decode(Some(&key), Some(value.into())))?;
-    }
+    let skipped = print_records(&args, &mut reading, &mut dump).await?;
     dump.end()?;
     if skipped > 0 {
         say!(
             "{skipped} records with unknown or damaged keys are left out; omit --group and --formatter to list them"
         );
     }
-    match (reading.unread(), args.group.as_ref().zip(only)) {
-        (Some(failure), _) => Err(failure),
-        (None, Some((group, partition))) if dump.printed == 0 => {
-            say!("{OFFSETS_TOPIC}-{partition} has no records for group {group}");
-            Ok(Answer::No)
+
+    if let Some(failure) = reading.unread() {
+        return Err(failure);
+    }
+    if let Some(group) = &args.group
+        && let Some(partition) = group_partition
+        && dump.printed == 0
+    {
+        say!("{OFFSETS_TOPIC}-{partition} has no records for group {group}");
+        return Ok(Answer::No);
+    }
+    Ok(Answer::Yes)
+}
+
+/// Ends the command on a cluster that has no `__consumer_offsets`.
+fn report_missing_topic(args: &Args, output: Output) -> Outcome {
+    say!("there is no __consumer_offsets: no group has stored anything in Kafka yet");
+    if output == Output::Json && !args.follow {
+        writeln!(io::stdout(), "[]")?;
+    }
+
+    Ok(if args.group.is_some() { Answer::No } else { Answer::Yes })
+}
+
+/// Prints the selected records. Returns how many records with unknown or damaged keys were left out.
+async fn print_records(args: &Args, reading: &mut Reading, dump: &mut Dump<'_>) -> Result<u64, Failure> {
+    let mut latest = LatestRecords::default();
+    let mut skipped = 0;
+    while let Some(record) = reading.next().await {
+        let decoded = decode(record.key(), record.value_bytes());
+        let is_unidentified = is_unidentified(&decoded);
+        let is_left_out = !is_wanted(&decoded, args.group.as_deref())
+            || (is_unidentified && args.formatter.line(&decoded).is_none());
+
+        if is_left_out {
+            skipped += u64::from(is_unidentified);
+        } else if args.latest {
+            latest.update(&record);
+        } else {
+            let is_tombstone = record.value().is_none();
+            dump.print(Place::of(&record), is_tombstone, &decoded)?;
         }
-        _ => Ok(Answer::Yes),
+    }
+
+    latest.print(dump)?;
+    Ok(skipped)
+}
+
+/// The state that `--latest` prints: the last record of each key, unless it is a tombstone.
+#[derive(Default)]
+struct LatestRecords {
+    by_key: BTreeMap<Vec<u8>, LatestRecord>,
+}
+
+struct LatestRecord {
+    place: Place,
+    /// A copy of the bytes, because a record keeps its whole fetch response in memory.
+    value: Vec<u8>,
+}
+
+impl LatestRecords {
+    fn update(&mut self, record: &Record) {
+        let key = record.key().unwrap_or_default();
+        if let Some(value) = record.value() {
+            self.by_key
+                .insert(key.to_vec(), LatestRecord { place: Place::of(record), value: value.to_vec() });
+        } else {
+            self.by_key.remove(key);
+        }
+    }
+
+    /// Prints the records in the order of their partitions and offsets. None of them is a tombstone.
+    fn print(self, dump: &mut Dump<'_>) -> Result<(), Failure> {
+        let mut records: Vec<_> = self.by_key.into_iter().collect();
+        records.sort_by_key(|(_, record)| record.place.order());
+
+        for (key, LatestRecord { place, value }) in records {
+            let decoded = decode(Some(&key), Some(value.into()));
+            dump.print(place, false, &decoded)?;
+        }
+        Ok(())
     }
 }
 
@@ -167,30 +221,35 @@ struct Dump<'a> {
 }
 
 impl Dump<'_> {
-    fn print(&mut self, place: Place, deleted: bool, decoded: &OffsetsRecord) -> Result<(), Failure> {
+    /// Prints a record, if its kind is selected.
+    fn print(&mut self, place: Place, is_tombstone: bool, decoded: &OffsetsRecord) -> Result<(), Failure> {
         let Some(line) = self.kinds.line(decoded) else { return Ok(()) };
+
         let mut out = io::stdout().lock();
         match self.output {
-            // names are untrusted input
+            // Names are untrusted input, which must not control a terminal.
             Output::Table if out.is_terminal() => writeln!(out, "{}", shown(&line))?,
             Output::Table | Output::Old(_) => writeln!(out, "{line}")?,
             Output::Json => {
-                let row = serde_json::to_string(&DumpedRow::new(place, deleted, decoded))?;
-                let before = match (self.follow, self.printed) {
-                    (true, _) => "",
-                    (false, 0) => "[\n  ",
-                    (false, _) => ",\n  ",
-                };
-                write!(out, "{before}{row}{}", if self.follow { "\n" } else { "" })?;
+                let row = serde_json::to_string(&DumpedRow::new(place, is_tombstone, decoded))?;
+                if self.follow {
+                    writeln!(out, "{row}")?;
+                } else {
+                    let separator = if self.printed == 0 { "[\n  " } else { ",\n  " };
+                    write!(out, "{separator}{row}")?;
+                }
             }
         }
+
         self.printed += 1;
         Ok(())
     }
 
+    /// Closes the JSON array, if the output is one.
     fn end(&self) -> Result<(), Failure> {
         if self.output == Output::Json && !self.follow {
-            writeln!(io::stdout().lock(), "{}", if self.printed == 0 { "[]" } else { "\n]" })?;
+            let end_of_array = if self.printed == 0 { "[]" } else { "\n]" };
+            writeln!(io::stdout().lock(), "{end_of_array}")?;
         }
         Ok(())
     }

@@ -68,8 +68,7 @@ struct Member<'a> {
 
 impl Place {
     pub fn of(record: &Record) -> Self {
-        let (partition, offset, timestamp) = (record.partition(), record.offset(), record.timestamp());
-        Self { partition, offset, timestamp }
+        Self { partition: record.partition(), offset: record.offset(), timestamp: record.timestamp() }
     }
 
     /// The sort key.
@@ -90,30 +89,37 @@ impl<'a> DumpedRow<'a> {
             problem: None,
             record: place,
         };
+
         match decoded {
             OffsetsRecord::Offset { group, partition, value } => {
-                (row.kind, row.group) = ("offset", Some(&**group));
-                (row.topic, row.partition) = (Some(&*partition.topic), Some(partition.partition));
-                row.set(value, offset_value);
+                row.kind = "offset";
+                row.group = Some(&**group);
+                row.topic = Some(&*partition.topic);
+                row.partition = Some(partition.partition);
+                row.set_value(value, offset_value);
             }
             OffsetsRecord::Group { group, value } => {
-                (row.kind, row.group) = ("group", Some(&**group));
-                row.set(value, group_value);
+                row.kind = "group";
+                row.group = Some(&**group);
+                row.set_value(value, group_value);
             }
             OffsetsRecord::Unknown { version, .. } => {
                 row.problem = Some(format!("unknown key version {version}"));
             }
             OffsetsRecord::Damaged { error, .. } => {
-                (row.kind, row.problem) = ("damaged", Some(error.to_string()));
+                row.kind = "damaged";
+                row.problem = Some(error.to_string());
             }
             _ => {}
         }
+
         row
     }
 
-    fn set<T>(&mut self, value: &'a RecordValue<T>, shown: impl Fn(&'a T) -> Value<'a>) {
+    /// Sets the row's value, or its problem if the value could not be decoded.
+    fn set_value<T>(&mut self, value: &'a RecordValue<T>, to_json: impl Fn(&'a T) -> Value<'a>) {
         match value {
-            RecordValue::Read(value) => self.value = Some(shown(value)),
+            RecordValue::Read(value) => self.value = Some(to_json(value)),
             RecordValue::Unknown { version, .. } => {
                 self.problem = Some(format!("unknown value version {version}"));
             }
@@ -136,7 +142,6 @@ fn offset_value(value: &CommittedOffset) -> Value<'_> {
 }
 
 fn group_value(value: &GroupMetadata) -> Value<'_> {
-    let of_consumers = &*value.protocol_type == "consumer";
     Value::Group {
         version: value.version,
         protocol_type: &value.protocol_type,
@@ -144,19 +149,23 @@ fn group_value(value: &GroupMetadata) -> Value<'_> {
         protocol: value.protocol.as_deref(),
         leader: value.leader.as_deref(),
         state_timestamp: value.state_timestamp,
-        members: value.members.iter().map(|it| member(it, of_consumers)).collect(),
+        members: value.members.iter().map(|member| member_value(member, &value.protocol_type)).collect(),
     }
 }
 
-fn member(it: &GroupMember, of_consumers: bool) -> Member<'_> {
-    let assignment = of_consumers.then(|| ConsumerAssignment::decode(it.assignment.clone()).ok()).flatten();
+fn member_value<'a>(member: &'a GroupMember, protocol_type: &str) -> Member<'a> {
+    let assignment = match protocol_type {
+        "consumer" => ConsumerAssignment::decode(member.assignment.clone()).ok(),
+        _ => None,
+    };
+
     Member {
-        member_id: &it.member_id,
-        instance_id: it.instance_id.as_deref(),
-        client_id: &it.client_id,
-        client_host: &it.client_host,
-        rebalance_timeout_ms: it.rebalance_timeout_ms,
-        session_timeout_ms: it.session_timeout_ms,
-        partitions: assignment.map(|it| it.partitions.iter().map(ToString::to_string).collect()),
+        member_id: &member.member_id,
+        instance_id: member.instance_id.as_deref(),
+        client_id: &member.client_id,
+        client_host: &member.client_host,
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        session_timeout_ms: member.session_timeout_ms,
+        partitions: assignment.map(|assigned| assigned.partitions.iter().map(ToString::to_string).collect()),
     }
 }
