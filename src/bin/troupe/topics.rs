@@ -58,16 +58,16 @@ pub struct ListArgs {
 struct TopicRow {
     topic: String,
     partitions: usize,
-    /// The least of any partition, because one that is being reassigned has more.
+    /// The lowest replica count of any partition, because one that is being reassigned has more.
     replication_factor: Option<usize>,
     internal: bool,
 }
 
 impl Row for TopicRow {
     const COLUMNS: &[Column<Self>] = &[
-        ("TOPIC", |it| it.topic.clone()),
-        ("PARTITIONS", |it| it.partitions.to_string()),
-        ("REPLICAS", |it| or_dash(it.replication_factor)),
+        ("TOPIC", |row| row.topic.clone()),
+        ("PARTITIONS", |row| row.partitions.to_string()),
+        ("REPLICAS", |row| or_dash(row.replication_factor)),
     ];
 }
 
@@ -76,8 +76,8 @@ impl From<Topic> for TopicRow {
         Self {
             topic: topic.name.to_string(),
             partitions: topic.partitions.len(),
-            replication_factor: topic.partitions.iter().map(|it| it.replicas.len()).min(),
-            // brokers before 0.10 mark no topic
+            replication_factor: topic.partitions.iter().map(|partition| partition.replicas.len()).min(),
+            // Brokers before 0.10 mark no topic as internal.
             internal: topic.is_internal || *topic.name == *OFFSETS_TOPIC,
         }
     }
@@ -113,22 +113,31 @@ async fn create(args: CreateArgs, output: Output) -> Outcome {
         }
         Err(error) => return Err(error.into()),
     }
-    // the ACL Create does not imply Describe
-    let ready = admin.topic_when_ready(&topic.name).await;
-    let ready = ready.inspect_err(|why| say!("warning: cannot confirm that the topic is ready: {why}"));
-    finish(output.print(ready.ok().map(TopicRow::from).as_slice()), Ok(Answer::Yes))
+
+    // The ACL `Create` does not imply `Describe`, so an error here is only a warning.
+    let row = match admin.topic_when_ready(&topic.name).await {
+        Ok(ready) => Some(TopicRow::from(ready)),
+        Err(why) => {
+            say!("warning: cannot confirm that the topic is ready: {why}");
+            None
+        }
+    };
+
+    finish(output.print(row.as_slice()), Ok(Answer::Yes))
 }
 
 async fn list(args: ListArgs, output: Output) -> Outcome {
     let filter = args.topic.as_deref().map(TopicFilter::white_list).transpose();
     let filter = filter.map_err(|why| Failure::usage(format!("--topic: {why}")))?;
+
     let topics = args.servers.kafka().await?.topic_metadata().await?;
     let mut rows: Vec<_> = topics
         .into_iter()
         .map(TopicRow::from)
         .filter(|row| !(row.internal && args.exclude_internal))
-        .filter(|row| filter.as_ref().is_none_or(|it| it.allows(&row.topic, &[])))
+        .filter(|row| filter.as_ref().is_none_or(|filter| filter.allows(&row.topic, &[])))
         .collect();
-    rows.sort_unstable_by(|a, b| a.topic.cmp(&b.topic));
+    rows.sort_unstable_by(|one, other| one.topic.cmp(&other.topic));
+
     finish(output.print(&rows), Ok(Answer::Yes))
 }

@@ -1,4 +1,4 @@
-//! `troupe verify`.
+//! `troupe verify`: checks that each partition of a group in ZooKeeper has one owner, which makes progress.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use kafka_troupe::admin::{
 };
 use kafka_troupe::proto::group::verify::{Looking, Reason, ReasonKind, Verdict};
 use kafka_troupe::proto::letters;
-use kafka_troupe::{GroupView, TopicPartition};
+use kafka_troupe::{GroupView, Record, TopicPartition};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -20,8 +20,7 @@ use crate::output::{Column, Output, Row, or_dash};
 use crate::servers::Servers;
 use crate::time;
 
-/// The polling interval.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a leader may take to return the next record of a lagging partition.
 const READ_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -73,7 +72,8 @@ impl From<Reason> for Problem {
 
 /// Verifies a group. Problems go to stdout and the verdict to stderr, or the reverse under the name of Kafka's tool.
 pub async fn run(args: Args, output: Output) -> Outcome {
-    let answer = args.servers.with_zookeeper(async |zookeeper| answer(&args, output, zookeeper).await).await;
+    let answer = args.servers.with_zookeeper(async |zookeeper| verify(&args, output, zookeeper).await).await;
+
     let verdict = match (output, &answer) {
         (Output::Old(_), Ok(Answer::Yes)) => SUCCESSFUL,
         (Output::Old(_), Ok(Answer::No)) => FAILED,
@@ -82,20 +82,23 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     finish(print_lines(&[verdict.to_owned()]), answer)
 }
 
-async fn answer(args: &Args, output: Output, zookeeper: &ZooKeeperAdmin) -> Outcome {
-    let exists = match zookeeper.group_exists(&args.group).await {
-        // a name that is invalid for a znode may be valid in Kafka
-        Err(error @ AdminError::Name { .. }) => return absent(args, zookeeper, error).await,
-        exists => exists?,
-    };
-    if !exists {
-        let error = AdminError::NoSuchGroup { group: args.group.clone() };
-        return absent(args, zookeeper, error).await;
+async fn verify(args: &Args, output: Output, zookeeper: &ZooKeeperAdmin) -> Outcome {
+    match zookeeper.group_exists(&args.group).await {
+        Ok(true) => {}
+        Ok(false) => {
+            let error = AdminError::NoSuchGroup { group: args.group.clone() };
+            return report_absent(args, zookeeper, error).await;
+        }
+        // A name that is invalid for a znode may be valid in Kafka.
+        Err(error @ AdminError::Name { .. }) => return report_absent(args, zookeeper, error).await,
+        Err(error) => return Err(error.into()),
     }
+
     let kafka = args.servers.kafka_beside(zookeeper).await?;
     let began_ms = time::now_ms();
-    let (view, mut verdict) = settled(args, zookeeper, &kafka).await?;
+    let (view, mut verdict) = poll_until_settled(args, zookeeper, &kafka).await?;
     excuse_retries(&kafka, &view, began_ms, &mut verdict).await;
+
     let stage = zookeeper.move_stage(&args.group).await?;
     if stage != MoveStage::ZooKeeper {
         say!("stage of the move: {stage}");
@@ -104,32 +107,35 @@ async fn answer(args: &Args, output: Output, zookeeper: &ZooKeeperAdmin) -> Outc
         let plan = zookeeper.plan_move(&args.group, &kafka, GroupMove::to(MoveTarget::ZooKeeper)).await?;
         verdict.add_outsiders(&args.group, &plan.blockers);
     }
+
     if view.members.is_empty()
         && !stage.is_moved()
-        && let Some(what) = in_kafka(&kafka, &args.group).await
+        && let Some(note) = kafka_group_note(&kafka, &args.group).await
     {
-        say!("{what}");
+        say!("{note}");
     }
+
     report(&view, &verdict, output)
 }
 
 /// Reports that the group is not in ZooKeeper, and whether Kafka has it.
-async fn absent(args: &Args, zookeeper: &ZooKeeperAdmin, error: AdminError) -> Outcome {
-    let what = match args.servers.kafka_beside(zookeeper).await {
-        Ok(kafka) => in_kafka(&kafka, &args.group).await,
-        // the check has failed regardless of this error
+async fn report_absent(args: &Args, zookeeper: &ZooKeeperAdmin, error: AdminError) -> Outcome {
+    let note = match args.servers.kafka_beside(zookeeper).await {
+        Ok(kafka) => kafka_group_note(&kafka, &args.group).await,
+        // The check has failed regardless of this error.
         Err(why) => Some(format!("cannot check whether the group exists in Kafka: {why}")),
     };
-    match (what, error) {
-        (None, error @ AdminError::Name { .. }) => return Err(error.into()),
-        (None, error) => say!("{error}"),
-        (Some(what), _) => say!("the group {:?} does not exist in ZooKeeper: {what}", args.group),
+
+    match note {
+        Some(note) => say!("the group {:?} does not exist in ZooKeeper: {note}", args.group),
+        None if matches!(error, AdminError::Name { .. }) => return Err(error.into()),
+        None => say!("{error}"),
     }
     Ok(Answer::No)
 }
 
 /// A note on the Kafka group of that name, if there is one.
-async fn in_kafka(kafka: &KafkaAdmin, group: &str) -> Option<String> {
+async fn kafka_group_note(kafka: &KafkaAdmin, group: &str) -> Option<String> {
     match kafka.describe(group).await {
         Ok(KafkaGroup { group_type, state, members, .. }) => Some(format!(
             "brokers coordinate a group of that name ({group_type}, {state}, {} members); see \
@@ -142,78 +148,113 @@ async fn in_kafka(kafka: &KafkaAdmin, group: &str) -> Option<String> {
 }
 
 /// Polls until the group passes or the time is up.
-async fn settled(
+async fn poll_until_settled(
     args: &Args,
     zookeeper: &ZooKeeperAdmin,
     kafka: &KafkaAdmin,
 ) -> Result<(GroupView, Verdict), AdminError> {
-    let [structure, offsets] = [args.within, args.moving_within].map(Duration::from_millis);
-    let (begun, mut looking) = (Instant::now(), Looking::new(structure, offsets));
+    let owners_within = Duration::from_millis(args.within);
+    let offsets_within = Duration::from_millis(args.moving_within);
+    let began = Instant::now();
+    let mut looking = Looking::new(owners_within, offsets_within);
     let progress = Progress::waiting("waiting for the group to settle");
+
     loop {
         let view = zookeeper.view(&args.group, Some(kafka)).await?;
-        let (verdict, left) = looking.judge(&view, begun.elapsed());
-        let Some(left) = left else { return Ok((view, verdict)) };
+        let (verdict, time_left) = looking.judge(&view, began.elapsed());
+        let Some(time_left) = time_left else { return Ok((view, verdict)) };
+
         if verdict.is_settled() {
             progress.show(format!("waiting for {} lagging offsets to advance", verdict.reasons.len()));
         }
-        sleep(PAUSE.min(left)).await;
+        sleep(POLL_INTERVAL.min(time_left)).await;
     }
 }
 
 /// Withdraws the problem of each lagging partition whose next record is a retry that was not due at `began_ms`. The
 /// problem stays if that record cannot be read.
 async fn excuse_retries(kafka: &KafkaAdmin, view: &GroupView, began_ms: i64, verdict: &mut Verdict) {
-    let is_lag = |reason: &Reason, topic: &str, partition: i32| {
-        matches!(reason.kind, ReasonKind::OffsetStuck | ReasonKind::NoOffset)
-            && (reason.topic.as_deref(), reason.partition) == (Some(topic), Some(partition))
-    };
-    let lagging = view.partitions.iter().filter_map(|it| {
-        verdict.reasons.iter().find(|reason| is_lag(reason, &it.topic, it.partition))?;
-        let start = it.committed_zookeeper.max(it.committed_kafka).map_or(StartAt::Earliest, StartAt::Offset);
-        Some((TopicPartition::new(&*it.topic, it.partition), start))
+    let lagging = view.partitions.iter().filter(|partition| {
+        verdict.reasons.iter().any(|reason| is_lag_of(reason, &partition.topic, partition.partition))
     });
+    let starts = lagging.map(|partition| {
+        let committed = partition.committed_zookeeper.max(partition.committed_kafka);
+        let start = committed.map_or(StartAt::Earliest, StartAt::Offset);
+        (TopicPartition::new(&*partition.topic, partition.partition), start)
+    });
+
     let mut options = PartitionReadOptions::default();
-    (options.until, options.patience) = (ReadUntil::LogEnd, READ_PATIENCE);
-    let mut reader = kafka.read_partitions(lagging, options).await;
+    options.until = ReadUntil::LogEnd;
+    options.patience = READ_PATIENCE;
+    let mut reader = kafka.read_partitions(starts, options).await;
+
     while let Some(read) = reader.next().await {
         let key = match &read {
             Ok(record) => TopicPartition::new(record.topic(), record.partition()),
             Err(error) => error.partition(),
         };
+        // Only the first record of each partition matters.
         reader.leave(&key);
-        let due = read.ok().and_then(|record| {
-            let header = record.headers().find(|it| it.key == letters::DUE.as_bytes())?;
-            header.value?.try_into().ok().map(i64::from_be_bytes)
-        });
-        if let Some(due) = due.filter(|due| *due > began_ms).and_then(time::text) {
+
+        if let Ok(record) = read
+            && let Some(due_ms) = due_ms(&record)
+            && due_ms > began_ms
+            && let Some(due) = time::text(due_ms)
+        {
             say!("the next record of {key} is a retry that is due at {due}");
-            verdict.reasons.retain(|reason| !is_lag(reason, &key.topic, key.partition));
+            verdict.reasons.retain(|reason| !is_lag_of(reason, &key.topic, key.partition));
         }
     }
+}
+
+/// Whether the problem is that this partition's offset does not advance, or is missing.
+fn is_lag_of(reason: &Reason, topic: &str, partition: i32) -> bool {
+    matches!(reason.kind, ReasonKind::OffsetStuck | ReasonKind::NoOffset)
+        && reason.topic.as_deref() == Some(topic)
+        && reason.partition == Some(partition)
+}
+
+/// When a retry is due, in milliseconds since 1970. `None` if the record has no valid header that says so.
+fn due_ms(record: &Record) -> Option<i64> {
+    let header = record.headers().find(|header| header.key == letters::DUE.as_bytes())?;
+    let bytes = header.value?.try_into().ok()?;
+
+    Some(i64::from_be_bytes(bytes))
 }
 
 /// The topics that are subscribed by name but do not exist.
 fn missing_topics(view: &GroupView) -> BTreeSet<&str> {
-    let exists = |topic: &str| view.partitions.iter().any(|it| it.topic == topic && it.exists != Some(false));
-    let subscribed = view.members.iter().flat_map(|member| &member.topics).map(|it| it.topic.as_str());
-    subscribed.filter(|topic| !exists(topic)).collect()
+    let may_exist = |topic: &str| {
+        view.partitions.iter().any(|partition| partition.topic == topic && partition.exists != Some(false))
+    };
+    let subscribed = view.members.iter().flat_map(|member| &member.topics);
+
+    subscribed.map(|subscribed| subscribed.topic.as_str()).filter(|topic| !may_exist(topic)).collect()
 }
 
+/// Prints the problems and the summary.
 fn report(view: &GroupView, verdict: &Verdict, output: Output) -> Outcome {
-    let wrong: Vec<_> = verdict.reasons.iter().cloned().map(Problem::from).collect();
+    let problems: Vec<_> = verdict.reasons.iter().cloned().map(Problem::from).collect();
     let printed = match output {
-        Output::Table if wrong.is_empty() => Ok(()),
+        Output::Table if problems.is_empty() => Ok(()),
         Output::Old(_) => {
-            wrong.iter().for_each(|it| say!("{}: {}", it.path, it.why));
+            for problem in &problems {
+                say!("{}: {}", problem.path, problem.why);
+            }
             Ok(())
         }
-        output => output.print(&wrong),
+        output => output.print(&problems),
     };
+
     let outcome = summarize(view, verdict);
-    if let (Output::Table | Output::Json, Ok(answer)) = (output, &outcome) {
-        say!("{}", if *answer == Answer::Yes { SUCCESSFUL } else { FAILED });
+    if matches!(output, Output::Table | Output::Json) {
+        match outcome {
+            Ok(Answer::Yes) => say!("{SUCCESSFUL}"),
+            Ok(Answer::No) => say!("{FAILED}"),
+            Err(_) => {}
+        }
     }
+
     finish(printed, outcome)
 }
 
@@ -222,14 +263,19 @@ fn summarize(view: &GroupView, verdict: &Verdict) -> Outcome {
     for topic in missing_topics(view) {
         say!("the topic {topic}, to which members subscribe, does not exist");
     }
-    verdict.unknown.iter().for_each(|why| say!("not checked: {why}"));
+    for why in &verdict.unknown {
+        say!("not checked: {why}");
+    }
+
     if !verdict.reasons.is_empty() {
         return Ok(Answer::No);
     }
     if !verdict.unknown.is_empty() {
         return Err(Failure::work(format!("could not complete the check of group {}", view.group)));
     }
-    let owned = view.partitions.iter().filter(|it| it.is_subscribed && it.exists == Some(true)).count();
+
+    let subscribed = view.partitions.iter().filter(|partition| partition.is_subscribed);
+    let owned = subscribed.filter(|partition| partition.exists == Some(true)).count();
     say!("{owned} partitions are being consumed by {} members, each with one owner", view.members.len());
     Ok(Answer::Yes)
 }
