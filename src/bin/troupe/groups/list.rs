@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::places::{Places, described};
 use super::snapshot::shows_members;
-use super::{AT_A_TIME, Coordination};
+use super::{AT_A_TIME, Coordination, zookeeper_state};
 use crate::exit::{Answer, Failure, Outcome, finish};
 use crate::output::old::{Columns, print_lines};
 use crate::output::{Column, Output, Row, or_dash};
@@ -25,16 +25,17 @@ pub struct Args {
     pub r#type: Option<Vec<String>>,
 }
 
-/// Whether the value passes the filter. An empty filter passes everything.
-fn is_wanted(value: Option<&String>, wanted: Option<&Vec<String>>) -> bool {
-    match wanted.map(Vec::as_slice) {
-        None | Some([]) => true,
-        Some(wanted) => {
-            value.is_some_and(|value| wanted.iter().any(|it| it.trim().eq_ignore_ascii_case(value)))
-        }
+/// Whether the value passes the filter. An absent or empty filter passes everything.
+fn is_wanted(value: Option<&str>, filter: Option<&[String]>) -> bool {
+    let wanted = filter.unwrap_or_default();
+    if wanted.is_empty() {
+        return true;
     }
+
+    value.is_some_and(|value| wanted.iter().any(|name| name.trim().eq_ignore_ascii_case(value)))
 }
 
+/// The row for one group.
 #[derive(Debug, Serialize)]
 struct Listed {
     group: String,
@@ -56,38 +57,57 @@ impl Row for Listed {
     ];
 }
 
-/// Lists groups.
+/// The groups of one system, including those whose details could not be read.
+#[derive(Default)]
+struct Listing {
+    rows: Vec<Listed>,
+    /// The first error in reading a group's details.
+    first_error: Option<AdminError>,
+}
+
+/// Lists groups. A failure in one system does not hide the groups of the other.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let places = Places::of(&args.servers).await?;
-    let (mut rows, mut failed) = (Vec::new(), None);
+    let mut rows = Vec::new();
+    let mut failure = None;
+
     if let Some(zookeeper) = &places.zookeeper {
         match in_zookeeper(zookeeper).await {
-            Ok((listed, why)) => (rows, failed) = (listed, why.map(Failure::from)),
-            Err(why) => failed = Some(why.into()),
+            Ok(listing) => {
+                rows = listing.rows;
+                failure = listing.first_error.map(Failure::from);
+            }
+            Err(why) => failure = Some(why.into()),
         }
     }
+
     if let Some(kafka) = &places.kafka {
         match places.kafka_groups().await {
-            Ok((groups, missing)) => {
-                let (listed, why) = in_kafka(kafka, groups).await;
-                rows.extend(listed);
-                failed = first(failed, first(missing, why.map(Failure::from)));
+            Ok((groups, incomplete)) => {
+                let listing = in_kafka(kafka, groups).await;
+                rows.extend(listing.rows);
+                let kafka_failure = keep_first(incomplete, listing.first_error.map(Failure::from));
+                failure = keep_first(failure, kafka_failure);
             }
-            Err(why) => failed.replace(why.into()).into_iter().for_each(|why| say!("{why}")),
+            Err(why) => failure = keep_first(Some(why.into()), failure),
         }
     }
     places.close().await;
-    rows.retain(|row: &Listed| {
-        is_wanted(row.state.as_ref(), args.state.as_ref())
-            && is_wanted(row.r#type.as_ref(), args.r#type.as_ref())
+
+    rows.retain(|row| {
+        is_wanted(row.state.as_deref(), args.state.as_deref())
+            && is_wanted(row.r#type.as_deref(), args.r#type.as_deref())
     });
     rows.sort_by(|one, other| one.group.cmp(&other.group));
-    let printed = match failed {
-        Some(_) if rows.is_empty() => Ok(()),
-        _ if matches!(output, Output::Old(_)) => print_lines(&old_lines(&args, &rows)),
-        _ => output.print(&rows),
+
+    let printed = if failure.is_some() && rows.is_empty() {
+        Ok(())
+    } else if matches!(output, Output::Old(_)) {
+        print_lines(&old_lines(&args, &rows))
+    } else {
+        output.print(&rows)
     };
-    finish(printed, failed.map_or(Ok(Answer::Yes), Err))
+    finish(printed, failure.map_or(Ok(Answer::Yes), Err))
 }
 
 /// The lines of `kafka-consumer-groups.sh --list`: names, or with `--state` or `--type` the table of 3.9.1.
@@ -95,80 +115,107 @@ fn old_lines(args: &Args, rows: &[Listed]) -> Vec<String> {
     if args.state.is_none() && args.r#type.is_none() {
         return rows.iter().map(|row| row.group.clone()).collect();
     }
+
     let mut table = Columns::of(rows);
     let width = rows.iter().map(|row| row.group.chars().count()).fold(15, usize::max) + 10;
     table.fixed("GROUP", width, |row| row.group.clone());
     if args.r#type.is_some() {
-        table.fixed("TYPE", 20, |row| {
-            let parts = row.r#type.as_ref().and_then(|name| name.split_at_checked(1));
-            parts.map_or("Unknown".to_owned(), |(first, rest)| first.to_uppercase() + rest)
-        });
+        table.fixed("TYPE", 20, old_type);
     }
     if args.state.is_some() {
         table.fixed("STATE", 20, |row| row.state.as_deref().unwrap_or("Unknown").to_owned());
     }
+
     table.lines()
 }
 
-/// The groups in ZooKeeper, including those whose members are unreadable, and the first such error.
-async fn in_zookeeper(admin: &ZooKeeperAdmin) -> Result<(Vec<Listed>, Option<AdminError>), AdminError> {
-    let groups = admin.groups().await?;
-    let rows = groups.into_iter().map(|group| async move {
-        let read = tokio::try_join!(admin.members(&group), admin.move_stage(&group));
-        let (read, why) = read.map_or_else(|why| (None, Some(why)), |read| (Some(read), None));
-        let (state, members) = match read {
-            Some((members, MoveStage::ZooKeeper | MoveStage::Bridging)) => {
-                (Some(Coordination::state(members.len())), Some(members.len()))
-            }
-            // only the brokers know all members
-            Some((_, MoveStage::Kafka)) => (Some("Moved"), None),
-            Some(_) => (Some("Moving"), None),
-            None => (None, None),
-        };
-        let state = state.map(str::to_owned);
-        (Listed { group, coordination: Coordination::ZooKeeper, r#type: None, state, members }, why)
-    });
-    let (mut listed, mut rows, mut first) = (pipeline::run(rows), Vec::new(), None);
-    while let Some((row, why)) = listed.next().await {
-        match why {
-            // ZooKeeper is unreachable, so every other read would time out too
-            Some(AdminError::ZooKeeper(why)) if why.is_in_doubt() => return Err(why.into()),
-            why => first = first.or(why),
-        }
-        rows.push(row);
+/// A group's type as Kafka's tool spells it, such as `Classic`.
+fn old_type(row: &Listed) -> String {
+    match row.r#type.as_ref().and_then(|name| name.split_at_checked(1)) {
+        Some((initial, rest)) => initial.to_uppercase() + rest,
+        None => "Unknown".to_owned(),
     }
-    Ok((rows, first))
 }
 
-/// The rows for groups in Kafka, including those that cannot be described, and the first such error.
-async fn in_kafka(admin: &KafkaAdmin, groups: Vec<KafkaGroupListing>) -> (Vec<Listed>, Option<AdminError>) {
-    let rows = groups.into_iter().map(|group| kafka_group(admin, group));
-    let (rows, errors): (Vec<_>, Vec<_>) = stream::iter(rows).buffered(AT_A_TIME).unzip().await;
-    (rows, errors.into_iter().flatten().next())
+/// Lists the groups in ZooKeeper. Fails if their names cannot be read, or ZooKeeper stops responding.
+async fn in_zookeeper(admin: &ZooKeeperAdmin) -> Result<Listing, AdminError> {
+    let groups = admin.groups().await?;
+    let mut reads = pipeline::run(groups.into_iter().map(|group| zookeeper_group(admin, group)));
+
+    let mut listing = Listing::default();
+    while let Some((row, error)) = reads.next().await {
+        match error {
+            // ZooKeeper is unreachable, so every other read would time out too.
+            Some(AdminError::ZooKeeper(why)) if why.is_in_doubt() => return Err(why.into()),
+            error => listing.first_error = listing.first_error.or(error),
+        }
+        listing.rows.push(row);
+    }
+
+    Ok(listing)
 }
 
-/// Returns the first failure, and reports the second on stderr.
-fn first(one: Option<Failure>, other: Option<Failure>) -> Option<Failure> {
-    let Some(one) = one else { return other };
-    other.iter().for_each(|why| say!("{why}"));
-    Some(one)
+/// The row for a group in ZooKeeper, and the error if its members or its stage cannot be read.
+async fn zookeeper_group(admin: &ZooKeeperAdmin, group: String) -> (Listed, Option<AdminError>) {
+    let read = tokio::try_join!(admin.members(&group), admin.move_stage(&group));
+    let mut row =
+        Listed { group, coordination: Coordination::ZooKeeper, r#type: None, state: None, members: None };
+
+    match read {
+        Ok((members, MoveStage::ZooKeeper | MoveStage::Bridging)) => {
+            row.state = Some(zookeeper_state(members.len()).to_owned());
+            row.members = Some(members.len());
+        }
+        // In the other stages, only the brokers know all members.
+        Ok((_, MoveStage::Kafka)) => row.state = Some("Moved".to_owned()),
+        Ok(_) => row.state = Some("Moving".to_owned()),
+        Err(why) => return (row, Some(why)),
+    }
+
+    (row, None)
 }
 
-/// The row for a group, and the error if the group cannot be described.
+/// Describes the groups that the brokers have listed.
+async fn in_kafka(admin: &KafkaAdmin, groups: Vec<KafkaGroupListing>) -> Listing {
+    let reads = groups.into_iter().map(|group| kafka_group(admin, group));
+    let (rows, errors): (Vec<_>, Vec<_>) = stream::iter(reads).buffered(AT_A_TIME).unzip().await;
+
+    Listing { rows, first_error: errors.into_iter().flatten().next() }
+}
+
+/// The row for a group in Kafka, and the error if the group cannot be described.
 async fn kafka_group(admin: &KafkaAdmin, listed: KafkaGroupListing) -> (Listed, Option<AdminError>) {
-    // the group may have been deleted meanwhile
-    let (described, why) = match described(admin, &listed.name).await {
-        Ok(described) => (described, None),
-        Err(why) => (None, Some(why)),
-    };
-    let members = described.as_ref().filter(|group| shows_members(group)).map(|it| it.members.len());
-    let (group_type, state) = described.map(|group| (group.group_type, group.state)).unzip();
-    let row = Listed {
+    let description = described(admin, &listed.name).await;
+    let mut row = Listed {
         group: listed.name,
         coordination: Coordination::Kafka,
-        r#type: listed.group_type.or(group_type),
-        state: state.or(listed.state),
-        members,
+        r#type: listed.group_type,
+        state: listed.state,
+        members: None,
     };
-    (row, why)
+
+    match description {
+        Ok(Some(group)) => {
+            row.members = shows_members(&group).then_some(group.members.len());
+            row.r#type.get_or_insert(group.group_type);
+            row.state = Some(group.state);
+        }
+        // The group may have been deleted meanwhile.
+        Ok(None) => {}
+        Err(why) => return (row, Some(why)),
+    }
+
+    (row, None)
+}
+
+/// Returns the first of two failures. If there are both, the second is reported on stderr.
+fn keep_first(first: Option<Failure>, second: Option<Failure>) -> Option<Failure> {
+    if first.is_none() {
+        return second;
+    }
+
+    if let Some(why) = second {
+        say!("{why}");
+    }
+    first
 }

@@ -1,4 +1,7 @@
 //! `troupe groups`: consumer groups coordinated through ZooKeeper or by Kafka.
+//!
+//! Each subcommand has its own module. They share `places`, which connects to the two systems, and
+//! `snapshot`, which reads a group from either.
 
 mod delete;
 mod describe;
@@ -73,11 +76,9 @@ enum Coordination {
     Kafka,
 }
 
-impl Coordination {
-    /// The state shown for a group in ZooKeeper, which stores none.
-    fn state(members: usize) -> &'static str {
-        if members == 0 { "Empty" } else { "Active" }
-    }
+/// The state shown for a group in ZooKeeper, which stores none.
+fn zookeeper_state(member_count: usize) -> &'static str {
+    if member_count == 0 { "Empty" } else { "Active" }
 }
 
 impl Display for Coordination {

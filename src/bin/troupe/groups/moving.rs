@@ -1,4 +1,4 @@
-//! `troupe groups move`.
+//! `troupe groups move`: moves a running group from ZooKeeper to the brokers, or back.
 
 use std::io;
 use std::time::Duration;
@@ -27,7 +27,7 @@ waits until nothing blocks the move, switches the group by one write to ZooKeepe
 followed. You can kill it at any moment and run it again. Exits with 1 if something still blocks the move.";
 
 /// How many blockers a line of progress names.
-const NAMED: usize = 3;
+const MAX_NAMED_BLOCKERS: usize = 3;
 
 /// The group and the direction of its move.
 #[derive(clap::Args)]
@@ -57,49 +57,60 @@ pub struct Args {
 
 /// Shows or makes the move.
 pub async fn run(args: Args, output: Output) -> Outcome {
-    let plan = args.servers.with_zookeeper(async |zookeeper| last_plan(&args, zookeeper).await).await?;
+    let plan = args.servers.with_zookeeper(async |zookeeper| plan_or_move(&args, zookeeper).await).await?;
     let printed = print(&args, &plan, output);
+
     let within = args.within;
-    match plan.step {
-        _ if !args.execute => say!("dry run: nothing was changed"),
-        MoveStep::Prepare => say!("the move is still blocked after {within} ms; nothing was changed"),
-        MoveStep::Wait => say!("not all members have followed after {within} ms; run this command again"),
-        _ => {}
+    if !args.execute {
+        say!("dry run: nothing was changed");
+    } else if plan.step == MoveStep::Prepare {
+        say!("the move is still blocked after {within} ms; nothing was changed");
+    } else if plan.step == MoveStep::Wait {
+        say!("not all members have followed after {within} ms; run this command again");
     }
-    finish(printed, Ok(if plan.blockers.is_empty() { Answer::Yes } else { Answer::No }))
+
+    let answer = if plan.blockers.is_empty() { Answer::Yes } else { Answer::No };
+    finish(printed, Ok(answer))
 }
 
-async fn last_plan(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<MovePlan, Failure> {
+/// Plans the move, and with `--execute` makes it. Returns the last plan, also if the move is incomplete.
+async fn plan_or_move(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<MovePlan, Failure> {
     let kafka = args.servers.kafka_beside(zookeeper).await?;
-    let how = GroupMove::to(match args.to {
+    let target = match args.to {
         Coordination::Kafka => MoveTarget::Kafka,
         Coordination::ZooKeeper => MoveTarget::ZooKeeper,
-    });
-    let how = how.with_force(args.force).with_timeout(Duration::from_millis(args.within));
+    };
+    let request =
+        GroupMove::to(target).with_force(args.force).with_timeout(Duration::from_millis(args.within));
     if !args.execute {
-        return Ok(zookeeper.plan_move(&args.group, &kafka, how).await?);
+        return Ok(zookeeper.plan_move(&args.group, &kafka, request).await?);
     }
+
     let progress = Progress::waiting("moving the group");
-    let report = |plan: &MovePlan| progress.beside(|| report(args, plan));
-    match zookeeper.move_group(&args.group, &kafka, how, report).await {
+    let on_progress = |plan: &MovePlan| progress.beside(|| report_progress(args, plan));
+    match zookeeper.move_group(&args.group, &kafka, request, on_progress).await {
         Err(AdminError::MoveIncomplete { plan, .. }) => Ok(*plan),
         moved => Ok(moved?),
     }
 }
 
 /// Writes one line of progress to stderr.
-fn report(args: &Args, plan: &MovePlan) {
-    let mut named: Vec<_> = plan.blockers.iter().take(NAMED).map(ToString::to_string).collect();
-    if plan.blockers.len() > NAMED {
-        named.push(format!("and {} more", plan.blockers.len() - NAMED));
+fn report_progress(args: &Args, plan: &MovePlan) {
+    let mut blockers: Vec<_> =
+        plan.blockers.iter().take(MAX_NAMED_BLOCKERS).map(ToString::to_string).collect();
+    if plan.blockers.len() > MAX_NAMED_BLOCKERS {
+        blockers.push(format!("and {} more", plan.blockers.len() - MAX_NAMED_BLOCKERS));
     }
+
     match plan.step {
-        MoveStep::Prepare => say!("waiting to switch: {}", named.join("; ")),
+        MoveStep::Prepare => say!("waiting to switch: {}", blockers.join("; ")),
         MoveStep::Switch => {
-            plan.warnings.iter().for_each(|warning| say!("warning: {warning}"));
+            for warning in &plan.warnings {
+                say!("warning: {warning}");
+            }
             say!("switching group {:?} to {}", args.group, args.to);
         }
-        MoveStep::Wait => say!("waiting for the members: {}", named.join("; ")),
+        MoveStep::Wait => say!("waiting for the members: {}", blockers.join("; ")),
         _ => say!("group {:?} is coordinated by {}", args.group, args.to),
     }
 }
@@ -117,15 +128,17 @@ fn print(args: &Args, plan: &MovePlan, output: Output) -> io::Result<()> {
             "next": plan.advice(),
         })]);
     }
+
     let line = |label: &str, text: &dyn ToString| format!("{label:<12}{}", shown(&text.to_string()));
     let mut lines = vec![
         line("Group:", &args.group),
         line("Stage:", &plan.stage),
         line("Members:", &format!("{} in ZooKeeper", plan.registered)),
     ];
-    lines.extend(plan.blockers.iter().map(|it| line("Blocked by:", it)));
-    lines.extend(plan.warnings.iter().map(|it| line("Warning:", it)));
+    lines.extend(plan.blockers.iter().map(|blocker| line("Blocked by:", blocker)));
+    lines.extend(plan.warnings.iter().map(|warning| line("Warning:", warning)));
     lines.push(line("Next step:", &plan.advice()));
+
     print_lines(&lines)
 }
 
@@ -133,8 +146,8 @@ fn as_json(blocker: &MoveBlocker) -> Value {
     json!({
         "reason": blocker.name(),
         "member": blocker.member(),
-        "topic": blocker.partition().map(|it| &*it.topic),
-        "partition": blocker.partition().map(|it| it.partition),
+        "topic": blocker.partition().map(|key| &*key.topic),
+        "partition": blocker.partition().map(|key| key.partition),
         "why": blocker.to_string(),
     })
 }

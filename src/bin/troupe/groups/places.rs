@@ -17,6 +17,7 @@ impl Places {
     /// Connects. At least one of the two flags is required.
     pub async fn of(servers: &Servers) -> Result<Self, Failure> {
         servers.require_one()?;
+
         let zookeeper = match &servers.zookeeper {
             Some(_) => Some(servers.zookeeper().await?),
             None => None,
@@ -25,6 +26,7 @@ impl Places {
             Some(_) => Some(servers.kafka().await?),
             None => None,
         };
+
         Ok(Self { zookeeper, kafka })
     }
 
@@ -36,6 +38,7 @@ impl Places {
         }
         let (groups, failed) = self.kafka_groups().await?;
         names.extend(groups.into_iter().map(|group| group.name));
+
         names.sort_unstable();
         names.dedup();
         Ok((names, failed))
@@ -44,22 +47,23 @@ impl Places {
     /// The consumer groups of the brokers that respond, and a failure if any broker does not.
     pub async fn kafka_groups(&self) -> Result<(Vec<KafkaGroupListing>, Option<Failure>), AdminError> {
         let Some(kafka) = &self.kafka else { return Ok((Vec::new(), None)) };
-        let (mut groups, silent) = match kafka.groups().await {
-            // 0.8 brokers coordinate no groups
+        let (mut groups, broker_errors) = match kafka.groups().await {
+            // Brokers of Kafka 0.8 coordinate no groups.
             Err(AdminError::Unsupported { .. }) if self.zookeeper.is_some() => return Ok((Vec::new(), None)),
             listed => listed?,
         };
-        for other in
-            groups.extract_if(.., |group| !CONSUMER_PROTOCOLS.contains(&group.protocol_type.as_str()))
-        {
-            say!(
-                "group {:?} is left out: it is a {} group, not a consumer group",
-                other.name,
-                other.protocol_type
-            );
+
+        let others =
+            groups.extract_if(.., |group| !CONSUMER_PROTOCOLS.contains(&group.protocol_type.as_str()));
+        for KafkaGroupListing { name, protocol_type, .. } in others {
+            say!("group {name:?} is left out: it is a {protocol_type} group, not a consumer group");
         }
-        let missing = format!("groups may be missing: {}", silent.join("; "));
-        Ok((groups, (!silent.is_empty()).then(|| Failure::work(missing))))
+
+        if broker_errors.is_empty() {
+            return Ok((groups, None));
+        }
+        let incomplete = Failure::work(format!("groups may be missing: {}", broker_errors.join("; ")));
+        Ok((groups, Some(incomplete)))
     }
 
     /// Closes the ZooKeeper session.
@@ -76,7 +80,7 @@ const CONSUMER_PROTOCOLS: [&str; 4] = ["", "consumer", "share", "streams"];
 /// The description of a group that Kafka coordinates, or `None` if there is no such group.
 pub async fn described(kafka: &KafkaAdmin, group: &str) -> Result<Option<KafkaGroup>, AdminError> {
     match kafka.describe(group).await {
-        // 0.8 brokers coordinate no groups
+        // Brokers of Kafka 0.8 coordinate no groups.
         Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => Ok(None),
         described => described.map(Some),
     }

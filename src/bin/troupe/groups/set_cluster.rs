@@ -1,4 +1,4 @@
-//! `troupe groups set-cluster`.
+//! `troupe groups set-cluster`: assigns a stopped group in ZooKeeper to another Kafka cluster.
 
 use kafka_troupe::admin::{LogOffsets, OffsetNode, ZooKeeperAdmin};
 use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
@@ -39,30 +39,44 @@ pub async fn run(args: Args, output: Output) -> Outcome {
 }
 
 async fn set(args: &Args, zookeeper: &ZooKeeperAdmin, output: Output) -> Outcome {
-    let (group, kafka) = (&args.group, args.servers.kafka_beside(zookeeper).await?);
+    let group = &args.group;
+    let kafka = args.servers.kafka_beside(zookeeper).await?;
     let offsets = zookeeper.offsets(group).await?;
-    let change = match args.execute {
-        true => zookeeper.set_cluster(group, &kafka).await?,
-        false => zookeeper.plan_cluster(group, &kafka).await?,
+    let change = if args.execute {
+        zookeeper.set_cluster(group, &kafka).await?
+    } else {
+        zookeeper.plan_cluster(group, &kafka).await?
     };
+
     let keys: Vec<_> = offsets.iter().map(|node| node.key.clone()).collect();
-    let (starts, ends) = (kafka.log_offsets(&keys, EARLIEST).await, kafka.log_offsets(&keys, LATEST).await);
+    let starts = kafka.log_offsets(&keys, EARLIEST).await;
+    let ends = kafka.log_offsets(&keys, LATEST).await;
     let rows: Vec<_> = offsets.into_iter().map(|node| Position::new(node, &starts, &ends)).collect();
     let printed = output.print(&rows);
-    let [from, to] =
-        [&change.from, &change.to].map(|id| id.as_ref().map_or("none".to_owned(), |id| format!("{id:?}")));
+
+    let from = quoted_or_none(change.from.as_deref());
+    let to = quoted_or_none(change.to.as_deref());
     if change.to.is_some() && change.from == change.to {
         say!("group {group:?} already belongs to cluster {to}");
         return finish(printed, Ok(Answer::Yes));
     }
-    match args.execute {
-        true => say!("changed the cluster id of group {group:?} from {from} to {to}"),
-        false => say!("dry run: --execute changes the cluster id of group {group:?} from {from} to {to}"),
+
+    if args.execute {
+        say!("changed the cluster id of group {group:?} from {from} to {to}");
+    } else {
+        say!("dry run: --execute changes the cluster id of group {group:?} from {from} to {to}");
     }
     say!(
         "offsets are not translated: if the logs differ, run `troupe groups reset` before you start the members"
     );
     finish(printed, Ok(Answer::Yes))
+}
+
+fn quoted_or_none(cluster_id: Option<&str>) -> String {
+    match cluster_id {
+        Some(id) => format!("{id:?}"),
+        None => "none".to_owned(),
+    }
 }
 
 /// A stored offset beside the new cluster's log.
@@ -78,7 +92,8 @@ struct Position {
 
 impl Position {
     fn new(OffsetNode { key, offset, .. }: OffsetNode, starts: &LogOffsets, ends: &LogOffsets) -> Self {
-        let [start, end] = [starts, ends].map(|logs| logs.get(&key).cloned().unwrap_or(Ok(None)));
+        let start = starts.get(&key).cloned().unwrap_or(Ok(None));
+        let end = ends.get(&key).cloned().unwrap_or(Ok(None));
         let note = match (&offset, &start, &end) {
             (Err(why), ..) | (_, Err(why), _) | (.., Err(why)) => Some(why.clone()),
             (Ok(offset), Ok(Some(start)), Ok(Some(end))) if offset < start || offset > end => {
@@ -86,6 +101,7 @@ impl Position {
             }
             _ => None,
         };
+
         Self {
             topic: key.topic.to_string(),
             partition: key.partition,

@@ -1,4 +1,5 @@
-//! The model behind `describe` and `watch`. A broker group is converted to a [`GroupView`] too.
+//! The model behind `describe` and `watch`. A group that Kafka coordinates is converted to a
+//! [`GroupView`] too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,15 +39,20 @@ impl Snapshot {
     ) -> Result<Self, AdminError> {
         let (view, stage) = tokio::join!(admin.view(name, brokers), admin.move_stage(name));
         let mut snapshot = Self::of_view(view?);
-        let stage = stage.map_err(|why| snapshot.view.errors.push(why.to_string()));
-        snapshot.stage = stage.ok().filter(|stage| *stage != MoveStage::ZooKeeper);
-        if stage.is_ok_and(MoveStage::is_moved) {
+        match stage {
+            Ok(MoveStage::ZooKeeper) => {}
+            Ok(stage) => snapshot.stage = Some(stage),
+            Err(why) => snapshot.view.errors.push(why.to_string()),
+        }
+
+        if snapshot.stage.is_some_and(MoveStage::is_moved) {
             snapshot.coordination = Coordination::Kafka;
             if let Some(brokers) = brokers {
-                // the view makes the same request, and reports its failure
+                // The view makes the same request, and reports its failure.
                 snapshot.kafka = brokers.describe(name).await.ok();
             }
         }
+
         Ok(snapshot)
     }
 
@@ -62,20 +68,27 @@ impl Snapshot {
             Err(AdminError::NoSuchGroup { .. }) => return Ok(Self::absent(name, Coordination::Kafka)),
             described => described?,
         };
-        let partitions = match is_share(&group) && shows_members(&group) {
-            true => read_shared_partitions(admin, &group).await?,
-            false => read_partitions(admin, &group).await?,
+        let partitions = if is_share(&group) && shows_members(&group) {
+            read_shared_partitions(admin, &group).await?
+        } else {
+            read_partitions(admin, &group).await?
         };
-        let errors: BTreeSet<_> = partitions.iter().filter_map(|it| non_empty(&it.error)).collect();
-        let member = |it: &KafkaMember| GroupMember { id: it.id.clone(), ..GroupMember::default() };
+
+        let errors: BTreeSet<_> =
+            partitions.iter().filter_map(|partition| non_empty(&partition.error)).collect();
+        let members = group
+            .members
+            .iter()
+            .map(|member| GroupMember { id: member.id.clone(), ..GroupMember::default() });
         let view = GroupView {
             group: group.name.clone(),
             taken_ms: now_ms(),
-            members: group.members.iter().map(member).collect(),
+            members: members.collect(),
             partitions,
             errors: hidden_members(&group).into_iter().chain(errors).collect(),
             ..GroupView::default()
         };
+
         Ok(Self { view, coordination: Coordination::Kafka, exists: true, kafka: Some(group), stage: None })
     }
 
@@ -96,41 +109,43 @@ impl Snapshot {
 
     /// The ids of the members that read a partition, if this is a share group.
     pub fn shared_by(&self, partition: &GroupPartition) -> Option<Vec<String>> {
-        let members = &self.kafka.as_ref().filter(|it| is_share(it))?.members;
+        let group = self.kafka.as_ref().filter(|group| is_share(group))?;
         let key = TopicPartition::new(partition.topic.as_str(), partition.partition);
-        Some(
-            members
-                .iter()
-                .filter(|it| it.partitions.binary_search(&key).is_ok())
-                .map(|it| it.id.clone())
-                .collect(),
-        )
+        let readers = group.members.iter().filter(|member| member.partitions.binary_search(&key).is_ok());
+
+        Some(readers.map(|member| member.id.clone()).collect())
     }
 
+    /// The group coordinator's description of a member.
     pub fn kafka_member(&self, id: &str) -> Option<&KafkaMember> {
-        self.kafka.as_ref()?.members.iter().find(|it| it.id == id)
+        self.kafka.as_ref()?.members.iter().find(|member| member.id == id)
     }
 
-    /// `None` for a type of group whose members cannot be described.
+    /// The number of members, or `None` for a type of group whose members cannot be described.
     pub fn member_count(&self) -> Option<usize> {
         self.kafka.as_ref().is_none_or(shows_members).then_some(self.view.members.len())
     }
 
+    /// The sum of the known lags.
     pub fn lag(&self) -> Option<i64> {
-        total_lag(self.view.partitions.iter().map(|it| it.lag))
+        total_lag(self.view.partitions.iter().map(|partition| partition.lag))
     }
 
     /// A member's partition numbers by topic.
     pub fn owned_by(&self, id: &str) -> BTreeMap<&str, Vec<i32>> {
         let mut owned = BTreeMap::<_, Vec<_>>::new();
-        let mut add = |topic, partition| owned.entry(topic).or_default().push(partition);
-        // a custom assignor can give a partition to several members, but the view names only the first
+
+        // A custom assignor can give a partition to several members, but the view names only the first.
         if let Some(member) = self.kafka_member(id) {
-            member.partitions.iter().for_each(|it| add(&*it.topic, it.partition));
+            for key in &member.partitions {
+                owned.entry(&*key.topic).or_default().push(key.partition);
+            }
         } else {
-            let partitions = self.view.partitions.iter().filter(|it| it.owner_member == id);
-            partitions.for_each(|it| add(&*it.topic, it.partition));
+            for partition in self.view.partitions.iter().filter(|partition| partition.owner_member == id) {
+                owned.entry(&*partition.topic).or_default().push(partition.partition);
+            }
         }
+
         owned
     }
 }
@@ -139,14 +154,18 @@ impl Snapshot {
 async fn read_partitions(admin: &KafkaAdmin, group: &KafkaGroup) -> Result<Vec<GroupPartition>, AdminError> {
     let committed = admin.committed(&group.name, None).await?;
     let mut owners: BTreeMap<_, _> = committed.keys().map(|key| (key, None)).collect();
+    // The order is reversed, so that the first of several owners is the one that remains.
     for member in group.members.iter().rev() {
         owners.extend(member.partitions.iter().map(|key| (key, Some(member.id.clone()))));
     }
-    let logs = read_logs(admin, &Vec::from_iter(owners.keys().copied())).await?;
+
+    let keys: Vec<_> = owners.keys().copied().collect();
+    let logs = read_logs(admin, &keys).await?;
+
     let partitions = owners.into_iter().zip(logs).map(|((key, owner), log)| GroupPartition {
         owner_member: owner.clone().unwrap_or_default(),
         owner_thread: owner,
-        committed_kafka: committed.get(key).map(|it| it.offset),
+        committed_kafka: committed.get(key).map(|committed| committed.offset),
         ..log
     });
     Ok(partitions.map(GroupPartition::with_lag).collect())
@@ -161,7 +180,10 @@ async fn read_shared_partitions(
     for key in group.members.iter().flat_map(|member| &member.partitions) {
         progress.entry(key.clone()).or_insert(Ok(ShareProgress::default()));
     }
-    let logs = read_logs(admin, &Vec::from_iter(progress.keys())).await?;
+
+    let keys: Vec<_> = progress.keys().collect();
+    let logs = read_logs(admin, &keys).await?;
+
     let partitions = progress.into_values().zip(logs).map(|(progress, log)| match progress {
         Ok(ShareProgress { start_offset, lag }) => {
             GroupPartition { committed_kafka: start_offset, lag, ..log }
@@ -173,27 +195,34 @@ async fn read_shared_partitions(
 
 /// Reads whether each partition exists and where its log ends, in the order of `keys`.
 async fn read_logs(admin: &KafkaAdmin, keys: &[&TopicPartition]) -> Result<Vec<GroupPartition>, AdminError> {
-    // old brokers auto-create a topic that a request names
+    // Old brokers auto-create a topic that a request names, so only listed partitions are looked up.
     let topics = admin.topics().await?;
-    let exists = |key: &&TopicPartition| {
+    let is_listed = |key: &TopicPartition| {
         topics.get(&key.topic).is_some_and(|topic| topic.partitions.contains(&key.partition))
     };
-    let existing: Vec<_> = keys.iter().copied().filter(exists).cloned().collect();
-    let hidden = keys.iter().map(|key| key.topic.clone()).filter(|name| !topics.contains_key(name));
-    let access = admin.check_access(Vec::from_iter(hidden)).await.map_err(|error| error.to_string());
-    let mut ends = admin.log_offsets(&existing, LATEST).await;
-    let partitions = keys.iter().map(|&key| {
+    let listed: Vec<_> = keys.iter().copied().filter(|key| is_listed(key)).cloned().collect();
+
+    // A topic that is not listed may still exist, if access to it is denied.
+    let unlisted_topics: Vec<_> =
+        keys.iter().map(|key| key.topic.clone()).filter(|name| !topics.contains_key(name)).collect();
+    let access = admin.check_access(unlisted_topics).await.map_err(|error| error.to_string());
+    let mut ends = admin.log_offsets(&listed, LATEST).await;
+
+    let mut partitions = Vec::new();
+    for &key in keys {
         let end = ends.remove(key).unwrap_or_else(|| access.clone().map(|()| None));
-        GroupPartition {
+        let is_existence_known = is_listed(key) || access.is_ok();
+        partitions.push(GroupPartition {
             topic: key.topic.to_string(),
             partition: key.partition,
-            exists: Some(exists(&key)).filter(|exists| *exists || access.is_ok()),
+            exists: is_existence_known.then_some(is_listed(key)),
             error: end.as_ref().err().map(|why| format!("log end: {why}")).unwrap_or_default(),
             log_end: end.unwrap_or(None),
             ..GroupPartition::default()
-        }
-    });
-    Ok(partitions.collect())
+        });
+    }
+
+    Ok(partitions)
 }
 
 fn is_share(group: &KafkaGroup) -> bool {
@@ -202,7 +231,7 @@ fn is_share(group: &KafkaGroup) -> bool {
 
 /// Whether the description has the group's members.
 pub fn shows_members(group: &KafkaGroup) -> bool {
-    // brokers that only list their share groups, such as those of Kafka 4.0, name no assignor
+    // Brokers that only list their share groups, such as those of Kafka 4.0, name no assignor.
     if is_share(group) { !group.assignor.is_empty() } else { group.group_type != "streams" }
 }
 

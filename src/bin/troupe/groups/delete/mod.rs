@@ -1,4 +1,4 @@
-//! `troupe groups delete`.
+//! `troupe groups delete`: deletes groups, or their offsets of one topic, from ZooKeeper and from Kafka.
 
 mod old;
 
@@ -40,10 +40,11 @@ fn whole_topic(given: &str) -> Result<String, String> {
     }
 }
 
-/// The result for one group.
+/// The row for one group in one store.
 #[derive(Debug, Serialize)]
 struct Deleted {
     group: String,
+    /// `None` if no store has the group.
     coordination: Option<Coordination>,
     /// `None` for the whole group.
     topic: Option<String>,
@@ -55,7 +56,9 @@ struct Deleted {
 impl Deleted {
     /// Writes the reason to stderr, for when the rows are not printed.
     fn report(&self) {
-        self.reason.iter().for_each(|why| say!("{}: not deleted: {why}", self.group));
+        if let Some(why) = &self.reason {
+            say!("{}: not deleted: {why}", self.group);
+        }
     }
 }
 
@@ -76,17 +79,14 @@ pub async fn run(args: Args, output: Output) -> Outcome {
             "--topic without --group requires --zookeeper: it applies to the groups in ZooKeeper",
         ));
     }
+
     let places = Places::of(&args.servers).await?;
-    let (topic, mut groups) = (args.topic.as_deref(), args.group.clone());
-    if let (Some(zookeeper), Some(topic), true) = (&places.zookeeper, topic, groups.is_empty()) {
-        groups = idle_with(zookeeper, topic).await?;
-    }
-    // two deletions of one group must not race
-    let mut seen = BTreeSet::new();
-    groups.retain(|group| seen.insert(group.clone()));
+    let topic = args.topic.as_deref();
+    let groups = selected_groups(&args, &places).await?;
     let deletions = groups.iter().map(async |group| (group, delete(&places, group, topic).await));
     let results: Vec<_> = stream::iter(deletions).buffered(AT_A_TIME).collect().await;
-    let failed = results.iter().flat_map(|(_, results)| results).any(|(_, result)| !is_answer(result));
+    let has_failed = results.iter().flat_map(|(_, results)| results).any(|(_, result)| !is_answer(result));
+
     let old_lines = match output {
         Output::Old(OldFormat::Groups { release, .. }) => {
             Some(old::lines(&args, &results, release, places.kafka.as_ref()).await)
@@ -94,45 +94,72 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         _ => None,
     };
     places.close().await;
+
     let rows: Vec<_> =
         results.into_iter().flat_map(|(group, results)| outcome(group, topic, results)).collect();
-    let printed = old_lines.as_deref().map_or_else(|| output.print(&rows), print_lines);
+    let printed = match &old_lines {
+        Some(lines) => print_lines(lines),
+        None => output.print(&rows),
+    };
     if printed.is_err() || old_lines.is_some() {
-        rows.iter().for_each(Deleted::report);
+        for row in &rows {
+            row.report();
+        }
     }
-    let failure = failed.then(|| Failure::work("some deletions failed; see the reasons above"));
+
+    let failure = has_failed.then(|| Failure::work("some deletions failed; see the reasons above"));
     finish(printed, exit::outcome(failure, rows.iter().all(|row| row.deleted)))
+}
+
+/// The groups of `--group`, or without that flag the idle groups of `--topic`. Each occurs only once, so that
+/// two deletions of one group cannot race.
+async fn selected_groups(args: &Args, places: &Places) -> Result<Vec<String>, AdminError> {
+    let mut groups = args.group.clone();
+    if groups.is_empty()
+        && let Some(zookeeper) = &places.zookeeper
+        && let Some(topic) = &args.topic
+    {
+        groups = idle_with(zookeeper, topic).await?;
+    }
+
+    let mut seen = BTreeSet::new();
+    groups.retain(|group| seen.insert(group.clone()));
+    Ok(groups)
 }
 
 /// The groups without members that have offsets of a topic in ZooKeeper.
 async fn idle_with(zookeeper: &ZooKeeperAdmin, topic: &str) -> Result<Vec<String>, AdminError> {
-    let mut idle = Vec::new();
-    let mut reads = pipeline::run(zookeeper.groups().await?.into_iter().map(async |group| {
-        let others = zookeeper.unrecognized_offset_nodes(&group);
+    let groups = zookeeper.groups().await?;
+    let mut reads = pipeline::run(groups.into_iter().map(async |group| {
         let read = try_join4(
             zookeeper.offsets(&group),
-            others,
+            zookeeper.unrecognized_offset_nodes(&group),
             zookeeper.members(&group),
             zookeeper.is_moved(&group),
         )
         .await;
         read.map(|read| (group, read))
     }));
-    while let Some((group, (offsets, others, members, is_moved))) = reads.try_next().await? {
-        let below = GroupPaths::new(&group).offsets_topic(topic) + "/";
-        if !offsets.iter().any(|node| &*node.key.topic == topic)
-            && !others.iter().any(|it| it.starts_with(&below))
-        {
+
+    let mut idle = Vec::new();
+    while let Some((group, read)) = reads.try_next().await? {
+        let (offsets, unrecognized_paths, members, is_moved) = read;
+        let topic_prefix = GroupPaths::new(&group).offsets_topic(topic) + "/";
+        let has_topic = offsets.iter().any(|node| &*node.key.topic == topic)
+            || unrecognized_paths.iter().any(|path| path.starts_with(&topic_prefix));
+        if !has_topic {
             continue;
         }
-        match members.is_empty() {
-            _ if is_moved => {
-                say!("skipped group {group:?}: it has moved to the brokers; name it with --group");
-            }
-            true => idle.push(group),
-            false => say!("skipped group {group:?}: it has members"),
+
+        if is_moved {
+            say!("skipped group {group:?}: it has moved to the brokers; name it with --group");
+        } else if !members.is_empty() {
+            say!("skipped group {group:?}: it has members");
+        } else {
+            idle.push(group);
         }
     }
+
     Ok(idle)
 }
 
@@ -143,26 +170,41 @@ type Results = Vec<(Coordination, Result<(), AdminError>)>;
 async fn delete(places: &Places, group: &str, topic: Option<&str>) -> Results {
     let mut results = Vec::new();
     if let Some(zookeeper) = &places.zookeeper {
-        let deleted = match (zookeeper.is_moved(group).await, &places.kafka, topic) {
-            (Ok(true), Some(kafka), _) => {
-                let deleted = delete_moved(zookeeper, kafka, group, topic).await;
-                return deleted.unwrap_or_else(|why| vec![(Coordination::ZooKeeper, Err(why))]);
-            }
-            (Ok(true), None, _) => Err(AdminError::Moved { group: group.to_owned() }),
-            (Ok(false), _, None) => zookeeper.delete_group(group).await,
-            (Ok(false), _, Some(topic)) => zookeeper.delete_group_topic(group, topic).await,
-            (Err(why), ..) => Err(why),
+        let deleted = match zookeeper.is_moved(group).await {
+            Ok(false) => delete_in_zookeeper(zookeeper, group, topic).await,
+            Ok(true) => match &places.kafka {
+                Some(kafka) => {
+                    let deleted = delete_moved(zookeeper, kafka, group, topic).await;
+                    return deleted.unwrap_or_else(|why| vec![(Coordination::ZooKeeper, Err(why))]);
+                }
+                None => Err(AdminError::Moved { group: group.to_owned() }),
+            },
+            Err(why) => Err(why),
         };
-        let go_on = is_missing(&deleted) || deleted.is_ok();
+
+        let may_continue = is_gone(&deleted);
         results.push((Coordination::ZooKeeper, deleted));
-        if !go_on {
+        if !may_continue {
             return results;
         }
     }
+
     if let Some(kafka) = &places.kafka {
-        results.push((Coordination::Kafka, delete_in_kafka(kafka, group, topic).await));
+        let deleted = delete_in_kafka(kafka, group, topic).await;
+        results.push((Coordination::Kafka, deleted));
     }
     results
+}
+
+async fn delete_in_zookeeper(
+    zookeeper: &ZooKeeperAdmin,
+    group: &str,
+    topic: Option<&str>,
+) -> Result<(), AdminError> {
+    match topic {
+        None => zookeeper.delete_group(group).await,
+        Some(topic) => zookeeper.delete_group_topic(group, topic).await,
+    }
 }
 
 async fn delete_in_kafka(kafka: &KafkaAdmin, group: &str, topic: Option<&str>) -> Result<(), AdminError> {
@@ -184,9 +226,13 @@ async fn delete_moved(
     if !members.is_empty() {
         return Err(AdminError::Active { group: group.to_owned(), members });
     }
+
     let in_kafka = delete_in_kafka(kafka, group, topic).await;
+    if !is_gone(&in_kafka) {
+        return Ok(vec![(Coordination::Kafka, in_kafka)]);
+    }
+
     let in_zookeeper = match topic {
-        _ if in_kafka.is_err() && !is_missing(&in_kafka) => return Ok(vec![(Coordination::Kafka, in_kafka)]),
         None => zookeeper.delete_moved_group(group, kafka).await,
         Some(topic) => zookeeper.delete_group_topic(group, topic).await,
     };
@@ -198,13 +244,18 @@ fn is_answer(result: &Result<(), AdminError>) -> bool {
     is_missing(result) || result.as_ref().err().is_none_or(exit::is_answer)
 }
 
+/// Whether the deletion succeeded, or there was nothing to delete.
+fn is_gone(result: &Result<(), AdminError>) -> bool {
+    result.is_ok() || is_missing(result)
+}
+
 /// Whether there was nothing to delete.
 fn is_missing(result: &Result<(), AdminError>) -> bool {
-    is_without(result) || matches!(result, Err(AdminError::NoSuchGroup { .. } | AdminError::Name { .. }))
+    lacks_topic(result) || matches!(result, Err(AdminError::NoSuchGroup { .. } | AdminError::Name { .. }))
 }
 
 /// Whether the group exists but has no offsets for the topic.
-fn is_without(result: &Result<(), AdminError>) -> bool {
+fn lacks_topic(result: &Result<(), AdminError>) -> bool {
     matches!(result, Err(AdminError::NothingOfTopic { .. }))
 }
 
@@ -217,16 +268,26 @@ fn outcome(group: &str, topic: Option<&str>, results: Results) -> Vec<Deleted> {
         deleted: result.is_ok(),
         reason: result.err().map(|why| why.to_string()),
     };
-    let (missing, mut tried): (Vec<_>, Vec<_>) =
-        results.into_iter().partition(|(_, result)| is_missing(result));
-    let (without, missing): (Vec<_>, Vec<_>) =
-        missing.into_iter().partition(|(_, result)| is_without(result));
-    if tried.is_empty() {
-        tried = without;
+
+    let mut attempted = Vec::new();
+    let mut without_topic = Vec::new();
+    let mut first_without_group = None;
+    for (place, result) in results {
+        if !is_missing(&result) {
+            attempted.push(row(Some(place), result));
+        } else if lacks_topic(&result) {
+            without_topic.push(row(Some(place), result));
+        } else if first_without_group.is_none() {
+            first_without_group = Some(row(None, result));
+        }
     }
-    match tried.is_empty() {
-        true => missing.into_iter().take(1).map(|(_, result)| row(None, result)).collect(),
-        false => tried.into_iter().map(|(place, result)| row(Some(place), result)).collect(),
+
+    if !attempted.is_empty() {
+        attempted
+    } else if !without_topic.is_empty() {
+        without_topic
+    } else {
+        Vec::from_iter(first_without_group)
     }
 }
 

@@ -1,4 +1,7 @@
-//! `troupe groups describe`.
+//! `troupe groups describe`: a group's partitions, members or state.
+//!
+//! - `rows` defines the three tables, and `described` fills them from a snapshot.
+//! - `old` prints them as Kafka's own tools do.
 
 mod described;
 mod old;
@@ -6,13 +9,15 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
+use std::io;
+
 use futures_util::stream::{self, StreamExt};
 use kafka_troupe::admin::{AdminError, KafkaAdmin, MoveStage, ZooKeeperAdmin};
 
 use super::places::Places;
 use super::snapshot::Snapshot;
 use super::{AT_A_TIME, Coordination};
-use crate::exit::{Answer, Failure, Outcome, finish};
+use crate::exit::{self, Failure, Outcome, finish};
 use crate::offset_row::left_out;
 use crate::output::Output;
 use crate::output::old::{OldFormat, print_lines};
@@ -63,35 +68,42 @@ struct Found {
     failures: Vec<AdminError>,
 }
 
+impl Found {
+    /// Adds a group, and the note on its state.
+    fn add(&mut self, snapshot: &Snapshot) {
+        let described = Described::new(snapshot);
+        self.notes.extend(described.state.note.clone());
+        self.groups.push(described);
+    }
+}
+
+/// What was found for all names together.
+#[derive(Default)]
+struct Summary<'a> {
+    groups: Vec<Described>,
+    /// The names of `--group` that exist in neither system.
+    absent: Vec<&'a str>,
+    /// Set if any lookup failed.
+    failure: Option<Failure>,
+}
+
 /// Describes groups. A failure for one group does not prevent the output for the others.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let places = Places::of(&args.servers).await?;
     let brokers = brokers_beside(&args.servers, &places).await;
-    let (names, missing) = if args.all_groups { places.names().await? } else { (args.group, None) };
-    let described = describe_all(&places, brokers.as_ref(), &names).await;
+    let (names, listing_failure) =
+        if args.all_groups { places.names().await? } else { (args.group.clone(), None) };
+    let found = describe_all(&places, brokers.as_ref(), &names).await;
     let kafka = places.kafka.clone().or(brokers);
     places.close().await;
-    let (mut groups, mut absent, mut outcome) = (Vec::new(), Vec::new(), Ok(Answer::Yes));
-    for (name, found) in names.iter().zip(described) {
-        // A group that was listed may have been deleted since, which is no fault of the command.
-        if found.groups.is_empty() && found.failures.is_empty() && !args.all_groups {
-            say!("{}", AdminError::NoSuchGroup { group: name.clone() });
-            absent.push(name);
-            outcome = outcome.and(Ok(Answer::No));
-        }
-        for error in found.failures {
-            say!("{name:?}: {error}");
-            outcome = Err(Failure::work("some groups could not be described"));
-        }
-        found.notes.iter().for_each(|note| say!("{name:?}: {note}"));
-        groups.extend(found.groups);
-    }
-    if !of_topics(&mut groups, &args.topic) {
-        outcome = outcome.and(Ok(Answer::No));
-    }
+
+    let Summary { mut groups, absent, failure } = summarize(&args, &names, found);
+    let has_all_topics = of_topics(&mut groups, &args.topic);
+
     let printed = match output {
         Output::Old(OldFormat::OffsetChecker { broker_info }) => {
-            print_lines(&old::offset_checker(&groups, kafka.as_ref().filter(|_| broker_info)))
+            let brokers = if broker_info { kafka.as_ref() } else { None };
+            print_lines(&old::offset_checker(&groups, brokers))
         }
         Output::Old(OldFormat::Groups { release, verbose }) => {
             let in_zookeeper = args.servers.zookeeper.is_some();
@@ -104,7 +116,33 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         }
         _ => print(&args.view, output, groups),
     };
-    finish(printed, missing.map_or(outcome, Err))
+
+    let is_all_found = absent.is_empty() && has_all_topics;
+    finish(printed, exit::outcome(listing_failure.or(failure), is_all_found))
+}
+
+/// Gathers the groups, and reports absent ones, failures and notes on stderr. `found` is in the order of
+/// `names`.
+fn summarize<'a>(args: &Args, names: &'a [String], found: Vec<Found>) -> Summary<'a> {
+    let mut summary = Summary::default();
+    for (name, Found { groups, notes, failures }) in names.iter().zip(found) {
+        // A group that was listed may have been deleted since, which is no fault of the command.
+        if groups.is_empty() && failures.is_empty() && !args.all_groups {
+            say!("{}", AdminError::NoSuchGroup { group: name.clone() });
+            summary.absent.push(name);
+        }
+
+        for error in failures {
+            say!("{name:?}: {error}");
+            summary.failure = Some(Failure::work("some groups could not be described"));
+        }
+        for note in notes {
+            say!("{name:?}: {note}");
+        }
+        summary.groups.extend(groups);
+    }
+
+    summary
 }
 
 /// Describes groups concurrently, and returns the results in the order of `names`.
@@ -115,66 +153,81 @@ async fn describe_all(places: &Places, brokers: Option<&KafkaAdmin>, names: &[St
         progress.add(1);
         found
     });
+
     stream::iter(described).buffered(AT_A_TIME).collect().await
 }
 
 /// The brokers registered in ZooKeeper, unless `--bootstrap-server` is given. A failure is only a warning.
 async fn brokers_beside(servers: &Servers, places: &Places) -> Option<KafkaAdmin> {
-    let (Some(zookeeper), None) = (&places.zookeeper, &places.kafka) else { return None };
-    let brokers = servers.kafka_beside(zookeeper).await;
-    brokers.map_err(|why| say!("log end offsets and offsets committed to Kafka are not shown: {why}")).ok()
+    if places.kafka.is_some() {
+        return None;
+    }
+
+    let zookeeper = places.zookeeper.as_ref()?;
+    match servers.kafka_beside(zookeeper).await {
+        Ok(brokers) => Some(brokers),
+        Err(why) => {
+            say!("log end offsets and offsets committed to Kafka are not shown: {why}");
+            None
+        }
+    }
 }
 
 /// Looks for the group in ZooKeeper and in Kafka. A failure in one does not hide the other's result.
 async fn describe(places: &Places, brokers: Option<&KafkaAdmin>, group: &str) -> Found {
-    let (mut found, mut stage) = (Found::default(), None);
+    let mut found = Found::default();
+    let mut stage = None;
     if let Some(zookeeper) = &places.zookeeper {
         match in_zookeeper(zookeeper, places.kafka.as_ref().or(brokers), group).await {
             Ok(Some(snapshot)) => {
-                let described = Described::new(&snapshot);
-                found.notes.extend(snapshot.view.errors.into_iter().chain(described.state.note.clone()));
-                found.groups.push(described);
                 stage = snapshot.stage;
+                found.notes.extend_from_slice(&snapshot.view.errors);
+                found.add(&snapshot);
             }
             Ok(None) => {}
             Err(error) => found.failures.push(error),
         }
     }
-    if let Some(kafka) = places.kafka.as_ref().filter(|_| !stage.is_some_and(MoveStage::is_moved)) {
+
+    // The snapshot of a group that has moved already covers the group in Kafka.
+    let is_moved = stage.is_some_and(MoveStage::is_moved);
+    if !is_moved && let Some(kafka) = &places.kafka {
         match Snapshot::read_kafka(kafka, group).await {
-            // the bridges' offsets in Kafka are already shown
+            // The bridges' offsets in Kafka are already shown.
             Ok(snapshot) if stage.is_some() && snapshot.view.members.is_empty() => {}
-            Ok(snapshot) => {
-                let described = snapshot.exists.then(|| Described::new(&snapshot));
-                found.notes.extend(described.iter().filter_map(|it| it.state.note.clone()));
-                found.groups.extend(described);
-            }
-            // 0.8 brokers coordinate no groups
+            Ok(snapshot) if snapshot.exists => found.add(&snapshot),
+            Ok(_) => {}
+            // Brokers of Kafka 0.8 coordinate no groups.
             Err(AdminError::Unsupported { .. }) if places.zookeeper.is_some() => {}
             Err(error) => found.failures.push(error),
         }
     }
+
     if found.groups.len() > 1 {
         found.notes.push("separate groups with this name exist in ZooKeeper and in Kafka".to_owned());
     }
     found
 }
 
+/// Reads a group in ZooKeeper, or returns `None` if there is no such group.
 async fn in_zookeeper(
     zookeeper: &ZooKeeperAdmin,
     brokers: Option<&KafkaAdmin>,
     group: &str,
 ) -> Result<Option<Snapshot>, AdminError> {
     match zookeeper.group_exists(group).await {
-        // a name that is invalid in ZooKeeper may still be a group in Kafka, so it is not an error
+        Ok(true) => {}
+        // A name that is invalid in ZooKeeper may still be a group in Kafka, so it is not an error.
         Ok(false) | Err(AdminError::Name { .. }) => return Ok(None),
-        exists => exists?,
-    };
-    let (snapshot, others) =
+        Err(error) => return Err(error),
+    }
+
+    let (snapshot, unrecognized) =
         tokio::join!(Snapshot::read_zookeeper(zookeeper, brokers, group), left_out(zookeeper, group));
     let mut snapshot = snapshot?;
-    // the view lists the same nodes, and reports a listing that fails
-    snapshot.view.errors.extend(others.unwrap_or_default());
+    // The view lists the same nodes, and reports a listing that fails.
+    snapshot.view.errors.extend(unrecognized.unwrap_or_default());
+
     Ok(Some(snapshot))
 }
 
@@ -183,23 +236,33 @@ fn of_topics(groups: &mut [Described], topics: &[String]) -> bool {
     if topics.is_empty() {
         return true;
     }
+
     for group in groups.iter_mut() {
         group.partitions.retain(|row| row.topic.as_ref().is_some_and(|topic| topics.contains(topic)));
     }
-    let has = |topic: &String| {
-        groups.iter().flat_map(|group| &group.partitions).any(|row| row.topic.as_ref() == Some(topic))
-    };
-    let without: Vec<_> = topics.iter().filter(|topic| !has(topic)).collect();
-    without.iter().for_each(|topic| say!("the described groups have no partition of topic {topic:?}"));
-    without.is_empty()
+
+    let mut has_all_topics = true;
+    for topic in topics {
+        let mut rows = groups.iter().flat_map(|group| &group.partitions);
+        if !rows.any(|row| row.topic.as_ref() == Some(topic)) {
+            say!("the described groups have no partition of topic {topic:?}");
+            has_all_topics = false;
+        }
+    }
+
+    has_all_topics
 }
 
-fn print(view: &View, output: Output, found: Vec<Described>) -> std::io::Result<()> {
+/// Prints the table that `view` selects.
+fn print(view: &View, output: Output, groups: Vec<Described>) -> io::Result<()> {
     if view.state {
-        output.print(&found.into_iter().map(|it| it.state).collect::<Vec<_>>())
+        let rows: Vec<_> = groups.into_iter().map(|group| group.state).collect();
+        output.print(&rows)
     } else if view.members {
-        output.print(&found.into_iter().flat_map(|it| it.members).collect::<Vec<_>>())
+        let rows: Vec<_> = groups.into_iter().flat_map(|group| group.members).collect();
+        output.print(&rows)
     } else {
-        output.print(&found.into_iter().flat_map(|it| it.partitions).collect::<Vec<_>>())
+        let rows: Vec<_> = groups.into_iter().flat_map(|group| group.partitions).collect();
+        output.print(&rows)
     }
 }

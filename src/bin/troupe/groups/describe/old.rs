@@ -13,10 +13,12 @@ pub fn offset_checker(groups: &[Described], brokers: Option<&KafkaAdmin>) -> Vec
     if groups.is_empty() {
         return Vec::new();
     }
+
     let rows: Vec<_> =
-        groups.iter().flat_map(|it| &it.partitions).filter(|row| row.topic.is_some()).collect();
-    rows.iter().copied().for_each(report_note);
-    let or_unknown = |number: Option<i64>| number.map_or("unknown".to_owned(), |it| it.to_string());
+        groups.iter().flat_map(|group| &group.partitions).filter(|row| row.topic.is_some()).collect();
+    report_notes(&rows);
+
+    let or_unknown = |number: Option<i64>| number.map_or("unknown".to_owned(), |number| number.to_string());
     let mut table = Columns::of(&rows);
     table.fixed("Group", 15, |row| row.group.clone());
     table.fixed("Topic", 30, |row| or_dash(row.topic.as_ref()));
@@ -26,10 +28,11 @@ pub fn offset_checker(groups: &[Described], brokers: Option<&KafkaAdmin>) -> Vec
     table.fixed("Lag", 15, |row| or_unknown(lag(row)));
     table.fixed("Owner", 0, |row| row.owner.as_deref().unwrap_or("none").to_owned());
     let mut lines = table.lines();
+
     if let Some(brokers) = brokers {
         lines.push("BROKER INFO".to_owned());
-        let registered = brokers.brokers().into_iter().filter(|it| it.id >= 0);
-        lines.extend(registered.map(|it| format!("{} -> {}:{}", it.id, it.host, it.port)));
+        let registered = brokers.brokers().into_iter().filter(|broker| broker.id >= 0);
+        lines.extend(registered.map(|broker| format!("{} -> {}:{}", broker.id, broker.host, broker.port)));
     }
     lines
 }
@@ -43,16 +46,28 @@ pub async fn group(
     kafka: Option<&KafkaAdmin>,
 ) -> Vec<String> {
     if view.members {
-        return members(group, release, verbose);
+        members(group, release, verbose)
+    } else if view.state {
+        let coordinator = find_coordinator(group, kafka).await;
+        state(group, release, coordinator)
+    } else {
+        offsets(group, release)
     }
-    if !view.state {
-        return offsets(group, release);
+}
+
+/// The group coordinator, if Kafka coordinates the group. A failed lookup is reported on stderr.
+async fn find_coordinator(group: &Described, kafka: Option<&KafkaAdmin>) -> Option<BrokerAddress> {
+    if group.state.coordination != Coordination::Kafka {
+        return None;
     }
-    let coordinator = match kafka.filter(|_| group.state.coordination == Coordination::Kafka) {
-        Some(kafka) => kafka.coordinator_of(&group.state.group).await.map_err(|why| say!("{why}")).ok(),
-        None => None,
-    };
-    state(group, release, coordinator)
+
+    match kafka?.coordinator_of(&group.state.group).await {
+        Ok(coordinator) => Some(coordinator),
+        Err(why) => {
+            say!("{why}");
+            None
+        }
+    }
 }
 
 /// The lines of `kafka-consumer-groups.sh --describe` for a group that does not exist.
@@ -61,15 +76,17 @@ pub fn missing(group: &str, release: Release, in_zookeeper: bool) -> Vec<String>
     release.error(&format!("{subject} '{group}' does not exist."))
 }
 
+/// The table of `--offsets`.
 fn offsets(group: &Described, release: Release) -> Vec<String> {
-    // only this form lists members without partitions, and it has no host and no client id
+    // Only this form lists members without partitions. It has no host and no client id.
     let is_zookeeper_form = group.state.coordination == Coordination::ZooKeeper && release == Release::V1;
     let rows: Vec<_> =
         group.partitions.iter().filter(|row| is_zookeeper_form || row.topic.is_some()).collect();
     if rows.is_empty() && !is_zookeeper_form {
         return Vec::new();
     }
-    rows.iter().copied().for_each(report_note);
+    report_notes(&rows);
+
     let mut table = Columns::of(&rows);
     if release == Release::V3 {
         table.fitted("GROUP", 15, |row| row.group.clone());
@@ -81,24 +98,29 @@ fn offsets(group: &Described, release: Release) -> Vec<String> {
     table.fixed("LAG", 15, |row| or_dash(lag(row)));
     table.fitted("CONSUMER-ID", 15, |row| or_dash(row.member.as_ref()));
     if is_zookeeper_form {
-        table.fixed("", 0, |_| String::new());
+        pad_line_ends(&mut table);
     } else {
         table.fitted("HOST", 15, |row| host(row.client_host.as_deref()));
         table.fixed("CLIENT-ID", 0, |row| {
-            let member = group.members.iter().find(|it| Some(&it.member) == row.member.as_ref());
-            or_dash(member.and_then(|it| it.client_id.as_ref()))
+            let member = group.members.iter().find(|member| Some(&member.member) == row.member.as_ref());
+            or_dash(member.and_then(|member| member.client_id.as_ref()))
         });
     }
+
     table.paragraph()
 }
 
+/// The table of `--members`.
 fn members(group: &Described, release: Release, verbose: bool) -> Vec<String> {
     if group.members.is_empty() && release == Release::V1 {
         return Vec::new();
     }
     for row in &group.members {
-        row.note.iter().for_each(|note| say!("{:?}: {}: {note}", row.group, row.member));
+        if let Some(note) = &row.note {
+            say!("{:?}: {}: {note}", row.group, row.member);
+        }
     }
+
     let mut table = Columns::of(&group.members);
     if release == Release::V3 {
         table.fitted("GROUP", 15, |row| row.group.clone());
@@ -113,36 +135,49 @@ fn members(group: &Described, release: Release, verbose: bool) -> Vec<String> {
     if verbose {
         table.fixed("ASSIGNMENT", 0, |row| row.assignment(", "));
     } else {
-        table.fixed("", 0, |_| String::new());
+        pad_line_ends(&mut table);
     }
+
     table.paragraph()
 }
 
+/// The table of `--state`.
 fn state(group: &Described, release: Release, coordinator: Option<BrokerAddress>) -> Vec<String> {
     let gap = if release == Release::V3 { "  " } else { " " };
-    let coordinator = or_dash(coordinator.map(|it| format!("{}:{}{gap}({})", it.host, it.port, it.id)));
-    let first = coordinator.len().max(25);
-    let mut table = Columns::of(std::slice::from_ref(&group.state));
-    let widths = match release {
-        Release::V1 => [first, 25, 20],
-        Release::V3 => {
-            table.fixed("GROUP", first, |row| row.group.clone());
-            [25, 20, 15]
-        }
+    let coordinator =
+        or_dash(coordinator.map(|broker| format!("{}:{}{gap}({})", broker.host, broker.port, broker.id)));
+
+    // In both releases, the coordinator's address determines the width of the first column.
+    let first_width = coordinator.len().max(25);
+    let [coordinator_width, assignor_width, state_width] = match release {
+        Release::V1 => [first_width, 25, 20],
+        Release::V3 => [25, 20, 15],
     };
-    table.fixed("COORDINATOR (ID)", widths[0], |_| coordinator.clone());
-    table.fixed("ASSIGNMENT-STRATEGY", widths[1], |row| row.assignor.clone().unwrap_or_default());
-    table.fixed("STATE", widths[2], |row| or_dash(row.state.as_ref()));
+
+    let mut table = Columns::of(std::slice::from_ref(&group.state));
+    if release == Release::V3 {
+        table.fixed("GROUP", first_width, |row| row.group.clone());
+    }
+    table.fixed("COORDINATOR (ID)", coordinator_width, |_| coordinator.clone());
+    table.fixed("ASSIGNMENT-STRATEGY", assignor_width, |row| row.assignor.clone().unwrap_or_default());
+    table.fixed("STATE", state_width, |row| or_dash(row.state.as_ref()));
     table.fixed("#MEMBERS", 0, |row| or_dash(row.members));
+
     table.paragraph()
 }
 
-/// Unlike Troupe's own lag, this is negative for an offset beyond the end of the log.
+/// Adds an empty column, so that each line ends with a blank, as it does in Kafka's tool.
+fn pad_line_ends<R>(table: &mut Columns<'_, R>) {
+    table.fixed("", 0, |_| String::new());
+}
+
+/// The lag as Kafka's tools compute it. Unlike Troupe's, it is negative for an offset beyond the log end.
 fn lag(row: &PartitionRow) -> Option<i64> {
     if row.shared_by.is_some() {
-        // a share group has also finished records after its start offset
+        // A share group has also finished records after its start offset.
         return row.lag;
     }
+
     Some(row.log_end?.saturating_sub(row.committed?))
 }
 
@@ -151,9 +186,14 @@ fn host(host: Option<&str>) -> String {
     or_dash(host.map(|host| if host.contains('/') { host.to_owned() } else { format!("/{host}") }))
 }
 
-/// The old tables have no column for notes.
-fn report_note(row: &PartitionRow) {
-    if let (Some(topic), Some(partition), Some(note)) = (&row.topic, row.partition, &row.note) {
-        say!("{:?}: {topic}-{partition}: {note}", row.group);
+/// Writes the rows' notes to stderr, because the old tables have no column for them.
+fn report_notes(rows: &[&PartitionRow]) {
+    for row in rows {
+        if let Some(topic) = &row.topic
+            && let Some(partition) = row.partition
+            && let Some(note) = &row.note
+        {
+            say!("{:?}: {topic}-{partition}: {note}", row.group);
+        }
     }
 }

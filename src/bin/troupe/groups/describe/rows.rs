@@ -34,7 +34,7 @@ impl Store {
 pub struct PartitionRow {
     pub group: String,
     pub coordination: Coordination,
-    /// None in the row of a member without partitions.
+    /// `None` in the row of a member without partitions.
     pub topic: Option<String>,
     pub partition: Option<i32>,
     /// The committed offset. With two stores, the larger one, from which the group resumes.
@@ -98,6 +98,7 @@ pub struct MemberRow {
     /// In ZooKeeper: topics with their streams, or a filter.
     pub subscription: Option<String>,
     pub streams: Option<u32>,
+    /// The number of partitions that the member owns.
     pub owned: usize,
     pub partitions: Vec<Owned>,
     pub since: Option<String>,
@@ -124,8 +125,10 @@ impl Row for MemberRow {
 impl MemberRow {
     /// The member's partitions as Kafka's tools write them, `orders(0,1)`, with `separator` between topics.
     pub fn assignment(&self, separator: &str) -> String {
-        let topics =
-            self.partitions.iter().map(|it| format!("{}({})", it.topic, joined(&it.partitions, ",")));
+        let topics = self
+            .partitions
+            .iter()
+            .map(|owned| format!("{}({})", owned.topic, joined(&owned.partitions, ",")));
         or_dash(non_empty(&joined(topics, separator)))
     }
 }

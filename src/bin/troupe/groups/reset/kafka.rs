@@ -8,43 +8,46 @@ use super::plan::{Found, Plan, Written};
 use crate::dead_letters::commits_of_reset;
 use crate::exit::Failure;
 use crate::groups::described;
+use crate::output::joined;
 
 /// The group types whose offsets can be reset.
-const TYPES: [&str; 2] = ["classic", "consumer"];
+const RESETTABLE_TYPES: [&str; 2] = ["classic", "consumer"];
 
 /// Reads the group's state and offsets.
 pub async fn find(kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
-    let (state, busy) = users(kafka, group).await?;
-    let mut found = Found { exists: state.is_some(), state, busy, ..Found::default() };
+    // A group that does not exist is not refused, because a new group may be given start offsets.
+    let mut found = Found::default();
+    if let Some(description) = described(kafka, group).await? {
+        found.exists = true;
+        found.busy.extend(refusal(&description));
+        found.state = Some(description.state);
+    }
+
     for (key, committed) in kafka.committed(group, None).await? {
         found.exists = true;
-        if Stamp::seal_in(&committed.metadata) > 0 {
+        let has_durable_state = Stamp::seal_in(&committed.metadata) > 0;
+        if has_durable_state {
             found.with_state.insert(key.clone());
         }
         found.stored.insert(key, StoredOffsets { zookeeper: None, kafka: Some(committed.offset) });
     }
+
     Ok(found)
 }
 
-/// The group's state if Kafka coordinates it, and the reasons why it cannot be reset.
-pub async fn users(kafka: &KafkaAdmin, group: &str) -> Result<(Option<String>, Vec<String>), Failure> {
-    let Some(KafkaGroup { group_type, state, members, .. }) = described(kafka, group).await? else {
-        // a new group may be given start offsets
-        return Ok((None, Vec::new()));
-    };
-    let why = match state.as_str() {
-        _ if !TYPES.contains(&group_type.as_str()) => {
-            format!(
-                "it is a {group_type} group; only classic and consumer groups can be reset: use kafka-{group_type}-groups.sh --reset-offsets"
-            )
-        }
-        "Empty" | "Dead" => return Ok((Some(state), Vec::new())),
-        _ => {
-            let members: Vec<&str> = members.iter().map(|it| it.id.as_str()).collect();
-            format!("its state in Kafka is {state}, not Empty: stop its members {} first", members.join(", "))
-        }
-    };
-    Ok((Some(state), vec![why]))
+/// Why a group that Kafka coordinates cannot be reset, or `None` if it can.
+pub fn refusal(KafkaGroup { group_type, state, members, .. }: &KafkaGroup) -> Option<String> {
+    if !RESETTABLE_TYPES.contains(&group_type.as_str()) {
+        return Some(format!(
+            "it is a {group_type} group; only classic and consumer groups can be reset: use kafka-{group_type}-groups.sh --reset-offsets"
+        ));
+    }
+    if matches!(state.as_str(), "Empty" | "Dead") {
+        return None;
+    }
+
+    let ids = joined(members.iter().map(|member| &member.id), ", ");
+    Some(format!("its state in Kafka is {state}, not Empty: stop its members {ids} first"))
 }
 
 /// Sets the offsets in Kafka.
@@ -53,13 +56,17 @@ pub async fn write(kafka: &KafkaAdmin, plan: &Plan, written: &mut Written) {
         let commits = commits_of_reset(kafka, &plan.group, &plan.offsets()).await?;
         kafka.commit_with_metadata(&plan.group, &commits).await
     };
+
     match commit.await {
         Ok(answers) => {
             if answers.values().any(Result::is_err) {
                 written.failures.push("Kafka rejected some offsets".to_owned());
             }
-            let refused = answers.into_iter().filter_map(|(key, answer)| Some((key, answer.err()?)));
-            written.errors.extend(refused.map(|(key, why)| (key, format!("not set in Kafka: {why}"))));
+            for (key, answer) in answers {
+                if let Err(why) = answer {
+                    written.errors.insert(key, format!("not set in Kafka: {why}"));
+                }
+            }
         }
         Err(error) => written.failures.push(format!("the offsets may not have been set in Kafka: {error}")),
     }

@@ -67,10 +67,12 @@ pub struct Args {
 pub async fn run(args: Args, output: Output) -> Outcome {
     let target = args.target.read()?;
     let scope = Scope::of(&args.topic, args.all_topics, &target)?;
+
     let mut names = args.group.clone();
     names.sort_unstable();
     names.dedup();
     target.check(&names)?;
+
     args.servers.require_one()?;
     let (zookeeper, kafka) = if args.servers.zookeeper.is_some() {
         let zookeeper = args.servers.zookeeper().await?;
@@ -79,12 +81,14 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     } else {
         (None, args.servers.kafka().await?)
     };
+
     let resets =
         names.iter().map(|name| reset(zookeeper.as_ref(), &kafka, name, &scope, &target, args.execute));
     let results = stream::iter(resets).buffered(AT_A_TIME).collect().await;
     if let Some(zookeeper) = zookeeper {
         zookeeper.close().await;
     }
+
     report(&args, results, output)
 }
 
@@ -102,9 +106,10 @@ async fn reset(
         Some(zookeeper) => zookeeper::find(zookeeper, kafka, group).await?,
         None => kafka::find(kafka, group).await?,
     };
-    let (keys, missing) = scope.keys(group, &found, target, kafka).await?;
-    let mut plan = Plan::of(group, found, target, keys, kafka).await;
-    plan.refusals.extend(missing);
+
+    let selection = scope.select(group, &found, target, kafka).await?;
+    let mut plan = Plan::of(group, found, target, selection.keys, kafka).await;
+    plan.refusals.extend(selection.unmatched);
     plan.warnings.extend(scope.omissions(&plan.found, kafka).await);
 
     if execute && plan.refusals.is_empty() {
@@ -115,54 +120,90 @@ async fn reset(
         }
         plan.note(written);
     }
+
     Ok(plan)
 }
 
 /// Prints the results of all groups.
 fn report(args: &Args, results: Vec<Result<Plan, Failure>>, output: Output) -> Outcome {
-    let (of_several, mut failures) = (results.len() > 1, Vec::new());
-    let plans: Vec<_> =
-        results.into_iter().filter_map(|it| it.map_err(|why| failures.push(why)).ok()).collect();
+    let has_several_groups = results.len() > 1;
+    let mut plans = Vec::new();
+    let mut failures = Vec::new();
+    for result in results {
+        match result {
+            Ok(plan) => plans.push(plan),
+            Err(failure) => failures.push(failure),
+        }
+    }
+
     let rows: Vec<_> = plans.iter().flat_map(|plan| plan.rows.iter().cloned()).collect();
     let printed = match output {
-        Output::Old(_) if args.export => {
-            export(&rows, of_several).and_then(|()| print_lines(&[String::new()]))
-        }
-        _ if args.export => export(&rows, of_several),
+        _ if args.export => export(&rows, has_several_groups, output),
         _ if plans.is_empty() => Ok(()),
         Output::Old(format) => print_lines(&old::lines(&plans, format)),
         _ => output.print(&rows),
     };
-    if args.export || matches!(output, Output::Old(_)) {
-        rows.iter().for_each(OffsetRow::report_note);
-    }
-    for Plan { group, refusals, warnings, written, .. } in &plans {
-        warnings.iter().for_each(|what| say!("warning: {group}: {what}"));
-        refusals.iter().for_each(|why| say!("{group}: not reset: {why}"));
-        written.in_use.iter().for_each(|why| say!("{group}: {why}"));
-        failures.extend(written.failures.iter().map(|why| Failure::work(format!("{group}: {why}"))));
-    }
-    for Plan { group, .. } in plans.iter().filter(|plan| plan.creates_group()) {
-        match args.execute {
-            true => say!("{group}: the group did not exist and was created"),
-            false => say!("{group}: the group does not exist; --execute would create it"),
+
+    let lacks_note_column = args.export || matches!(output, Output::Old(_));
+    if lacks_note_column {
+        for row in &rows {
+            row.report_note();
         }
     }
+    for plan in &plans {
+        report_problems(plan);
+        let write_failures = plan.written.failures.iter();
+        failures.extend(write_failures.map(|why| Failure::work(format!("{}: {why}", plan.group))));
+    }
+    report_effects(args, &plans);
+
+    // The last failure determines the exit code, and is printed at the exit.
+    let last_failure = failures.pop();
+    for why in &failures {
+        say!("{why}");
+    }
+    finish(printed, exit::outcome(last_failure, plans.iter().all(Plan::is_ok)))
+}
+
+/// Writes a group's warnings, its refusals and the signs that it is in use to stderr.
+fn report_problems(Plan { group, refusals, warnings, written, .. }: &Plan) {
+    for what in warnings {
+        say!("warning: {group}: {what}");
+    }
+    for why in refusals {
+        say!("{group}: not reset: {why}");
+    }
+    for why in &written.in_use {
+        say!("{group}: {why}");
+    }
+}
+
+/// Says on stderr which groups the reset creates, and whether it was only a dry run.
+fn report_effects(args: &Args, plans: &[Plan]) {
+    for Plan { group, .. } in plans.iter().filter(|plan| plan.creates_group()) {
+        if args.execute {
+            say!("{group}: the group did not exist and was created");
+        } else {
+            say!("{group}: the group does not exist; --execute would create it");
+        }
+    }
+
     if !args.execute && plans.iter().any(|plan| plan.refusals.is_empty()) {
         say!("dry run: no offset was set; add --execute to apply the changes");
     }
-    let last = failures.pop();
-    failures.iter().for_each(|why| say!("{why}"));
-    finish(printed, exit::outcome(last, plans.iter().all(Plan::is_ok)))
 }
 
-/// Prints the CSV that `--from-file` reads.
-fn export(rows: &[OffsetRow], of_several: bool) -> io::Result<()> {
+/// Prints the CSV that `--from-file` reads. Under the name of Kafka's tool, an empty line follows it.
+fn export(rows: &[OffsetRow], has_several_groups: bool, output: Output) -> io::Result<()> {
     let mut out = io::stdout().lock();
     for row in rows {
         let Some(offset) = row.new_offset else { continue };
-        let group = of_several.then(|| row.group.clone());
+        let group = has_several_groups.then(|| row.group.clone());
         writeln!(out, "{}", ResetRow { group, key: row.key(), offset })?;
+    }
+
+    if matches!(output, Output::Old(_)) {
+        writeln!(out)?;
     }
     out.flush()
 }

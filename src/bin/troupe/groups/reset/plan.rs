@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_troupe::admin::KafkaAdmin;
+use kafka_troupe::admin::{KafkaAdmin, LogOffsets};
 use kafka_troupe::proto::TopicPartition;
-use kafka_troupe::proto::group::reset::{LogRange, ResetTarget, StoredOffsets};
+use kafka_troupe::proto::group::reset::{LogRange, PlannedOffset, ResetTarget, StoredOffsets};
 use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
 
 use super::target::Target;
@@ -21,11 +21,12 @@ pub struct Found {
     pub state: Option<String>,
     /// Reasons why the group must not be reset, such as its members.
     pub busy: Vec<String>,
+    /// The group's offsets. A partition whose offset znode is invalid has an entry too.
     pub stored: BTreeMap<TopicPartition, StoredOffsets>,
     /// The versions of the offset znodes.
     pub versions: BTreeMap<TopicPartition, i32>,
     /// Notes on invalid or conflicting stored offsets.
-    pub odd: BTreeMap<TopicPartition, String>,
+    pub notes: BTreeMap<TopicPartition, String>,
     /// The partitions whose offsets belong to durable state.
     pub with_state: BTreeSet<TopicPartition>,
 }
@@ -63,41 +64,17 @@ impl Plan {
         keys: Vec<TopicPartition>,
         kafka: &KafkaAdmin,
     ) -> Self {
-        let logs = Logs::ask(kafka, &keys, target).await;
-        let row = |key: &TopicPartition| {
-            let stored = found.stored.get(key).copied().unwrap_or_default();
-            let planned = match target.of(group, key) {
-                Some(target) => logs.plan(key, target, stored.position()),
-                None => Err("the file has no row for this partition".to_owned()),
-            };
-            let mut row = OffsetRow::new(group, key, stored.position());
-            match planned {
-                Ok((offset, mark)) => {
-                    row.new_offset = Some(offset);
-                    mark.into_iter().for_each(|mark| row.add(mark));
-                }
-                Err(why) => row.add(why),
-            }
-            found.odd.get(key).into_iter().for_each(|odd| row.add(odd));
-            row
-        };
-        let rows: Vec<OffsetRow> = keys.iter().map(row).collect();
+        let logs = Logs::read(kafka, &keys, target).await;
+        let rows: Vec<_> = keys.iter().map(|key| planned_row(group, key, &found, target, &logs)).collect();
+
+        let mut refusals = found.busy.clone();
         let unknown = rows.iter().filter(|row| row.new_offset.is_none()).count();
-        let unknown = (unknown > 0)
-            .then(|| format!("cannot determine the new offset for {unknown} of {} partitions", rows.len()));
-        let refusals = found.busy.iter().cloned().chain(unknown).collect();
+        if unknown > 0 {
+            refusals
+                .push(format!("cannot determine the new offset for {unknown} of {} partitions", rows.len()));
+        }
 
-        let is_moved = |row: &&OffsetRow| row.new_offset.is_some() && row.new_offset != row.old_offset;
-        let moved = rows.iter().filter(is_moved).map(OffsetRow::key);
-        let with_state = Vec::from_iter(moved.filter(|key| found.with_state.contains(key)));
-
-        let warnings = Vec::from_iter((!with_state.is_empty()).then(|| {
-            format!(
-                "the durable state of {} does not change. After a reset backwards, a partition stops unless its members get a \
-                 new changelog; after one forwards, the state lacks the skipped records",
-                joined(&with_state, ", ")
-            )
-        }));
+        let warnings = Vec::from_iter(durable_state_warning(&rows, &found));
         Self { group: group.to_owned(), found, rows, refusals, warnings, written: Written::default() }
     }
 
@@ -109,7 +86,9 @@ impl Plan {
     /// Records the result of writing.
     pub fn note(&mut self, written: Written) {
         for row in &mut self.rows {
-            written.errors.get(&row.key()).into_iter().for_each(|why| row.add(why));
+            if let Some(why) = written.errors.get(&row.key()) {
+                row.add(why);
+            }
         }
         self.written = written;
     }
@@ -126,25 +105,66 @@ impl Plan {
     }
 }
 
-/// An offset or an error for each partition.
-type Asked = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
+/// A partition's row, with its new offset or the reason why that cannot be determined.
+fn planned_row(group: &str, key: &TopicPartition, found: &Found, target: &Target, logs: &Logs) -> OffsetRow {
+    let committed = found.stored.get(key).copied().unwrap_or_default().position();
+    let planned = match target.of(group, key) {
+        Some(target) => logs.plan(key, target, committed),
+        None => Err("the file has no row for this partition".to_owned()),
+    };
 
+    let mut row = OffsetRow::new(group, key, committed);
+    match planned {
+        Ok(planned) => {
+            row.new_offset = Some(planned.offset);
+            if let Some(mark) = planned.mark {
+                row.add(mark);
+            }
+        }
+        Err(why) => row.add(why),
+    }
+    if let Some(note) = found.notes.get(key) {
+        row.add(note);
+    }
+
+    row
+}
+
+/// The warning for a reset that changes the offset of a partition with durable state.
+fn durable_state_warning(rows: &[OffsetRow], found: &Found) -> Option<String> {
+    let changed = rows.iter().filter(|row| row.new_offset.is_some() && row.new_offset != row.old_offset);
+    let with_state: Vec<_> =
+        changed.map(OffsetRow::key).filter(|key| found.with_state.contains(key)).collect();
+    if with_state.is_empty() {
+        return None;
+    }
+
+    Some(format!(
+        "the durable state of {} does not change. After a reset backwards, a partition stops unless its members get a \
+         new changelog; after one forwards, the state lacks the skipped records",
+        joined(&with_state, ", ")
+    ))
+}
+
+/// The offsets of the logs from which the new offsets are computed.
 struct Logs {
-    starts: Asked,
-    ends: Asked,
-    /// The first offset at or after the target time.
-    at_time: Asked,
+    starts: LogOffsets,
+    ends: LogOffsets,
+    /// The first offset at or after the target time. Empty if the target is not a time.
+    at_time: LogOffsets,
 }
 
 impl Logs {
-    async fn ask(kafka: &KafkaAdmin, keys: &[TopicPartition], target: &Target) -> Self {
+    async fn read(kafka: &KafkaAdmin, keys: &[TopicPartition], target: &Target) -> Self {
         let starts = kafka.log_offsets(keys, EARLIEST).await;
         let at_time = match target {
             Target::Rule(ResetTarget::Time(time)) => kafka.log_positions(keys, *time).await,
-            Target::Rule(_) | Target::Rows(_) => Asked::new(),
+            Target::Rule(_) | Target::Rows(_) => LogOffsets::new(),
         };
-        // read the ends last, so that they are not below the other offsets
-        Self { starts, at_time, ends: kafka.log_offsets(keys, LATEST).await }
+        // The ends are read last, so that they are not below the other offsets.
+        let ends = kafka.log_offsets(keys, LATEST).await;
+
+        Self { starts, ends, at_time }
     }
 
     fn plan(
@@ -152,20 +172,23 @@ impl Logs {
         key: &TopicPartition,
         target: ResetTarget,
         committed: Option<i64>,
-    ) -> Result<(i64, Option<String>), String> {
+    ) -> Result<PlannedOffset, String> {
         let log = LogRange { start: offset_of(&self.starts, key)?, end: offset_of(&self.ends, key)? };
         let at_time = match target {
-            // the log end means that no record is that recent
-            ResetTarget::Time(_) => Some(offset_of(&self.at_time, key)?).filter(|offset| *offset < log.end),
+            ResetTarget::Time(_) => {
+                // The log end means that no record is that recent.
+                let offset = offset_of(&self.at_time, key)?;
+                (offset < log.end).then_some(offset)
+            }
             _ => None,
         };
-        let planned = target.plan(committed, log, at_time).map_err(|why| why.to_string())?;
-        Ok((planned.offset, planned.mark.map(|mark| mark.to_string())))
+
+        target.plan(committed, log, at_time).map_err(|why| why.to_string())
     }
 }
 
-fn offset_of(asked: &Asked, key: &TopicPartition) -> Result<i64, String> {
-    match asked.get(key) {
+fn offset_of(offsets: &LogOffsets, key: &TopicPartition) -> Result<i64, String> {
+    match offsets.get(key) {
         Some(Ok(Some(offset))) => Ok(*offset),
         Some(Err(why)) => Err(why.clone()),
         Some(Ok(None)) | None => Err("the leader returned no offset".to_owned()),

@@ -9,6 +9,7 @@ use super::plan::Found;
 use super::target::Target;
 use crate::exit::Failure;
 
+/// Which partitions the command line selects.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Scope {
     /// The partitions for which the group has an offset.
@@ -16,51 +17,48 @@ pub enum Scope {
     /// The partitions in `--from-file`.
     File,
     /// The given partitions of each topic, or all for `None`.
-    Topics(Vec<(String, Option<BTreeSet<i32>>)>),
+    Topics(Vec<NamedTopic>),
+}
+
+/// A value of `--topic`: the topic's name, and its partitions if any are listed.
+type NamedTopic = (String, Option<BTreeSet<i32>>);
+
+/// The partitions of one group that a scope selects.
+pub struct Selection {
+    pub keys: Vec<TopicPartition>,
+    /// A message for each part of the scope that matches nothing.
+    pub unmatched: Vec<String>,
 }
 
 impl Scope {
-    pub fn of(topics: &[String], all: bool, target: &Target) -> Result<Self, Failure> {
+    /// The scope of `--topic` and `--all-topics`, or of the file if the target is one.
+    pub fn of(topics: &[String], all_topics: bool, target: &Target) -> Result<Self, Failure> {
         match target {
             Target::Rows(_) => Ok(Self::File),
-            Target::Rule(_) if all => Ok(Self::Stored),
+            Target::Rule(_) if all_topics => Ok(Self::Stored),
             Target::Rule(_) if topics.is_empty() => {
                 Err(Failure::usage("--topic TOPIC or --all-topics is required"))
             }
             Target::Rule(_) => {
-                topics.iter().map(|topic| named(topic)).collect::<Result<_, _>>().map(Self::Topics)
+                let named = topics.iter().map(|topic| parse_topic(topic)).collect::<Result<_, _>>()?;
+                Ok(Self::Topics(named))
             }
         }
     }
 
-    /// The partitions in order, and a message for each selection that matches nothing.
-    pub async fn keys(
+    /// Selects a group's partitions, in order.
+    pub async fn select(
         &self,
         group: &str,
         found: &Found,
         target: &Target,
         kafka: &KafkaAdmin,
-    ) -> Result<(Vec<TopicPartition>, Vec<String>), Failure> {
-        let topics = match self {
-            Self::Stored if found.stored.is_empty() => {
-                let why = if found.exists { "it has no offsets" } else { "it does not exist" };
-                return Ok((Vec::new(), vec![format!("{why}, so --all-topics selects nothing")]));
-            }
-            Self::Stored => return Ok((found.stored.keys().cloned().collect(), Vec::new())),
-            Self::File => return Ok((target.keys(group), Vec::new())),
-            Self::Topics(topics) => topics,
-        };
-        let known = kafka.topics_including(topics.iter().map(|topic| topic.0.as_str())).await?;
-        let (mut keys, mut missing) = (BTreeSet::new(), Vec::new());
-        for (name, numbers) in topics {
-            let key = |number: &i32| TopicPartition::new(name.as_str(), *number);
-            match (numbers, known.get(name.as_str())) {
-                (Some(numbers), _) => keys.extend(numbers.iter().map(key)),
-                (None, Some(topic)) => keys.extend(topic.partitions.iter().map(key)),
-                (None, None) => missing.push(format!("the topic {name} does not exist")),
-            }
+    ) -> Result<Selection, Failure> {
+        match self {
+            Self::Stored => Ok(select_stored(found)),
+            Self::File => Ok(Selection { keys: target.keys(group), unmatched: Vec::new() }),
+            Self::Topics(topics) => select_named(topics, kafka).await,
         }
-        Ok((keys.into_iter().collect(), missing))
     }
 
     /// Returns a warning for each topic of which `--all-topics` selects only some partitions.
@@ -86,17 +84,47 @@ impl Scope {
     }
 }
 
+/// Selects the partitions for which the group has an offset.
+fn select_stored(found: &Found) -> Selection {
+    let mut unmatched = Vec::new();
+    if found.stored.is_empty() {
+        let why = if found.exists { "it has no offsets" } else { "it does not exist" };
+        unmatched.push(format!("{why}, so --all-topics selects nothing"));
+    }
+
+    Selection { keys: found.stored.keys().cloned().collect(), unmatched }
+}
+
+/// Selects the partitions of `--topic`. Listed partitions are selected even if they do not exist.
+async fn select_named(topics: &[NamedTopic], kafka: &KafkaAdmin) -> Result<Selection, Failure> {
+    let known = kafka.topics_including(topics.iter().map(|(name, _)| name.as_str())).await?;
+
+    let mut keys = BTreeSet::new();
+    let mut unmatched = Vec::new();
+    for (name, numbers) in topics {
+        let key = |number: &i32| TopicPartition::new(name.as_str(), *number);
+        match (numbers, known.get(name.as_str())) {
+            (Some(numbers), _) => keys.extend(numbers.iter().map(key)),
+            (None, Some(topic)) => keys.extend(topic.partitions.iter().map(key)),
+            (None, None) => unmatched.push(format!("the topic {name} does not exist")),
+        }
+    }
+
+    Ok(Selection { keys: keys.into_iter().collect(), unmatched })
+}
+
 /// Parses `orders` or `orders:0,1`.
-fn named(text: &str) -> Result<(String, Option<BTreeSet<i32>>), Failure> {
-    let wrong = || Failure::usage(format!("invalid --topic {text:?}: expected TOPIC or TOPIC:0,1"));
+fn parse_topic(text: &str) -> Result<NamedTopic, Failure> {
+    let invalid = || Failure::usage(format!("invalid --topic {text:?}: expected TOPIC or TOPIC:0,1"));
     let Some((topic, numbers)) = text.split_once(':') else {
-        return if text.is_empty() { Err(wrong()) } else { Ok((text.to_owned(), None)) };
+        return if text.is_empty() { Err(invalid()) } else { Ok((text.to_owned(), None)) };
     };
-    let number = |text: &str| text.trim().parse().ok().filter(|number: &i32| *number >= 0);
-    let numbers: Option<BTreeSet<i32>> = numbers.split(',').map(number).collect();
+
+    let parse_number = |text: &str| text.trim().parse().ok().filter(|number: &i32| *number >= 0);
+    let numbers: Option<BTreeSet<i32>> = numbers.split(',').map(parse_number).collect();
     match numbers {
         Some(numbers) if !topic.is_empty() => Ok((topic.to_owned(), Some(numbers))),
-        _ => Err(wrong()),
+        _ => Err(invalid()),
     }
 }
 

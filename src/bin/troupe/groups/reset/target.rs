@@ -41,6 +41,7 @@ pub struct TargetArgs {
     from_file: Option<PathBuf>,
 }
 
+/// The new position of the selected partitions.
 #[derive(Debug)]
 pub enum Target {
     /// One rule for all partitions.
@@ -52,21 +53,28 @@ pub enum Target {
 impl TargetArgs {
     /// Resolves the flags, reading the file or the clock if necessary.
     pub fn read(&self) -> Result<Target, Failure> {
-        let rule = self
-            .to_earliest
-            .then_some(ResetTarget::Earliest)
-            .or(self.to_latest.then_some(ResetTarget::Latest))
-            .or(self.to_current.then_some(ResetTarget::Current))
-            .or(self.to_offset.map(ResetTarget::Offset))
-            .or(self.shift_by.map(ResetTarget::Shift))
-            .or(self.to_datetime.map(ResetTarget::Time))
-            .or(self.by_duration.map(|age| ResetTarget::Time(time::before_now(age))));
-        match (rule, &self.from_file) {
-            (Some(rule), _) => Ok(Target::Rule(rule)),
-            (None, Some(path)) => input_file::offsets(path, FileKind::ResetCsv, file::read).map(Target::Rows),
-            // clap requires one of the flags
-            (None, None) => Err(Failure::usage("a target such as --to-earliest is required")),
-        }
+        let rule = if self.to_earliest {
+            ResetTarget::Earliest
+        } else if self.to_latest {
+            ResetTarget::Latest
+        } else if self.to_current {
+            ResetTarget::Current
+        } else if let Some(offset) = self.to_offset {
+            ResetTarget::Offset(offset)
+        } else if let Some(shift) = self.shift_by {
+            ResetTarget::Shift(shift)
+        } else if let Some(time) = self.to_datetime {
+            ResetTarget::Time(time)
+        } else if let Some(age) = self.by_duration {
+            ResetTarget::Time(time::before_now(age))
+        } else if let Some(path) = &self.from_file {
+            return input_file::offsets(path, FileKind::ResetCsv, file::read).map(Target::Rows);
+        } else {
+            // This cannot happen, because clap requires one of the flags.
+            return Err(Failure::usage("a target such as --to-earliest is required"));
+        };
+
+        Ok(Target::Rule(rule))
     }
 }
 
@@ -74,11 +82,15 @@ impl Target {
     /// Checks that every row of the file belongs to one of the groups.
     pub fn check(&self, groups: &[String]) -> Result<(), Failure> {
         let Self::Rows(rows) = self else { return Ok(()) };
-        match rows.iter().find(|row| row.group.as_ref().is_none_or(|group| !groups.contains(group))) {
+        let names_given_group =
+            |row: &ResetRow| row.group.as_ref().is_some_and(|group| groups.contains(group));
+
+        match rows.iter().find(|row| !names_given_group(row)) {
             None => Ok(()),
             Some(ResetRow { group: Some(group), .. }) => {
                 Err(Failure::usage(format!("the file has rows for group {group:?}: add it with --group")))
             }
+            // A file without a group column applies to the only group.
             Some(_) if groups.len() == 1 => Ok(()),
             Some(_) => {
                 let why =
@@ -93,7 +105,7 @@ impl Target {
         match self {
             Self::Rule(target) => Some(*target),
             Self::Rows(rows) => {
-                let row = rows.iter().find(|row| is_of(row, group) && row.key == *key)?;
+                let row = rows.iter().find(|row| applies_to(row, group) && row.key == *key)?;
                 Some(ResetTarget::Offset(row.offset))
             }
         }
@@ -104,14 +116,15 @@ impl Target {
         match self {
             Self::Rule(_) => Vec::new(),
             Self::Rows(rows) => {
-                rows.iter().filter(|row| is_of(row, group)).map(|row| row.key.clone()).collect()
+                rows.iter().filter(|row| applies_to(row, group)).map(|row| row.key.clone()).collect()
             }
         }
     }
 }
 
-fn is_of(row: &ResetRow, group: &str) -> bool {
-    row.group.as_deref().is_none_or(|it| it == group)
+/// Whether a row of the file names this group, or none.
+fn applies_to(row: &ResetRow, group: &str) -> bool {
+    row.group.as_deref().is_none_or(|named| named == group)
 }
 
 #[cfg(test)]

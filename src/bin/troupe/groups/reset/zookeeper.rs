@@ -7,53 +7,73 @@
 //! A group that has moved to the brokers is reset in Kafka only. Bridges too prefer an offset that was set there.
 
 use kafka_troupe::actors::zk_session::ZkError;
-use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
+use kafka_troupe::admin::{AdminError, KafkaAdmin, OffsetNode, ZooKeeperAdmin};
 use kafka_troupe::proto::group::bridge::TAG;
 use kafka_troupe::proto::group::reset::Stores;
 
 use super::plan::{Found, Plan, Written};
 use crate::exit::Failure;
+use crate::groups::described;
 use crate::offset_row::left_out;
 use crate::pipeline;
 
 const CONCURRENT_WRITER: &str = "another client is writing its offsets: stop that client and try again";
 
-/// Reads the offsets before the members, so that a commit by a member that joins later causes a version conflict.
+/// Reads the group's offsets in both stores, and checks whether it is in use.
+///
+/// The offsets are read first, so that a commit by a member that joins later causes a version conflict.
 pub async fn find(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
-    let mut found = Found { exists: zookeeper.group_exists(group).await?, ..Found::default() };
-    found.is_moved = zookeeper.is_moved(group).await?;
-    left_out(zookeeper, group).await?.iter().for_each(|note| say!("{note}"));
-    for node in zookeeper.offsets(group).await? {
-        found.versions.insert(node.key.clone(), node.version);
-        match node.offset {
-            Ok(offset) => {
-                // the old consumer writes -1 for "no position yet"
-                let position = Some(offset).filter(|offset| *offset >= 0);
-                found.stored.entry(node.key).or_default().zookeeper = position;
-            }
-            Err(why) => {
-                found.stored.entry(node.key.clone()).or_default();
-                found.odd.insert(node.key, why);
-            }
-        }
+    let exists = zookeeper.group_exists(group).await?;
+    let is_moved = zookeeper.is_moved(group).await?;
+    let mut found = Found { exists, is_moved, ..Found::default() };
+
+    for note in left_out(zookeeper, group).await? {
+        say!("{note}");
     }
+    for node in zookeeper.offsets(group).await? {
+        add_node(&mut found, node);
+    }
+
     zookeeper.check_cluster(group, kafka).await?;
     for (key, committed) in kafka.committed(group, None).await? {
         let stored = found.stored.entry(key).or_default();
         stored.kafka = Some(committed.offset);
-        if found.is_moved && committed.metadata != TAG {
+
+        // In a group that has moved, an offset in Kafka takes precedence unless a bridge committed it.
+        if is_moved && committed.metadata != TAG {
             stored.zookeeper = None;
         }
     }
-    for (key, stored) in &found.stored {
-        if let (Some(zookeeper), Some(kafka)) = (stored.zookeeper, stored.kafka)
-            && zookeeper != kafka
-        {
-            found.odd.insert(key.clone(), format!("stored {zookeeper} in ZooKeeper, {kafka} in Kafka"));
-        }
-    }
+    note_conflicts(&mut found);
+
     found.busy = users(zookeeper, kafka, group).await?;
     Ok(found)
+}
+
+/// Adds an offset znode's version, and its offset or a note on its invalid content.
+fn add_node(found: &mut Found, node: OffsetNode) {
+    found.versions.insert(node.key.clone(), node.version);
+
+    let stored = found.stored.entry(node.key.clone()).or_default();
+    match node.offset {
+        // The old consumer writes -1 for "no position yet".
+        Ok(offset) => stored.zookeeper = (offset >= 0).then_some(offset),
+        Err(why) => {
+            found.notes.insert(node.key, why);
+        }
+    }
+}
+
+/// Adds a note for each partition whose offsets in the two stores differ.
+fn note_conflicts(found: &mut Found) {
+    for (key, stored) in &found.stored {
+        if let Some(zookeeper) = stored.zookeeper
+            && let Some(kafka) = stored.kafka
+            && zookeeper != kafka
+        {
+            found.notes.insert(key.clone(), format!("stored {zookeeper} in ZooKeeper, {kafka} in Kafka"));
+        }
+    }
 }
 
 /// Reasons why the group is in use: members, owner znodes, or members of a Kafka group of the same name. In the last
@@ -63,6 +83,7 @@ async fn users(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> R
     if !members.is_empty() {
         return Ok(vec![format!("it has members: stop {} first", members.join(", "))]);
     }
+
     let owners = match zookeeper.owners(group).await {
         Err(error @ AdminError::ZooKeeper(ZkError::NoAuth(_))) => {
             return Ok(vec![format!("cannot read all partition owners: {error}")]);
@@ -71,31 +92,47 @@ async fn users(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> R
     };
     let what = "which is not a member: wait for its session to expire, or delete the owner node";
     let owned = owners.iter().map(|(key, owner)| format!("{key} is owned by {owner}, {what}"));
-    let (_, in_kafka) = super::kafka::users(kafka, group).await?;
-    Ok(owned.chain(in_kafka).collect())
+
+    let in_kafka = described(kafka, group).await?;
+    let kafka_refusal = in_kafka.as_ref().and_then(super::kafka::refusal);
+    Ok(owned.chain(kafka_refusal).collect())
 }
 
 /// Sets the offsets in the stores that the group has offsets in.
 pub async fn write(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, plan: &Plan, written: &mut Written) {
-    let stores = match plan.found.is_moved {
-        true => Stores { zookeeper: false, kafka: true },
-        false => Stores::of(plan.found.stored.values()),
+    let stores = if plan.found.is_moved {
+        Stores { zookeeper: false, kafka: true }
+    } else {
+        Stores::of(plan.found.stored.values())
     };
+
     match users(zookeeper, kafka, &plan.group).await {
         Ok(users) if users.is_empty() => {}
         Ok(users) => {
             let refusals = users.iter().map(|why| format!("not reset: the group became active: {why}"));
-            return written.in_use.extend(refusals);
+            written.in_use.extend(refusals);
+            return;
         }
-        Err(why) => return written.failures.push(format!("not reset: {why}")),
+        Err(why) => {
+            written.failures.push(format!("not reset: {why}"));
+            return;
+        }
     }
-    if stores.zookeeper && !set(zookeeper, plan, written).await {
-        return;
+
+    if stores.zookeeper {
+        let is_complete = set(zookeeper, plan, written).await;
+        if !is_complete {
+            return;
+        }
     }
     if stores.kafka {
         super::kafka::write(kafka, plan, written).await;
     }
-    recheck((zookeeper, kafka), plan, stores, written).await;
+
+    recheck_users(zookeeper, kafka, plan, written).await;
+    if stores.zookeeper {
+        recheck_offsets(zookeeper, plan, written).await;
+    }
 }
 
 /// Pipelines the writes to ZooKeeper, and starts none after a failure. Returns whether all succeeded.
@@ -104,7 +141,9 @@ async fn set(zookeeper: &ZooKeeperAdmin, plan: &Plan, written: &mut Written) -> 
     let writes = offsets.iter().map(|(key, offset)| {
         zookeeper.set_offset(&plan.group, key, *offset, plan.found.versions.get(key).copied())
     });
-    for ((key, _), result) in offsets.iter().zip(pipeline::write(writes, |_| true).await) {
+    let results = pipeline::write(writes, |_| true).await;
+
+    for ((key, _), result) in offsets.iter().zip(results) {
         let why = match result {
             Some(Ok(())) => continue,
             Some(Err(error)) => {
@@ -118,38 +157,41 @@ async fn set(zookeeper: &ZooKeeperAdmin, plan: &Plan, written: &mut Written) -> 
         };
         written.errors.insert(key.clone(), why);
     }
+
     written.errors.is_empty()
 }
 
 /// Checks for a member that joined during the reset. Such a member may have started from the old offsets and committed.
-async fn recheck(
-    (zookeeper, kafka): (&ZooKeeperAdmin, &KafkaAdmin),
-    plan: &Plan,
-    stores: Stores,
-    written: &mut Written,
-) {
+async fn recheck_users(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, plan: &Plan, written: &mut Written) {
     match users(zookeeper, kafka, &plan.group).await {
         Ok(users) => written.in_use.extend(users.iter().map(|why| {
             format!("the group became active and may have read the old offsets: {why}, then reset it again")
         })),
         Err(why) => written.failures.push(format!("cannot check whether a member joined meanwhile: {why}")),
     }
-    if !stores.zookeeper {
-        return;
-    }
+}
+
+/// Checks that no other client has overwritten the new offsets in ZooKeeper.
+async fn recheck_offsets(zookeeper: &ZooKeeperAdmin, plan: &Plan, written: &mut Written) {
     let nodes = match zookeeper.offsets(&plan.group).await {
         Ok(nodes) => nodes,
-        Err(why) => return written.failures.push(format!("cannot verify the new offsets: {why}")),
+        Err(why) => {
+            written.failures.push(format!("cannot verify the new offsets: {why}"));
+            return;
+        }
     };
-    let mut changed = false;
+
+    let mut is_any_overwritten = false;
     for (key, offset) in plan.offsets() {
-        let now = nodes.binary_search_by(|node| node.key.cmp(&key)).ok().map(|at| &nodes[at].offset);
-        if now != Some(&Ok(offset)) && !written.errors.contains_key(&key) {
+        let index = nodes.binary_search_by(|node| node.key.cmp(&key));
+        let is_as_set = index.is_ok_and(|index| nodes[index].offset == Ok(offset));
+        if !is_as_set && !written.errors.contains_key(&key) {
             written.errors.insert(key, "set, but then overwritten".to_owned());
-            changed = true;
+            is_any_overwritten = true;
         }
     }
-    if changed {
+
+    if is_any_overwritten {
         written.in_use.push(CONCURRENT_WRITER.to_owned());
     }
 }

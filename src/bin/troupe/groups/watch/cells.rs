@@ -1,21 +1,27 @@
 //! The text of titles and cells, shared by the screen and the plain tables.
 
 use super::super::snapshot::{Snapshot, non_empty};
-use super::columns::Column;
+use super::columns::{Column, NEVER_HIDDEN};
 use super::rows::{Member, Move, Row};
 use super::view::Totals;
-use crate::output::or_dash;
 use crate::output::shown::shown;
+use crate::output::{joined, or_dash};
 
 /// Formats a duration: `5 s`, `3 m 12 s`, `4 h 05 m`, `12 d 03 h`. A negative one (clock skew) becomes 0.
 pub fn age(millis: i64) -> String {
     let seconds = (millis / 1000).max(0);
-    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
-    match () {
-        () if seconds < 60 => format!("{seconds} s"),
-        () if hours < 1 => format!("{minutes} m {:02} s", seconds % 60),
-        () if days < 1 => format!("{hours} h {:02} m", minutes % 60),
-        () => format!("{days} d {:02} h", hours % 24),
+    let minutes = seconds / 60;
+    let hours = minutes / 60;
+    let days = hours / 24;
+
+    if minutes == 0 {
+        format!("{seconds} s")
+    } else if hours == 0 {
+        format!("{minutes} m {:02} s", seconds % 60)
+    } else if days == 0 {
+        format!("{hours} h {:02} m", minutes % 60)
+    } else {
+        format!("{days} d {:02} h", hours % 24)
     }
 }
 
@@ -24,7 +30,7 @@ pub fn since(now_ms: i64, since_ms: Option<i64>) -> String {
     or_dash(since_ms.map(|since| age(now_ms - since)))
 }
 
-/// `14:03:22Z`.
+/// Formats a timestamp as its time of day in UTC, such as `14:03:22Z`.
 pub fn time_of_day(millis: i64) -> String {
     match jiff::Timestamp::from_millisecond(millis) {
         Ok(time) => time.strftime("%H:%M:%SZ").to_string(),
@@ -35,13 +41,13 @@ pub fn time_of_day(millis: i64) -> String {
 /// Formats a rate such as `+120`, with one decimal below 10.
 fn rate(value: Option<f64>, is_signed: bool) -> String {
     let Some(value) = value else { return or_dash(value) };
-    // no -0.0
-    let value = if value.abs() < 0.05 { 0.0 } else { value };
-    let decimals = usize::from(value != 0.0 && value.abs() < 9.95);
-    match is_signed && value != 0.0 {
-        true => format!("{value:+.decimals$}"),
-        false => format!("{value:.decimals$}"),
+    // A value that would be rounded to zero must not appear as `-0.0`.
+    if value.abs() < 0.05 {
+        return "0".to_owned();
     }
+
+    let decimals = if value.abs() < 9.95 { 1 } else { 0 };
+    if is_signed { format!("{value:+.decimals$}") } else { format!("{value:.decimals$}") }
 }
 
 /// `▲` for a growing lag, `▼` for a shrinking one and `=` for a steady one.
@@ -56,25 +62,32 @@ fn trend(lag_per_second: Option<f64>) -> &'static str {
 
 /// The group's summary and the time of the snapshot.
 pub fn title(latest: &Snapshot, now_ms: i64) -> String {
-    let read =
-        format!("read {} ({} ago)", time_of_day(latest.view.taken_ms), age(now_ms - latest.view.taken_ms));
-    let (group, coordination) = (shown(&latest.view.group), latest.coordination);
+    let taken_ms = latest.view.taken_ms;
+    let read = format!("read {} ({} ago)", time_of_day(taken_ms), age(now_ms - taken_ms));
+    let group = shown(&latest.view.group);
+    let coordination = latest.coordination;
     if !latest.exists {
         return format!("{group}  there is no such group in {coordination}  {read}");
     }
-    let about = latest.kafka_type().into_iter().chain(latest.kafka_state());
-    let stage = latest.stage.map(|it| format!(", stage {}", it.name()));
-    let about: String = about.map(|it| format!(" {it}")).chain(stage).collect();
+
+    let mut about = String::new();
+    for word in [latest.kafka_type(), latest.kafka_state()].into_iter().flatten() {
+        about += &format!(" {word}");
+    }
+    if let Some(stage) = latest.stage {
+        about += &format!(", stage {}", stage.name());
+    }
+
     let members = or_dash(latest.member_count());
     let partitions = latest.view.partitions.len();
     format!("{group}  ({coordination}{about})  {members} members  {partitions} partitions  {read}")
 }
 
-/// `lag 120 ▲ +3.5/s, committed 40/s`.
+/// The line of sums, such as `lag 120 ▲ +3.5/s, committed 40/s`.
 pub fn totals(totals: &Totals) -> String {
     let mut text = format!("lag {}", totals.total_lag);
-    if let Some(rate) = totals.lag_per_second {
-        text += &format!(" {} {}/s", trend(Some(rate)), self::rate(Some(rate), true));
+    if totals.lag_per_second.is_some() {
+        text += &format!(" {} {}/s", trend(totals.lag_per_second), rate(totals.lag_per_second, true));
     }
     if totals.unknown_lags > 0 {
         text += &format!(" ({} unknown)", totals.unknown_lags);
@@ -82,46 +95,53 @@ pub fn totals(totals: &Totals) -> String {
     if totals.committed_per_second.is_some() {
         text += &format!(", committed {}/s", rate(totals.committed_per_second, false));
     }
+
     text
 }
 
 /// The columns of the member list. Ids are shown without `prefix`.
 pub fn members(members: &[Member<'_>], now_ms: i64, prefix: &str) -> Vec<Column> {
-    let of = |text: fn(&Member<'_>) -> String| members.iter().map(text);
+    let cells = |text: fn(&Member<'_>) -> String| members.iter().map(text);
+
     vec![
-        Column::names("MEMBER", 0, members.iter().map(|member| without(prefix, member.id))),
+        Column::names("MEMBER", NEVER_HIDDEN, members.iter().map(|member| without(prefix, member.id))),
         Column::numbers("FOR", 2, members.iter().map(|member| since(now_ms, member.since_ms))),
-        Column::names("OWNS", 0, of(|it| or_dash(non_empty(&it.owns)))),
-        Column::names("SUBSCRIBES", 3, of(|it| it.about.clone())),
-        Column::names("NOTE", 1, of(|it| it.note.clone().unwrap_or_default())),
+        Column::names("OWNS", NEVER_HIDDEN, cells(|member| or_dash(non_empty(&member.owns)))),
+        Column::names("SUBSCRIBES", 3, cells(|member| member.about.clone())),
+        Column::names("NOTE", 1, cells(|member| member.note.clone().unwrap_or_default())),
     ]
 }
 
-/// Partitions. Owners are shown without `prefix`.
+/// The columns of the partition list. Owners are shown without `prefix`.
 pub fn partitions(rows: &[Row<'_>], now_ms: i64, prefix: &str) -> Vec<Column> {
-    let of = |text: fn(&Row<'_>) -> String| rows.iter().map(text);
-    let owner = |row: &Row<'_>| or_dash(row.owner.map(|it| without(prefix, it)));
+    let cells = |text: fn(&Row<'_>) -> String| rows.iter().map(text);
+    let owner = |row: &Row<'_>| or_dash(row.owner.map(|owner| without(prefix, owner)));
+    let lag = |row: &Row<'_>| format!("{} {}", or_dash(row.lag), trend(row.lag_per_second));
+
     vec![
-        Column::names("TOPIC", 0, of(|it| it.topic.to_owned())),
-        Column::numbers("PART", 0, of(|it| it.partition.to_string())),
-        Column::names("OWNER", 0, rows.iter().map(owner)),
+        Column::names("TOPIC", NEVER_HIDDEN, cells(|row| row.topic.to_owned())),
+        Column::numbers("PART", NEVER_HIDDEN, cells(|row| row.partition.to_string())),
+        Column::names("OWNER", NEVER_HIDDEN, rows.iter().map(owner)),
         Column::numbers("FOR", 4, rows.iter().map(|row| since(now_ms, row.since_ms))),
-        Column::numbers("COMMITTED", 6, of(|it| or_dash(it.committed))),
-        Column::numbers("LOG END", 5, of(|it| or_dash(it.log_end))),
-        Column::numbers("LAG  ", 0, of(|it| format!("{} {}", or_dash(it.lag), trend(it.lag_per_second)))),
-        Column::numbers("REC/S", 3, of(|it| rate(it.committed_per_second, false))),
+        Column::numbers("COMMITTED", 6, cells(|row| or_dash(row.committed))),
+        Column::numbers("LOG END", 5, cells(|row| or_dash(row.log_end))),
+        Column::numbers("LAG  ", NEVER_HIDDEN, cells(lag)),
+        Column::numbers("REC/S", 3, cells(|row| rate(row.committed_per_second, false))),
         Column::names("NOTE", 2, rows.iter().map(|row| note(row, now_ms, prefix))),
     ]
 }
 
+/// A partition's problem, and its recent change of owner.
 fn note(row: &Row<'_>, now_ms: i64, prefix: &str) -> String {
-    let problem = row.note.clone();
-    let moved = row.moved.map(|it| news(it, now_ms, prefix));
-    problem.into_iter().chain(moved).collect::<Vec<_>>().join("; ")
+    let moved = row.moved.map(|moved| owner_change(moved, now_ms, prefix));
+    joined(row.note.iter().chain(&moved), "; ")
 }
 
-fn news(moved: &Move, now_ms: i64, prefix: &str) -> String {
-    let from = moved.from.as_deref().map_or_else(|| "no owner".into(), |from| without(prefix, from));
+fn owner_change(moved: &Move, now_ms: i64, prefix: &str) -> String {
+    let from = match &moved.from {
+        Some(owner) => without(prefix, owner),
+        None => "no owner".to_owned(),
+    };
     format!("{} ago from {from}", age(now_ms - moved.seen_ms))
 }
 

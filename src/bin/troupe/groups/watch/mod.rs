@@ -38,7 +38,7 @@ use reading::Reader;
 use view::{Sort, View};
 
 /// How long closing the ZooKeeper session may delay the exit.
-const GOODBYE: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The arguments of `groups watch`.
 #[derive(clap::Args)]
@@ -49,7 +49,7 @@ pub struct Args {
     #[arg(long, value_name = "GROUP")]
     pub group: String,
     /// Seconds between updates
-    #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
+    #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = parse_interval)]
     pub interval: Duration,
     /// Exit after N updates, and print plain tables even on a terminal [default: run until interrupted]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
@@ -59,24 +59,30 @@ pub struct Args {
     pub sort: Sort,
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse::<f64>().ok().filter(|it| (0.1..=86_400.0).contains(it));
-    seconds.map(Duration::from_secs_f64).ok_or_else(|| "expected seconds from 0.1 to 86400".to_owned())
+/// Parses `--interval`.
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    match text.parse::<f64>() {
+        Ok(seconds) if (0.1..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
+        _ => Err("expected seconds from 0.1 to 86400".to_owned()),
+    }
 }
 
 /// Shows a group full-screen on a terminal. Otherwise, or with `--iterations` or JSON output, prints each update.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let view = View::new(args.sort);
-    let (tell, reads) = mpsc::channel(1);
+    let (sender, reads) = mpsc::channel(1);
     let reader = Reader::new(args.servers, args.group.clone())?;
-    let reading = actix::spawn(reader.read_for_ever(args.interval, tell));
-    let on_screen = output == Output::Table && args.iterations.is_none() && io::stdout().is_terminal();
-    let outcome = match on_screen {
-        true => screen::show(&args.group, view, reads).await.map(|()| Answer::Yes).map_err(Failure::work),
-        false => print(&args.group, view, reads, output, args.iterations.unwrap_or(u64::MAX)).await,
+    let reading = actix::spawn(reader.read_for_ever(args.interval, sender));
+
+    let is_full_screen = output == Output::Table && args.iterations.is_none() && io::stdout().is_terminal();
+    let outcome = if is_full_screen {
+        screen::show(&args.group, view, reads).await.map(|()| Answer::Yes).map_err(Failure::work)
+    } else {
+        print(&args.group, view, reads, output, args.iterations.unwrap_or(u64::MAX)).await
     };
-    // let the reader close its session
-    let _ = timeout(GOODBYE, reading).await;
+
+    // The receiver is dropped by now, so the reader closes its session and ends.
+    let _ = timeout(CLOSE_TIMEOUT, reading).await;
     outcome
 }
 
@@ -88,16 +94,18 @@ async fn print(
     output: Output,
     iterations: u64,
 ) -> Outcome {
-    for left in (0..iterations).rev() {
+    for remaining in (0..iterations).rev() {
         let Some(read) = reads.recv().await else { break };
         view.take(read, now_ms());
         plain::print(&mut io::stdout().lock(), output, group, &view)?;
+
         match &view.failure {
-            Some(failure) if left == 0 => return Err(Failure::work(&failure.why)),
+            Some(failure) if remaining == 0 => return Err(Failure::work(&failure.why)),
             Some(failure) => say!("troupe: {}", shown(&failure.why)),
             None => {}
         }
     }
+
     let exists = view.latest().is_some_and(|latest| latest.exists);
     Ok(if exists { Answer::Yes } else { Answer::No })
 }

@@ -11,6 +11,7 @@ use crate::exit::Failure;
 use crate::groups::snapshot::Snapshot;
 use crate::servers::Servers;
 
+/// Takes snapshots of one group.
 pub struct Reader {
     servers: Servers,
     group: String,
@@ -27,6 +28,7 @@ impl Reader {
         }
         servers.settings()?;
         servers.bootstrap()?;
+
         Ok(Self { servers, group, zookeeper: None })
     }
 
@@ -34,23 +36,27 @@ impl Reader {
     pub async fn read_for_ever(mut self, every: Duration, reads: Sender<Result<Snapshot, String>>) {
         let mut ticks = interval(every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
-            let read = async {
+            let next_read = async {
                 ticks.tick().await;
                 self.read().await
             };
             let read = tokio::select! {
-                read = read => read,
+                read = next_read => read,
                 () = reads.closed() => break,
             };
-            let is_failed = read.is_err();
-            if reads.send(read.map_err(|why| why.to_string())).await.is_err() {
+
+            let has_failed = read.is_err();
+            let sent = reads.send(read.map_err(|why| why.to_string())).await;
+            if sent.is_err() {
                 break;
             }
-            if is_failed {
+            if has_failed {
                 self.close().await;
             }
         }
+
         self.close().await;
     }
 
@@ -60,17 +66,21 @@ impl Reader {
         }
     }
 
+    /// Takes one snapshot. With both kinds of servers, a group in ZooKeeper takes precedence.
     async fn read(&mut self) -> Result<Snapshot, Failure> {
         if self.servers.zookeeper.is_some() {
-            let in_zookeeper = self.of_zookeeper().await?;
+            let in_zookeeper = self.read_zookeeper().await?;
             if in_zookeeper.exists || self.servers.bootstrap_server.is_none() {
                 return Ok(in_zookeeper);
             }
         }
-        Ok(Snapshot::read_kafka(&self.servers.kafka().await?, &self.group).await?)
+
+        let kafka = self.servers.kafka().await?;
+        Ok(Snapshot::read_kafka(&kafka, &self.group).await?)
     }
 
-    async fn of_zookeeper(&mut self) -> Result<Snapshot, Failure> {
+    /// Reads the group in ZooKeeper, and opens a session if there is none.
+    async fn read_zookeeper(&mut self) -> Result<Snapshot, Failure> {
         let zookeeper = match self.zookeeper.take() {
             Some(zookeeper) => zookeeper,
             None => self.servers.zookeeper().await?,
@@ -79,12 +89,16 @@ impl Reader {
         if !zookeeper.group_exists(&self.group).await? {
             return Ok(Snapshot::absent(&self.group, Coordination::ZooKeeper));
         }
-        // look up the brokers each time, because their registrations change
+
+        // The brokers are looked up each time, because their registrations change.
         let mut warnings = Vec::new();
         let brokers = self.servers.kafka_with_warnings(zookeeper, |warning| warnings.push(warning)).await;
-        // unreachable brokers are only a warning: the data in ZooKeeper is useful without them
-        let brokers = brokers.map_err(|why| warnings = vec![why.to_string()]).ok();
-        let mut snapshot = Snapshot::read_zookeeper(zookeeper, brokers.as_ref(), &self.group).await?;
+        if let Err(why) = &brokers {
+            // Unreachable brokers are only a warning: the data in ZooKeeper is useful without them.
+            warnings = vec![why.to_string()];
+        }
+
+        let mut snapshot = Snapshot::read_zookeeper(zookeeper, brokers.as_ref().ok(), &self.group).await?;
         snapshot.view.errors.splice(0..0, warnings);
         Ok(snapshot)
     }

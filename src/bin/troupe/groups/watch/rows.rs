@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::super::snapshot::{Snapshot, non_empty};
 use crate::output::joined;
 
+/// A row of the member list.
 #[derive(Debug, Serialize)]
 pub struct Member<'a> {
     pub id: &'a str,
@@ -17,6 +18,7 @@ pub struct Member<'a> {
     /// The time of the registration, which Kafka does not report.
     pub since_ms: Option<i64>,
     pub note: Option<String>,
+    /// The number of partitions that the member owns.
     pub owned: usize,
     /// The owned partitions: `orders 0-3 5, returns 1`.
     #[serde(skip)]
@@ -27,7 +29,7 @@ impl<'a> Member<'a> {
     pub fn new(group: &Snapshot, member: &'a GroupMember) -> Self {
         let about = match (group.kafka_member(&member.id), &*member.pattern) {
             (Some(client), _) => {
-                let instance = client.instance.as_ref().map(|it| format!(", instance {it}"));
+                let instance = client.instance.as_ref().map(|instance| format!(", instance {instance}"));
                 format!("{} at {}{}", client.client_id, client.host, instance.unwrap_or_default())
             }
             (None, "white_list") => format!("topics like {}", member.subscription),
@@ -35,13 +37,14 @@ impl<'a> Member<'a> {
             (None, _) => member.subscription.clone(),
         };
         let owned = group.owned_by(&member.id);
+
         Self {
             id: &member.id,
             about,
             since_ms: Some(member.since_ms).filter(|since| *since > 0),
             note: non_empty(&member.error),
             owned: owned.values().map(Vec::len).sum(),
-            owns: owns(&owned),
+            owns: format_owned(&owned),
         }
     }
 }
@@ -53,6 +56,14 @@ pub struct Move {
     pub from: Option<String>,
     /// When the change was seen, in epoch milliseconds.
     pub seen_ms: i64,
+}
+
+/// A partition in the previous snapshot, from which its rates are measured.
+#[derive(Debug)]
+pub struct Previous {
+    /// The time of that snapshot, in epoch milliseconds.
+    pub taken_ms: i64,
+    pub partition: GroupPartition,
 }
 
 /// A row of the partition list.
@@ -76,23 +87,26 @@ pub struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
-    /// `before` is the time of the previous snapshot, and the partition in it.
+    /// The row for the partition `now` of the snapshot `group`. It has no rates without `previous`.
     pub fn new(
         group: &Snapshot,
         now: &'a GroupPartition,
-        before: Option<&(i64, GroupPartition)>,
+        previous: Option<&Previous>,
         moved: Option<&'a Move>,
     ) -> Self {
-        let rate = |of: fn(&GroupPartition) -> Option<i64>| {
-            let (taken_ms, before) = before?;
-            per_second(of(now)? - of(before)?, group.view.taken_ms - taken_ms)
+        let rate = |value_of: fn(&GroupPartition) -> Option<i64>| {
+            let previous = previous?;
+            let change = value_of(now)? - value_of(&previous.partition)?;
+            per_second(change, group.view.taken_ms - previous.taken_ms)
         };
+
         let problem = now.problems().find(|problem| match problem {
             PartitionProblem::Unowned => group.kafka.is_none() && !group.view.members.is_empty(),
-            // for a group in Kafka, the warnings above the lists already have this error
+            // For a group in Kafka, the warnings above the lists already have this error.
             PartitionProblem::Unreadable(_) => group.kafka.is_none(),
             _ => true,
         });
+
         Self {
             topic: &now.topic,
             partition: now.partition,
@@ -102,22 +116,24 @@ impl<'a> Row<'a> {
             committed: now.committed(),
             log_end: now.log_end,
             lag: now.lag,
-            note: problem.map(|it| it.to_string()),
+            note: problem.map(|problem| problem.to_string()),
             committed_per_second: rate(GroupPartition::committed),
-            lag_per_second: rate(|it| it.lag),
+            lag_per_second: rate(|partition| partition.lag),
             moved,
         }
     }
 }
 
 /// Formats partitions by topic, with consecutive numbers as ranges.
-fn owns(topics: &BTreeMap<&str, Vec<i32>>) -> String {
-    joined(topics.iter().map(|(topic, numbers)| format!("{topic} {}", runs(numbers))), ", ")
+fn format_owned(topics: &BTreeMap<&str, Vec<i32>>) -> String {
+    joined(topics.iter().map(|(topic, numbers)| format!("{topic} {}", format_ranges(numbers))), ", ")
 }
 
-fn runs(numbers: &[i32]) -> String {
+/// Formats numbers in ascending order, such as `0-3 5`.
+fn format_ranges(numbers: &[i32]) -> String {
     let mut sorted = numbers.to_vec();
     sorted.sort_unstable();
+
     let runs = sorted.chunk_by(|one, next| one + 1 == *next);
     let text = runs.map(|run| match run {
         [first, .., last] => format!("{first}-{last}"),

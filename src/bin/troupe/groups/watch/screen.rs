@@ -23,15 +23,20 @@ const TICK: Duration = Duration::from_secs(1);
 /// Holds the terminal in raw mode on the alternate screen. On a panic, ratatui's hook restores it.
 struct Screen {
     terminal: DefaultTerminal,
-    // dropped after the terminal is restored, which prints the buffered log
+    /// Buffers the log. It is dropped after the terminal is restored, and then prints its lines.
     _log: Held,
 }
 
 impl Screen {
     fn open() -> io::Result<Self> {
         let log = Held::back();
-        let terminal = ratatui::try_init().inspect_err(|_| ratatui::restore())?;
-        Ok(Self { terminal, _log: log })
+        match ratatui::try_init() {
+            Ok(terminal) => Ok(Self { terminal, _log: log }),
+            Err(error) => {
+                ratatui::restore();
+                Err(error)
+            }
+        }
     }
 }
 
@@ -53,14 +58,19 @@ pub async fn show(
     let mut events = events();
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         let mut page = 0;
         screen.terminal.draw(|frame| page = draw(frame, &view, group, now_ms(), look))?;
         view.scrolled.page = page;
+
         tokio::select! {
             Some(read) = reads.recv() => view.take(read, now_ms()),
             event = events.recv() => match event {
-                Some(Ok(Event::Key(key))) if view.press(key) == Then::Quit => return Ok(()),
+                Some(Ok(Event::Key(key))) => match view.press(key) {
+                    Then::Continue => {}
+                    Then::Quit => return Ok(()),
+                },
                 Some(Ok(_)) => {}
                 Some(Err(why)) => return Err(why),
                 None => return Ok(()),
@@ -73,15 +83,17 @@ pub async fn show(
 
 /// Reads terminal events on a thread. Reads cannot be cancelled, so the thread ends with the process.
 fn events() -> UnboundedReceiver<io::Result<Event>> {
-    let (tell, events) = mpsc::unbounded_channel();
+    let (sender, events) = mpsc::unbounded_channel();
     thread::spawn(move || {
         loop {
             let event = event::read();
             let is_last = event.is_err();
-            if tell.send(event).is_err() || is_last {
+            let sent = sender.send(event);
+            if sent.is_err() || is_last {
                 return;
             }
         }
     });
+
     events
 }

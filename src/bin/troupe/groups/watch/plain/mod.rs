@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use kafka_troupe::admin::MoveStage;
 use serde::Serialize;
 
 use super::super::Coordination;
@@ -11,6 +12,7 @@ use super::columns::{Column, lines};
 use super::rows::{Member, Row};
 use super::view::{Failure, Totals, View};
 use crate::output::Output;
+use crate::output::shown::shown;
 
 /// The JSON line for a successful read.
 #[derive(Serialize)]
@@ -41,12 +43,13 @@ struct NotRead<'a> {
 /// Prints the result of the last read.
 pub fn print(out: &mut impl Write, output: Output, group: &str, view: &View) -> io::Result<()> {
     match (output, &view.failure, view.latest()) {
-        (Output::Json, Some(failure), _) => json(out, &not_read(group, failure)),
-        (Output::Json, None, Some(latest)) => json(out, &read(view, latest)),
-        (_, None, Some(latest)) => tables(out, view, latest),
-        // the error goes to stderr
-        _ => Ok(()),
-    }?;
+        (Output::Json, Some(failure), _) => json(out, &not_read(group, failure))?,
+        (Output::Json, None, Some(latest)) => json(out, &read(view, latest))?,
+        (_, None, Some(latest)) => tables(out, view, latest)?,
+        // The caller writes the error to stderr.
+        _ => {}
+    }
+
     out.flush()
 }
 
@@ -64,7 +67,7 @@ fn read<'a>(view: &'a View, latest: &'a Snapshot) -> Read<'a> {
         taken_ms: latest.view.taken_ms,
         group: &latest.view.group,
         coordination: latest.coordination,
-        stage: latest.stage.map(kafka_troupe::admin::MoveStage::name),
+        stage: latest.stage.map(MoveStage::name),
         exists: latest.exists,
         r#type: latest.kafka_type(),
         state: latest.kafka_state(),
@@ -75,21 +78,28 @@ fn read<'a>(view: &'a View, latest: &'a Snapshot) -> Read<'a> {
     }
 }
 
+/// Prints the title, the totals, the warnings and both lists. Ages are those at the time of the snapshot.
 fn tables(out: &mut impl Write, view: &View, latest: &Snapshot) -> io::Result<()> {
-    writeln!(out, "{}", cells::title(latest, latest.view.taken_ms))?;
+    let taken_ms = latest.view.taken_ms;
+    writeln!(out, "{}", cells::title(latest, taken_ms))?;
     writeln!(out, "{}", cells::totals(&view.totals()))?;
     for error in &latest.view.errors {
-        writeln!(out, "warning: {}", crate::output::shown::shown(error))?;
+        writeln!(out, "warning: {}", shown(error))?;
     }
-    table(out, cells::members(&view.members(), latest.view.taken_ms, ""))?;
-    table(out, cells::partitions(&view.rows(), latest.view.taken_ms, ""))?;
+
+    table(out, cells::members(&view.members(), taken_ms, ""))?;
+    table(out, cells::partitions(&view.rows(), taken_ms, ""))?;
     writeln!(out)
 }
 
 fn table(out: &mut impl Write, columns: Vec<Column>) -> io::Result<()> {
     let (head, rows) = lines(columns, usize::MAX);
     writeln!(out, "\n{head}")?;
-    rows.iter().try_for_each(|row| writeln!(out, "{row}"))
+    for row in rows {
+        writeln!(out, "{row}")?;
+    }
+
+    Ok(())
 }
 
 #[cfg(test)]

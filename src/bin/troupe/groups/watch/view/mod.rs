@@ -8,18 +8,20 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use serde::Serialize;
 
 use super::super::snapshot::Snapshot;
-use super::rows::{Member, Move, Row};
+use super::rows::{Member, Move, Previous, Row};
 
 /// How long a change of owner is shown.
-const NEWS_MS: i64 = 60_000;
+const MOVE_SHOWN_MS: i64 = 60_000;
 
+/// What is known about the group, and how the user has chosen to see it.
 #[derive(Debug, Default)]
 pub struct View {
     latest: Option<Snapshot>,
-    /// The partitions of the previous snapshot with its time, for rates.
-    before: BTreeMap<Key, (i64, GroupPartition)>,
+    /// The partitions of the snapshot before the latest, for rates and changes of owner.
+    previous: BTreeMap<Key, Previous>,
     /// Set while reads fail. The last good snapshot stays visible.
     pub failure: Option<Failure>,
+    /// The last change of each partition's owner, if it was seen within [`MOVE_SHOWN_MS`].
     moves: BTreeMap<Key, Move>,
     pub sort: Sort,
     pub filter: Filter,
@@ -28,6 +30,7 @@ pub struct View {
     pub scrolled: Scrolled,
 }
 
+/// A topic and a partition number.
 type Key = (String, i32);
 
 /// A group that cannot be read.
@@ -104,14 +107,22 @@ impl View {
         }
     }
 
+    /// Applies a successful read. The snapshot that was the latest becomes the previous one.
     pub fn read(&mut self, snapshot: Snapshot) {
         self.failure = None;
-        let last = self.latest.take().map(|it| it.view).unwrap_or_default();
-        self.before = last.partitions.into_iter().map(|it| (key(&it), (last.taken_ms, it))).collect();
+
+        self.previous.clear();
+        if let Some(Snapshot { view: replaced, .. }) = self.latest.take() {
+            for partition in replaced.partitions {
+                self.previous.insert(key(&partition), Previous { taken_ms: replaced.taken_ms, partition });
+            }
+        }
+
         self.note_moves(&snapshot);
         self.latest = Some(snapshot);
     }
 
+    /// Applies a failed read. Consecutive failures keep the time of the first.
     pub fn failed(&mut self, why: String, now_ms: i64) {
         let since_ms = self.failure.take().map_or(now_ms, |failure| failure.since_ms);
         self.failure = Some(Failure { why, since_ms });
@@ -122,22 +133,34 @@ impl View {
         self.latest.as_ref()
     }
 
-    fn note_moves(&mut self, Snapshot { view: now, .. }: &Snapshot) {
-        self.moves.retain(|_, it| now.taken_ms - it.seen_ms < NEWS_MS);
-        for partition in &now.partitions {
+    /// Forgets old changes of owner, and records those since the previous snapshot.
+    fn note_moves(&mut self, snapshot: &Snapshot) {
+        let taken_ms = snapshot.view.taken_ms;
+        self.moves.retain(|_, moved| taken_ms - moved.seen_ms < MOVE_SHOWN_MS);
+
+        for partition in &snapshot.view.partitions {
             let key = key(partition);
-            let was = self.before.get(&key).map(|(_, it)| &it.owner_thread);
-            if let Some(was) = was.filter(|was| **was != partition.owner_thread) {
-                // keep the previous owner across an interval without one
-                let from = was.clone().or_else(|| self.moves.remove(&key)?.from);
-                self.moves.insert(key, Move { from, seen_ms: now.taken_ms });
+            let Some(previous) = self.previous.get(&key) else { continue };
+            if previous.partition.owner_thread == partition.owner_thread {
+                continue;
             }
+
+            let from = match &previous.partition.owner_thread {
+                Some(owner) => Some(owner.clone()),
+                // The former owner is kept across an interval without one.
+                None => self.moves.remove(&key).and_then(|moved| moved.from),
+            };
+            self.moves.insert(key, Move { from, seen_ms: taken_ms });
         }
     }
 
     fn all_rows(&self) -> Vec<Row<'_>> {
         let Some(latest) = &self.latest else { return Vec::new() };
-        let row = |it| Row::new(latest, it, self.before.get(&key(it)), self.moves.get(&key(it)));
+        let row = |partition| {
+            let key = key(partition);
+            Row::new(latest, partition, self.previous.get(&key), self.moves.get(&key))
+        };
+
         latest.view.partitions.iter().map(row).collect()
     }
 
@@ -145,14 +168,21 @@ impl View {
     pub fn rows(&self) -> Vec<Row<'_>> {
         let mut rows = self.all_rows();
         rows.retain(|row| self.matches(row.topic) || row.owner.is_some_and(|owner| self.matches(owner)));
-        rows.sort_by_key(|it| (Reverse(it.lag.filter(|_| self.sort == Sort::Lag)), it.topic, it.partition));
+        rows.sort_by_key(|row| {
+            let lag = if self.sort == Sort::Lag { row.lag } else { None };
+            (Reverse(lag), row.topic, row.partition)
+        });
+
         rows
     }
 
     /// Sums over all partitions, ignoring the filter.
     pub fn totals(&self) -> Totals {
         let rows = self.all_rows();
-        let sum = |of: fn(&Row<'_>) -> Option<f64>| rows.iter().filter_map(of).reduce(|sum, it| sum + it);
+        let sum = |rate_of: fn(&Row<'_>) -> Option<f64>| {
+            rows.iter().filter_map(rate_of).reduce(|sum, rate| sum + rate)
+        };
+
         Totals {
             total_lag: self.latest().and_then(Snapshot::lag).unwrap_or(0),
             unknown_lags: rows.iter().filter(|row| row.lag.is_none()).count(),
@@ -164,14 +194,15 @@ impl View {
     /// The members that match the filter.
     pub fn members(&self) -> Vec<Member<'_>> {
         let Some(latest) = &self.latest else { return Vec::new() };
-        let members = latest.view.members.iter().map(|it| Member::new(latest, it));
-        members.filter(|it| self.matches(it.id) || self.matches(&it.about)).collect()
+        let members = latest.view.members.iter().map(|member| Member::new(latest, member));
+        members.filter(|member| self.matches(member.id) || self.matches(&member.about)).collect()
     }
 
     fn matches(&self, text: &str) -> bool {
         self.filter.text.is_empty() || text.to_lowercase().contains(&self.filter.text.to_lowercase())
     }
 
+    /// Applies a key. While the filter is being edited, only Ctrl-C quits.
     pub fn press(&mut self, key: KeyEvent) -> Then {
         if key.kind == KeyEventKind::Release {
             return Then::Continue;
@@ -183,6 +214,7 @@ impl View {
             self.type_filter(key.code);
             return Then::Continue;
         }
+
         match key.code {
             KeyCode::Char('q') | KeyCode::Esc => return Then::Quit,
             KeyCode::Char('l') => self.sort = Sort::Lag,
@@ -196,36 +228,42 @@ impl View {
         Then::Continue
     }
 
-    /// Enter keeps the filter, Esc drops it.
+    /// Edits the filter, and scrolls both lists to the top. Enter keeps the filter, and Esc clears it.
     fn type_filter(&mut self, code: KeyCode) {
         match code {
             KeyCode::Enter => self.filter.is_typed = false,
             KeyCode::Esc => self.filter = Filter::default(),
-            KeyCode::Backspace => drop(self.filter.text.pop()),
+            KeyCode::Backspace => {
+                self.filter.text.pop();
+            }
             KeyCode::Char(char) => self.filter.text.push(char),
             _ => return,
         }
-        (self.scrolled.partitions, self.scrolled.members) = (0, 0);
+
+        self.scrolled.partitions = 0;
+        self.scrolled.members = 0;
     }
 
+    /// Scrolls the focused list, at most until its last page is visible.
     fn scroll(&mut self, code: KeyCode) {
         let length = if self.focus == List::Members { self.members().len() } else { self.rows().len() };
         let page = self.scrolled.page.max(1);
-        let last = length.saturating_sub(page);
+        let last_page_start = length.saturating_sub(page);
         let first = match self.focus {
             List::Members => &mut self.scrolled.members,
             List::Partitions => &mut self.scrolled.partitions,
         };
-        *first = match code {
+
+        let wanted = match code {
             KeyCode::Up | KeyCode::Char('k') => first.saturating_sub(1),
             KeyCode::Down | KeyCode::Char('j') => *first + 1,
             KeyCode::PageUp => first.saturating_sub(page),
             KeyCode::PageDown | KeyCode::Char(' ') => *first + page,
             KeyCode::Home => 0,
-            KeyCode::End => last,
+            KeyCode::End => last_page_start,
             _ => *first,
-        }
-        .min(last);
+        };
+        *first = wanted.min(last_page_start);
     }
 }
 
