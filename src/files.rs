@@ -34,13 +34,17 @@ pub fn read_properties(path: impl AsRef<Path>) -> io::Result<String> {
 /// # Errors
 /// The file cannot be read, or exceeds [`FileKind::max_bytes`]. Reading stops at that limit.
 pub fn read(path: impl AsRef<Path>, kind: FileKind) -> io::Result<Vec<u8>> {
-    let read = || {
-        let mut bytes = Vec::new();
-        File::open(&path)?.take(kind.max_bytes() + 1).read_to_end(&mut bytes)?;
-        kind.check_size(bytes.len() as u64).map_err(invalid)?;
-        Ok(bytes)
-    };
-    read().map_err(|error| with_path(path.as_ref(), &error))
+    read_limited(path.as_ref(), kind).map_err(|error| with_path(path.as_ref(), &error))
+}
+
+fn read_limited(path: &Path, kind: FileKind) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+
+    // One byte beyond the limit shows that the file exceeds it.
+    File::open(path)?.take(kind.max_bytes() + 1).read_to_end(&mut bytes)?;
+    kind.check_size(bytes.len() as u64).map_err(invalid)?;
+
+    Ok(bytes)
 }
 
 fn invalid(error: InputError) -> io::Error {

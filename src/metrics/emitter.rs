@@ -4,22 +4,31 @@ use ::metrics::Label;
 
 use super::catalog::{Counter, Gauge};
 
+/// What happens to the backslashes in label values.
+#[derive(Clone, Copy)]
+pub(super) enum Backslashes {
+    /// They stay as they are, for the application's recorder.
+    Kept,
+    /// They are doubled for the Prometheus exporter. It escapes quotes and newlines, but treats a backslash
+    /// before a quote or another backslash as an existing escape.
+    Doubled,
+}
+
 /// Passes the values of one member or producer to the current recorder.
 pub(super) struct Emitter {
-    /// Whether to double the backslashes in label values. The Prometheus exporter escapes quotes and newlines, but treats
-    /// a backslash before a quote or another backslash as an existing escape.
-    escapes: bool,
+    backslashes: Backslashes,
+    /// The labels that identify the member or the producer.
     common: Vec<Label>,
 }
 
 impl Emitter {
-    pub(super) fn new(group: &str, consumer_id: &str, escapes: bool) -> Self {
-        Self::of(&[("group", group), ("consumer_id", consumer_id)], escapes)
+    pub(super) fn of_member(group: &str, consumer_id: &str, backslashes: Backslashes) -> Self {
+        Self::new(&[("group", group), ("consumer_id", consumer_id)], backslashes)
     }
 
-    pub(super) fn of(labels: &[(&'static str, &str)], escapes: bool) -> Self {
-        let emitter = Self { escapes, common: Vec::new() };
-        Self { common: emitter.labels(labels), ..emitter }
+    pub(super) fn new(common: &[(&'static str, &str)], backslashes: Backslashes) -> Self {
+        let emitter = Self { backslashes, common: Vec::new() };
+        Self { common: emitter.labels(common), ..emitter }
     }
 
     pub(super) fn gauge(&self, gauge: Gauge, labels: &[(&'static str, &str)], value: f64) {
@@ -32,7 +41,11 @@ impl Emitter {
 
     /// The common labels, followed by these.
     pub(super) fn labels(&self, labels: &[(&'static str, &str)]) -> Vec<Label> {
-        let escaped = |value: &str| if self.escapes { value.replace('\\', "\\\\") } else { value.to_owned() };
+        let escaped = |value: &str| match self.backslashes {
+            Backslashes::Kept => value.to_owned(),
+            Backslashes::Doubled => value.replace('\\', "\\\\"),
+        };
+
         let own = labels.iter().map(|(name, value)| Label::new(*name, escaped(value)));
         self.common.iter().cloned().chain(own).collect()
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::catalog::HANDLER_DURATION_SECONDS;
-use super::emitter::Emitter;
+use super::emitter::{Backslashes, Emitter};
 use crate::status::{HandlerStatus, Status};
 
 const NAME: &str = HANDLER_DURATION_SECONDS.0.name;
@@ -19,7 +19,7 @@ fn buckets(handler: &HandlerStatus) -> impl Iterator<Item = (String, u64)> {
 
 /// Passes the series to the current recorder.
 pub(super) fn emit(member: &Status) {
-    let to = Emitter::new(&member.group, &member.consumer_id, false);
+    let to = Emitter::of_member(&member.group, &member.consumer_id, Backslashes::Kept);
 
     for handler in &member.handlers {
         let stream = ("stream", &*handler.stream);
@@ -46,12 +46,13 @@ pub(super) fn render(members: &[Status]) -> String {
             let stream = escaped(&handler.stream);
             let labels = format!(r#"group="{group}",consumer_id="{id}",stream="{stream}""#);
 
-            // Prometheus rejects a series that comes twice
-            if !seen.insert(labels.clone()) {
+            // Prometheus rejects a series that comes twice.
+            let is_new = seen.insert(labels.clone());
+            if !is_new {
                 continue;
             }
 
-            // writing to a string cannot fail
+            // Writing to a string cannot fail.
             for (bound, calls) in buckets(handler) {
                 let _ = writeln!(text, r#"{NAME}_bucket{{{labels},le="{bound}"}} {calls}"#);
             }

@@ -15,6 +15,7 @@
 
 mod actors;
 mod catalog;
+mod details;
 mod emitter;
 mod histogram;
 mod member;
@@ -31,7 +32,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::{ConsumerHandle, Producer, Status, StatusSnapshot};
 use catalog::Kind;
-use emitter::Emitter;
+use emitter::{Backslashes, Emitter};
 
 /// The `Content-Type` of [`scrape`]'s text.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -46,23 +47,31 @@ pub async fn scrape_with_producers(
     systems: impl IntoIterator<Item = &ConsumerHandle>,
     producers: &[Producer],
 ) -> String {
-    let mut all: Vec<_> =
-        join_all(systems.into_iter().map(ConsumerHandle::status)).await.into_iter().flatten().collect();
-    let snapshots: Vec<_> = all.iter_mut().map(|status| std::mem::take(&mut status.snapshot)).collect();
-    render_with(&snapshots, &all, producers, &[])
+    let replies = join_all(systems.into_iter().map(ConsumerHandle::status)).await;
+    let mut details: Vec<_> = replies.into_iter().flatten().collect();
+
+    let mut snapshots = Vec::with_capacity(details.len());
+    for status in &mut details {
+        snapshots.push(std::mem::take(&mut status.snapshot));
+    }
+
+    render_with(&snapshots, &details, producers, &[])
 }
 
 /// Records a status, including its added members, with the current recorder of the `metrics` crate.
 pub fn emit_status(status: &Status) {
-    record(from_ref(&status.snapshot), from_ref(status), false);
-    status.members().into_iter().for_each(histogram::emit);
+    record(from_ref(&status.snapshot), from_ref(status), Backslashes::Kept);
+
+    for member in status.members() {
+        histogram::emit(member);
+    }
 }
 
 /// Records the series of `producers` with the current recorder of the `metrics` crate. Pass all of them in one call
 /// and always in the same order, because their positions are a label.
 pub fn emit_producers(producers: &[Producer]) {
     describe();
-    producer::emit(producers, false);
+    producer::emit(producers, Backslashes::Kept);
 }
 
 /// Renders the series of the snapshots alone.
@@ -74,14 +83,17 @@ pub fn render(snapshots: &[StatusSnapshot]) -> String {
 /// Records the series of a snapshot alone.
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub fn emit(snapshot: &StatusSnapshot) {
-    record(from_ref(snapshot), &[], false);
+    record(from_ref(snapshot), &[], Backslashes::Kept);
 }
 
 /// Records the series that are not in the snapshots.
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub fn emit_details(details: &[Status]) {
-    record(&[], details, false);
-    details.iter().flat_map(Status::members).for_each(histogram::emit);
+    record(&[], details, Backslashes::Kept);
+
+    for member in details.iter().flat_map(Status::members) {
+        histogram::emit(member);
+    }
 }
 
 /// Renders what [`record`] records, the producers and the histogram as Prometheus text (version 0.0.4). Members that are
@@ -92,37 +104,51 @@ pub(crate) fn render_with(
     producers: &[Producer],
     silent: &[ConsumerHandle],
 ) -> String {
-    // a reused recorder would keep stale series
+    // A reused recorder would keep stale series.
     let recorder = PrometheusBuilder::new().build_recorder();
+
     ::metrics::with_local_recorder(&recorder, || {
-        record(snapshots, details, true);
-        producer::emit(producers, true);
+        record(snapshots, details, Backslashes::Doubled);
+        producer::emit(producers, Backslashes::Doubled);
+
         for member in silent {
-            let to = Emitter::new(&member.config().group_id, member.consumer_id(), true);
+            let to =
+                Emitter::of_member(&member.config().group_id, member.consumer_id(), Backslashes::Doubled);
             actors::emit(&member.actor_metrics(), &to);
         }
     });
+
     recorder.handle().render() + &histogram::render(details)
 }
 
 /// Records the series of `snapshots`, and those of the other fields of `details`. Both include their added members.
-fn record(snapshots: &[StatusSnapshot], details: &[Status], escapes: bool) {
+fn record(snapshots: &[StatusSnapshot], details: &[Status], backslashes: Backslashes) {
     describe();
-    snapshots.iter().for_each(|snapshot| emit_as(snapshot, escapes));
+
+    for snapshot in snapshots {
+        record_snapshot(snapshot, backslashes);
+    }
+
     for status in details.iter().flat_map(Status::members) {
-        let to = Emitter::new(&status.group, &status.consumer_id, escapes);
-        member::emit_details(status, &to);
+        let to = Emitter::of_member(&status.group, &status.consumer_id, backslashes);
+        details::emit(status, &to);
         state::emit(status, &to);
+
         if let Some(share) = &status.share {
-            share::emit(share, snapshot_of(status, snapshots).unwrap_or(&status.snapshot), &to);
+            let snapshot = snapshot_of(status, snapshots).unwrap_or(&status.snapshot);
+            share::emit(share, snapshot, &to);
         }
     }
 }
 
 /// Finds the snapshot that was taken out of `status`.
 fn snapshot_of<'a>(status: &Status, snapshots: &'a [StatusSnapshot]) -> Option<&'a StatusSnapshot> {
-    let own = snapshots.iter().find(|it| it.group == status.group && it.consumer_id == status.consumer_id);
-    own.or_else(|| snapshots.iter().find_map(|it| snapshot_of(status, &it.added)))
+    let is_own = |snapshot: &StatusSnapshot| {
+        snapshot.group == status.group && snapshot.consumer_id == status.consumer_id
+    };
+
+    let own = snapshots.iter().find(|snapshot| is_own(snapshot));
+    own.or_else(|| snapshots.iter().find_map(|snapshot| snapshot_of(status, &snapshot.added)))
 }
 
 /// Registers the help texts.
@@ -131,13 +157,18 @@ fn describe() {
         match series.kind {
             Kind::Counter => ::metrics::describe_counter!(series.name, series.help),
             Kind::Gauge => ::metrics::describe_gauge!(series.name, series.help),
-            // a recorder gets its parts under other names
+            // A recorder gets a histogram's parts under other names.
             Kind::Histogram => {}
         }
     }
 }
 
-fn emit_as(snapshot: &StatusSnapshot, escapes: bool) {
-    member::emit(snapshot, &Emitter::new(&snapshot.group, &snapshot.consumer_id, escapes));
-    snapshot.added.iter().for_each(|added| emit_as(added, escapes));
+/// Records the series of a snapshot, and those of its added members.
+fn record_snapshot(snapshot: &StatusSnapshot, backslashes: Backslashes) {
+    let to = Emitter::of_member(&snapshot.group, &snapshot.consumer_id, backslashes);
+    member::emit(snapshot, &to);
+
+    for added in &snapshot.added {
+        record_snapshot(added, backslashes);
+    }
 }
