@@ -60,6 +60,7 @@ pub struct Args {
     property_flags: PropertyFlags,
 }
 
+/// Declares `PropertyFlags`, with one hidden flag for each `field: "property"`.
 macro_rules! property_flags {
     ($($flag:ident: $key:literal,)+) => {
         /// The flags of Kafka's tool that stand for a producer property.
@@ -93,24 +94,32 @@ property_flags! {
 }
 
 impl Args {
+    /// The layout of the input lines.
     pub fn format(&self) -> Result<Format, Failure> {
         let properties = merged(&self.reader_config, &self.property)?;
         Format::new(&properties, self.key_encoding, self.value_encoding).map_err(Failure::usage)
     }
 
+    /// The producer's configuration. Flags override properties, and properties override files.
     pub fn config(&self) -> Result<ProducerConfig, Failure> {
         let files = self.command_config.iter().chain(&self.producer_config);
         let mut properties = merged(files, &self.producer_property)?;
+
         let flags = [
             ("bootstrap.servers", &self.bootstrap_server),
             ("zookeeper.connect", &self.zookeeper),
             ("compression.type", &self.compression_codec),
         ];
         for (key, value) in flags.into_iter().chain(self.property_flags.by_key()) {
-            properties.extend(value.clone().map(|value| (key.to_owned(), value)));
+            if let Some(value) = value {
+                properties.push((key.to_owned(), value.clone()));
+            }
         }
-        let builder =
-            properties.iter().fold(ProducerConfig::builder(), |it, (key, value)| it.property(key, value));
+
+        let mut builder = ProducerConfig::builder();
+        for (key, value) in &properties {
+            builder = builder.property(key, value);
+        }
         builder.build_producer().map_err(Failure::usage)
     }
 }
@@ -128,6 +137,7 @@ fn merged<'a>(
     Ok(properties)
 }
 
+/// Parses `--line-reader`, which may only name the default class of Kafka's tool.
 fn line_reader(class: &str) -> Result<(), &'static str> {
     let name = class.strip_prefix("org.apache.").unwrap_or(class);
     match name {

@@ -14,7 +14,7 @@ pub enum Encoding {
 }
 
 impl Encoding {
-    /// The error names the expected form.
+    /// Decodes a key or a value. The error names the expected form.
     pub fn decode(self, text: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
         let decoded = match self {
             Self::Raw => return Ok(text.into()),
@@ -26,6 +26,11 @@ impl Encoding {
 }
 
 fn hex(text: &[u8]) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|it| it as u8);
-    text.chunks(2).map(|pair| Some(digit(&pair[0])? << 4 | digit(pair.get(1)?)?)).collect()
+    let digit = |byte: u8| char::from(byte).to_digit(16).map(|value| value as u8);
+
+    let (pairs, odd_digit) = text.as_chunks();
+    if !odd_digit.is_empty() {
+        return None;
+    }
+    pairs.iter().map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?)).collect()
 }

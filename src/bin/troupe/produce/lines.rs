@@ -5,16 +5,22 @@ use std::thread;
 
 use tokio::sync::mpsc;
 
+use super::text_checks::{WideEncoding, check_first_line};
+
+/// The most bytes of one read.
 const CHUNK_BYTES: usize = 64 << 10;
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+const UTF8_BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
 /// How much of an input that begins with a wide byte order mark is examined. Binary data is hardly valid text for so long.
 const SAMPLE_BYTES: usize = 1 << 10;
 
 /// The position of the first `separator`, which must not be empty.
 pub fn find(bytes: &[u8], separator: &[u8]) -> Option<usize> {
-    bytes.windows(separator.len()).position(|it| it[0] == separator[0] && it == separator)
+    bytes.windows(separator.len()).position(|window| window[0] == separator[0] && window == separator)
 }
 
+/// The lines of an input, which a thread reads in chunks.
 pub struct Lines {
     chunks: mpsc::Receiver<io::Result<Vec<u8>>>,
     buffer: Vec<u8>,
@@ -22,58 +28,57 @@ pub struct Lines {
     start: usize,
     /// With a separator, all other bytes are data. Without one, the input is a text file of any system.
     separator: Option<String>,
+    /// Reading fails if more bytes than this arrive without a line ending.
     limit: usize,
+    /// Whether the checks of a text file's first line are still to come.
     is_first: bool,
+}
+
+/// The lengths of a line and of its ending, in bytes.
+struct Extent {
+    line: usize,
+    /// This is 0 if the input ends without a line ending.
+    ending: usize,
 }
 
 impl Lines {
     /// Reads on a thread that the exit does not wait for, because a read cannot be cancelled.
-    pub fn of(mut input: impl Read + Send + 'static, separator: Option<String>, limit: usize) -> Self {
+    pub fn of(input: impl Read + Send + 'static, separator: Option<String>, limit: usize) -> Self {
         let (sender, chunks) = mpsc::channel(2);
-        thread::spawn(move || {
-            let mut chunk = vec![0; CHUNK_BYTES];
-            loop {
-                let read = match input.read(&mut chunk) {
-                    Ok(0) => return,
-                    Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                    read => read.map(|length| chunk[..length].to_vec()),
-                };
-                if sender.blocking_send(read).is_err() {
-                    return;
-                }
-            }
-        });
+        thread::spawn(move || read_chunks(input, sender));
+
         Self { chunks, buffer: Vec::new(), start: 0, separator, limit, is_first: true }
     }
 
     /// Returns the next line without its ending, which the last line may lack.
     pub async fn next(&mut self) -> Result<Option<&[u8]>, String> {
-        let (length, ending) = self.fill().await?;
-        if self.is_first && self.separator.is_none() {
+        let extent = self.fill().await?;
+        let has_ending = extent.ending > 0;
+
+        let is_text_file = self.separator.is_none();
+        if is_text_file && self.is_first {
             self.check_byte_order_mark().await?;
         }
 
-        let mut line = &self.buffer[self.start..][..length];
-        self.start += length + ending;
-        if self.separator.is_none() {
-            if std::mem::take(&mut self.is_first) {
-                check_text(line, ending > 0)?;
-                line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+        let mut line = &self.buffer[self.start..][..extent.line];
+        self.start += extent.line + extent.ending;
+
+        if is_text_file {
+            if self.is_first {
+                self.is_first = false;
+                check_first_line(line, has_ending)?;
+                line = line.strip_prefix(UTF8_BYTE_ORDER_MARK).unwrap_or(line);
             }
             line = line.strip_suffix(b"\r").unwrap_or(line);
         }
-        Ok((ending > 0 || !line.is_empty()).then_some(line))
+
+        let is_end_of_input = !has_ending && line.is_empty();
+        Ok(if is_end_of_input { None } else { Some(line) })
     }
 
     /// Refuses text in UTF-16 or UTF-32, in any language. Its first line alone could also be a binary value.
     async fn check_byte_order_mark(&mut self) -> Result<(), String> {
-        let encoding = match self.buffer[..] {
-            [0xff, 0xfe, 0, 0, ..] => WideEncoding { width: 4, is_little_endian: true },
-            [0, 0, 0xfe, 0xff, ..] => WideEncoding { width: 4, is_little_endian: false },
-            [0xff, 0xfe, ..] => WideEncoding { width: 2, is_little_endian: true },
-            [0xfe, 0xff, ..] => WideEncoding { width: 2, is_little_endian: false },
-            _ => return Ok(()),
-        };
+        let Some(encoding) = WideEncoding::of_byte_order_mark(&self.buffer) else { return Ok(()) };
 
         while self.buffer.len() < SAMPLE_BYTES
             && let Some(chunk) = self.chunks.recv().await
@@ -82,17 +87,18 @@ impl Lines {
         }
 
         let sample = &self.buffer[..self.buffer.len().min(SAMPLE_BYTES)];
-        if encoding.is_text(sample) { Err(refusal(&convert_advice(encoding.width * 8))) } else { Ok(()) }
+        encoding.check_sample(sample)
     }
 
-    /// Reads until the buffer has a line. Returns its length, and that of its ending.
-    async fn fill(&mut self) -> Result<(usize, usize), String> {
+    /// Reads until the buffer has a whole line after `start`, or the input ends.
+    async fn fill(&mut self) -> Result<Extent, String> {
         let separator = self.separator.as_deref().unwrap_or("\n").as_bytes();
         let mut searched = 0;
+
         loop {
             let rest = &self.buffer[self.start..];
-            if let Some(at) = find(&rest[searched..], separator) {
-                return Ok((searched + at, separator.len()));
+            if let Some(position) = find(&rest[searched..], separator) {
+                return Ok(Extent { line: searched + position, ending: separator.len() });
             }
             if rest.len() > self.limit {
                 return Err(format!(
@@ -101,91 +107,41 @@ impl Lines {
                     self.limit
                 ));
             }
+
+            // A separator may begin in this chunk and end in the next.
             searched = rest.len().saturating_sub(separator.len() - 1);
-            let Some(chunk) = self.chunks.recv().await else { return Ok((rest.len(), 0)) };
-            self.buffer.drain(..std::mem::take(&mut self.start));
+
+            let Some(chunk) = self.chunks.recv().await else {
+                return Ok(Extent { line: rest.len(), ending: 0 });
+            };
+
+            self.buffer.drain(..self.start);
+            self.start = 0;
             self.buffer.extend(chunk.map_err(unreadable)?);
+        }
+    }
+}
+
+/// Sends the result of each read, until the input ends or the receiver is dropped.
+fn read_chunks(mut input: impl Read, sender: mpsc::Sender<io::Result<Vec<u8>>>) {
+    let mut buffer = vec![0; CHUNK_BYTES];
+
+    loop {
+        let chunk = match input.read(&mut buffer) {
+            Ok(0) => return,
+            Ok(length) => Ok(buffer[..length].to_vec()),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => Err(error),
+        };
+
+        if sender.blocking_send(chunk).is_err() {
+            return;
         }
     }
 }
 
 fn unreadable(error: io::Error) -> String {
     format!("cannot read the input: {error}")
-}
-
-/// UTF-16 or UTF-32.
-#[derive(Clone, Copy)]
-struct WideEncoding {
-    /// The bytes of a code unit.
-    width: usize,
-    is_little_endian: bool,
-}
-
-impl WideEncoding {
-    fn units(self, bytes: &[u8]) -> impl Iterator<Item = u32> {
-        let append = |unit: u32, byte: &u8| unit << 8 | u32::from(*byte);
-
-        bytes.chunks_exact(self.width).map(move |unit| match self.is_little_endian {
-            true => unit.iter().rev().fold(0, append),
-            false => unit.iter().fold(0, append),
-        })
-    }
-
-    /// Whether `sample` is valid in this encoding, and has no control characters. It may end within a character.
-    fn is_text(self, sample: &[u8]) -> bool {
-        if !sample.len().is_multiple_of(self.width) {
-            return false;
-        }
-        if self.width == 4 {
-            return self.units(sample).all(|unit| char::from_u32(unit).is_some_and(is_text));
-        }
-
-        let mut units = Vec::from_iter(self.units(sample).map(|unit| unit as u16));
-        units.pop_if(|last| (0xd800..0xdc00).contains(last));
-        char::decode_utf16(units).all(|decoded| decoded.is_ok_and(is_text))
-    }
-}
-
-fn is_text(character: char) -> bool {
-    character.is_whitespace() || !character.is_control()
-}
-
-fn convert_advice(bits: usize) -> String {
-    format!("the input seems to be UTF-{bits}; convert it with `iconv -f UTF-{bits} -t UTF-8`")
-}
-
-fn refusal(why: &str) -> String {
-    format!(r"{why}. If the input is binary, add `--property line.separator=$'\n'`")
-}
-
-/// Refuses, by its first line, a text file that would be split in the wrong places.
-fn check_text(line: &[u8], has_ending: bool) -> Result<(), String> {
-    if is_utf16(line) {
-        return Err(refusal(&convert_advice(16)));
-    }
-
-    let has_bare_returns = !has_ending && line.trim_ascii_end().contains(&b'\r');
-    if has_bare_returns && str::from_utf8(line).is_ok_and(|text| text.chars().all(is_text)) {
-        return Err(refusal(r"the lines seem to end with CR alone; add `--property line.separator=$'\r'`"));
-    }
-    Ok(())
-}
-
-/// Whether a line is UTF-16 by its characters alone: ASCII, or the letters of an alphabet from Latin to Arabic. After a
-/// byte order mark, it suffices that most are ASCII.
-fn is_utf16(line: &[u8]) -> bool {
-    let is_ascii = |unit: u32| matches!(unit, 0x09 | 0x0d | 0x20..0x7f);
-    let is_letter =
-        |unit: u32| (0xc0..0x700).contains(&unit) && char::from_u32(unit).is_some_and(char::is_alphabetic);
-
-    [true, false].into_iter().any(|is_little_endian| {
-        let units = Vec::from_iter(WideEncoding { width: 2, is_little_endian }.units(line));
-
-        match &units[..] {
-            [0xfeff, text @ ..] => text.iter().filter(|unit| is_ascii(**unit)).count() * 2 > text.len(),
-            text => text.len() >= 4 && text.iter().all(|unit| is_ascii(*unit) || is_letter(*unit)),
-        }
-    })
 }
 
 #[cfg(test)]

@@ -10,6 +10,8 @@ use crate::output::joined;
 /// How many ranges of lines a message names.
 const SHOWN_RANGES: usize = 20;
 
+/// The results of the lines that were sent, and the output of `--output json`.
+///
 /// Reading stops at the first failure, so the lists hold no more lines than were in flight.
 #[derive(Default, Serialize)]
 pub struct Tally {
@@ -23,22 +25,29 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Counts the result of the next line.
-    pub fn add(&mut self, error: Option<OutputError>) {
+    /// Counts the next line as stored.
+    pub fn add_stored(&mut self) {
         self.lines_sent += 1;
-        let Some(error) = error else {
-            self.stored += 1;
-            return;
-        };
+        self.stored += 1;
+    }
+
+    /// Counts the next line as failed.
+    pub fn add_failed(&mut self, error: OutputError) {
+        self.lines_sent += 1;
+
         let lines = if error.may_be_stored() { &mut self.lines_in_doubt } else { &mut self.lines_not_stored };
         lines.push(self.lines_sent);
-        self.first_error.get_or_insert_with(|| format!("line {}: {error}", self.lines_sent));
+
+        if self.first_error.is_none() {
+            self.first_error = Some(format!("line {}: {error}", self.lines_sent));
+        }
     }
 }
 
 impl Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "records stored: {}", self.stored)?;
+
         for (what, lines) in
             [("not stored", &self.lines_not_stored), ("possibly stored", &self.lines_in_doubt)]
         {
@@ -52,11 +61,13 @@ impl Display for Tally {
     }
 }
 
+/// Formats ascending line numbers as ranges, such as `3-5, 9`.
 fn ranges(lines: &[u64]) -> String {
     let mut ranges = lines.chunk_by(|line, next| line + 1 == *next).map(|run| match run {
         [first, .., last] => format!("{first}-{last}"),
         _ => run[0].to_string(),
     });
+
     let shown = joined(ranges.by_ref().take(SHOWN_RANGES), ", ");
     if ranges.next().is_some() { format!("{shown} and more") } else { shown }
 }

@@ -18,7 +18,7 @@ impl Read for Terminal {
             return Ok(length);
         }
 
-        // the shell would run the rest of a paste as commands
+        // Otherwise the shell would run the rest of a paste as commands.
         discard_input();
         Err(io::Error::other(format!(
             "the terminal cuts a line at {LONGEST_LINE} bytes; put the input in a file, and add `< FILE` to the command"

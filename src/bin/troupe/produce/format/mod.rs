@@ -14,6 +14,8 @@ const HEADERS_SEPARATOR: &str = "headers.separator";
 const HEADERS_KEY_SEPARATOR: &str = "headers.key.separator";
 const LINE_SEPARATOR: &str = "line.separator";
 const NULL_MARKER: &str = "null.marker";
+
+/// Every property of the input.
 const KEYS: [&str; 9] = [
     "parse.key",
     "parse.headers",
@@ -25,6 +27,7 @@ const KEYS: [&str; 9] = [
     LINE_SEPARATOR,
     NULL_MARKER,
 ];
+
 /// The room in a line for what is not stored, such as separators.
 const SEPARATOR_BYTES: usize = 4 << 10;
 
@@ -38,7 +41,7 @@ struct Separator {
 pub struct Format {
     has_key: bool,
     has_headers: bool,
-    /// A part whose separator is missing is null.
+    /// `ignore.error`: a part whose separator is missing is null instead of an error.
     is_lenient: bool,
     after_key: Separator,
     after_headers: Separator,
@@ -51,14 +54,20 @@ pub struct Format {
 }
 
 impl Format {
-    /// Of two values for a property, the later applies.
+    /// Checks and applies the properties. Of two values for a property, the later applies.
     pub fn new(
         properties: &[(String, String)],
         key_encoding: Encoding,
         value_encoding: Encoding,
     ) -> Result<Self, String> {
-        properties.iter().try_for_each(|(key, value)| check_property(key, value))?;
-        let get = |key: &str| properties.iter().rfind(|it| it.0 == key).map(|it| it.1.as_str());
+        for (key, value) in properties {
+            check_property(key, value)?;
+        }
+
+        let get = |wanted: &str| {
+            let found = properties.iter().rfind(|(key, _)| key == wanted);
+            found.map(|(_, value)| value.as_str())
+        };
         let is_on = |key| {
             let value = get(key).unwrap_or("false");
             let parsed = value.trim().to_ascii_lowercase().parse::<bool>();
@@ -66,6 +75,7 @@ impl Format {
         };
         let separator =
             |property, default| Separator { property, text: get(property).unwrap_or(default).to_owned() };
+
         let format = Self {
             has_key: is_on("parse.key")?,
             has_headers: is_on("parse.headers")?,
@@ -79,18 +89,23 @@ impl Format {
             key_encoding,
             value_encoding,
         };
-        if get("parse.key").is_none() && (get(KEY_SEPARATOR).is_some() || key_encoding != Encoding::Raw) {
+
+        let expects_keys = get(KEY_SEPARATOR).is_some() || key_encoding != Encoding::Raw;
+        if expects_keys && get("parse.key").is_none() {
             say!("warning: the records get no keys without --property parse.key=true");
         }
+
         format.check_distinct(&[&format.after_key])?;
         format.check_distinct(&[&format.after_headers, &format.between_headers, &format.within_header])?;
         Ok(format)
     }
 
+    /// Requires the separators to differ from each other and from the null marker.
     fn check_distinct(&self, separators: &[&Separator]) -> Result<(), String> {
-        let mut seen = Vec::from_iter(self.null_marker.as_ref().map(|it| (NULL_MARKER, it)));
+        let mut seen = Vec::from_iter(self.null_marker.as_ref().map(|marker| (NULL_MARKER, marker)));
+
         for Separator { property, text } in separators {
-            if let Some((other, _)) = seen.iter().find(|it| it.1 == text) {
+            if let Some((other, _)) = seen.iter().find(|(_, other_text)| *other_text == text) {
                 return Err(format!("{other} and {property} are both {text:?}: change one of them"));
             }
             seen.push((property, text));
@@ -101,7 +116,10 @@ impl Format {
     /// The length above which a line cannot hold a record of `record_bytes`.
     pub fn longest_line(&self, record_bytes: usize) -> usize {
         let is_raw = self.key_encoding == Encoding::Raw && self.value_encoding == Encoding::Raw;
-        record_bytes.saturating_mul(if is_raw { 1 } else { 2 }).saturating_add(SEPARATOR_BYTES)
+
+        // Hex is the longest encoding, with two digits for each byte.
+        let expansion = if is_raw { 1 } else { 2 };
+        record_bytes.saturating_mul(expansion).saturating_add(SEPARATOR_BYTES)
     }
 
     /// Fills `record` from a line. Errors do not quote the line, which may be long or confidential.
@@ -109,37 +127,50 @@ impl Format {
         if line.is_empty() && (self.has_key || self.has_headers) && !self.is_lenient {
             return Err("the line is empty, so it has no separator; remove it".to_owned());
         }
+
         if self.has_headers
             && let Some(headers) = self.take(&mut line, &self.after_headers)?
         {
-            record = self.add_headers(self.unless_null(headers).unwrap_or_default(), record)?;
+            let headers = self.unless_null(headers).unwrap_or_default();
+            record = self.add_headers(headers, record)?;
         }
+
         if self.has_key
             && let Some(key) = self.take(&mut line, &self.after_key)?
         {
-            record = record.key(self.field("key", key, self.key_encoding)?.map(Cow::into_owned));
+            let key = self.decode_field("key", key, self.key_encoding)?;
+            record = record.key(key.map(Cow::into_owned));
         }
-        Ok(match self.field("value", line, self.value_encoding)? {
+
+        Ok(match self.decode_field("value", line, self.value_encoding)? {
             Some(Cow::Borrowed(value)) => record.value(value),
             value => record.value(value.map(Cow::into_owned)),
         })
     }
 
+    /// Adds the headers in `rest`, which has the form `name:value,name:value`.
     fn add_headers<'a>(&self, mut rest: &'a [u8], mut record: Outgoing<'a>) -> Result<Outgoing<'a>, String> {
         while !rest.is_empty() {
-            let mut header =
-                self.between_headers.take(&mut rest).unwrap_or_else(|| std::mem::take(&mut rest));
+            let mut header = match self.between_headers.take(&mut rest) {
+                Some(header) => header,
+                None => std::mem::take(&mut rest),
+            };
+
             let (name, value) = match self.take(&mut header, &self.within_header)? {
                 Some(name) => (name, self.unless_null(header)),
                 None => (header, None),
             };
-            let name = self.unless_null(name).and_then(|it| str::from_utf8(it).ok());
-            record =
-                record.header(name.ok_or("a header's name must be UTF-8 and not the null.marker")?, value);
+            let Some(Ok(name)) = self.unless_null(name).map(str::from_utf8) else {
+                return Err("a header's name must be UTF-8 and not the null.marker".to_owned());
+            };
+
+            record = record.header(name, value);
         }
+
         Ok(record)
     }
 
+    /// Like [`Separator::take`], but a missing separator is an error unless the format is lenient.
     fn take<'a>(&self, rest: &mut &'a [u8], separator: &Separator) -> Result<Option<&'a [u8]>, String> {
         let Separator { property, text } = separator;
         match separator.take(rest) {
@@ -151,33 +182,40 @@ impl Format {
         }
     }
 
-    fn field<'a>(
+    /// Decodes the key or the value, as `name` says. The null marker gives `None`.
+    fn decode_field<'a>(
         &self,
         name: &str,
         text: &'a [u8],
         encoding: Encoding,
     ) -> Result<Option<Cow<'a, [u8]>>, String> {
-        let decoded = self.unless_null(text).map(|it| encoding.decode(it)).transpose();
-        decoded.map_err(|form| {
+        let Some(text) = self.unless_null(text) else { return Ok(None) };
+
+        encoding.decode(text).map(Some).map_err(|form| {
             format!("the {name} is not {form}; correct the line, or change --{name}-encoding")
         })
     }
 
+    /// Returns `text` unless it is the null marker.
     fn unless_null<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
-        self.null_marker.as_ref().is_none_or(|marker| marker.as_bytes() != text).then_some(text)
+        let is_null = self.null_marker.as_ref().is_some_and(|marker| marker.as_bytes() == text);
+        if is_null { None } else { Some(text) }
     }
 }
 
 impl Separator {
     /// Removes the first part and the separator from `rest`, and returns the part.
     fn take<'a>(&self, rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-        let (part, after) = rest.split_at(find(rest, self.text.as_bytes())?);
+        let length = find(rest, self.text.as_bytes())?;
+        let (part, after) = rest.split_at(length);
+
         *rest = &after[self.text.len()..];
         Some(part)
     }
 }
 
-/// A misspelled key is an error, because records that were split wrongly cannot be taken back.
+/// Refuses or warns about a property that is probably a mistake. A misspelled key is an error, because
+/// records that were split wrongly cannot be taken back.
 fn check_property(key: &str, value: &str) -> Result<(), String> {
     if !KEYS.contains(&key) {
         if let Some(meant) = nearest(key, KEYS.into_iter()) {
@@ -186,11 +224,19 @@ fn check_property(key: &str, value: &str) -> Result<(), String> {
         say!(
             "warning: {key} is not a property of the input, and is ignored; a producer's needs --producer-property"
         );
-    } else if value.is_empty() && key != NULL_MARKER {
+        return Ok(());
+    }
+
+    if value.is_empty() && key != NULL_MARKER {
         return Err(format!("{key} is empty: give it a value, in quotes if the shell would interpret it"));
-    } else if key == HEADERS_SEPARATOR && value.len() > 1 && value.contains(['\\', '[']) {
+    }
+
+    let resembles_regex = value.len() > 1 && value.contains(['\\', '[']);
+    if key == HEADERS_SEPARATOR && resembles_regex {
         return Err(format!("{key} is plain text, not a regular expression: give only the separator itself"));
-    } else if [r"\t", r"\n", r"\r", r"\r\n"].contains(&value) {
+    }
+
+    if [r"\t", r"\n", r"\r", r"\r\n"].contains(&value) {
         say!(
             "warning: {key} contains a backslash; for the control character, write {key}=$'{value}' in bash"
         );
