@@ -8,7 +8,7 @@ use kafka_troupe::proto::state::format::{Change, EXPIRES, FormatError, Key, Kind
 use kafka_troupe::proto::state::{Entry, Mark};
 use serde_json::{Value, json};
 
-use crate::exit::{Failure, Outcome, outcome};
+use crate::exit::{Answer, Failure, Outcome};
 use crate::output::shown::shown;
 use crate::output::{Output, bytes};
 use crate::reading::{Purpose, Reading, partitions};
@@ -52,13 +52,16 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         writeln!(io::stdout(), "{}", if printed == 0 { "[]" } else { "\n]" })?;
     }
 
-    let is_no_changelog = || {
+    if let Some(failure) = reading.unread() {
+        return Err(failure);
+    }
+    if foreign > 0 {
         let topic = &args.topic;
-        Failure::No(format!(
+        return Err(Failure::No(format!(
             "{foreign} of {printed} records are none of a changelog: check that {topic:?} is the right topic"
-        ))
-    };
-    outcome(reading.unread().or_else(|| (foreign > 0).then(is_no_changelog)), true)
+        )));
+    }
+    Ok(Answer::Yes)
 }
 
 /// One record of the topic.

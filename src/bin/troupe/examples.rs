@@ -89,12 +89,17 @@ troupe completions fish > ~/.config/fish/completions/troupe.fish";
 /// subcommands shows the first example of each.
 pub fn add(command: Command, path: &str) -> Command {
     let lines: Vec<_> = EXAMPLES.lines().collect();
-    let mut examples: Vec<_> = lines.chunks(2).filter(|pair| pair[1].starts_with(path)).collect();
+    let (all, _) = lines.as_chunks::<2>();
+
+    let mut examples: Vec<_> = all.iter().copied().filter(|[_, line]| line.starts_with(path)).collect();
     if command.has_subcommands() {
-        examples.dedup_by_key(|pair| pair[1][path.len()..].split_whitespace().next());
+        // The word after the path names the subcommand.
+        examples.dedup_by_key(|&mut [_, line]| line[path.len()..].split_whitespace().next());
     }
+
     let before = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
     let help = format!("{before}Examples:\n  {}", examples.concat().join("\n  "));
+
     command.after_help(help).mut_subcommands(|subcommand| {
         let path = format!("{path} {}", subcommand.get_name());
         add(subcommand, &path)

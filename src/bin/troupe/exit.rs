@@ -53,9 +53,13 @@ impl Failure {
 
     /// Classifies any error, as `?` does.
     pub fn of(error: &(dyn Error + 'static)) -> Self {
-        let io = error.downcast_ref::<io::Error>().map(io::Error::kind);
+        if let Some(error) = error.downcast_ref::<io::Error>()
+            && error.kind() == io::ErrorKind::BrokenPipe
+        {
+            return Self::PipeClosed;
+        }
+
         match error.downcast_ref::<AdminError>() {
-            _ if io == Some(io::ErrorKind::BrokenPipe) => Self::PipeClosed,
             Some(AdminError::Name { .. }) => Self::usage(error),
             Some(error) if is_answer(error) => Self::No(error.to_string()),
             _ => Self::work(error),
@@ -63,11 +67,11 @@ impl Failure {
     }
 
     /// Changes the message and keeps the exit code.
-    pub fn map_message(self, say: impl FnOnce(String) -> String) -> Self {
+    pub fn map_message(self, change: impl FnOnce(String) -> String) -> Self {
         match self {
-            Self::No(why) => Self::No(say(why)),
-            Self::Usage(why) => Self::Usage(say(why)),
-            Self::Work(why) => Self::Work(say(why)),
+            Self::No(why) => Self::No(change(why)),
+            Self::Usage(why) => Self::Usage(change(why)),
+            Self::Work(why) => Self::Work(change(why)),
             Self::PipeClosed => Self::PipeClosed,
         }
     }
@@ -105,13 +109,18 @@ impl<E: Error + 'static> From<E> for Failure {
 
 /// The outcome of a command that continues after a failure: that failure, or else whether all `is_well`.
 pub fn outcome(failure: Option<Failure>, is_well: bool) -> Outcome {
-    failure.map_or(Ok(if is_well { Answer::Yes } else { Answer::No }), Err)
+    match failure {
+        Some(failure) => Err(failure),
+        None if is_well => Ok(Answer::Yes),
+        None => Ok(Answer::No),
+    }
 }
 
 /// Combines the result of printing with the command's outcome. A closed stdout ends a successful command silently, but
 /// never hides a failed check or a failure.
 pub fn finish(printed: io::Result<()>, outcome: Outcome) -> Outcome {
     let Err(not_printed) = printed.map_err(Failure::from) else { return outcome };
+
     match (not_printed, outcome) {
         (Failure::PipeClosed, Ok(Answer::Yes)) => Err(Failure::PipeClosed),
         (Failure::PipeClosed, outcome) => outcome,

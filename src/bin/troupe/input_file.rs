@@ -15,12 +15,22 @@ pub fn properties(path: &Path) -> Result<Vec<(String, String)>, Failure> {
     let text = files::read_properties(path).map_err(Failure::usage)?;
     let parsed = java_properties::parse(&text);
     let mut pairs = parsed.map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
-    java_properties::lost_backslashes(&text).iter().for_each(|notice| say!("{notice}"));
+
+    for notice in java_properties::lost_backslashes(&text) {
+        say!("{notice}");
+    }
+
+    keep_last_values(&mut pairs);
+    Ok(pairs)
+}
+
+/// Removes each pair whose key occurs again later.
+fn keep_last_values(pairs: &mut Vec<(String, String)>) {
     let mut seen = BTreeSet::new();
+
     pairs.reverse();
     pairs.retain(|(key, _)| seen.insert(key.clone()));
     pairs.reverse();
-    Ok(pairs)
 }
 
 /// The rows of a file of offsets, at least one. Skipped title lines are reported on stderr.
@@ -30,11 +40,17 @@ pub fn offsets<R>(
     read: fn(&str) -> Result<OffsetRows<R>, LineErrors>,
 ) -> Result<Vec<R>, Failure> {
     let failure = |why: &dyn Display| Failure::usage(format!("{}: {why}", path.display()));
-    let text = kind.decode(&files::read(path, kind).map_err(Failure::usage)?).map_err(|why| failure(&why))?;
+
+    let bytes = files::read(path, kind).map_err(Failure::usage)?;
+    let text = kind.decode(&bytes).map_err(|why| failure(&why))?;
     let OffsetRows { rows, skipped, .. } = read(&text).map_err(|why| failure(&why))?;
-    skipped.iter().for_each(|title| say!("{}: {title}", path.display()));
-    match rows.is_empty() {
-        true => Err(failure(&"the file has no offsets: check that the export that wrote it succeeded")),
-        false => Ok(rows),
+
+    for title in &skipped {
+        say!("{}: {title}", path.display());
     }
+
+    if rows.is_empty() {
+        return Err(failure(&"the file has no offsets: check that the export that wrote it succeeded"));
+    }
+    Ok(rows)
 }

@@ -11,7 +11,10 @@
 //! | `pipeline` | Runs ZooKeeper operations concurrently |
 //! | `reading` | Reads partitions without a group |
 //! | `exit` | Outcomes and exit codes |
-//! | `ends`, `examples`, `time`, `input_file`, `offset_row` | Signals, help examples, times, files, changed offsets |
+//! | `shutdown_signals` | The signals that end a long-running command |
+//! | `examples` | The examples in `--help` |
+//! | `flag_values`, `time`, `input_file` | Parse the values of flags, times and files |
+//! | `offset_row` | Prints changed offsets |
 
 /// Like `eprintln!`, but escapes control characters and does not panic if stderr is closed.
 macro_rules! say {
@@ -113,46 +116,58 @@ enum Command {
     Completions(completions::Args),
 }
 
+impl Command {
+    async fn run(self, output: output::Output) -> exit::Outcome {
+        match self {
+            Self::Consume(args) => consume::run(*args, output).await,
+            Self::Produce(args) => produce::run(*args, output).await,
+            Self::Topics(command) => command.run(output).await,
+            Self::Groups(command) => command.run(output).await,
+            Self::Offsets(command) => command.run(output).await,
+            Self::DeadLetters(command) => command.run(output).await,
+            Self::Changelog(args) => changelog::run(args, output).await,
+            Self::Verify(args) => verify::run(args, output).await,
+            Self::Config(command) => command.run(output).await,
+            Self::Completions(args) => completions::run(&args, Cli::command()),
+        }
+    }
+}
+
 fn main() -> std::process::ExitCode {
-    let given: Vec<_> = std::env::args_os().collect();
-    let rewritten = match old_flags::rewrite(&given, &Cli::command()) {
-        Ok(rewritten) => rewritten,
-        Err(failure) => {
-            let code = exit::code(Err(failure));
-            output::diagnostics::flush();
-            return code;
-        }
-    };
-    let matches = examples::add(Cli::command(), "troupe").get_matches_from(rewritten.line);
-    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    rewritten.notes.iter().for_each(|note| say!("{note}"));
-    log_to_stderr();
-    let (command, output) = (cli.command, rewritten.format.map_or(cli.output, output::Output::Old));
-    let code = exit::code(actix::System::new().block_on(async {
-        match command {
-            Command::Consume(args) => consume::run(*args, output).await,
-            Command::Produce(args) => produce::run(*args, output).await,
-            Command::Topics(command) => command.run(output).await,
-            Command::Groups(command) => command.run(output).await,
-            Command::Offsets(command) => command.run(output).await,
-            Command::DeadLetters(command) => command.run(output).await,
-            Command::Changelog(args) => changelog::run(args, output).await,
-            Command::Verify(args) => verify::run(args, output).await,
-            Command::Config(command) => command.run(output).await,
-            Command::Completions(args) => completions::run(&args, Cli::command()),
-        }
-    }));
+    let code = parse_and_run();
     output::diagnostics::flush();
     code
 }
 
-/// Sets up logging. The ZooKeeper library logs the session password at info level, so `RUST_LOG` cannot enable that.
+fn parse_and_run() -> std::process::ExitCode {
+    let given: Vec<_> = std::env::args_os().collect();
+    let rewritten = match old_flags::rewrite(&given, &Cli::command()) {
+        Ok(rewritten) => rewritten,
+        Err(failure) => return exit::code(Err(failure)),
+    };
+
+    let matches = examples::add(Cli::command(), "troupe").get_matches_from(rewritten.line);
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+
+    for note in &rewritten.notes {
+        say!("{note}");
+    }
+    log_to_stderr();
+
+    let output = rewritten.format.map_or(cli.output, output::Output::Old);
+    let system = actix::System::new();
+    exit::code(system.block_on(cli.command.run(output)))
+}
+
+/// Sets up logging. `RUST_LOG` cannot enable the info level of the ZooKeeper library, because that library
+/// logs the session password there.
 fn log_to_stderr() {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn"));
+    let requested = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn"));
     let filter = match ZOOKEEPER_LOG_FILTER.parse() {
-        Ok(directive) => filter.add_directive(directive),
+        Ok(directive) => requested.add_directive(directive),
         Err(_) => EnvFilter::new("off"),
     };
+
     let colours = output::colours(&std::io::stderr());
     tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -24,10 +24,14 @@ pub async fn write<F: Future<Output = Result<(), AdminError>>>(
         if stopped.get() {
             return None;
         }
+
         let result = write.await;
-        stopped.set(stopped.get() || result.as_ref().is_err_and(&is_fatal));
+        if !stopped.get() && result.as_ref().is_err_and(&is_fatal) {
+            stopped.set(true);
+        }
         Some(result)
     });
+
     run(guarded).collect().await
 }
 

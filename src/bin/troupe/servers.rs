@@ -14,6 +14,7 @@ use kafka_troupe::proto::zk::connect_string::ConnectString;
 use crate::exit::Failure;
 use crate::input_file;
 
+/// The advice for a ZooKeeper path at which no brokers are registered.
 pub const CHROOT_HINT: &str = "If Kafka uses a chroot, add it: --zookeeper host:port/chroot. If Kafka runs without \
                                ZooKeeper, add --bootstrap-server.";
 
@@ -31,6 +32,9 @@ const CONNECTION_KEYS: [&str; 8] = [
 
 /// How many warnings about properties are printed.
 pub const MAX_WARNINGS: usize = 20;
+
+/// A shorter `request.timeout.ms` is not taken for the socket timeout.
+const MIN_REQUEST_TIMEOUT_MS: i32 = 100;
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Servers {
@@ -69,21 +73,21 @@ impl Servers {
 
     /// Requires `--zookeeper` or `--bootstrap-server`.
     pub fn require_one(&self) -> Result<(), Failure> {
-        match (&self.zookeeper, &self.bootstrap_server) {
-            (None, None) => {
-                Err(Failure::usage("--zookeeper HOSTS/CHROOT or --bootstrap-server HOSTS is required"))
-            }
-            _ => Ok(()),
+        if self.zookeeper.is_none() && self.bootstrap_server.is_none() {
+            return Err(Failure::usage("--zookeeper HOSTS/CHROOT or --bootstrap-server HOSTS is required"));
         }
+        Ok(())
     }
 
     /// Connects to `--zookeeper`, and warns if the chroot seems to be missing.
     pub async fn zookeeper(&self) -> Result<ZooKeeperAdmin, Failure> {
         static WARNED: Once = Once::new();
+
         let Settings { zookeeper_timeout, security, .. } = self.settings()?;
+        let servers = self.connect_string()?;
         let zookeeper =
-            ZooKeeperAdmin::connect_with(self.connect_string()?, *zookeeper_timeout, &security.zookeeper)
-                .await?;
+            ZooKeeperAdmin::connect_with(servers, *zookeeper_timeout, &security.zookeeper).await?;
+
         if self.bootstrap_server.is_none() && zookeeper.knows_brokers().await == Ok(false) {
             WARNED.call_once(|| {
                 say!("warning: no brokers are registered at this ZooKeeper path. {CHROOT_HINT}");
@@ -105,10 +109,11 @@ impl Servers {
 
     /// Connects to `--bootstrap-server`, or else to the brokers registered in ZooKeeper.
     pub async fn kafka(&self) -> Result<KafkaAdmin, Failure> {
-        let Settings { connect, read, .. } = self.settings()?;
+        let settings = self.settings()?;
         if let Some(servers) = self.bootstrap()? {
-            return Ok(KafkaAdmin::connect(servers, connect.clone()).await?.with_read_options(*read));
+            return settings.connect_to(servers).await;
         }
+
         self.require_one()?;
         self.with_zookeeper(async |zookeeper| self.kafka_beside(zookeeper).await).await
     }
@@ -124,34 +129,40 @@ impl Servers {
         zookeeper: &ZooKeeperAdmin,
         warn: impl FnMut(String),
     ) -> Result<KafkaAdmin, Failure> {
-        let Settings { connect, security, read, .. } = self.settings()?;
+        let settings = self.settings()?;
         if let Some(servers) = self.bootstrap()? {
-            return Ok(KafkaAdmin::connect(servers, connect.clone()).await?.with_read_options(*read));
+            return settings.connect_to(servers).await;
         }
-        let (brokers, warnings) = zookeeper.brokers(security.protocol()).await?;
+
+        let (brokers, warnings) = zookeeper.brokers(settings.security.protocol()).await?;
         warnings.into_iter().for_each(warn);
-        Ok(KafkaAdmin::from_brokers(brokers, connect.clone()).verified().await?.with_read_options(*read))
+
+        let admin = KafkaAdmin::from_brokers(brokers, settings.connect.clone()).verified().await?;
+        Ok(admin.with_read_options(settings.read))
     }
 
     /// Parses `--zookeeper`, which is required.
     pub fn connect_string(&self) -> Result<ConnectString, Failure> {
-        let given = self.zookeeper.as_deref();
-        let hint = match self.bootstrap_server {
-            Some(_) => {
-                ": this command is for groups in ZooKeeper; troupe groups describe shows the brokers' consumer groups and share groups"
-            }
-            None => "",
+        let Some(given) = &self.zookeeper else {
+            let hint = if self.bootstrap_server.is_some() {
+                ": this command is for groups in ZooKeeper; troupe groups describe shows the brokers' \
+                 consumer groups and share groups"
+            } else {
+                ""
+            };
+            return Err(Failure::usage(format!("--zookeeper HOSTS/CHROOT is required{hint}")));
         };
-        let given =
-            given.ok_or_else(|| Failure::usage(format!("--zookeeper HOSTS/CHROOT is required{hint}")))?;
+
         given.parse().map_err(|why| Failure::usage(format!("--zookeeper: {why}")))
     }
 
     /// The brokers of `--bootstrap-server`, if it is given.
     pub fn bootstrap(&self) -> Result<Option<Vec<ServerAddress>>, Failure> {
         let Some(given) = self.bootstrap_server.as_deref() else { return Ok(None) };
-        let servers = self.settings()?.security.bootstrap_servers(given);
-        let servers = servers.map_err(|why| Failure::usage(format!("--bootstrap-server: {why}")))?;
+
+        let parsed = self.settings()?.security.bootstrap_servers(given);
+        let servers = parsed.map_err(|why| Failure::usage(format!("--bootstrap-server: {why}")))?;
+
         match servers.addresses() {
             [] => Err(Failure::usage("--bootstrap-server is empty: expected host:port,host:port")),
             servers => Ok(Some(servers.to_vec())),
@@ -160,35 +171,45 @@ impl Servers {
 
     /// Reads `--command-config`, and fills in the defaults.
     pub fn settings(&self) -> Result<&Settings, Failure> {
-        match self.settings.get() {
-            Some(settings) => Ok(settings),
-            None => self.read_settings().map(|read| self.settings.get_or_init(|| read)),
+        if let Some(settings) = self.settings.get() {
+            return Ok(settings);
         }
+
+        let settings = self.read_settings()?;
+        Ok(self.settings.get_or_init(|| settings))
     }
 
     fn read_settings(&self) -> Result<Settings, Failure> {
         let Some(file) = &self.command_config else {
-            return Ok(Settings::from(&consumer_config(&[], true)?.config));
+            let defaults = consumer_config(&[], ZooKeeperUse::Used)?;
+            return Ok(Settings::from(&defaults.config));
         };
+
         let mut properties =
             input_file::properties(file).map_err(|why| Failure::usage(format!("--command-config {why}")))?;
-        // the name of current clients, which a later socket.timeout.ms overrides
-        let is_timeout = |(key, value): &&(String, String)| {
-            key == "request.timeout.ms" && matches!(value.trim().parse::<i32>(), Ok(100..))
-        };
-        if let Some((_, value)) = properties.iter().rfind(is_timeout) {
-            properties.insert(0, ("socket.timeout.ms".to_owned(), value.clone()));
-        }
-        // the file may belong to a Java consumer, whose other settings Troupe need not support
-        let zookeeper = self.zookeeper.is_some();
+        apply_request_timeout(&mut properties);
+
+        // The file may belong to a Java consumer, whose other settings Troupe need not support.
+        let zookeeper = if self.zookeeper.is_some() { ZooKeeperUse::Used } else { ZooKeeperUse::Unused };
         let parsed =
             consumer_config(&properties, zookeeper).or_else(|_| connection_config(&properties, zookeeper));
         let unusable = |why: Failure| Failure::usage(format!("--command-config {}: {why}", file.display()));
         let Parsed { config, report, .. } = parsed.map_err(unusable)?;
-        let about_security =
-            report.iter().filter(|it| ["ssl.", "sasl."].iter().any(|part| it.key().contains(part)));
-        about_security.take(MAX_WARNINGS).for_each(|notice| say!("{notice}"));
+
+        let about_security = report.iter().filter(|notice| is_security_key(notice.key()));
+        for notice in about_security.take(MAX_WARNINGS) {
+            say!("{notice}");
+        }
+
         Ok(Settings::from(&config))
+    }
+}
+
+impl Settings {
+    /// Connects to Kafka through these bootstrap servers.
+    async fn connect_to(&self, servers: Vec<ServerAddress>) -> Result<KafkaAdmin, Failure> {
+        let admin = KafkaAdmin::connect(servers, self.connect.clone()).await?;
+        Ok(admin.with_read_options(self.read))
     }
 }
 
@@ -203,30 +224,60 @@ impl From<&ConsumerConfig> for Settings {
     }
 }
 
+/// Makes `request.timeout.ms`, the name that current clients use, the default of `socket.timeout.ms`.
+fn apply_request_timeout(properties: &mut Vec<(String, String)>) {
+    let is_usable = |value: &str| matches!(value.trim().parse::<i32>(), Ok(MIN_REQUEST_TIMEOUT_MS..));
+    let timeout = properties.iter().rfind(|(key, value)| key == "request.timeout.ms" && is_usable(value));
+
+    if let Some((_, value)) = timeout {
+        // The first property has the lowest precedence.
+        properties.insert(0, ("socket.timeout.ms".to_owned(), value.clone()));
+    }
+}
+
+fn is_security_key(key: &str) -> bool {
+    key.contains("ssl.") || key.contains("sasl.")
+}
+
+/// Whether a command connects to ZooKeeper. If it does not, ZooKeeper's SASL settings may be invalid.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ZooKeeperUse {
+    Used,
+    Unused,
+}
+
 /// Parses properties for a command that joins no group, so `zookeeper.connect` and `group.id` are optional.
-pub fn consumer_config(properties: &[(String, String)], uses_zookeeper: bool) -> Result<Parsed, Failure> {
-    let defaults = ConsumerConfig::builder()
+pub fn consumer_config(properties: &[(String, String)], zookeeper: ZooKeeperUse) -> Result<Parsed, Failure> {
+    let mut builder = ConsumerConfig::builder()
         .zookeeper_connect("localhost")
         .group_id("troupe")
         .property("client.id", "troupe")
         .property("socket.timeout.ms", "10000");
-    let builder = properties.iter().fold(defaults, |builder, (key, value)| builder.property(key, value));
-    let parsed = match builder.clone().build_with_report() {
-        // the cause may be the ZooKeeper section of a JAAS file
-        Err(_) if !uses_zookeeper => builder.property("zookeeper.sasl.client", "false").build_with_report(),
-        parsed => parsed,
-    };
+    for (key, value) in properties {
+        builder = builder.property(key, value);
+    }
+
+    let mut parsed = builder.clone().build_with_report();
+    if parsed.is_err() && zookeeper == ZooKeeperUse::Unused {
+        // The cause may be the ZooKeeper section of a JAAS file.
+        parsed = builder.property("zookeeper.sasl.client", "false").build_with_report();
+    }
+
     parsed.map_err(Failure::usage)
 }
 
 /// Like [`consumer_config`], but ignores the consumer properties outside [`CONNECTION_KEYS`]. Other keys are kept,
 /// because they may ask for TLS or SASL.
-fn connection_config(properties: &[(String, String)], uses_zookeeper: bool) -> Result<Parsed, Failure> {
+fn connection_config(properties: &[(String, String)], zookeeper: ZooKeeperUse) -> Result<Parsed, Failure> {
     let mut kept = properties.to_vec();
-    kept.retain(|(key, _)| {
-        CONNECTION_KEYS.contains(&key.as_str()) || config::properties().all(|known| known.key != key)
-    });
-    consumer_config(&kept, uses_zookeeper)
+    kept.retain(|(key, _)| CONNECTION_KEYS.contains(&key.as_str()) || !is_consumer_property(key));
+
+    consumer_config(&kept, zookeeper)
+}
+
+/// Whether the key is in the table of consumer properties, which does not list those of TLS and SASL.
+pub fn is_consumer_property(key: &str) -> bool {
+    config::properties().any(|known| known.key == key)
 }
 
 #[cfg(test)]

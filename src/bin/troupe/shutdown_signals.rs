@@ -14,6 +14,7 @@ const DEBOUNCE: Duration = Duration::from_secs(1);
 /// are handled even if a shell ignores them for background jobs. On Windows, it receives the console's events.
 pub struct ShutdownSignals {
     signals: Signals,
+    /// When the last signal arrived that was not a duplicate.
     last: Option<Instant>,
 }
 

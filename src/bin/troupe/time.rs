@@ -6,13 +6,15 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
+/// The current time as a Kafka timestamp.
 pub fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
 }
 
 /// The timestamp `age` ago, clamped to 0 as in [`parse`].
 pub fn before_now(age: Duration) -> i64 {
-    now_ms().saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)).max(0)
+    let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+    now_ms().saturating_sub(age_ms).max(0)
 }
 
 /// Formats a timestamp in UTC, such as `2026-11-30T16:00:00Z`. `None` after the year 9999.
@@ -23,19 +25,22 @@ pub fn text(millis: i64) -> Option<String> {
 /// Parses a time, which is UTC unless it has an offset, as in Kafka's tool. Times before 1970 are clamped to 0, because
 /// brokers interpret -1 as the log end and -2 as the log start.
 pub fn parse(text: &str) -> Result<i64, String> {
-    read(text).map(|millis| millis.max(0))
+    let Some(time) = text.parse::<Timestamp>().ok().or_else(|| parse_as_utc(text)) else {
+        return Err("expected a time such as 2026-11-30T16:00:00.000 or 2026-11-30T17:00:00+01:00".to_owned());
+    };
+
+    Ok(time.as_millisecond().max(0))
 }
 
-fn read(text: &str) -> Result<i64, String> {
-    if let Ok(time) = text.parse::<Timestamp>() {
-        return Ok(time.as_millisecond());
+/// Parses a time without an offset.
+fn parse_as_utc(text: &str) -> Option<Timestamp> {
+    // `DateTime` would silently ignore a zone name such as `[Europe/Berlin]`.
+    if text.contains('[') {
+        return None;
     }
-    // `DateTime` would silently ignore a zone name
-    let local = if text.contains('[') { None } else { text.parse::<DateTime>().ok() };
-    let time = local.and_then(|time| TimeZone::UTC.to_timestamp(time).ok());
-    time.map(Timestamp::as_millisecond).ok_or_else(|| {
-        "expected a time such as 2026-11-30T16:00:00.000 or 2026-11-30T17:00:00+01:00".to_owned()
-    })
+
+    let time = text.parse::<DateTime>().ok()?;
+    TimeZone::UTC.to_timestamp(time).ok()
 }
 
 #[cfg(test)]

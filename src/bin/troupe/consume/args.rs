@@ -109,14 +109,13 @@ impl Args {
 impl Topics {
     /// The filter, or `None` for a single topic. As in Kafka's tool, `--topic` may be a whitelist such as `a,b`.
     pub fn filter(&self) -> Result<Option<TopicFilter>, TopicFilterError> {
-        let filter = match (&self.topic, &self.whitelist, &self.blacklist) {
-            (Some(topic), ..) if is_name(topic) => return Ok(None),
-            (Some(regex), ..) | (None, Some(regex), _) => TopicFilter::white_list(regex),
-            (None, None, Some(regex)) => TopicFilter::black_list(regex),
-            // clap requires one of the flags
-            (None, None, None) => return Ok(None),
-        };
-        filter.map(Some)
+        match (&self.topic, &self.whitelist, &self.blacklist) {
+            (Some(topic), ..) if is_name(topic) => Ok(None),
+            (Some(regex), ..) | (None, Some(regex), _) => TopicFilter::white_list(regex).map(Some),
+            (None, None, Some(regex)) => TopicFilter::black_list(regex).map(Some),
+            // Clap requires one of the flags.
+            (None, None, None) => Ok(None),
+        }
     }
 
     /// The member's streams for these topics.
@@ -130,7 +129,7 @@ impl Topics {
 
 /// Whether all characters are legal in a topic name.
 fn is_name(topic: &str) -> bool {
-    topic.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
+    topic.chars().all(|character| character.is_ascii_alphanumeric() || matches!(character, '.' | '_' | '-'))
 }
 
 /// The flags for reading without a group.
@@ -152,19 +151,21 @@ pub struct SimpleArgs {
     pub print_offsets: bool,
 }
 
-/// Parses `--offset`.
+/// Parses `--offset`. As in Kafka's protocol, -2 is the log start and -1 is the log end.
 pub fn start_at(text: &str) -> Result<StartAt, String> {
-    let lower = text.trim().to_ascii_lowercase();
-    let before_end = lower.strip_prefix("latest").and_then(|rest| rest.trim().strip_prefix('-'));
-    Ok(match (lower.as_str(), before_end.map(|count| count.trim().parse())) {
-        ("earliest", _) => StartAt::Earliest,
-        ("latest", _) => StartAt::Latest,
-        (_, Some(Ok(count))) => StartAt::BeforeEnd(count),
-        (offset, _) => match offset.parse() {
-            Ok(-2) => StartAt::Earliest,
-            Ok(-1) => StartAt::Latest,
-            Ok(offset) if offset >= 0 => StartAt::Offset(offset),
-            _ => return Err("must be earliest, latest, latest-N, or a non-negative offset".to_owned()),
-        },
-    })
+    let text = text.trim().to_ascii_lowercase();
+
+    if let Some(after_latest) = text.strip_prefix("latest")
+        && let Some(count) = after_latest.trim().strip_prefix('-')
+        && let Ok(count) = count.trim().parse()
+    {
+        return Ok(StartAt::BeforeEnd(count));
+    }
+
+    match (text.as_str(), text.parse()) {
+        ("earliest", _) | (_, Ok(-2)) => Ok(StartAt::Earliest),
+        ("latest", _) | (_, Ok(-1)) => Ok(StartAt::Latest),
+        (_, Ok(offset)) if offset >= 0 => Ok(StartAt::Offset(offset)),
+        _ => Err("must be earliest, latest, latest-N, or a non-negative offset".to_owned()),
+    }
 }

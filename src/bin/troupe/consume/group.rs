@@ -13,71 +13,88 @@ use crate::exit::Failure;
 use crate::servers::CHROOT_HINT;
 
 /// How long the deletion of a temporary group is retried.
-const REMOVAL: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(100);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why the member must not join, or `None` if it may.
-type Refusal = Option<String>;
+/// The pause between two attempts to delete a temporary group.
+const REMOVAL_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Whether the member may join its group.
+pub enum Readiness {
+    Ready,
+    /// The member must not join, for this reason.
+    Refused(String),
+}
 
 /// A random group name in the style of Kafka's console consumer.
 pub fn temporary_name() -> String {
-    // a hasher's random keys save a dependency
-    format!("console-consumer-{}", RandomState::new().build_hasher().finish() % 100_000)
+    // A hasher's random keys save a dependency.
+    let random = RandomState::new().build_hasher().finish();
+    format!("console-consumer-{}", random % 100_000)
 }
 
 /// Checks that brokers are registered and that stored offsets do not conflict with the flags. A temporary group is
 /// renamed if its name is taken, because the existing group would be deleted on exit.
-pub async fn prepare(config: &mut ConsumerConfig, temporary: bool, args: &Args) -> Result<Refusal, Failure> {
+pub async fn prepare(
+    config: &mut ConsumerConfig,
+    is_temporary: bool,
+    args: &Args,
+) -> Result<Readiness, Failure> {
     if config.zookeeper().is_some() {
         let admin = connect(config).await?;
-        let refusal = prepare_with(&admin, config, temporary, args).await;
+        let readiness = prepare_in_zookeeper(&admin, config, is_temporary, args).await;
         admin.close().await;
-        return refusal;
+        return readiness;
     }
-    if temporary {
+
+    if is_temporary {
         return Err(Failure::usage("troupe.coordination=kafka requires --group"));
     }
-    // as in Kafka's tool, `--from-beginning` does not conflict with the offsets of a broker group
+
+    // As in Kafka's tool, `--from-beginning` does not conflict with the offsets of a broker group.
     if args.delete_consumer_offsets {
-        KafkaOffsets::at_bootstrap_servers(config).await?.delete_on_request().await?;
+        let offsets = KafkaOffsets::at_bootstrap_servers(config).await?;
+        offsets.delete_on_request().await?;
     }
-    Ok(None)
+    Ok(Readiness::Ready)
 }
 
 /// Renames the group until its name is unused.
 async fn take_free(
     admin: &ZooKeeperAdmin,
     config: &mut ConsumerConfig,
-    mut another: impl FnMut() -> String,
+    mut new_name: impl FnMut() -> String,
 ) -> Result<(), AdminError> {
     while admin.group_exists(&config.group_id).await? || has_offsets(admin, config).await? {
-        config.group_id = another();
+        config.group_id = new_name();
     }
     Ok(())
 }
 
-async fn prepare_with(
+async fn prepare_in_zookeeper(
     admin: &ZooKeeperAdmin,
     config: &mut ConsumerConfig,
-    temporary: bool,
+    is_temporary: bool,
     args: &Args,
-) -> Result<Refusal, Failure> {
-    if temporary {
+) -> Result<Readiness, Failure> {
+    if is_temporary {
         take_free(admin, config, temporary_name).await?;
     }
-    let group = &config.group_id;
+
     if config.bootstrap_servers.is_empty() && !admin.knows_brokers().await? {
-        return Ok(Some(format!("No brokers found in ZK.\n{CHROOT_HINT}")));
+        return Ok(Readiness::Refused(format!("No brokers found in ZK.\n{CHROOT_HINT}")));
     }
+
     if args.delete_consumer_offsets {
         delete_stored(admin, config).await?;
     } else if args.from_beginning && has_offsets(admin, config).await? {
-        return Ok(Some(format!(
+        let group = &config.group_id;
+        return Ok(Readiness::Refused(format!(
             "Found previous offset information for this group {group}. Please use --delete-consumer-offsets to delete \
              previous offsets metadata"
         )));
     }
-    Ok(None)
+
+    Ok(Readiness::Ready)
 }
 
 /// Whether the group has offsets in either store.
@@ -85,19 +102,23 @@ async fn has_offsets(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<
     if !admin.offsets(&config.group_id).await?.is_empty() {
         return Ok(true);
     }
+
     match KafkaOffsets::of(config, admin).await? {
         Some(kafka) => kafka.any().await,
         None => Ok(false),
     }
 }
 
-/// Deletes from Kafka first, so that nothing is deleted if Kafka refuses. Only the deletion in ZooKeeper is fenced
+/// Deletes the group from both stores, for `--delete-consumer-offsets`.
+///
+/// Kafka comes first, so that nothing is deleted if Kafka refuses. Only the deletion in ZooKeeper is fenced
 /// against members, so the deletion in Kafka checks for them beforehand.
 async fn delete_stored(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<(), Failure> {
     let group = &config.group_id;
     if admin.is_moved(group).await? {
         return Err(AdminError::Moved { group: group.clone() }.into());
     }
+
     if let Some(kafka) = KafkaOffsets::of(config, admin).await? {
         let members = admin.members(group).await?;
         if !members.is_empty() {
@@ -105,9 +126,11 @@ async fn delete_stored(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Resul
         }
         kafka.delete_on_request().await?;
     }
+
     Ok(delete_nodes(admin, group).await?)
 }
 
+/// Deletes the group's znodes, if it has any.
 async fn delete_nodes(admin: &ZooKeeperAdmin, group: &str) -> Result<(), AdminError> {
     match admin.delete_group(group).await {
         Err(AdminError::NoSuchGroup { .. }) => Ok(()),
@@ -118,11 +141,12 @@ async fn delete_nodes(admin: &ZooKeeperAdmin, group: &str) -> Result<(), AdminEr
 /// Deletes a temporary group. Retries, because a member whose shutdown timed out may still be registered or commit.
 pub async fn remove(config: &ConsumerConfig) {
     let begun = Instant::now();
+
     loop {
         match remove_once(config).await {
-            // on old brokers the offsets expire after offsets.retention.minutes
+            // Old brokers cannot delete a group. Its offsets expire after `offsets.retention.minutes`.
             Ok(()) | Err(AdminError::Unsupported { .. }) => return,
-            Err(_) if begun.elapsed() < REMOVAL => sleep(PAUSE).await,
+            Err(_) if begun.elapsed() < REMOVAL_TIMEOUT => sleep(REMOVAL_BACKOFF).await,
             Err(why) => {
                 say!("could not delete the temporary group {}: {why}", config.group_id);
                 return;
@@ -131,23 +155,27 @@ pub async fn remove(config: &ConsumerConfig) {
     }
 }
 
-/// Deletes the group's znodes and its offsets in Kafka.
+/// Makes one attempt to delete a temporary group, in a session of its own.
 async fn remove_once(config: &ConsumerConfig) -> Result<(), AdminError> {
     let admin = connect(config).await?;
-    let removed = async {
-        delete_nodes(&admin, &config.group_id).await?;
-        match KafkaOffsets::of(config, &admin).await? {
-            Some(kafka) => kafka.delete().await,
-            None => Ok(()),
-        }
-    };
-    let removed = removed.await;
+    let removed = remove_from_both_stores(&admin, config).await;
     admin.close().await;
     removed
 }
 
+/// Deletes the group's znodes and its offsets in Kafka.
+async fn remove_from_both_stores(admin: &ZooKeeperAdmin, config: &ConsumerConfig) -> Result<(), AdminError> {
+    delete_nodes(admin, &config.group_id).await?;
+
+    match KafkaOffsets::of(config, admin).await? {
+        Some(kafka) => kafka.delete().await,
+        None => Ok(()),
+    }
+}
+
 async fn connect(config: &ConsumerConfig) -> Result<ZooKeeperAdmin, AdminError> {
-    let (servers, timeout) = (config.zookeeper_connect.clone(), config.zookeeper_connection_timeout);
+    let servers = config.zookeeper_connect.clone();
+    let timeout = config.zookeeper_connection_timeout;
     ZooKeeperAdmin::connect_with(servers, timeout, &config.security.zookeeper).await
 }
 

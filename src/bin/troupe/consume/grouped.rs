@@ -1,19 +1,20 @@
 //! Consumes as a member, in a group or with `troupe.coordination=none`.
 
 use std::future::poll_fn;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use kafka_troupe::proto::config::{Coordination, OffsetsStorage};
 use kafka_troupe::proto::zk::paths::GroupPaths;
 use kafka_troupe::{
-    Builder, ConsumeError, ConsumerHandle, ConsumerSystem, KafkaStream, Record, SeekError, TopicPartition,
+    Builder, ConsumeError, ConsumerConfig, ConsumerHandle, ConsumerSystem, KafkaStream, Record, SeekError,
+    TopicPartition,
 };
 
 use super::args::Args;
-use super::group;
-use super::printing::{Printing, Source};
+use super::group::{self, Readiness};
+use super::printing::{LastRecord, Printed, Printing, Source};
 use super::settings::Settings;
 use crate::exit::{Answer, Failure, Outcome};
 use crate::output::shown::shown;
@@ -29,12 +30,16 @@ pub async fn run(
     printing: Printing,
     mut signals: ShutdownSignals,
 ) -> Outcome {
-    if settings.get("zookeeper.connect").or(settings.get("bootstrap.servers")).is_none() {
+    if !settings.has_servers() {
         args.servers.require_one()?;
     }
-    let named = settings.group()?.map(str::to_owned);
-    let temporary = named.is_none() && !settings.has_no_coordination();
-    let mut config = settings.config(named.or_else(|| temporary.then(group::temporary_name)).as_deref())?;
+
+    let named_group = settings.group()?;
+    let needs_group = !settings.has_no_coordination();
+    let is_temporary = needs_group && named_group.is_none();
+    let temporary_group = is_temporary.then(group::temporary_name);
+
+    let mut config = settings.config(named_group.or(temporary_group.as_deref()))?;
     if config.coordination == Coordination::Share {
         return Err(Failure::usage(
             "this command does not join share groups: each exit would use up a delivery of the records that it had \
@@ -43,25 +48,20 @@ pub async fn run(
         ));
     }
     let filter = args.topics.filter().map_err(Failure::usage)?;
-    if args.group.is_none() && !temporary && !settings.has_no_coordination() {
-        say!(
-            "warning: joining group {}, which the properties name. This takes partitions from its members, and moves its \
-             offsets past the printed records. To only read, add --consumer-property troupe.coordination=none",
-            shown(&config.group_id)
-        );
-        if let Some(instance) = settings.get("group.instance.id") {
-            say!("warning: a running member with group.instance.id={} is fenced, and ends", shown(instance));
-        }
+
+    if needs_group && !is_temporary && args.group.is_none() {
+        warn_about_group_of_properties(&config, settings);
     }
 
-    let refusal = tokio::select! {
-        refusal = group::prepare(&mut config, temporary, args) => refusal?,
+    let readiness = tokio::select! {
+        readiness = group::prepare(&mut config, is_temporary, args) => readiness?,
         () = signals.next() => return Ok(Answer::Yes),
     };
-    if let Some(why) = refusal {
+    if let Readiness::Refused(why) = readiness {
         say!("{why}");
         return Ok(Answer::No);
     }
+
     let printing = printing.with_default_timeout(config.consumer_timeout);
     let builder = ConsumerSystem::builder(config.clone());
     let builder = match (filter, &args.topics.topic) {
@@ -69,7 +69,8 @@ pub async fn run(
         (None, topic) => builder.pull(topic.as_deref().unwrap_or_default(), args.threads),
     };
     let outcome = consume(args, builder, &config.group_id, printing, &mut signals).await;
-    if temporary {
+
+    if is_temporary {
         tokio::select! {
             () = group::remove(&config) => {}
             () = signals.next() => say!("interrupted: the temporary group {} may still exist", config.group_id),
@@ -78,6 +79,20 @@ pub async fn run(
     outcome
 }
 
+/// Warns that the member joins a group which `--group` did not ask for, and which may be an application's.
+fn warn_about_group_of_properties(config: &ConsumerConfig, settings: &Settings) {
+    say!(
+        "warning: joining group {}, which the properties name. This takes partitions from its members, and moves its \
+         offsets past the printed records. To only read, add --consumer-property troupe.coordination=none",
+        shown(&config.group_id)
+    );
+
+    if let Some(instance) = settings.get("group.instance.id") {
+        say!("warning: a running member with group.instance.id={} is fenced, and ends", shown(instance));
+    }
+}
+
+/// Starts the member, prints its records, and shuts it down.
 async fn consume(
     args: &Args,
     builder: Builder,
@@ -93,15 +108,18 @@ async fn consume(
             return Ok(Answer::Yes);
         }
     }
+
     let streams = args.topics.streams(&system);
     let membership =
         Membership { streams, last: 0, has_ended: false, system: system.clone(), group: group.to_owned() };
-    let (membership, outcome) = printing.print(membership, signals).await;
-    if membership.as_ref().is_some_and(|it| it.has_ended) {
+    let Printed { source: membership, outcome } = printing.print(membership, signals).await;
+
+    if membership.as_ref().is_some_and(|membership| membership.has_ended) {
         let reasons = system.shutdown_within(system.config().shutdown_timeout).await.cut_off;
         return Err(Failure::work(format!("the consumer has stopped: {}", reasons.join("; "))));
     }
-    // the shutdown must not wait for a failed record
+
+    // The streams are dropped first, so that the shutdown does not wait for a failed record.
     drop(membership);
     leave(&system, signals).await;
     outcome
@@ -130,30 +148,37 @@ struct Membership {
     group: String,
 }
 
+impl Membership {
+    /// Polls each stream once, beginning after the one that delivered last, so that the streams take turns.
+    fn poll_streams(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Record, ConsumeError>>> {
+        let count = self.streams.len();
+        let mut is_any_open = false;
+
+        for step in 1..=count {
+            let index = (self.last + step) % count;
+            match self.streams[index].poll_next_unpin(context) {
+                Poll::Ready(Some(item)) => {
+                    self.last = index;
+                    return Poll::Ready(Some(item));
+                }
+                Poll::Ready(None) => {}
+                Poll::Pending => is_any_open = true,
+            }
+        }
+
+        self.has_ended = !is_any_open;
+        if is_any_open { Poll::Pending } else { Poll::Ready(None) }
+    }
+}
+
 impl Source for Membership {
     async fn next(&mut self) -> Option<Result<Record, ConsumeError>> {
-        let count = self.streams.len();
-        poll_fn(|task| {
-            let mut open = false;
-            for at in (self.last + 1..=self.last + count).map(|at| at % count) {
-                match self.streams[at].poll_next_unpin(task) {
-                    Poll::Ready(Some(item)) => {
-                        self.last = at;
-                        return Poll::Ready(Some(item));
-                    }
-                    Poll::Ready(None) => {}
-                    Poll::Pending => open = true,
-                }
-            }
-            self.has_ended = !open;
-            if open { Poll::Pending } else { Poll::Ready(None) }
-        })
-        .await
+        poll_fn(|context| self.poll_streams(context)).await
     }
 
     async fn skip(&mut self, unread: &ConsumeError) -> Result<(), Failure> {
         match self.system.seek(&unread.topic, unread.partition, unread.resume_at).await {
-            // the partition was revoked, so the record is up to its new owner
+            // If the partition was revoked, the record is up to its new owner.
             Ok(()) | Err(SeekError::NotOwned(_)) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -164,11 +189,13 @@ impl Source for Membership {
         if !self.system.config().has_group() {
             return None;
         }
+
         if self.system.config().offsets_storage == OffsetsStorage::Kafka {
             return Some(format!(
                 "stop the group and run troupe groups reset with --topic {topic}:{partition} --to-offset {resume_at}"
             ));
         }
+
         let path = GroupPaths::new(&self.group).offset(&TopicPartition::new(topic.as_str(), *partition));
         Some(format!("stop the group and set {path} to {resume_at}"))
     }
@@ -178,12 +205,14 @@ impl Source for Membership {
         if status.phase != "stable" {
             say!("warning: the output may be incomplete: the rebalance has not finished ({})", status.phase);
         }
-        let limit = self.system.config().fetch_wait_max + SILENCE;
-        for it in &status.partitions {
-            let key = TopicPartition::new(it.topic.as_str(), it.partition);
-            let is_silent = status.lag_ages.get(&key).is_some_and(|age| *age > limit);
-            let why = match it.lag {
-                _ if !it.unfetched.is_empty() => it.unfetched.clone(),
+
+        let silence_limit = self.system.config().fetch_wait_max + SILENCE;
+        for partition in &status.partitions {
+            let key = TopicPartition::new(partition.topic.as_str(), partition.partition);
+            let is_silent = status.lag_ages.get(&key).is_some_and(|age| *age > silence_limit);
+
+            let why = match partition.lag {
+                _ if !partition.unfetched.is_empty() => partition.unfetched.clone(),
                 None => "its leader has not responded".to_owned(),
                 Some(lag @ 1..) => format!("{lag} records were not received"),
                 Some(_) if is_silent => "its leader has stopped responding".to_owned(),
@@ -193,8 +222,11 @@ impl Source for Membership {
         }
     }
 
-    fn ack(&mut self, with_last: bool) {
-        let streams = self.streams.iter_mut().enumerate().filter(|(at, _)| with_last || *at != self.last);
-        streams.for_each(|(_, stream)| stream.ack());
+    fn ack(&mut self, last_record: LastRecord) {
+        for (index, stream) in self.streams.iter_mut().enumerate() {
+            if index != self.last || last_record == LastRecord::Finished {
+                stream.ack();
+            }
+        }
     }
 }

@@ -11,8 +11,9 @@ use kafka_troupe::proto::config::OffsetsStorage;
 use crate::exit::Failure;
 
 /// How long to wait for the group coordinator.
-const PATIENCE: Duration = Duration::from_secs(30);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The connection to the brokers that store the offsets of the group in `config`.
 pub struct KafkaOffsets<'a> {
     brokers: KafkaAdmin,
     config: &'a ConsumerConfig,
@@ -30,21 +31,23 @@ impl<'a> KafkaOffsets<'a> {
         if !config.bootstrap_servers.is_empty() {
             return Self::at_bootstrap_servers(config).await.map(Some);
         }
+
         let (brokers, _) = zookeeper.brokers(config.security.protocol()).await?;
         let brokers = KafkaAdmin::from_brokers(brokers, options(config)).verified().await?;
-        Ok(Some(Self { brokers: brokers.with_timeout(PATIENCE), config }))
+        Ok(Some(Self { brokers: brokers.with_timeout(COORDINATOR_TIMEOUT), config }))
     }
 
     /// Connects through `bootstrap.servers`.
     pub async fn at_bootstrap_servers(config: &'a ConsumerConfig) -> Result<Self, AdminError> {
-        let brokers =
-            KafkaAdmin::connect(config.bootstrap_servers.addresses().to_vec(), options(config)).await?;
-        Ok(Self { brokers: brokers.with_timeout(PATIENCE), config })
+        let servers = config.bootstrap_servers.addresses().to_vec();
+        let brokers = KafkaAdmin::connect(servers, options(config)).await?;
+        Ok(Self { brokers: brokers.with_timeout(COORDINATOR_TIMEOUT), config })
     }
 
     /// Whether the group has offsets.
     pub async fn any(&self) -> Result<bool, AdminError> {
-        Ok(!self.brokers.committed(&self.config.group_id, None).await?.is_empty())
+        let committed = self.brokers.committed(&self.config.group_id, None).await?;
+        Ok(!committed.is_empty())
     }
 
     /// Deletes the group from Kafka. Fails with [`AdminError::Unsupported`] on brokers before 1.1.
@@ -52,6 +55,7 @@ impl<'a> KafkaOffsets<'a> {
         if !self.any().await? {
             return Ok(());
         }
+
         match self.brokers.delete_group(&self.config.group_id).await {
             Err(AdminError::NoSuchGroup { .. }) => Ok(()),
             deleted => deleted,
@@ -79,6 +83,7 @@ fn advice(config: &ConsumerConfig, error: &AdminError) -> Failure {
         Some(zookeeper) => format!("--zookeeper {zookeeper} --group {}", config.group_id),
         None => format!("--bootstrap-server {} --group GROUP", config.bootstrap_servers),
     };
+
     Failure::work(format!(
         "{error}. Nothing was deleted, because the group's offsets in Kafka would still apply. To start over, run \
          troupe groups reset {group} --all-topics --to-earliest --execute; then \

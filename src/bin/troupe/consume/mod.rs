@@ -34,24 +34,44 @@ pub async fn run(mut args: Args, output: Output) -> Outcome {
     if output == Output::Json {
         args.formatter.get_or_insert_with(|| "json".to_owned());
     }
-    // install the handlers first, so that no signal is lost
+
+    // The handlers are installed first, so that no signal is lost.
     let signals = ShutdownSignals::new()?;
-    let (mut formatter, rest) = formatter::chosen(&args).map_err(Failure::usage)?;
-    let settings = Settings::gather(&args, rest)?;
+
+    let (mut formatter, other_properties) = formatter::chosen(&args).map_err(Failure::usage)?;
+    let settings = Settings::gather(&args, other_properties)?;
     formatter.connect(&settings)?;
     let printing = Printing::new(formatter, &args, output);
-    let is_simple = match settings.has_no_coordination() {
-        true if args.group.is_some() || args.delete_consumer_offsets => {
-            return Err(Failure::usage(
-                "troupe.coordination=none has no group; remove it, or remove --group and --delete-consumer-offsets",
-            ));
-        }
-        true => args.simple.no_wait_at_logend,
-        false => args.group.is_none() && settings.is_groupless(),
-    };
-    if is_simple || args.simple.partition.is_some() {
-        Box::pin(simple::run(&args, &settings, printing, signals)).await
-    } else {
-        Box::pin(grouped::run(&args, &settings, printing, signals)).await
+
+    match mode(&args, &settings)? {
+        Mode::Simple => Box::pin(simple::run(&args, &settings, printing, signals)).await,
+        Mode::Member => Box::pin(grouped::run(&args, &settings, printing, signals)).await,
     }
+}
+
+/// How the records are read.
+enum Mode {
+    /// From fixed partitions, without a member.
+    Simple,
+    /// By a member, in a group or with `troupe.coordination=none`.
+    Member,
+}
+
+fn mode(args: &Args, settings: &Settings) -> Result<Mode, Failure> {
+    let needs_group = args.group.is_some() || args.delete_consumer_offsets;
+    if settings.has_no_coordination() && needs_group {
+        return Err(Failure::usage(
+            "troupe.coordination=none has no group; remove it, or remove --group and --delete-consumer-offsets",
+        ));
+    }
+
+    let is_simple = if args.simple.partition.is_some() {
+        true
+    } else if settings.has_no_coordination() {
+        args.simple.no_wait_at_logend
+    } else {
+        args.group.is_none() && settings.is_groupless()
+    };
+
+    Ok(if is_simple { Mode::Simple } else { Mode::Member })
 }

@@ -18,8 +18,15 @@ use crate::shutdown_signals::ShutdownSignals;
 
 /// How long a write to a blocked stdout may delay the exit after a signal.
 const LAST_LINE: Duration = Duration::from_secs(2);
+
 /// The stack of the printing thread, which the most deeply nested Protobuf message needs.
 const STACK_BYTES: usize = 8 << 20;
+
+/// How long a record waits for its schema before the first note says so.
+const FIRST_WAIT_NOTE: Duration = Duration::from_secs(1);
+
+/// The time between further notes about that wait.
+const WAIT_NOTE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A source of records.
 pub trait Source {
@@ -36,8 +43,24 @@ pub trait Source {
     /// mistaken for the end of the topic.
     async fn timed_out(&mut self);
 
-    /// Acknowledges the delivered records. The last one is left out unless `with_last` is set.
-    fn ack(&mut self, with_last: bool);
+    /// Acknowledges the delivered records, but the last one only if it is finished.
+    fn ack(&mut self, last_record: LastRecord);
+}
+
+/// What became of the last record that a [`Source`] delivered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LastRecord {
+    /// It was printed or skipped.
+    Finished,
+    /// An error or a signal came first, so a commit must not pass it.
+    Unfinished,
+}
+
+/// The result of [`Printing::print`].
+pub struct Printed<S> {
+    /// `None` if the printing thread did not return the source, for example because stdout is blocked.
+    pub source: Option<S>,
+    pub outcome: Outcome,
 }
 
 /// The formatter and the limits of a run.
@@ -48,8 +71,11 @@ pub struct Printing {
     print_offsets: bool,
     skip_on_error: bool,
     limit: Option<u64>,
+    /// How long to wait for a record. `Duration::MAX` means that no timeout is set.
     idle_timeout: Duration,
+    /// The records that were printed, or skipped because they could not be decoded.
     processed: u64,
+    /// The text of the current record. The buffer is reused.
     line: Vec<u8>,
 }
 
@@ -69,7 +95,9 @@ impl Printing {
 
     /// Applies `consumer.timeout.ms`, unless `--timeout-ms` is set.
     pub fn with_default_timeout(mut self, limit: Option<Duration>) -> Self {
-        if let (Duration::MAX, Some(limit)) = (self.idle_timeout, limit) {
+        if self.idle_timeout == Duration::MAX
+            && let Some(limit) = limit
+        {
             self.idle_timeout = limit;
         }
         self
@@ -82,136 +110,158 @@ impl Printing {
         self,
         mut source: S,
         signals: &mut ShutdownSignals,
-    ) -> (Option<S>, Outcome) {
+    ) -> Printed<S> {
+        // Dropping `stop` ends the printing.
         let (stop, stopped) = oneshot::channel();
-        let (tell, mut over) = oneshot::channel();
+        let (send_result, mut result) = oneshot::channel();
+
         let runtime = match runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime,
-            Err(error) => return (Some(source), Err(error.into())),
+            Err(error) => return Printed { source: Some(source), outcome: Err(error.into()) },
         };
-        let printing = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
-            let outcome = runtime.block_on(self.print_until(&mut source, stopped));
-            // the receiver is gone only if the process is exiting
-            let _ = tell.send((source, outcome));
+        let spawned = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
+            let outcome = runtime.block_on(self.print_and_ack(&mut source, stopped));
+
+            // The receiver is gone only if the process is exiting.
+            let _ = send_result.send(Printed { source: Some(source), outcome });
         });
-        if let Err(error) = printing {
-            return (None, Err(error.into()));
+        if let Err(error) = spawned {
+            return Printed { source: None, outcome: Err(error.into()) };
         }
 
         let printed = tokio::select! {
-            printed = &mut over => printed,
+            printed = &mut result => printed,
             () = signals.next() => {
                 drop(stop);
-                match timeout(LAST_LINE, over).await {
-                    Ok(printed) => printed,
-                    Err(_) => {
-                        say!("stdout is blocked; exiting without the last line");
-                        return (None, Ok(Answer::Yes));
-                    }
-                }
+                let Ok(printed) = timeout(LAST_LINE, result).await else {
+                    say!("stdout is blocked; exiting without the last line");
+                    return Printed { source: None, outcome: Ok(Answer::Yes) };
+                };
+                printed
             }
         };
-        match printed {
-            Ok((source, outcome)) => (Some(source), outcome),
-            Err(_) => (None, Err(Failure::work("the printing thread ended unexpectedly"))),
-        }
+
+        printed.unwrap_or_else(|_| Printed {
+            source: None,
+            outcome: Err(Failure::work("the printing thread ended unexpectedly")),
+        })
     }
 
-    async fn print_until(mut self, source: &mut impl Source, stopped: oneshot::Receiver<()>) -> Outcome {
-        let mut printed = self.print_all(source, stopped).await;
-        source.ack(matches!(printed, Ok(true)));
-        if let Err(Failure::PipeClosed) = printed {
-            say!("Unable to write to standard out, closing consumer.");
-            printed = Ok(false);
-        }
+    /// The work of the printing thread.
+    async fn print_and_ack(mut self, source: &mut impl Source, stopped: oneshot::Receiver<()>) -> Outcome {
+        let printed = self.print_all(source, stopped).await;
+        source.ack(*printed.as_ref().unwrap_or(&LastRecord::Unfinished));
+
+        let outcome = match printed {
+            Ok(_) => Ok(Answer::Yes),
+            Err(Failure::PipeClosed) => {
+                say!("Unable to write to standard out, closing consumer.");
+                Ok(Answer::Yes)
+            }
+            Err(failure) => Err(failure),
+        };
+
         say!("Processed a total of {} messages", self.processed);
-        printed.map(|_| Answer::Yes)
+        outcome
     }
 
-    /// Returns whether the last record that the source gave is done with.
+    /// Prints records until a limit is reached, the source ends, or the sender of `stopped` is dropped.
     async fn print_all(
         &mut self,
         source: &mut impl Source,
-        mut stop: oneshot::Receiver<()>,
-    ) -> Result<bool, Failure> {
+        mut stopped: oneshot::Receiver<()>,
+    ) -> Result<LastRecord, Failure> {
         while self.limit.is_none_or(|limit| self.processed < limit) {
-            // yield, so that a backlog does not delay a signal
+            // This yields, so that a backlog does not delay a signal.
             tokio::task::consume_budget().await;
-            let record = tokio::select! {
+
+            let next = tokio::select! {
                 biased;
-                _ = &mut stop => break,
-                record = timeout(self.idle_timeout, source.next()) => record,
+                _ = &mut stopped => break,
+                next = timeout(self.idle_timeout, source.next()) => next,
             };
-            match record {
-                Ok(Some(Ok(record))) => {
+            let Ok(next) = next else {
+                say!("No record for {:?}.", self.idle_timeout);
+                source.timed_out().await;
+                break;
+            };
+
+            match next {
+                Some(Ok(record)) => {
                     while let Some(not_ready) = self.print_one(&record)? {
                         tokio::select! {
                             biased;
-                            _ = &mut stop => return Ok(false),
+                            _ = &mut stopped => return Ok(LastRecord::Unfinished),
                             ready = until_ready(&record, &not_ready, self.idle_timeout) => ready?,
                         }
                     }
                 }
-                Ok(Some(Err(unread))) if self.skip_on_error => {
+                Some(Err(unread)) if self.skip_on_error => {
                     say!("{unread}; skipping it");
                     source.skip(&unread).await?;
                 }
-                Ok(Some(Err(unread))) => return Err(cannot_be_read(&unread, source.advice(&unread))),
-                Ok(None) => break,
-                Err(_) => {
-                    say!("No record for {:?}.", self.idle_timeout);
-                    source.timed_out().await;
-                    break;
-                }
+                Some(Err(unread)) => return Err(cannot_be_read(&unread, source.advice(&unread))),
+                None => break,
             }
         }
-        Ok(true)
+
+        Ok(LastRecord::Finished)
     }
 
     /// Prints a record, or returns what its decoder must wait for.
     fn print_one(&mut self, record: &Record) -> Result<Option<NotReady>, Failure> {
         self.line.clear();
-        let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
-        let written = self.formatter.write(record, &mut self.line);
-        if let Some(not_ready) = written.as_ref().err().and_then(|error| error.downcast_ref::<NotReady>()) {
+        let formatted = self.formatter.write(record, &mut self.line);
+
+        if let Err(error) = &formatted
+            && let Some(not_ready) = error.downcast_ref::<NotReady>()
+        {
             return Ok(Some(not_ready.clone()));
         }
+
         if self.print_offsets {
             let mut before = Vec::new();
-            remark(&format!("next offset = {}", offset + 1), self.is_json, &mut before)?;
+            remark(&format!("next offset = {}", record.offset() + 1), self.is_json, &mut before)?;
             self.line.splice(..0, before);
         }
-        match written {
+
+        match formatted {
             Ok(()) => write_through(&self.line)?,
-            Err(why) if self.skip_on_error => {
-                say!("cannot decode {topic}-{partition} at offset {offset}: {why}; skipping it");
-            }
+            Err(why) if self.skip_on_error => say!("cannot decode {}: {why}; skipping it", place_of(record)),
             Err(why) => {
                 return Err(Failure::work(format!(
-                    "cannot decode {topic}-{partition} at offset {offset}: {why}; to skip it, consume with \
-                     --skip-message-on-error"
+                    "cannot decode {}: {why}; to skip it, consume with --skip-message-on-error",
+                    place_of(record)
                 )));
             }
         }
-        // Kafka's tool counts skipped records too
+
+        // Kafka's tool counts skipped records too.
         self.processed += 1;
         Ok(None)
     }
 }
 
+/// Names a record in a message, such as `orders-0 at offset 7`.
+pub fn place_of(record: &Record) -> String {
+    format!("{}-{} at offset {}", record.topic(), record.partition(), record.offset())
+}
+
 /// Waits for a record's schema for at most `limit`, and says why if that takes long.
 async fn until_ready(record: &Record, not_ready: &NotReady, limit: Duration) -> Result<(), Failure> {
-    let place = format!("{}-{} at offset {}", record.topic(), record.partition(), record.offset());
+    let place = place_of(record);
+
     let waiting = async {
-        let mut patience = Duration::from_secs(1);
+        let mut until_note = FIRST_WAIT_NOTE;
         loop {
-            match timeout(patience, not_ready.wait()).await {
+            match timeout(until_note, not_ready.wait()).await {
                 Ok(result) => return result,
                 Err(_) => say!("waiting to decode {place}: {not_ready}"),
             }
-            patience = Duration::from_secs(30);
+            until_note = WAIT_NOTE_INTERVAL;
         }
     };
+
     let result = timeout(limit, waiting).await.unwrap_or_else(|_| Err(not_ready.to_string()));
     result.map_err(|why| Failure::work(format!("cannot decode {place}: {why}")))
 }
@@ -219,7 +269,9 @@ async fn until_ready(record: &Record, not_ready: &NotReady, limit: Duration) -> 
 /// Flushes the line, so that it is written before its record is acknowledged.
 fn write_through(line: &[u8]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
-    out.write_all(line).and_then(|()| out.flush()).map_err(|error| match error.kind() {
+    let written = out.write_all(line).and_then(|()| out.flush());
+
+    written.map_err(|error| match error.kind() {
         io::ErrorKind::BrokenPipe => Failure::PipeClosed,
         _ => Failure::work(format!("cannot write to standard out: {error}")),
     })
@@ -236,9 +288,10 @@ pub fn remark(line: &str, is_json: bool, out: &mut impl Write) -> io::Result<()>
 
 fn cannot_be_read(unread: &ConsumeError, advice: Option<String>) -> Failure {
     let ConsumeError { topic, partition, offset, why, .. } = unread;
-    let or = advice.map(|advice| format!(", or {advice}")).unwrap_or_default();
+    let alternative = advice.map(|advice| format!(", or {advice}")).unwrap_or_default();
+
     Failure::work(format!(
         "cannot read {topic}-{partition} at offset {offset}: {why}; to skip it, consume with \
-         --skip-message-on-error{or}"
+         --skip-message-on-error{alternative}"
     ))
 }

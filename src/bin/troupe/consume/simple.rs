@@ -12,7 +12,7 @@ use kafka_troupe::proto::config::OffsetReset;
 use kafka_troupe::{ConsumeError, ConsumerConfig, Record, TopicPartition};
 
 use super::args::Args;
-use super::printing::{Printing, Source, remark};
+use super::printing::{LastRecord, Printed, Printing, Source, remark};
 use super::settings::Settings;
 use crate::exit::{Answer, Failure, Outcome};
 use crate::reading::say_open_transactions;
@@ -20,7 +20,7 @@ use crate::servers::Servers;
 use crate::shutdown_signals::ShutdownSignals;
 
 /// Kafka's internal topics, which a filter excludes unless `exclude.internal.topics=false`.
-const INTERNAL: &[&str] = &["__consumer_offsets", "__transaction_state", "__share_group_state"];
+const INTERNAL_TOPICS: &[&str] = &["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 /// Prints the records of the selected partitions.
 pub async fn run(
@@ -32,33 +32,37 @@ pub async fn run(
     refuse_groups(args, settings)?;
     let (servers, config) = servers(args, settings)?;
     let printing = printing.with_default_timeout(config.consumer_timeout);
-    let options = options(args, settings, &config);
+    let options = read_options(args, settings, &config);
+
     let opened = tokio::select! {
         opened = open(args, &servers, &config, options) => opened?,
         () = signals.next() => return Ok(Answer::Yes),
     };
+
     let is_json = printing.is_json;
-    let (source, outcome) = printing.print(opened, &mut signals).await;
+    let Printed { source, outcome } = printing.print(opened, &mut signals).await;
     let Some(source) = source else { return outcome };
-    match source.failed {
-        Some(failed) => Err(failed),
-        None if outcome.is_ok() && !source.unread.is_empty() => Err(Failure::work(format!(
-            "the output is incomplete: could not read {}",
-            source.unread.join(", ")
-        ))),
-        None => {
-            if source.is_over && args.simple.no_wait_at_logend {
-                say_ends(&source.reader, is_json)?;
-            }
-            outcome
-        }
+
+    if let Some(failure) = source.failed {
+        return Err(failure);
     }
+    if outcome.is_ok() && !source.unread.is_empty() {
+        let unread = source.unread.join(", ");
+        return Err(Failure::work(format!("the output is incomplete: could not read {unread}")));
+    }
+
+    if source.is_over && source.stops_at_log_end {
+        say_ends(&source.reader, is_json)?;
+    }
+    outcome
 }
 
+/// Refuses the flag that needs a group, and says so if a configured group is not used.
 fn refuse_groups(args: &Args, settings: &Settings) -> Result<(), Failure> {
     if args.delete_consumer_offsets {
         return Err(Failure::usage("--delete-consumer-offsets requires --group"));
     }
+
     if let Some(group) = settings.group()? {
         let advice = if args.simple.partition.is_some() { "" } else { "; add --group to join it" };
         say!("reading without a group: group.id={group} is not used, and nothing is committed{advice}");
@@ -73,34 +77,41 @@ fn servers(args: &Args, settings: &Settings) -> Result<(Servers, ConsumerConfig)
     if servers.zookeeper.is_some() {
         servers.connect_string()?;
     }
+
     let config = settings.config_without_group()?;
     servers.zookeeper = settings.get("zookeeper.connect").map(|_| config.zookeeper_connect.to_string());
     servers.bootstrap_server =
         settings.get("bootstrap.servers").map(|_| config.bootstrap_servers.to_string());
+
     Ok((servers, config))
 }
 
-fn options(args: &Args, settings: &Settings, config: &ConsumerConfig) -> PartitionReadOptions {
-    let bytes = |bytes: u32| i32::try_from(bytes).unwrap_or(i32::MAX);
+fn read_options(args: &Args, settings: &Settings, config: &ConsumerConfig) -> PartitionReadOptions {
+    let is_set = |key| settings.get(key).is_some();
+    let saturated = |bytes: u32| i32::try_from(bytes).unwrap_or(i32::MAX);
+
     let mut options = PartitionReadOptions::default();
+    options.read = config.into();
+    options.retry_in_background = true;
+    options.backoff = config.refresh_leader_backoff;
     if args.simple.no_wait_at_logend {
         options.until = ReadUntil::LogEnd;
     }
-    options.read = config.into();
-    options.retry_in_background = true;
-    options.fetch_bytes = bytes(config.fetch_message_max_bytes);
-    // by default there is no limit, because this process does nothing else with its memory
-    if settings.get("troupe.fetch.message.max.bytes.limit").is_some() {
-        options.most_fetch_bytes = bytes(config.fetch_message_max_bytes_limit);
-    }
-    options.most_fetch_bytes = options.most_fetch_bytes.max(options.fetch_bytes);
-    options.backoff = config.refresh_leader_backoff;
-    if settings.get("fetch.wait.max.ms").or(settings.get("fetch.max.wait.ms")).is_some() {
+    if is_set("fetch.wait.max.ms") || is_set("fetch.max.wait.ms") {
         options.max_wait = config.fetch_wait_max;
     }
+
+    // By default a fetch may grow without limit, because this process does nothing else with its memory.
+    options.fetch_bytes = saturated(config.fetch_message_max_bytes);
+    if is_set("troupe.fetch.message.max.bytes.limit") {
+        options.most_fetch_bytes = saturated(config.fetch_message_max_bytes_limit);
+    }
+    options.most_fetch_bytes = options.most_fetch_bytes.max(options.fetch_bytes);
+
     options
 }
 
+/// Connects to the brokers, and starts to read the selected partitions.
 async fn open(
     args: &Args,
     servers: &Servers,
@@ -108,56 +119,55 @@ async fn open(
     options: PartitionReadOptions,
 ) -> Result<Partitions, Failure> {
     let admin = servers.kafka().await?;
-    let (partitions, single) = match (&args.topics.topic, args.simple.partition) {
-        (Some(topic), Some(partition)) => {
-            let start = args.simple.offset.unwrap_or(StartAt::Earliest);
-            (vec![(TopicPartition::new(topic.as_str(), partition), start)], true)
-        }
-        _ => (all_of(args, config, &admin).await?, false),
+
+    let single = single_partition(args);
+    let is_single = single.is_some();
+    let starts = match single {
+        Some(key) => vec![(key, args.simple.offset.unwrap_or(StartAt::Earliest))],
+        None => all_partitions(args, config, &admin).await?,
     };
-    let reader = admin.read_partitions(partitions, options).await;
-    if args.simple.no_wait_at_logend {
+
+    let reader = admin.read_partitions(starts, options).await;
+    let stops_at_log_end = args.simple.no_wait_at_logend;
+    if stops_at_log_end {
         say_open_transactions(&reader);
     }
-    Ok(Partitions {
-        reader,
-        is_single: single,
-        ends: args.simple.no_wait_at_logend,
-        is_over: false,
-        failed: None,
-        unread: Vec::new(),
-    })
+
+    Ok(Partitions { reader, is_single, stops_at_log_end, is_over: false, failed: None, unread: Vec::new() })
+}
+
+/// The partition that `--topic` and `--partition` name.
+fn single_partition(args: &Args) -> Option<TopicPartition> {
+    let topic = args.topics.topic.as_deref()?;
+    Some(TopicPartition::new(topic, args.simple.partition?))
 }
 
 /// All partitions of the selected topics, with their start positions.
-async fn all_of(
+async fn all_partitions(
     args: &Args,
     config: &ConsumerConfig,
     admin: &KafkaAdmin,
 ) -> Result<Vec<(TopicPartition, StartAt)>, Failure> {
-    let start = match config.auto_offset_reset {
-        OffsetReset::Smallest => StartAt::Earliest,
-        OffsetReset::ToTime(time) => StartAt::Time(time),
-        OffsetReset::ByDuration(age) => {
-            StartAt::Time(UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(age).as_millis() as i64)
-        }
-        _ => StartAt::Latest,
-    };
+    let start = start_of_reset(config);
     let filter = args.topics.filter().map_err(Failure::usage)?;
     let shows_internal = !config.exclude_internal_topics;
-    let kept_out = if shows_internal { &[] } else { INTERNAL };
+    let excluded = if shows_internal { &[] } else { INTERNAL_TOPICS };
+
     let mut partitions = Vec::new();
     for (name, topic) in admin.topics_including(&args.topics.topic).await? {
-        let wanted = match (&filter, &args.topics.topic) {
-            (Some(filter), _) => (shows_internal || !topic.is_internal) && filter.allows(&name, kept_out),
+        let is_selected = match (&filter, &args.topics.topic) {
+            (Some(filter), _) => (shows_internal || !topic.is_internal) && filter.allows(&name, excluded),
             (None, Some(topic)) => **topic == *name,
             (None, None) => false,
         };
-        if wanted {
-            let keys = topic.partitions.iter().map(|it| TopicPartition::new(Arc::clone(&name), *it));
-            partitions.extend(keys.map(|key| (key, start)));
+
+        if is_selected {
+            for partition in &topic.partitions {
+                partitions.push((TopicPartition::new(Arc::clone(&name), *partition), start));
+            }
         }
     }
+
     if partitions.is_empty() {
         return Err(Failure::work(match &args.topics.topic {
             Some(topic) => format!("the topic {topic} does not exist"),
@@ -167,6 +177,19 @@ async fn all_of(
         }));
     }
     Ok(partitions)
+}
+
+/// The start position that `auto.offset.reset` asks for.
+fn start_of_reset(config: &ConsumerConfig) -> StartAt {
+    match config.auto_offset_reset {
+        OffsetReset::Smallest => StartAt::Earliest,
+        OffsetReset::ToTime(time) => StartAt::Time(time),
+        OffsetReset::ByDuration(age) => {
+            let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+            StartAt::Time(now.saturating_sub(age).as_millis() as i64)
+        }
+        _ => StartAt::Latest,
+    }
 }
 
 /// Prints the simple consumer shell's last line for each partition.
@@ -186,8 +209,8 @@ struct Partitions {
     reader: PartitionReader,
     /// Whether `--partition` is set, so that `--offset` applies.
     is_single: bool,
-    /// Whether reading stops at the log end.
-    ends: bool,
+    /// Whether `--no-wait-at-logend` is set.
+    stops_at_log_end: bool,
     /// Whether the reader has finished.
     is_over: bool,
     /// The error that stopped the reader.
@@ -198,35 +221,38 @@ struct Partitions {
 
 impl Source for Partitions {
     async fn next(&mut self) -> Option<Result<Record, ConsumeError>> {
-        loop {
-            match self.reader.next().await {
-                Some(Ok(record)) => return Some(Ok(record)),
-                Some(Err(PartitionReadError::Unreadable(error))) => return Some(Err(error)),
-                Some(Err(error @ PartitionReadError::Retrying { .. })) => say!("{error}"),
-                Some(Err(error @ PartitionReadError::Unavailable { .. })) => {
+        while let Some(result) = self.reader.next().await {
+            let error = match result {
+                Ok(record) => return Some(Ok(record)),
+                Err(error) => error,
+            };
+
+            match error {
+                PartitionReadError::Unreadable(unread) => return Some(Err(unread)),
+                PartitionReadError::Retrying { .. } => say!("{error}"),
+                PartitionReadError::Unavailable { .. } => {
                     say!("{error}");
-                    if self.ends {
+                    if self.stops_at_log_end {
                         self.reader.leave(&error.partition());
                         self.unread.push(error.partition().to_string());
                     }
                 }
-                Some(Err(
-                    error @ (PartitionReadError::Recreated { .. } | PartitionReadError::Truncated { .. }),
-                )) if !self.ends => {
+                PartitionReadError::Recreated { .. } | PartitionReadError::Truncated { .. }
+                    if !self.stops_at_log_end =>
+                {
                     say!("{error}; resuming there");
                     let TopicPartition { topic, partition, .. } = error.partition();
                     self.reader.seek(&topic, partition, error.resume_at().unwrap_or_default());
                 }
-                Some(Err(error)) => {
+                _ => {
                     self.failed = Some(failure(&error));
-                    return None;
-                }
-                None => {
-                    self.is_over = true;
                     return None;
                 }
             }
         }
+
+        self.is_over = true;
+        None
     }
 
     async fn skip(&mut self, unread: &ConsumeError) -> Result<(), Failure> {
@@ -242,7 +268,8 @@ impl Source for Partitions {
         self.unread.extend(self.reader.unavailable().map(|(key, _)| key.to_string()));
     }
 
-    fn ack(&mut self, _: bool) {}
+    /// Nothing is committed without a group.
+    fn ack(&mut self, _: LastRecord) {}
 }
 
 fn failure(error: &PartitionReadError) -> Failure {

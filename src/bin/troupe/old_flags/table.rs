@@ -140,7 +140,7 @@ pub struct Refusal {
     pub command: &'static [&'static str],
     pub flag: &'static str,
     /// Whether the refusal applies to these values of the flag.
-    pub is: fn(&[&str]) -> bool,
+    pub applies: fn(&[&str]) -> bool,
     /// What to do instead.
     pub why: &'static str,
 }
@@ -150,18 +150,18 @@ const NO_ALL_GROUPS: &str =
 
 /// The options that are refused before clap parses the command line.
 pub const REFUSED: &[Refusal] = &[
-    Refusal { command: &["groups", "delete"], flag: "all-groups", is: |_| true, why: NO_ALL_GROUPS },
-    Refusal { command: &["groups", "reset"], flag: "all-groups", is: |_| true, why: NO_ALL_GROUPS },
+    Refusal { command: &["groups", "delete"], flag: "all-groups", applies: |_| true, why: NO_ALL_GROUPS },
+    Refusal { command: &["groups", "reset"], flag: "all-groups", applies: |_| true, why: NO_ALL_GROUPS },
     Refusal {
         command: &["groups", "delete"],
         flag: "topic",
-        is: |topics| topics.len() > 1,
+        applies: |topics| topics.len() > 1,
         why: "only one --topic is supported; run the command once for each topic",
     },
     Refusal {
         command: &["offsets", "get"],
         flag: "offsets",
-        is: |numbers| numbers.iter().any(|number| number.parse().is_ok_and(|number: i64| number > 1)),
+        applies: |numbers| numbers.iter().any(|number| number.parse().is_ok_and(|number: i64| number > 1)),
         why: "--offsets must be 1, because current brokers return one offset; run the command once for each --time",
     },
 ];
@@ -172,37 +172,40 @@ pub const DELETE_OFFSETS_FLAGS: &[&str] = &["group", "topic"];
 /// A flag that is accepted and ignored.
 pub struct Ignored {
     pub flag: &'static str,
-    /// Whether the flag takes a value.
-    pub value: bool,
+    pub takes_value: bool,
     pub why: &'static str,
 }
 
-const fn ignored(flag: &'static str, value: bool, why: &'static str) -> Ignored {
-    Ignored { flag, value, why }
+const fn without_value(flag: &'static str, why: &'static str) -> Ignored {
+    Ignored { flag, takes_value: false, why }
+}
+
+const fn with_value(flag: &'static str, why: &'static str) -> Ignored {
+    Ignored { flag, takes_value: true, why }
 }
 
 const ONE_PRODUCER: &str = "one producer serves all broker versions";
 const NO_REPORTERS: &str = "there are no metrics reporters";
 const FROM_LEADERS: &str = "partitions are read from their leaders";
-const SETTING: &str = "set socket.timeout.ms in the --command-config file instead";
+const SET_SOCKET_TIMEOUT: &str = "set socket.timeout.ms in the --command-config file instead";
 
 /// Obsolete flags, which are ignored unless the command defines them.
 pub const IGNORED: &[Ignored] = &[
-    ignored("new-consumer", false, "--zookeeper and --bootstrap-server select the kind of group"),
-    ignored("old-producer", false, ONE_PRODUCER),
-    ignored("new-producer", false, ONE_PRODUCER),
-    ignored("queue-size", true, "the producer property buffer.memory limits the queue"),
-    ignored("queue-enqueuetimeout-ms", true, "the producer property max.block.ms limits the wait"),
-    ignored("csv-reporter-enabled", false, NO_REPORTERS),
-    ignored("metrics-dir", true, NO_REPORTERS),
-    ignored("enable-systest-events", false, "there are no events for Kafka's own system tests"),
-    ignored("max-wait-ms", true, "brokers respond as soon as they have data"),
-    ignored("fetchsize", true, "the fetch size grows to fit large records"),
-    ignored("clientId", true, "set client.id in the --command-config file instead"),
-    ignored("replica", true, FROM_LEADERS),
-    ignored("broker-info", false, "only the output format of ConsumerOffsetChecker lists brokers"),
-    ignored("socket.timeout.ms", true, SETTING),
-    ignored("retry.backoff.ms", true, "requests are retried until their timeout"),
-    ignored("timeout", true, SETTING),
-    ignored("verbose", false, "all details are always shown"),
+    without_value("new-consumer", "--zookeeper and --bootstrap-server select the kind of group"),
+    without_value("old-producer", ONE_PRODUCER),
+    without_value("new-producer", ONE_PRODUCER),
+    with_value("queue-size", "the producer property buffer.memory limits the queue"),
+    with_value("queue-enqueuetimeout-ms", "the producer property max.block.ms limits the wait"),
+    without_value("csv-reporter-enabled", NO_REPORTERS),
+    with_value("metrics-dir", NO_REPORTERS),
+    without_value("enable-systest-events", "there are no events for Kafka's own system tests"),
+    with_value("max-wait-ms", "brokers respond as soon as they have data"),
+    with_value("fetchsize", "the fetch size grows to fit large records"),
+    with_value("clientId", "set client.id in the --command-config file instead"),
+    with_value("replica", FROM_LEADERS),
+    without_value("broker-info", "only the output format of ConsumerOffsetChecker lists brokers"),
+    with_value("socket.timeout.ms", SET_SOCKET_TIMEOUT),
+    with_value("retry.backoff.ms", "requests are retried until their timeout"),
+    with_value("timeout", SET_SOCKET_TIMEOUT),
+    without_value("verbose", "all details are always shown"),
 ];

@@ -25,12 +25,17 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const LAST_LINES: Duration = Duration::from_secs(1);
 
 /// The writer thread's queue.
+///
+/// A caller that finds it full blocks, but all callers together for at most [`PATIENCE`]. Further writes go
+/// to an overflow that keeps the last [`KEPT`]. So stderr gets the oldest lines, then the number of the
+/// dropped ones, and then the latest.
 struct Queue {
     state: Mutex<State>,
     changed: Condvar,
 }
 
 struct State {
+    /// The writes that the writer thread takes next, oldest first.
     waiting: VecDeque<Vec<u8>>,
     /// The number of lines dropped between `waiting` and `last`.
     left_out: usize,
@@ -38,6 +43,7 @@ struct State {
     last: VecDeque<Vec<u8>>,
     /// The remainder of [`PATIENCE`].
     patience: Duration,
+    /// Whether the writer thread has taken a write that it has not finished.
     is_writing: bool,
 }
 
@@ -64,12 +70,14 @@ impl Queue {
     /// Queues a write. If the queue stays full, the oldest write of the overflow is dropped.
     fn put(&self, text: &[u8]) {
         let mut state = self.state();
+
         while state.is_full() && !state.patience.is_zero() {
-            let (begun, limit) = (Instant::now(), state.patience);
-            let waited = self.changed.wait_timeout(state, limit);
-            (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            let begun = Instant::now();
+            let limit = state.patience;
+            (state, _) = self.changed.wait_timeout(state, limit).unwrap_or_else(PoisonError::into_inner);
             state.patience = state.patience.saturating_sub(begun.elapsed());
         }
+
         state.put(text.to_vec());
         self.changed.notify_all();
     }
@@ -78,12 +86,14 @@ impl Queue {
     fn next(&self) -> Vec<u8> {
         let mut state = self.state();
         state.is_writing = false;
+
         loop {
             if let Some(text) = state.next() {
                 state.is_writing = true;
                 self.changed.notify_all();
                 return text;
             }
+
             state.patience = PATIENCE;
             self.changed.notify_all();
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
@@ -92,14 +102,16 @@ impl Queue {
 
     /// Blocks until everything is written, or for `limit`.
     fn wait_written(&self, limit: Duration) {
-        let is_written =
-            |state: &mut State| state.waiting.is_empty() && !state.is_behind() && !state.is_writing;
-        // the process exits either way
-        drop(self.changed.wait_timeout_while(self.state(), limit, |state| !is_written(state)));
+        // The process exits either way.
+        drop(self.changed.wait_timeout_while(self.state(), limit, |state| !state.is_all_written()));
     }
 }
 
 impl State {
+    fn is_all_written(&self) -> bool {
+        self.waiting.is_empty() && !self.is_behind() && !self.is_writing
+    }
+
     /// Whether there is an overflow, which new writes must not overtake.
     fn is_behind(&self) -> bool {
         self.left_out > 0 || !self.last.is_empty()
@@ -114,14 +126,16 @@ impl State {
             self.waiting.push_back(text);
             return;
         }
+
         self.last.push_back(text);
         if self.last.len() > KEPT
-            && let Some(text) = self.last.pop_front()
+            && let Some(dropped) = self.last.pop_front()
         {
-            self.left_out += text.iter().filter(|byte| **byte == b'\n').count();
+            self.left_out += dropped.iter().filter(|byte| **byte == b'\n').count();
         }
     }
 
+    /// Takes the next write. The overflow follows `waiting`, after a note about the lines that were dropped.
     fn next(&mut self) -> Option<Vec<u8>> {
         if self.waiting.is_empty() {
             std::mem::swap(&mut self.waiting, &mut self.last);
@@ -130,6 +144,7 @@ impl State {
                 return Some(format!("{lines} lines dropped: stderr was blocked\n").into_bytes());
             }
         }
+
         self.waiting.pop_front()
     }
 }
@@ -137,13 +152,14 @@ impl State {
 /// Starts the writer thread on first use. Returns `false` if it could not be spawned.
 fn has_writer() -> bool {
     static WRITER: OnceLock<bool> = OnceLock::new();
-    let start = || thread::Builder::new().name("stderr".to_owned()).spawn(write_all).is_ok();
+
+    let start = || thread::Builder::new().name("stderr".to_owned()).spawn(run_writer).is_ok();
     *WRITER.get_or_init(start)
 }
 
-fn write_all() {
+fn run_writer() {
     loop {
-        // there is nowhere to report this error
+        // There is nowhere to report this error.
         drop(io::stderr().write_all(&QUEUE.next()));
     }
 }
@@ -163,12 +179,18 @@ pub fn flush() {
     }
 }
 
+/// The last [`KEPT`] writes while a [`Held`] exists, and otherwise `None`.
 static HELD: Mutex<Option<VecDeque<Vec<u8>>>> = Mutex::new(None);
+
+fn lock_held() -> MutexGuard<'static, Option<VecDeque<Vec<u8>>>> {
+    HELD.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Writes lines to stderr, escaping control characters in untrusted names.
 pub fn say(text: Arguments) {
     let lines: String = text.to_string().lines().map(|line| shown(line) + "\n").collect();
-    // `Diagnostics` never fails
+
+    // `Diagnostics` never fails.
     let _ = Diagnostics.write_all(lines.as_bytes());
 }
 
@@ -183,21 +205,23 @@ pub struct Held(());
 impl Held {
     /// Starts buffering.
     pub fn back() -> Self {
-        *HELD.lock().unwrap_or_else(PoisonError::into_inner) = Some(VecDeque::new());
+        *lock_held() = Some(VecDeque::new());
         Self(())
     }
 }
 
 impl Drop for Held {
     fn drop(&mut self) {
-        let held = HELD.lock().unwrap_or_else(PoisonError::into_inner).take();
-        held.iter().flatten().for_each(|text| write(text));
+        let held = lock_held().take();
+        for text in held.iter().flatten() {
+            write(text);
+        }
     }
 }
 
 impl Write for Diagnostics {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        match HELD.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
+        match lock_held().as_mut() {
             Some(held) => {
                 held.push_back(text.to_vec());
                 held.drain(..held.len().saturating_sub(KEPT));

@@ -48,7 +48,10 @@ impl Output {
     pub fn write<R: Row>(self, rows: &[R], out: &mut impl Write) -> io::Result<()> {
         match self {
             Self::Table | Self::Old(_) => {
-                table(rows).lines().try_for_each(|line| writeln!(out, "{}", line.trim_end()))
+                for line in table(rows).lines() {
+                    writeln!(out, "{}", line.trim_end())?;
+                }
+                Ok(())
             }
             Self::Json => json(rows, out),
         }
@@ -84,19 +87,27 @@ pub fn colours(stream: &impl IsTerminal) -> bool {
 
 /// Builds the table. Integer columns are right-aligned.
 pub fn table<R: Row>(rows: &[R]) -> Table {
-    let cells = |row| R::COLUMNS.iter().map(|(_, cell)| shown::shown(&cell(row)).into_owned()).collect();
-    let rows: Vec<Vec<String>> = rows.iter().map(cells).collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(escaped_cells).collect();
+    let headers = R::COLUMNS.iter().map(|(header, _)| header);
+
     let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(R::COLUMNS.iter().map(|(head, _)| head)).add_rows(&rows);
-    for (at, column) in table.column_iter_mut().enumerate() {
+    table.load_style(presets::NOTHING).set_header(headers).add_rows(&rows);
+
+    for (index, column) in table.column_iter_mut().enumerate() {
         column.set_padding((0, 2));
-        if are_numbers(rows.iter().filter_map(|cells| cells.get(at))) {
+        if are_numbers(rows.iter().filter_map(|cells| cells.get(index))) {
             column.set_cell_alignment(CellAlignment::Right);
         }
     }
+
     table
 }
 
+fn escaped_cells<R: Row>(row: &R) -> Vec<String> {
+    R::COLUMNS.iter().map(|(_, cell)| shown::shown(&cell(row)).into_owned()).collect()
+}
+
+/// Whether a column has an integer, and otherwise only unknown values.
 fn are_numbers<'a>(cells: impl Iterator<Item = &'a String>) -> bool {
     let known: Vec<_> = cells.filter(|cell| *cell != "-").collect();
     !known.is_empty() && known.iter().all(|cell| cell.parse::<i128>().is_ok())

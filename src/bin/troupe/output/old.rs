@@ -31,10 +31,14 @@ pub enum Release {
 }
 
 impl Release {
-    /// An error, which this tool prints to stdout.
+    /// The lines of an error, which this tool prints to stdout.
     pub fn error(self, message: &str) -> Vec<String> {
-        let blank = (self == Self::V3).then(String::new);
-        blank.into_iter().chain([format!("Error: {message}")]).collect()
+        let error = format!("Error: {message}");
+
+        match self {
+            Self::V1 => vec![error],
+            Self::V3 => vec![String::new(), error],
+        }
     }
 }
 
@@ -53,7 +57,10 @@ impl<'a, R> Columns<'a, R> {
     /// Adds a column. A cell longer than `width` shifts the rest of its line.
     pub fn fixed(&mut self, head: &str, width: usize, cell: impl Fn(&R) -> String) {
         let cells = [head.to_owned()].into_iter().chain(self.rows.iter().map(cell));
-        self.lines.iter_mut().zip(cells).for_each(|(line, cell)| line.push(format!("{cell:width$}")));
+
+        for (line, cell) in self.lines.iter_mut().zip(cells) {
+            line.push(format!("{cell:width$}"));
+        }
     }
 
     /// Adds a column that is as wide as its longest cell, and at least `width`.
@@ -76,6 +83,8 @@ impl<'a, R> Columns<'a, R> {
 /// Prints lines to stdout. Control characters are escaped, so that a name cannot pose as another line.
 pub fn print_lines(lines: &[String]) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    lines.iter().try_for_each(|line| writeln!(out, "{}", shown(line)))?;
+    for line in lines {
+        writeln!(out, "{}", shown(line))?;
+    }
     out.flush()
 }

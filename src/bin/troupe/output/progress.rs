@@ -12,52 +12,54 @@ const COUNT: &str = "{msg} {spinner} {human_pos} ({per_sec}, {elapsed})";
 /// The template for a wait with nothing to count.
 const WAIT: &str = "{msg} {spinner} {elapsed}";
 /// How often a spinner turns.
-const TURN: Duration = Duration::from_millis(250);
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A progress bar, which is cleared on drop.
 pub struct Progress(ProgressBar);
 
 impl Progress {
-    /// A bar for work that prints nothing while it runs. `what` is a label such as `offsets written`.
-    pub fn of(what: &'static str, total: Option<u64>) -> Self {
-        Self::drawn(ProgressDrawTarget::stderr(), what, total)
+    /// A bar for work that prints nothing while it runs. An example of a `label` is `offsets written`.
+    pub fn of(label: &'static str, total: Option<u64>) -> Self {
+        Self::drawn(ProgressDrawTarget::stderr(), label, total)
     }
 
     /// A bar for work that prints results while it runs. Hidden if stdout is a terminal, where the two would mix.
-    pub fn beside_results(what: &'static str, total: Option<u64>) -> Self {
-        let tangles = io::stdout().is_terminal();
-        let target = if tangles { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
-        Self::drawn(target, what, total)
+    pub fn beside_results(label: &'static str, total: Option<u64>) -> Self {
+        let would_mix = io::stdout().is_terminal();
+        let target = if would_mix { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
+        Self::drawn(target, label, total)
     }
 
     /// A spinner with a label and the elapsed time.
-    pub fn waiting(what: &'static str) -> Self {
+    pub fn waiting(label: &'static str) -> Self {
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
-        Self::styled(bar, what, WAIT)
+        Self::styled(bar, label, WAIT)
     }
 
-    fn drawn(target: ProgressDrawTarget, what: &'static str, total: Option<u64>) -> Self {
+    fn drawn(target: ProgressDrawTarget, label: &'static str, total: Option<u64>) -> Self {
         let bar = ProgressBar::with_draw_target(total, target);
-        Self::styled(bar, what, if total.is_some() { BAR } else { COUNT })
+        Self::styled(bar, label, if total.is_some() { BAR } else { COUNT })
     }
 
-    fn styled(bar: ProgressBar, what: &'static str, template: &str) -> Self {
+    fn styled(bar: ProgressBar, label: &'static str, template: &str) -> Self {
         let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
         bar.set_style(style.progress_chars("=> "));
-        bar.set_message(what);
+        bar.set_message(label);
+
         if !bar.is_hidden() {
-            bar.enable_steady_tick(TURN);
+            bar.enable_steady_tick(TICK_INTERVAL);
         }
         Self(bar)
     }
 
+    /// Advances the bar by `done` items.
     pub fn add(&self, done: u64) {
         self.0.inc(done);
     }
 
     /// Changes the label.
-    pub fn show(&self, what: String) {
-        self.0.set_message(what);
+    pub fn show(&self, label: String) {
+        self.0.set_message(label);
     }
 
     /// Removes the bar for good.

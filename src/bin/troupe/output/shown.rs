@@ -4,24 +4,27 @@ use std::borrow::Cow;
 
 /// Escapes control characters, and invisible ones such as direction overrides and zero-width joiners.
 pub fn shown(text: &str) -> Cow<'_, str> {
-    if !text.chars().any(is_odd) {
+    if !text.chars().any(needs_escape) {
         return Cow::Borrowed(text);
     }
+
     let mut shown = String::with_capacity(text.len() + 8);
-    for char in text.chars() {
-        match is_odd(char) {
-            true => shown.extend(char.escape_default()),
-            false => shown.push(char),
+    for character in text.chars() {
+        if needs_escape(character) {
+            shown.extend(character.escape_default());
+        } else {
+            shown.push(character);
         }
     }
+
     Cow::Owned(shown)
 }
 
-fn is_odd(char: char) -> bool {
-    let is_invisible = matches!(char,
+fn needs_escape(character: char) -> bool {
+    let is_invisible = matches!(character,
         '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
         | '\u{2060}'..='\u{206f}' | '\u{feff}');
-    char.is_control() || is_invisible
+    character.is_control() || is_invisible
 }
 
 #[cfg(test)]

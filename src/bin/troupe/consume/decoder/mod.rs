@@ -50,6 +50,7 @@ pub enum Decoder {
 /// Why a record cannot be printed. It may be a [`NotReady`](kafka_troupe::decoder::NotReady).
 pub type Undecoded = Box<dyn std::error::Error + Send + Sync>;
 
+/// The result of a [`Decoder`]. The variants differ in how they are written as JSON.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decoded<'a> {
     Bytes(&'a [u8]),
@@ -58,7 +59,8 @@ pub enum Decoded<'a> {
     Json(String),
 }
 
-/// The decoders without parameters: our name, and the Java class name without `Deserializer`.
+/// The decoders without parameters: our name, and the Java class name without `Deserializer`, which is empty
+/// if Java has no such class.
 const NAMES: &[(&str, &str, Decoder)] = &[
     ("utf8", "ByteArray", Decoder::Utf8),
     ("utf8", "ByteBuffer", Decoder::Utf8),
@@ -91,18 +93,15 @@ impl Decoder {
         if let Some(schema) = name.strip_prefix("protobuf:") {
             return Protobuf::of(schema).map(Self::Protobuf);
         }
-        let java = java_name(name);
-        let found =
-            NAMES.iter().find(|(ours, class, _)| ours.eq_ignore_ascii_case(name) || java == Some(*class));
-        found.map(|(.., decoder)| decoder.clone()).ok_or_else(|| {
-            let mut known: Vec<&str> = NAMES.iter().map(|(name, ..)| *name).collect();
-            known.dedup();
-            let known = known.join(", ");
-            format!(
-                "unknown decoder `{name}`; use one of {known}, protobuf:FILE#MESSAGE (FILE is a descriptor set), or \
-                 the matching org.apache.kafka.common.serialization.*Deserializer"
-            )
-        })
+
+        let given_class = java_name(name);
+        for (our_name, class, decoder) in NAMES {
+            if our_name.eq_ignore_ascii_case(name) || given_class == Some(*class) {
+                return Ok(decoder.clone());
+            }
+        }
+
+        Err(unknown_decoder(name))
     }
 
     /// Decodes the key, the value or a header value of `record`. An error names that `part`.
@@ -189,16 +188,28 @@ pub fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// The type in the name of a Java deserializer or Scala decoder class, such as `Long`.
-fn java_name(class: &str) -> Option<&str> {
-    let java = class.strip_prefix("org.apache.kafka.common.serialization.");
-    let java = java.or(class.strip_prefix("io.confluent.kafka.serializers."));
-    let scala = class.strip_prefix("kafka.serializer.");
-    java.and_then(|name| name.strip_suffix("Deserializer"))
-        .or_else(|| scala.and_then(|name| name.strip_suffix("Decoder")))
-        .filter(|name| !name.is_empty())
+fn unknown_decoder(name: &str) -> String {
+    let mut known: Vec<&str> = NAMES.iter().map(|(name, ..)| *name).collect();
+    known.dedup();
+    let known = known.join(", ");
+
+    format!(
+        "unknown decoder `{name}`; use one of {known}, protobuf:FILE#MESSAGE (FILE is a descriptor set), or \
+         the matching org.apache.kafka.common.serialization.*Deserializer"
+    )
 }
 
+/// The type in the name of a Java deserializer or Scala decoder class, such as `Long`.
+fn java_name(class: &str) -> Option<&str> {
+    let between = |package: &str, suffix: &str| class.strip_prefix(package)?.strip_suffix(suffix);
+
+    let name = between("org.apache.kafka.common.serialization.", "Deserializer")
+        .or_else(|| between("io.confluent.kafka.serializers.", "Deserializer"))
+        .or_else(|| between("kafka.serializer.", "Decoder"));
+    name.filter(|name| !name.is_empty())
+}
+
+/// Requires exactly `N` bytes. The error names `what` they should hold.
 fn sized<const N: usize>(bytes: &[u8], what: &str) -> Result<[u8; N], String> {
     bytes.try_into().map_err(|_| format!("expected {what} of {N} bytes, found {} bytes", bytes.len()))
 }
@@ -211,7 +222,7 @@ fn boolean(bytes: &[u8]) -> Result<bool, String> {
     }
 }
 
-/// JSON cannot represent NaN and the infinities, so these become strings.
+/// Wraps the text of a floating-point number. JSON has no NaN or infinity, so these become strings.
 fn number<'a>(text: String) -> Decoded<'a> {
     if text.ends_with(|last: char| last.is_ascii_digit()) {
         Decoded::Json(text)
@@ -220,14 +231,17 @@ fn number<'a>(text: String) -> Decoded<'a> {
     }
 }
 
+/// Checks the text of a UUID, and returns it in lower case.
 fn uuid(bytes: &[u8]) -> Result<String, String> {
-    let text = str::from_utf8(bytes).ok().filter(|text| {
-        let groups = text
-            .split('-')
-            .map(|group| group.bytes().all(|digit| digit.is_ascii_hexdigit()).then_some(group.len()));
-        groups.eq([8, 4, 4, 4, 12].map(Some))
-    });
-    text.map(str::to_ascii_lowercase).ok_or_else(|| format!("not a UUID string ({} bytes)", bytes.len()))
+    match str::from_utf8(bytes) {
+        Ok(text) if is_uuid(text) => Ok(text.to_ascii_lowercase()),
+        _ => Err(format!("not a UUID string ({} bytes)", bytes.len())),
+    }
+}
+
+fn is_uuid(text: &str) -> bool {
+    let group_lengths = text.split('-').map(str::len);
+    group_lengths.eq([8, 4, 4, 4, 12]) && text.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
 }
 
 /// Removes the white space between JSON tokens, preserving number literals and key order.

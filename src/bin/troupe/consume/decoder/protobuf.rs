@@ -12,6 +12,9 @@ use prost_types::FileDescriptorSet;
 /// The most names that an error lists.
 const MAX_LISTED: usize = 200;
 
+/// An error has only an excerpt of a longer list of names.
+const MAX_LISTED_BYTES: usize = 4000;
+
 /// A message type.
 #[derive(Clone, Debug)]
 pub struct Protobuf {
@@ -39,13 +42,16 @@ impl Protobuf {
             let known: Vec<String> = types.message_names().take(MAX_LISTED).collect();
             return Err(format!(
                 "{file}: unknown message {message}; use one of {}",
-                excerpt(&known.join(", "), 4000)
+                excerpt(&known.join(", "), MAX_LISTED_BYTES)
             ));
         }
         Ok(Self { types: Arc::new(types), full_name: message.to_owned(), has_optional_indexes: false })
     }
 
     /// Decodes a message, which may follow a schema id, to Protobuf's canonical JSON.
+    ///
+    /// Most producers write the indexes of the message type between the id and the message. A message without
+    /// them is refused unless `has_optional_indexes` is set, because its first field could pass for indexes.
     pub fn decode(&self, bytes: &[u8]) -> Result<String, String> {
         let json_of = |encoded| self.types.json(&self.full_name, encoded);
 

@@ -9,7 +9,8 @@ use crate::consume::decoder::{Decoded, Decoder, Undecoded};
 /// Prints timestamp, partition, offset, headers, key and value, in the order of Kafka 2.7 and later. Earlier releases
 /// print a subset in the same order, except 2.5 and 2.6, which put the partition number after the value.
 pub fn write(layout: &Layout, record: &Record, out: &mut Vec<u8>) -> Result<(), Undecoded> {
-    let mut line = Line { out, separator: &layout.separator, begun: false };
+    let mut line = Line::new(out, &layout.separator);
+
     if layout.timestamp {
         line.field(timestamp(record).as_deref().unwrap_or("NO_TIMESTAMP").as_bytes());
     }
@@ -23,47 +24,64 @@ pub fn write(layout: &Layout, record: &Record, out: &mut Vec<u8>) -> Result<(), 
         line.field(&headers(layout, record)?);
     }
     if layout.key {
-        line.field(decoded(layout, &layout.key_decoder, record, "key", record.key())?.as_bytes());
-        write_schema_id(layout, record, true, line.out);
+        write_part(layout, record, Part::Key, &mut line)?;
     }
     if layout.value {
-        line.field(decoded(layout, &layout.value_decoder, record, "value", record.value())?.as_bytes());
-        write_schema_id(layout, record, false, line.out);
+        write_part(layout, record, Part::Value, &mut line)?;
     }
-    // without any field, no line separator is printed either
-    if line.begun {
-        line.out.extend_from_slice(layout.end.as_bytes());
+
+    // Without any field, no line separator is printed either.
+    if line.has_fields {
+        line.append(layout.end.as_bytes());
     }
     Ok(())
 }
 
-/// Prints the id after its key or value, as Confluent's formatters do.
-fn write_schema_id(layout: &Layout, record: &Record, is_key: bool, out: &mut Vec<u8>) {
-    if layout.schema_ids {
-        let decoder = if is_key { &layout.key_decoder } else { &layout.value_decoder };
-        let id = schema_id_of(record, is_key, decoder.may_be_avro());
-        out.extend_from_slice(layout.before_schema_id.as_bytes());
-        out.extend_from_slice(id.as_ref().unwrap_or(&layout.null).as_bytes());
-    }
+/// A part of a record that may have a schema.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Key,
+    Value,
 }
 
+/// Prints the key or the value. Its schema id follows on request, as in Confluent's formatters.
+fn write_part(layout: &Layout, record: &Record, part: Part, line: &mut Line<'_>) -> Result<(), Undecoded> {
+    let (name, decoder, bytes) = match part {
+        Part::Key => ("key", &layout.key_decoder, record.key()),
+        Part::Value => ("value", &layout.value_decoder, record.value()),
+    };
+    line.field(decoded(layout, decoder, record, name, bytes)?.as_bytes());
+
+    if layout.schema_ids {
+        let id = schema_id_of(record, part == Part::Key, decoder.may_be_avro());
+        line.append(layout.before_schema_id.as_bytes());
+        line.append(id.as_ref().unwrap_or(&layout.null).as_bytes());
+    }
+    Ok(())
+}
+
+/// The field with all headers, each as `name:value`.
 fn headers(layout: &Layout, record: &Record) -> Result<Vec<u8>, Undecoded> {
     let mut text = Vec::new();
-    let mut line = Line { out: &mut text, separator: &layout.between_headers, begun: false };
+    let mut line = Line::new(&mut text, &layout.between_headers);
+
     for header in record.headers() {
         let name = header.name();
         line.field(format!("{name}:").as_bytes());
+
         let value =
             decoded(layout, &layout.headers_decoder, record, &format!("header {name}"), header.value)?;
-        line.out.extend_from_slice(value.as_bytes());
+        line.append(value.as_bytes());
     }
-    if !line.begun {
+
+    if !line.has_fields {
         line.field(b"NO_HEADERS");
     }
     Ok(text)
 }
 
-/// Null is not decoded. (Java decodes the four bytes of the literal `null` instead, for example as an integer.)
+/// Decodes a key, a value or a header value. Null is printed as `null.literal` without decoding, whereas Java
+/// decodes the four bytes of the literal `null`, for example as an integer.
 fn decoded<'a>(
     layout: &'a Layout,
     decoder: &Decoder,
@@ -71,21 +89,36 @@ fn decoded<'a>(
     part: &str,
     bytes: Option<&'a [u8]>,
 ) -> Result<Decoded<'a>, Undecoded> {
-    bytes.map_or(Ok(Decoded::Bytes(layout.null.as_bytes())), |bytes| decoder.decode_in(record, part, bytes))
+    match bytes {
+        Some(bytes) => decoder.decode_in(record, part, bytes),
+        None => Ok(Decoded::Bytes(layout.null.as_bytes())),
+    }
 }
 
 /// Joins fields with a separator.
 struct Line<'a> {
     out: &'a mut Vec<u8>,
     separator: &'a str,
-    begun: bool,
+    has_fields: bool,
 }
 
-impl Line<'_> {
+impl<'a> Line<'a> {
+    fn new(out: &'a mut Vec<u8>, separator: &'a str) -> Self {
+        Self { out, separator, has_fields: false }
+    }
+
+    /// Begins a new field with `text`.
     fn field(&mut self, text: &[u8]) {
-        if std::mem::replace(&mut self.begun, true) {
-            self.out.extend_from_slice(self.separator.as_bytes());
+        if self.has_fields {
+            self.append(self.separator.as_bytes());
         }
+
+        self.has_fields = true;
+        self.append(text);
+    }
+
+    /// Appends `text` without a separator.
+    fn append(&mut self, text: &[u8]) {
         self.out.extend_from_slice(text);
     }
 }

@@ -44,6 +44,7 @@ pub struct Layout {
     /// Printed after the last field.
     pub end: String,
     pub between_headers: String,
+    /// Printed for a null key, value or header value, and for a missing schema id.
     pub null: String,
     pub key_decoder: Decoder,
     pub value_decoder: Decoder,
@@ -81,18 +82,17 @@ impl Default for Layout {
 impl Layout {
     /// Sets a property. Returns `false` if the key is not a formatter property.
     pub fn set(&mut self, key: &str, value: &str) -> Result<bool, String> {
-        // white space and case are ignored, as in Java
-        let flag = value.trim().to_ascii_lowercase().parse::<bool>();
-        let flag = flag.map_err(|_| format!("{key}: must be true or false, not `{value}`"));
+        let flag = || boolean(key, value);
         let decoder = || Decoder::named(value).map_err(|why| format!("{key}: {why}"));
+
         match key {
-            "print.timestamp" => self.timestamp = flag?,
-            "print.partition" => self.partition = flag?,
-            "print.offset" => self.offset = flag?,
-            "print.headers" => self.headers = flag?,
-            "print.key" => self.key = flag?,
-            "print.value" => self.value = flag?,
-            "print.schema.ids" => self.schema_ids = flag?,
+            "print.timestamp" => self.timestamp = flag()?,
+            "print.partition" => self.partition = flag()?,
+            "print.offset" => self.offset = flag()?,
+            "print.headers" => self.headers = flag()?,
+            "print.key" => self.key = flag()?,
+            "print.value" => self.value = flag()?,
+            "print.schema.ids" => self.schema_ids = flag()?,
             "schema.id.separator" => self.before_schema_id = value.to_owned(),
             "key.separator" => self.separator = value.to_owned(),
             "line.separator" => self.end = value.to_owned(),
@@ -102,18 +102,24 @@ impl Layout {
             "value.deserializer" => self.value_decoder = decoder()?,
             "headers.deserializer" => self.headers_decoder = decoder()?,
             "protobuf.index.counting" => self.indexing.counting = Some(index_counting(key, value)?),
-            "protobuf.optional.indexes" => self.indexing.is_optional = flag?,
+            "protobuf.optional.indexes" => self.indexing.is_optional = flag()?,
             "topic" => self.topic = Some(value.to_owned()),
             _ => return Ok(false),
         }
+
         Ok(true)
     }
 
     /// Replaces all decoders with the hex decoder.
     pub fn in_hex(self) -> Self {
-        let (key_decoder, value_decoder, headers_decoder) = (Decoder::Hex, Decoder::Hex, Decoder::Hex);
-        Self { key_decoder, value_decoder, headers_decoder, ..self }
+        Self { key_decoder: Decoder::Hex, value_decoder: Decoder::Hex, headers_decoder: Decoder::Hex, ..self }
     }
+}
+
+/// Parses `true` or `false`. White space and case are ignored, as in Java.
+fn boolean(key: &str, value: &str) -> Result<bool, String> {
+    let parsed = value.trim().to_ascii_lowercase().parse();
+    parsed.map_err(|_| format!("{key}: must be true or false, not `{value}`"))
 }
 
 fn index_counting(key: &str, value: &str) -> Result<IndexCounting, String> {

@@ -15,6 +15,7 @@ use kafka_troupe::schema_registry::Registry;
 
 use super::args::Args;
 use super::decoder::{Decoder, Registered, Undecoded};
+use super::printing::place_of;
 use super::settings::Settings;
 use crate::exit::Failure;
 use crate::input_file;
@@ -48,9 +49,16 @@ enum Format {
 impl Formatter {
     /// Appends the record's text and line separator to `out`. After a decode error, `out` may hold partial output.
     pub fn write(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), Undecoded> {
-        if matches!(self.format, Format::Offsets(_) | Format::OffsetsJson(_)) && !self.has_noted {
-            self.has_noted = note_if_foreign(record);
+        let prints_only_offsets = matches!(self.format, Format::Offsets(_) | Format::OffsetsJson(_));
+        if prints_only_offsets && !self.has_noted && is_foreign(record) {
+            say!(
+                "{} is not a record of {OFFSETS_TOPIC}, and this formatter prints no others; omit \
+                 --formatter to print it",
+                place_of(record)
+            );
+            self.has_noted = true;
         }
+
         let line = match self.format {
             Format::Default | Format::Hex => return default::write(&self.layout, record, out),
             Format::Logging => return logging::write(&self.layout, record, out),
@@ -60,6 +68,7 @@ impl Formatter {
             Format::Offsets(formatter) => formatter.line(&decode(record.key(), record.value_bytes())),
             Format::OffsetsJson(formatter) => formatter.line(record)?,
         };
+
         if let Some(line) = line {
             out.extend_from_slice(line.as_bytes());
             out.push(b'\n');
@@ -74,7 +83,8 @@ impl Formatter {
             return Ok(());
         };
 
-        let registry = Registry::from_config(&settings.config_without_servers()?).map_err(|error| {
+        let config = settings.config_without_servers()?;
+        let registry = Registry::from_config(&config).map_err(|error| {
             Failure::usage(format!("the decoder {name}: {error}; set it with --property"))
         })?;
 
@@ -92,22 +102,14 @@ impl Formatter {
     }
 }
 
-/// Reports a record that is not one of `__consumer_offsets`, and returns whether it did.
-fn note_if_foreign(record: &Record) -> bool {
-    let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
-    // another topic may hold a copy of the offsets, so the key decides
-    let is_foreign = topic != OFFSETS_TOPIC
-        && matches!(
-            decode(record.key(), None),
-            OffsetsRecord::Unknown { .. } | OffsetsRecord::Damaged { .. }
-        );
-    if is_foreign {
-        say!(
-            "{topic}-{partition} at offset {offset} is not a record of {OFFSETS_TOPIC}, and this formatter prints \
-             no others; omit --formatter to print it"
-        );
+/// Whether a record is not one of `__consumer_offsets`. Another topic may hold a copy of the offsets, so
+/// there the key decides.
+fn is_foreign(record: &Record) -> bool {
+    if record.topic() == OFFSETS_TOPIC {
+        return false;
     }
-    is_foreign
+
+    matches!(decode(record.key(), None), OffsetsRecord::Unknown { .. } | OffsetsRecord::Damaged { .. })
 }
 
 /// Keys and values.
@@ -129,18 +131,20 @@ const PACKAGES: &[&str] = &["kafka.consumer.", "kafka.tools.", "org.apache.kafka
 /// Returns the selected formatter, and the properties that it did not recognize.
 pub fn chosen(args: &Args) -> Result<(Formatter, Properties), String> {
     let mut layout = Layout::default();
-    let mut rest = Properties::new();
+    let mut unrecognized = Properties::new();
+
     for (key, value) in from_file(args)?.iter().chain(&args.property) {
-        if !layout.set(key, value)? {
-            rest.push((key.clone(), value.clone()));
+        let is_recognized = layout.set(key, value)?;
+        if !is_recognized {
+            unrecognized.push((key.clone(), value.clone()));
         }
     }
-    for (key, decoder) in
-        [("key.deserializer", &args.key_decoder), ("value.deserializer", &args.value_decoder)]
-    {
-        if let Some(decoder) = decoder {
-            layout.set(key, decoder)?;
-        }
+
+    if let Some(decoder) = &args.key_decoder {
+        layout.set("key.deserializer", decoder)?;
+    }
+    if let Some(decoder) = &args.value_decoder {
+        layout.set("value.deserializer", decoder)?;
     }
 
     for decoder in [&mut layout.key_decoder, &mut layout.value_decoder, &mut layout.headers_decoder] {
@@ -148,9 +152,12 @@ pub fn chosen(args: &Args) -> Result<(Formatter, Properties), String> {
             message.has_optional_indexes = layout.indexing.is_optional;
         }
     }
-    Ok((named(args.formatter.as_deref().unwrap_or("default"), layout)?, rest))
+
+    let name = args.formatter.as_deref().unwrap_or("default");
+    Ok((named(name, layout)?, unrecognized))
 }
 
+/// The properties in `--formatter-config`.
 fn from_file(args: &Args) -> Result<Properties, String> {
     let Some(file) = &args.formatter_config else { return Ok(Properties::new()) };
     input_file::properties(file).map_err(|why| format!("--formatter-config {why}"))
@@ -158,20 +165,40 @@ fn from_file(args: &Args) -> Result<Properties, String> {
 
 fn named(name: &str, layout: Layout) -> Result<Formatter, String> {
     let name = name.trim();
-    let class = PACKAGES.iter().find_map(|package| name.strip_prefix(package));
-    let known = FORMATS.iter().find(|(ours, kafkas, _)| *ours == name || class.is_some() && class == *kafkas);
-    let format = OffsetsFormatter::of_class(name).map(Format::Offsets);
-    let format = format.or(OffsetsJson::of_class(name).map(Format::OffsetsJson));
-    let format = format.or(known.map(|(.., format)| *format)).ok_or_else(|| {
-        format!(
-            "unknown formatter `{name}`; use one of {}, or the full name of a Kafka class: {}, or for \
-             __consumer_offsets OffsetsMessageFormatter or GroupMetadataMessageFormatter",
-            joined(FORMATS.iter().map(|(name, ..)| name), ", "),
-            joined(FORMATS.iter().filter_map(|(_, class, _)| *class), ", ")
-        )
-    })?;
+    let format = format_named(name).ok_or_else(|| unknown_formatter(name))?;
+
     let layout = if matches!(format, Format::Hex) { layout.in_hex() } else { layout };
     Ok(Formatter { format, layout, has_noted: false })
+}
+
+/// Looks up a format by our name, or by the full name of Kafka's class.
+fn format_named(name: &str) -> Option<Format> {
+    if let Some(formatter) = OffsetsFormatter::of_class(name) {
+        return Some(Format::Offsets(formatter));
+    }
+    if let Some(formatter) = OffsetsJson::of_class(name) {
+        return Some(Format::OffsetsJson(formatter));
+    }
+
+    let given_class = PACKAGES.iter().find_map(|package| name.strip_prefix(package));
+    for &(our_name, class, format) in FORMATS {
+        let is_its_class = class.is_some() && class == given_class;
+        if our_name == name || is_its_class {
+            return Some(format);
+        }
+    }
+
+    None
+}
+
+fn unknown_formatter(name: &str) -> String {
+    let our_names = joined(FORMATS.iter().map(|(name, ..)| name), ", ");
+    let classes = joined(FORMATS.iter().filter_map(|(_, class, _)| *class), ", ");
+
+    format!(
+        "unknown formatter `{name}`; use one of {our_names}, or the full name of a Kafka class: {classes}, \
+         or for __consumer_offsets OffsetsMessageFormatter or GroupMetadataMessageFormatter"
+    )
 }
 
 #[cfg(test)]

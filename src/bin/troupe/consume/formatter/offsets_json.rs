@@ -8,7 +8,6 @@ use kafka_troupe::proto::kafka::offsets_topic::{
     CommittedOffset, GroupMember, GroupMetadata, OffsetsRecord, RecordValue, decode,
 };
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use crate::consume::decoder::base64;
 
@@ -32,26 +31,30 @@ impl OffsetsJson {
 
     /// Formats a record. Returns `None` for a record of the other kind.
     pub fn line(self, record: &Record) -> Result<Option<String>, String> {
-        let version = record.key().and_then(|key| key.first_chunk()).map_or(0, |it| i16::from_be_bytes(*it));
-        let line = match (self, &decode(record.key(), record.value_bytes())) {
+        // A key begins with its version.
+        let version_bytes = record.key().and_then(|key| key.first_chunk());
+        let version = version_bytes.map_or(0, |bytes| i16::from_be_bytes(*bytes));
+
+        match (self, &decode(record.key(), record.value_bytes())) {
             (Self::Offsets, OffsetsRecord::Offset { group, partition, value }) => {
                 let data = OffsetKey { group, topic: &partition.topic, partition: partition.partition };
-                line(Versioned { version, data }, value, |value| (value.version, committed(value)))?
+                line(Versioned { version, data }, value, committed).map(Some)
             }
             (Self::Groups, OffsetsRecord::Group { group, value }) => {
                 let data = GroupKey { group };
-                line(Versioned { version, data }, value, |value| (value.version, group_of(value)))?
+                line(Versioned { version, data }, value, group_of).map(Some)
             }
-            (Self::Offsets, OffsetsRecord::Damaged { error, .. }) => return Err(error.to_string()),
-            _ => return Ok(None),
-        };
-        Ok(Some(line))
+            (Self::Offsets, OffsetsRecord::Damaged { error, .. }) => Err(error.to_string()),
+            _ => Ok(None),
+        }
     }
 }
 
+/// The JSON of a record.
 #[derive(Serialize)]
 struct Pair<K, V> {
     key: Versioned<K>,
+    /// `None` for a tombstone.
     value: Option<Versioned<V>>,
 }
 
@@ -102,6 +105,7 @@ struct Group<'a> {
 #[serde(rename_all = "camelCase")]
 struct Member<'a> {
     member_id: &'a str,
+    /// Omitted before version 3, and from then on null unless the member is static.
     #[serde(skip_serializing_if = "Option::is_none")]
     group_instance_id: Option<Option<&'a str>>,
     client_id: &'a str,
@@ -113,44 +117,51 @@ struct Member<'a> {
     assignment: String,
 }
 
+/// Serializes a record. `convert` gives the JSON form of a value whose version is known.
 fn line<'a, K: Serialize, T, V: Serialize>(
     key: Versioned<K>,
     value: &'a RecordValue<T>,
-    data: impl Fn(&'a T) -> (i16, V),
+    convert: impl Fn(&'a T) -> Versioned<V>,
 ) -> Result<String, String> {
-    let value: Option<Versioned<Value>> = match value {
-        RecordValue::Tombstone => None,
-        RecordValue::Read(value) => {
-            let (version, data) = data(value);
-            let text = serde_json::to_string(&Pair { key, value: Some(Versioned { version, data }) });
-            return text.map_err(|error| error.to_string());
+    let json = match value {
+        RecordValue::Read(value) => serde_json::to_string(&Pair { key, value: Some(convert(value)) }),
+        RecordValue::Tombstone => serde_json::to_string(&Pair::<K, &str> { key, value: None }),
+        RecordValue::Unknown { version, .. } => {
+            let unknown = Versioned { version: *version, data: "unknown" };
+            serde_json::to_string(&Pair { key, value: Some(unknown) })
         }
-        RecordValue::Unknown { version, .. } => Some(Versioned { version: *version, data: json!("unknown") }),
         RecordValue::Damaged { error, .. } => return Err(error.to_string()),
         _ => return Err("unknown value type".to_owned()),
     };
-    serde_json::to_string(&Pair { key, value }).map_err(|error| error.to_string())
+
+    json.map_err(|error| error.to_string())
 }
 
-fn committed(value: &CommittedOffset) -> Committed<'_> {
-    Committed {
+fn committed(value: &CommittedOffset) -> Versioned<Committed<'_>> {
+    let version = value.version;
+    let data = Committed {
         offset: value.offset,
-        leader_epoch: (value.version >= 3).then(|| value.leader_epoch.unwrap_or(-1)),
+        leader_epoch: (version >= 3).then(|| value.leader_epoch.unwrap_or(-1)),
         metadata: &value.metadata,
         commit_timestamp: value.commit_timestamp.unwrap_or(-1),
-        expire_timestamp: (value.version == 1).then(|| value.expire_timestamp.unwrap_or(-1)),
-    }
+        expire_timestamp: (version == 1).then(|| value.expire_timestamp.unwrap_or(-1)),
+    };
+
+    Versioned { version, data }
 }
 
-fn group_of(value: &GroupMetadata) -> Group<'_> {
-    Group {
+fn group_of(value: &GroupMetadata) -> Versioned<Group<'_>> {
+    let version = value.version;
+    let data = Group {
         protocol_type: &value.protocol_type,
         generation: value.generation,
         protocol: value.protocol.as_deref(),
         leader: value.leader.as_deref(),
-        current_state_timestamp: (value.version >= 2).then(|| value.state_timestamp.unwrap_or(-1)),
-        members: value.members.iter().map(|member| member_of(value.version, member)).collect(),
-    }
+        current_state_timestamp: (version >= 2).then(|| value.state_timestamp.unwrap_or(-1)),
+        members: value.members.iter().map(|member| member_of(version, member)).collect(),
+    };
+
+    Versioned { version, data }
 }
 
 fn member_of(version: i16, member: &GroupMember) -> Member<'_> {
