@@ -47,7 +47,7 @@ pub enum PartitionReadError {
         most: i32,
     },
     /// No leader has responded within [`patience`](super::PartitionReadOptions::patience).
-    #[error("{partition} is still unavailable{}: {why}", .offset.map(|it| format!(" at offset {it}")).unwrap_or_default())]
+    #[error("{partition} is still unavailable{}: {why}", at_offset(.offset))]
     Unavailable {
         /// The affected partition.
         partition: TopicPartition,
@@ -65,7 +65,7 @@ pub enum PartitionReadError {
         error: ErrorCode,
     },
     /// The topic or partition does not exist.
-    #[error("{partition}: there is no such partition: the topic {}", has(.partitions))]
+    #[error("{partition}: there is no such partition: the topic {}", describe_count(.partitions))]
     NoSuchPartition {
         /// The affected partition.
         partition: TopicPartition,
@@ -148,7 +148,12 @@ fn remedy(partition: &TopicPartition, offset: &i64, log_start: &i64, log_end: &i
     )
 }
 
-fn has(partitions: &usize) -> String {
+fn at_offset(offset: &Option<i64>) -> String {
+    offset.map(|offset| format!(" at offset {offset}")).unwrap_or_default()
+}
+
+/// Completes the sentence "the topic" for a topic with this many partitions.
+fn describe_count(partitions: &usize) -> String {
     match partitions {
         0 => "does not exist".to_owned(),
         1 => "has only partition 0".to_owned(),

@@ -10,6 +10,16 @@ pub(super) enum Change {
     Truncated(i64),
 }
 
+/// What is known about the leader epochs of the records before the position.
+#[derive(Clone, Copy)]
+struct PositionEpoch {
+    /// The latest epoch that such a record can have.
+    latest: i32,
+    /// The epoch of the leader that has confirmed the position.
+    confirmed_by: i32,
+}
+
+/// The topic ids and leader epochs that identify the log of one partition's position.
 #[derive(Default)]
 pub(super) struct Lineage {
     /// The ids that the topic has had, with that of the position last. A broker that is behind still reports an earlier one.
@@ -20,8 +30,8 @@ pub(super) struct Lineage {
     pub(super) leader_has_ids: bool,
     /// The leader epoch in the metadata.
     pub(super) leader_epoch: Option<i32>,
-    /// The latest epoch that a record before the position can have, and the epoch of the leader that has confirmed it.
-    read: Option<(i32, i32)>,
+    /// `None` after a seek, and if the records or the metadata have no epoch.
+    position_epoch: Option<PositionEpoch>,
 }
 
 impl Lineage {
@@ -58,26 +68,32 @@ impl Lineage {
 
     /// Notes the epoch of the last fetched batch, which is negative before message format 2.
     pub(super) fn fetched(&mut self, epoch: i32) {
-        self.read = Some(epoch).filter(|epoch| *epoch >= 0).zip(self.leader_epoch);
+        self.position_epoch = match self.leader_epoch {
+            Some(confirmed_by) if epoch >= 0 => Some(PositionEpoch { latest: epoch, confirmed_by }),
+            _ => None,
+        };
     }
 
     /// Notes that the leader has accepted the position as the end of its log.
     pub(super) fn found_log_end(&mut self) {
-        self.read = self.read.or(self.leader_epoch.zip(self.leader_epoch));
+        if let Some(epoch) = self.leader_epoch {
+            self.position_epoch.get_or_insert(PositionEpoch { latest: epoch, confirmed_by: epoch });
+        }
     }
 
     pub(super) fn forget_position(&mut self) {
-        self.read = None;
+        self.position_epoch = None;
     }
 
     /// What a new leader must answer before the next fetch (KIP-320).
     pub(super) fn question(&self, partition: i32) -> Option<EpochPartition> {
-        let ((leader_epoch, confirmed_by), current_leader_epoch) = self.read.zip(self.leader_epoch)?;
-        (confirmed_by != current_leader_epoch).then_some(EpochPartition {
-            partition,
-            current_leader_epoch,
-            leader_epoch,
-        })
+        let PositionEpoch { latest, confirmed_by } = self.position_epoch?;
+        let current_leader_epoch = self.leader_epoch?;
+        if confirmed_by == current_leader_epoch {
+            return None;
+        }
+
+        Some(EpochPartition { partition, current_leader_epoch, leader_epoch: latest })
     }
 
     /// Applies the answer to a question, which is `None` if the leader lacks the API.
@@ -87,10 +103,12 @@ impl Lineage {
         answer: Option<EpochEnd>,
         position: i64,
     ) -> Option<Change> {
-        self.read = Some((asked.leader_epoch, asked.current_leader_epoch));
+        self.position_epoch =
+            Some(PositionEpoch { latest: asked.leader_epoch, confirmed_by: asked.current_leader_epoch });
+
         match answer?.end_offset {
             Some(end) => (end < position).then_some(Change::Truncated(end)),
-            // a new topic restarts at epoch 0
+            // A new topic restarts at epoch 0.
             None => (asked.current_leader_epoch < asked.leader_epoch).then_some(Change::Recreated),
         }
     }

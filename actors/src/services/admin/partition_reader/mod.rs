@@ -74,21 +74,24 @@ use walk::{Chunk, Walk};
 pub struct PartitionReader {
     options: PartitionReadOptions,
     client: ClusterClient,
-    readings: OrderedMap<TopicPartition, PartitionState>,
+    partitions: OrderedMap<TopicPartition, PartitionState>,
     /// Brokers with a request in flight, and the time left until each counts as silent.
-    asked: OrderedMap<i32, Duration>,
+    busy_brokers: OrderedMap<i32, Duration>,
     /// A leader lookup is in flight.
-    is_finding: bool,
+    is_looking_up: bool,
     /// A topic with an id was fetched after the last lookup began, and may have been recreated before that fetch.
     is_unverified: bool,
     /// The lookup in flight follows such a fetch.
     is_verifying: bool,
     /// When the last leader lookup ended.
-    found_at: Instant,
-    under_way: FuturesUnordered<BoxFuture<'static, Event>>,
+    looked_up_at: Instant,
+    in_flight: FuturesUnordered<BoxFuture<'static, Event>>,
+    /// Fetched records that wait to be decoded. A partition is not fetched again until its chunk is decoded.
     chunks: VecDeque<Chunk>,
+    /// The chunk that is being decoded.
     walk: Option<Walk>,
     decompressor: Decompressor,
+    /// The errors that [`next`](Self::next) returns before any further record.
     errors: VecDeque<PartitionReadError>,
     /// The number of fetches sent to each broker, which rotates the order of its partitions.
     fetches: OrderedMap<i32, usize>,
@@ -106,8 +109,9 @@ impl KafkaAdmin {
             why: "there is no such topic".to_owned(),
         };
         let known = self.topics_including([topic]).await?.remove(topic).ok_or_else(missing)?;
+
         let partitions =
-            known.partitions.iter().map(|it| (TopicPartition::new(topic, *it), StartAt::Earliest));
+            known.partitions.iter().map(|number| (TopicPartition::new(topic, *number), StartAt::Earliest));
         let backoff = self.client.options.backoff;
         let options = PartitionReadOptions { until: ReadUntil::HighWatermark, backoff, ..Default::default() };
         Ok(self.read_partitions(partitions, options).await)
@@ -122,19 +126,22 @@ impl KafkaAdmin {
         partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
         mut options: PartitionReadOptions,
     ) -> PartitionReader {
-        let (read, default) = (&mut options.read, ReadOptions::default());
-        if self.read_committed
-            && !std::mem::replace(&mut read.read_committed, true)
-            && options.until == ReadUntil::LogEnd
-        {
-            options.until = ReadUntil::HighWatermark;
+        let read = &mut options.read;
+        if self.read_committed && !read.read_committed {
+            read.read_committed = true;
+            if options.until == ReadUntil::LogEnd {
+                options.until = ReadUntil::HighWatermark;
+            }
         }
+
+        let default = ReadOptions::default();
         if read.decode == default.decode {
             read.decode = self.read.decode;
         }
         if read.decompressed_batch_max_bytes == default.decompressed_batch_max_bytes {
             read.decompressed_batch_max_bytes = self.read.decompressed_batch_max_bytes;
         }
+
         PartitionReader::with(self.client.clone(), partitions, options).await
     }
 }
@@ -151,8 +158,9 @@ impl PartitionReader {
         partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
         options: PartitionReadOptions,
     ) -> Self {
-        let seeds = BrokerAddress::seeds(&Vec::from_iter(brokers.iter().map(BrokerAddress::address)));
-        Self::with(ClusterClient::new(&Cluster::with_seeds(seeds), connect), partitions, options).await
+        let addresses: Vec<_> = brokers.iter().map(BrokerAddress::address).collect();
+        let cluster = Cluster::with_seeds(BrokerAddress::seeds(&addresses));
+        Self::with(ClusterClient::new(&cluster, connect), partitions, options).await
     }
 
     async fn with(
@@ -160,30 +168,38 @@ impl PartitionReader {
         partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
         options: PartitionReadOptions,
     ) -> Self {
-        let reading = |(key, start): (TopicPartition, StartAt)| {
+        let with_state = |(key, start): (TopicPartition, StartAt)| {
             (key.clone(), PartitionState::new(key, start, options.fetch_bytes))
         };
-        let in_background = options.retry_in_background;
         let mut reader = Self {
-            readings: partitions.into_iter().map(reading).collect_tree(),
+            partitions: partitions.into_iter().map(with_state).collect_tree(),
             decompressor: options.read.decompressor(),
             options,
             client,
-            asked: OrderedMap::new(),
-            found_at: Instant::now(),
-            is_finding: false,
+            busy_brokers: OrderedMap::new(),
+            looked_up_at: Instant::now(),
+            is_looking_up: false,
             is_unverified: false,
             is_verifying: false,
-            under_way: FuturesUnordered::new(),
+            in_flight: FuturesUnordered::new(),
             chunks: VecDeque::new(),
             walk: None,
             errors: VecDeque::new(),
             fetches: OrderedMap::new(),
         };
-        while !reader.readings.values().all(|it| it.is_begun() || in_background && it.retry.cause.is_some()) {
-            with_runtime(reader.poll_once(false)).await;
+
+        while !reader.has_started() {
+            with_runtime(reader.poll_without_fetching()).await;
         }
         reader
+    }
+
+    /// Whether each partition has a position or is stopped, or else is being retried in the background.
+    fn has_started(&self) -> bool {
+        self.partitions.values().all(|state| {
+            let is_in_background = self.options.retry_in_background && state.retry.cause.is_some();
+            state.is_begun() || is_in_background
+        })
     }
 
     /// Returns the next record or partition error, or `None` once every partition has reached its end or is stopped.
@@ -193,13 +209,16 @@ impl PartitionReader {
             if let Some(error) = self.errors.pop_front() {
                 return Some(Err(error));
             }
-            if let Some(read) = self.step() {
+            if let Some(read) = self.next_buffered() {
                 return Some(read);
             }
-            if self.is_over() && !self.is_unverified && !self.is_verifying {
+
+            // A topic may have been recreated before the last fetch, so a lookup must follow that fetch.
+            let awaits_lookup = self.is_unverified || self.is_verifying;
+            if !awaits_lookup && self.is_over() {
                 return None;
             }
-            with_runtime(self.poll_once(true)).await;
+            with_runtime(self.poll_once()).await;
         }
     }
 
@@ -207,64 +226,65 @@ impl PartitionReader {
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) {
         let key = TopicPartition::new(topic, partition);
         self.drop_chunks(&key);
-        if let Some(reading) = self.readings.get_mut(&key) {
-            reading.seek(offset);
+        if let Some(state) = self.partitions.get_mut(&key) {
+            state.seek(offset);
         }
     }
 
     /// Stops reading a partition, for example so that an unavailable one does not keep the reader from finishing.
     pub fn leave(&mut self, partition: &TopicPartition) {
         self.drop_chunks(partition);
-        if let Some(reading) = self.readings.get_mut(partition) {
-            reading.stop();
+        if let Some(state) = self.partitions.get_mut(partition) {
+            state.stop();
         }
     }
 
     /// The progress of each partition whose log offsets are known.
     pub fn progress(&self) -> impl Iterator<Item = (&TopicPartition, ReadProgress)> {
-        self.readings.iter().filter_map(|(key, reading)| Some((key, reading.progress()?)))
+        self.partitions.iter().filter_map(|(key, state)| Some((key, state.progress()?)))
     }
 
     /// The partitions that cannot be read at present and are being retried, each with the cause.
     pub fn unavailable(&self) -> impl Iterator<Item = (&TopicPartition, &str)> {
-        let open = self.readings.iter().filter(|(_, reading)| !reading.is_over(self.options.until));
-        open.filter_map(|(key, reading)| Some((key, reading.retry.cause.as_deref()?)))
+        let open = self.partitions.iter().filter(|(_, state)| !state.is_over(self.options.until));
+        open.filter_map(|(key, state)| Some((key, state.retry.cause.as_deref()?)))
     }
 
     /// Whether a partition is [unavailable](Self::unavailable) because an ACL is missing.
     #[cfg_attr(not(feature = "state"), allow(dead_code, reason = "only durable state asks"))]
     pub(crate) fn is_denied(&self) -> bool {
-        self.unavailable().any(|(key, why)| self.readings[key].denial.as_deref() == Some(why))
+        self.unavailable().any(|(key, why)| self.partitions[key].denial.as_deref() == Some(why))
     }
 
     fn is_over(&self) -> bool {
-        self.readings.values().all(|reading| reading.is_over(self.options.until))
+        self.partitions.values().all(|state| state.is_over(self.options.until))
     }
 
     /// Decodes the next buffered record.
-    fn step(&mut self) -> Option<Result<Record, PartitionReadError>> {
+    fn next_buffered(&mut self) -> Option<Result<Record, PartitionReadError>> {
         loop {
             let Some(walk) = &mut self.walk else {
                 let chunk = self.chunks.pop_front()?;
-                let until = self.readings.get(&*chunk.partition)?.until(self.options.until);
+                let until = self.partitions.get(&*chunk.partition)?.until(self.options.until);
                 self.walk = Some(Walk::new(chunk, until, &self.options.read));
                 continue;
             };
-            let reading = self.readings.get_mut(&*walk.partition)?;
+
+            let state = self.partitions.get_mut(&*walk.partition)?;
             match walk.next(&mut self.decompressor) {
                 Some(Ok(record)) => {
-                    reading.advance(record.offset() + 1);
+                    state.advance(record.offset() + 1);
                     return Some(Ok(record));
                 }
                 Some(Err(error)) => {
-                    reading.stop();
+                    state.stop();
                     let why = why_unreadable(&error.problem);
                     let error = ConsumeError::new(&walk.partition, error.offset, error.resume_at, why);
                     self.end_walk();
                     return Some(Err(error.into()));
                 }
                 None => {
-                    reading.advance(walk.next);
+                    state.advance(walk.next);
                     self.end_walk();
                 }
             }
@@ -273,9 +293,9 @@ impl PartitionReader {
 
     fn end_walk(&mut self) {
         if let Some(walk) = self.walk.take()
-            && let Some(reading) = self.readings.get_mut(&*walk.partition)
+            && let Some(state) = self.partitions.get_mut(&*walk.partition)
         {
-            reading.is_queued = false;
+            state.is_queued = false;
         }
     }
 

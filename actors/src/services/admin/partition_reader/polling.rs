@@ -13,10 +13,11 @@ use kafka_troupe_proto::kafka::offset_for_leader_epoch::EpochPartition;
 use tokio::time::{Instant, timeout};
 
 use super::lineage::Change;
-use super::requests::{self, BoundsError, EpochEnds, Event, Wanted};
+use super::requests::{self, BoundsError, EpochEnds, Event, FetchedPartitions, Wanted};
 use super::state::{Bounds, Failed, PartitionState};
 use super::{PartitionReadOptions, PartitionReader};
 use crate::clients::brokers::{BrokerAddress, Leaders};
+use crate::data::registry::NO_EPOCH;
 
 /// How often timers are checked while no response arrives.
 const TICK: Duration = Duration::from_millis(100);
@@ -27,242 +28,325 @@ const REFRESH: Duration = Duration::from_secs(30);
 /// The same where a lookup reveals a recreated topic: the default of `metadata.max.age.ms`.
 const REFRESH_IDS: Duration = Duration::from_secs(5);
 
+/// The partitions of one request to a leader, each with what is asked about it.
+struct LeaderRequest<T> {
+    leader: BrokerAddress,
+    partitions: Vec<(TopicPartition, T)>,
+}
+
 impl PartitionReader {
     /// Sends the requests that are due, and handles the first response.
-    pub(super) async fn poll_once(&mut self, may_fetch: bool) {
-        self.find();
-        self.validate();
-        self.list();
-        if may_fetch {
-            self.fetch();
-        }
+    pub(super) async fn poll_once(&mut self) {
+        self.send_all_but_fetches();
+        self.send_fetches();
+        self.handle_next_response().await;
+    }
+
+    /// Like [`Self::poll_once`], while the reader only resolves its start positions.
+    pub(super) async fn poll_without_fetching(&mut self) {
+        self.send_all_but_fetches();
+        self.handle_next_response().await;
+    }
+
+    fn send_all_but_fetches(&mut self) {
+        self.look_up_leaders();
+        self.send_validations();
+        self.send_bounds_requests();
+    }
+
+    /// Waits for at most one [`TICK`].
+    async fn handle_next_response(&mut self) {
         let began = Instant::now();
-        match timeout(TICK, self.under_way.next()).await {
-            Ok(Some(Event::Found(found))) => self.found(found),
-            Ok(Some(Event::Validated(broker, asked, ends))) => self.validated(broker, asked, &ends),
-            Ok(Some(Event::Listed(broker, bounds))) => self.listed(broker, bounds),
-            Ok(Some(Event::Fetched(broker, asked, outcome))) => self.fetched(broker, asked, outcome),
+        match timeout(TICK, self.in_flight.next()).await {
+            Ok(Some(event)) => self.handle(event),
             Ok(None) => tokio::time::sleep(TICK).await,
             Err(_) => {}
         }
+
         self.note_silence(began.elapsed().min(TICK));
     }
 
-    /// Counts only time spent waiting here, because requests make no progress while the caller handles records.
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::LookedUp(leaders) => self.on_looked_up(leaders),
+            Event::Validated { broker, asked, ends } => self.on_validated(broker, asked, &ends),
+            Event::Listed { broker, bounds } => self.on_listed(broker, bounds),
+            Event::Fetched { broker, asked, response } => self.on_fetched(broker, asked, response),
+        }
+    }
+
+    /// Marks the partitions of brokers whose response is overdue as unavailable.
+    ///
+    /// Only the time `waited` here counts, because requests make no progress while the caller handles
+    /// records.
     fn note_silence(&mut self, waited: Duration) {
-        self.asked.values_mut().for_each(|left| *left = left.saturating_sub(waited));
-        if !self.asked.values().any(Duration::is_zero) {
+        for time_left in self.busy_brokers.values_mut() {
+            *time_left = time_left.saturating_sub(waited);
+        }
+        if !self.busy_brokers.values().any(Duration::is_zero) {
             return;
         }
-        let open = self.readings.values_mut().filter(|it| !it.is_over(self.options.until));
-        for reading in open.filter(|it| it.retry.cause.is_none()) {
-            let is_silent = |it: &&BrokerAddress| self.asked.get(&it.id).is_some_and(Duration::is_zero);
-            if let Some(leader) = reading.leader.as_ref().filter(is_silent) {
-                let (id, address) = (leader.id, leader.address());
-                reading.retry.cause =
-                    Some(format!("its leader, broker {id} at {address}, is not responding"));
-                self.errors.extend(reading.report(&self.options));
+
+        for state in self.partitions.values_mut() {
+            if state.is_over(self.options.until) || state.retry.cause.is_some() {
+                continue;
+            }
+            let Some(leader) = &state.leader else { continue };
+
+            let is_silent = self.busy_brokers.get(&leader.id).is_some_and(Duration::is_zero);
+            if is_silent {
+                let id = leader.id;
+                let address = leader.address();
+                state.retry.cause = Some(format!("its leader, broker {id} at {address}, is not responding"));
+                self.errors.extend(state.report(&self.options));
             }
         }
     }
 
-    /// Starts a leader lookup, if one is due.
-    fn find(&mut self) {
-        let lacks =
-            |it: &PartitionState| it.leader.is_none() && !it.is_over(self.options.until) && it.retry.is_due();
+    /// Starts a leader lookup, if one is due and none is in flight.
+    fn look_up_leaders(&mut self) {
+        if !self.is_lookup_due() || self.is_looking_up {
+            return;
+        }
+
+        self.is_looking_up = true;
+        self.is_verifying = self.is_unverified;
+        self.is_unverified = false;
+
+        let topics = self.partitions.keys().map(|key| Arc::clone(&key.topic)).collect_tree();
+        let lookup = self.client.clone().leaders(topics, BTreeSet::new());
+        self.in_flight.push(Box::pin(async { Event::LookedUp(lookup.await) }));
+    }
+
+    fn is_lookup_due(&self) -> bool {
         let refresh = if self.is_unverified { REFRESH_IDS } else { REFRESH };
-        let is_due = self.found_at.elapsed() >= refresh
-            || (self.is_unverified && self.is_over())
-            || self.readings.values().any(lacks);
-        if !is_due || std::mem::replace(&mut self.is_finding, true) {
-            return;
+        if self.looked_up_at.elapsed() >= refresh {
+            return true;
         }
-        self.is_verifying = std::mem::take(&mut self.is_unverified);
-        let topics = self.readings.keys().map(|key| Arc::clone(&key.topic)).collect_tree();
-        let found = self.client.clone().leaders(topics, BTreeSet::new());
-        self.under_way.push(Box::pin(async { Event::Found(found.await) }));
+
+        let awaits_last_verification = self.is_unverified && self.is_over();
+        let needs_leader = |state: &PartitionState| {
+            state.leader.is_none() && !state.is_over(self.options.until) && state.retry.is_due()
+        };
+        awaits_last_verification || self.partitions.values().any(needs_leader)
     }
 
-    fn found(&mut self, found: Result<Arc<Leaders>, String>) {
-        (self.is_finding, self.is_verifying, self.found_at) = (false, false, Instant::now());
-        for reading in self.readings.values_mut() {
-            let id = found.as_ref().ok().and_then(|leaders| leaders.topic_id(&reading.key.topic));
-            if reading.lineage.is_replaced_by(id) {
-                self.errors.extend(reading.changed(Change::Recreated));
+    fn on_looked_up(&mut self, lookup: Result<Arc<Leaders>, String>) {
+        self.is_looking_up = false;
+        self.is_verifying = false;
+        self.looked_up_at = Instant::now();
+
+        // A recreated topic is reported even for a partition that has reached its end.
+        if let Ok(leaders) = &lookup {
+            for state in self.partitions.values_mut() {
+                if state.lineage.is_replaced_by(leaders.topic_id(&state.key.topic)) {
+                    self.errors.extend(state.changed(Change::Recreated));
+                }
             }
         }
-        for reading in self.readings.values_mut().filter(|it| !it.is_over(self.options.until)) {
-            let outcome = match (&found, reading.leader_id()) {
-                (Ok(leaders), Some(_)) if !has_moved(reading, leaders) => continue,
-                (Ok(leaders), _) => led(reading, leaders, &self.options),
-                (Err(_), Some(_)) => continue,
-                (Err(why), None) => Err(Failed::Try(why.clone())),
+
+        for state in self.partitions.values_mut().filter(|state| !state.is_over(self.options.until)) {
+            let lacks_leader = state.leader.is_none();
+            let outcome = match &lookup {
+                Ok(leaders) if lacks_leader || has_moved(state, leaders) => {
+                    take_leader(state, leaders, &self.options)
+                }
+                Err(why) if lacks_leader => Err(Failed::Retriable(why.clone())),
+                _ => continue,
             };
-            self.errors.extend(outcome.err().and_then(|failed| reading.fail(failed, &self.options)));
+            if let Err(failed) = outcome {
+                self.errors.extend(state.fail(failed, &self.options));
+            }
         }
     }
 
-    /// Groups the requests of partitions by leader, for the leaders that have none in flight. Each should answer
-    /// `within` that time.
-    fn reserve<T>(
+    /// Groups what the partitions want to `ask` by leader, for the leaders that have no request in flight.
+    /// Those leaders are then busy, and count as silent unless they respond `within` that time.
+    fn reserve_leaders<T>(
         &mut self,
         within: Duration,
-        request: impl Fn(&PartitionState) -> Option<T>,
-    ) -> Vec<(BrokerAddress, Vec<T>)> {
+        ask: impl Fn(&PartitionState) -> Option<T>,
+    ) -> Vec<LeaderRequest<T>> {
         let mut by_leader = OrderedMap::new();
-        for reading in self.readings.values().filter(|it| !it.is_over(self.options.until)) {
-            let leader = reading.leader.as_ref().filter(|it| !self.asked.contains_key(&it.id));
-            if let Some((leader, request)) = leader.and_then(|leader| Some((leader, request(reading)?))) {
-                by_leader.entry(leader.id).or_insert_with(|| (leader.clone(), Vec::new())).1.push(request);
+        for state in self.partitions.values().filter(|state| !state.is_over(self.options.until)) {
+            if let Some(leader) = &state.leader
+                && !self.busy_brokers.contains_key(&leader.id)
+                && let Some(asked) = ask(state)
+            {
+                let new_request = || LeaderRequest { leader: leader.clone(), partitions: Vec::new() };
+                let request = by_leader.entry(leader.id).or_insert_with(new_request);
+                request.partitions.push((state.partition(), asked));
             }
         }
-        self.asked.extend(by_leader.keys().map(|id| (*id, within)));
+
+        self.busy_brokers.extend(by_leader.keys().map(|id| (*id, within)));
         by_leader.into_values().collect()
     }
 
     /// Asks each idle leader to confirm the positions that an earlier leader has served.
-    fn validate(&mut self) {
-        for (leader, asked) in
-            self.reserve(SILENCE, |it| Some((TopicPartition::clone(&it.key), it.wants_validation()?)))
-        {
-            self.under_way.push(Box::pin(requests::validate(self.client.clone(), leader, asked)));
+    fn send_validations(&mut self) {
+        let due = self.reserve_leaders(SILENCE, PartitionState::wants_validation);
+        for LeaderRequest { leader, partitions } in due {
+            self.in_flight.push(Box::pin(requests::validate(self.client.clone(), leader, partitions)));
         }
     }
 
-    fn validated(
+    fn on_validated(
         &mut self,
         broker: i32,
         asked: Vec<(TopicPartition, EpochPartition)>,
         ends: &Result<EpochEnds, String>,
     ) {
-        self.asked.remove(&broker);
-        for (key, asked) in asked {
-            let Some(reading) = self.readings.get_mut(&key).filter(|it| it.wants_validation() == Some(asked))
-            else {
+        self.busy_brokers.remove(&broker);
+
+        for (key, question) in asked {
+            let Some(state) = self.partitions.get_mut(&key) else { continue };
+            // A seek or another leader change makes the answer useless.
+            if state.wants_validation() != Some(question) {
                 continue;
-            };
+            }
+
             let error = match ends.as_ref().map(|ends| ends.get(&key).copied()) {
-                Err(why) => reading.fail(Failed::Try(why.clone()), &self.options),
+                Err(why) => state.fail(Failed::Retriable(why.clone()), &self.options),
                 Ok(Some(end)) if !end.error.is_ok() => {
-                    let failed = reading.refused(end.error, &self.options);
-                    reading.fail(failed, &self.options)
+                    let failed = state.refused(end.error, &self.options);
+                    state.fail(failed, &self.options)
                 }
                 Ok(end) => {
-                    let position = reading.progress().map_or(0, |it| it.position);
-                    reading.lineage.judge(asked, end, position).and_then(|change| reading.changed(change))
+                    let position = state.progress().map_or(0, |progress| progress.position);
+                    let Some(change) = state.lineage.judge(question, end, position) else { continue };
+                    state.changed(change)
                 }
             };
             self.errors.extend(error);
         }
     }
 
-    /// Asks each idle leader for the log ends that are needed.
-    fn list(&mut self) {
-        for (leader, wanted) in
-            self.reserve(SILENCE, |it| Some((TopicPartition::clone(&it.key), it.wants_bounds()?)))
-        {
-            let listed =
-                requests::list(self.client.clone(), leader, self.options.read.read_committed, wanted);
-            self.under_way.push(Box::pin(listed));
+    /// Asks each idle leader for the log bounds that are needed.
+    fn send_bounds_requests(&mut self) {
+        let read_committed = self.options.read.read_committed;
+
+        let due = self.reserve_leaders(SILENCE, PartitionState::wants_bounds);
+        for LeaderRequest { leader, partitions } in due {
+            let request = requests::list(self.client.clone(), leader, read_committed, partitions);
+            self.in_flight.push(Box::pin(request));
         }
     }
 
-    fn listed(&mut self, broker: i32, bounds: Vec<(TopicPartition, Result<Bounds, BoundsError>)>) {
-        self.asked.remove(&broker);
+    fn on_listed(&mut self, broker: i32, bounds: Vec<(TopicPartition, Result<Bounds, BoundsError>)>) {
+        self.busy_brokers.remove(&broker);
+
         for (key, bounds) in bounds {
-            let waits =
-                |it: &&mut PartitionState| it.wants_bounds().is_some() && !it.is_over(self.options.until);
-            let Some(reading) = self.readings.get_mut(&key).filter(waits) else { continue };
-            let failed = match bounds {
-                Ok(bounds) => reading.bounded(bounds, &self.options).err(),
-                Err(BoundsError::Refused(error)) => Some(reading.refused(error, &self.options)),
-                Err(BoundsError::Unanswered(why)) => Some(Failed::Try(why)),
+            let Some(state) = self.partitions.get_mut(&key) else { continue };
+            if state.wants_bounds().is_none() || state.is_over(self.options.until) {
+                continue;
+            }
+
+            let outcome = match bounds {
+                Ok(bounds) => state.apply_bounds(bounds, &self.options),
+                Err(BoundsError::Refused(error)) => Err(state.refused(error, &self.options)),
+                Err(BoundsError::Unanswered(why)) => Err(Failed::Retriable(why)),
             };
-            self.errors.extend(failed.and_then(|failed| reading.fail(failed, &self.options)));
+            if let Err(failed) = outcome {
+                self.errors.extend(state.fail(failed, &self.options));
+            }
         }
     }
 
     /// Sends a fetch to each idle leader.
-    fn fetch(&mut self) {
-        let (until, within) = (self.options.until, SILENCE.saturating_add(self.options.max_wait));
-        let due = |it: &PartitionState| {
-            let wanted = FetchPartition {
-                partition: it.key.partition,
-                leader_epoch: it.lineage.leader_epoch.unwrap_or(-1),
-                offset: it.due(until)?,
-                max_bytes: it.fetch_bytes,
-            };
-            Some((TopicPartition::clone(&it.key), wanted))
-        };
-        for (leader, mut wanted) in self.reserve(within, due) {
-            // count per broker: with one counter for two alternating brokers, half the partitions never come first
+    fn send_fetches(&mut self) {
+        let until = self.options.until;
+        let within = SILENCE.saturating_add(self.options.max_wait);
+        let due = self.reserve_leaders(within, |state| {
+            Some(FetchPartition {
+                partition: state.key.partition,
+                leader_epoch: state.lineage.leader_epoch.unwrap_or(NO_EPOCH),
+                offset: state.fetch_offset(until)?,
+                max_bytes: state.fetch_bytes,
+            })
+        });
+
+        for LeaderRequest { leader, mut partitions } in due {
+            // The partitions take turns at coming first. Each broker has its own count, because with one
+            // count for two alternating brokers, half the partitions would never come first.
             let fetches = self.fetches.entry(leader.id).or_default();
             *fetches += 1;
-            let first = *fetches % wanted.len();
-            wanted.rotate_left(first);
+            let first = *fetches % partitions.len();
+            partitions.rotate_left(first);
 
-            let id_of = |key: &TopicPartition| self.readings.get(key)?.lineage.topic_id();
-            let topic_ids = TopicIds::of(wanted.iter().map(|(key, _)| (&key.topic, id_of(key))));
-            self.under_way.push(Box::pin(requests::fetch(
+            let id_of = |key: &TopicPartition| self.partitions.get(key)?.lineage.topic_id();
+            let topic_ids = TopicIds::of(partitions.iter().map(|(key, _)| (&key.topic, id_of(key))));
+            self.in_flight.push(Box::pin(requests::fetch(
                 self.client.clone(),
                 leader,
                 self.options.clone(),
-                wanted,
+                partitions,
                 topic_ids.map(Arc::new),
             )));
         }
     }
 
-    fn fetched(
-        &mut self,
-        broker: i32,
-        asked: Vec<Wanted>,
-        outcome: Result<Vec<(TopicPartition, FetchedPartition)>, String>,
-    ) {
-        // a partition may have moved to another leader meanwhile
-        let is_current =
-            |(key, _): &Wanted| self.readings.get(key).is_some_and(|it| it.leader_id() == Some(broker));
-        let asked: OrderedMap<_, _> =
-            asked.into_iter().filter(is_current).map(|(key, it)| (key, it.offset)).collect_tree();
-        self.asked.remove(&broker);
-        match outcome {
+    fn on_fetched(&mut self, broker: i32, asked: Vec<Wanted>, response: Result<FetchedPartitions, String>) {
+        self.busy_brokers.remove(&broker);
+
+        // A partition may have moved to another leader meanwhile.
+        let mut asked_offsets = OrderedMap::new();
+        for (key, wanted) in asked {
+            if self.partitions.get(&key).is_some_and(|state| state.leader_id() == Some(broker)) {
+                asked_offsets.insert(key, wanted.offset);
+            }
+        }
+
+        match response {
             Ok(partitions) => {
-                // other partitions may have filled the response, so an empty part proves nothing
                 if partitions.iter().any(|(_, partition)| !partition.records.is_empty()) {
-                    let waiting =
-                        self.readings.values_mut().filter(|it| it.leader_id().is_none_or(|id| id == broker));
-                    waiting.for_each(|it| it.quiet_periods = 0);
+                    self.reset_quiet_periods(broker);
                 }
                 for (key, partition) in partitions {
-                    self.take_in(&key, asked.get(&key).copied(), partition);
+                    if let Some(from) = asked_offsets.get(&key) {
+                        self.apply_fetched(&key, *from, partition);
+                    }
                 }
             }
             Err(why) => {
-                for (key, _) in asked {
-                    if let Some(reading) = self.readings.get_mut(&key) {
-                        self.errors.extend(reading.fail(Failed::Try(why.clone()), &self.options));
+                for key in asked_offsets.keys() {
+                    if let Some(state) = self.partitions.get_mut(key) {
+                        self.errors.extend(state.fail(Failed::Retriable(why.clone()), &self.options));
                     }
                 }
             }
         }
     }
 
-    fn take_in(&mut self, key: &TopicPartition, asked: Option<i64>, answer: FetchedPartition) {
-        let Some(reading) = self.readings.get_mut(key) else { return };
-        // discard the response if a seek or an error has changed the position since the request
-        let Some(from) = asked.filter(|asked| reading.due(self.options.until) == Some(*asked)) else {
-            return;
-        };
-        if matches!(answer.error, ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId) {
-            reading.lineage.id_refused();
+    /// Forgets the empty fetches of the partitions that `broker` may lead. It has returned records, which may
+    /// have filled its response, so an empty part proves nothing.
+    fn reset_quiet_periods(&mut self, broker: i32) {
+        for state in self.partitions.values_mut() {
+            if state.leader_id().is_none_or(|id| id == broker) {
+                state.quiet_periods = 0;
+            }
         }
-        if !answer.error.is_ok() {
-            let failed = reading.refused(answer.error, &self.options);
-            self.errors.extend(reading.fail(failed, &self.options));
+    }
+
+    /// Applies one partition's part of the response to a fetch at the offset `from`.
+    fn apply_fetched(&mut self, key: &TopicPartition, from: i64, response: FetchedPartition) {
+        let Some(state) = self.partitions.get_mut(key) else { return };
+        // A seek or an error may have changed the position since the request.
+        if state.fetch_offset(self.options.until) != Some(from) {
             return;
         }
-        self.is_unverified |= reading.lineage.has_id();
-        match reading.fetched(from, answer, &self.options) {
+
+        if matches!(response.error, ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId) {
+            state.lineage.id_refused();
+        }
+        if !response.error.is_ok() {
+            let failed = state.refused(response.error, &self.options);
+            self.errors.extend(state.fail(failed, &self.options));
+            return;
+        }
+
+        self.is_unverified |= state.lineage.has_id();
+        match state.fetched(from, response, &self.options) {
             Ok(chunk) => self.chunks.extend(chunk),
             Err(error) => self.errors.push_back(error),
         }
@@ -270,30 +354,50 @@ impl PartitionReader {
 }
 
 /// Whether to leave a leader that still answers: it returns no records, and metadata that is not older names another.
-fn has_moved(reading: &PartitionState, leaders: &Leaders) -> bool {
-    reading.is_quiet()
-        && leaders.of(&reading.key).is_ok_and(|led| {
-            Some(led.broker) != reading.leader_id()
-                && led.epoch.is_none_or(|epoch| Some(epoch) >= reading.lineage.leader_epoch)
-        })
+fn has_moved(state: &PartitionState, leaders: &Leaders) -> bool {
+    if !state.is_quiet() {
+        return false;
+    }
+    let Ok(led) = leaders.of(&state.key) else { return false };
+
+    let is_older = led.epoch.is_some_and(|epoch| Some(epoch) < state.lineage.leader_epoch);
+    Some(led.broker) != state.leader_id() && !is_older
+}
+
+/// Classifies a lookup that names no leader for the partition, for the reason `why`.
+fn leaderless(
+    state: &mut PartitionState,
+    leaders: &Leaders,
+    why: String,
+    options: &PartitionReadOptions,
+) -> Failed {
+    if let Some(error) = leaders.refusal(&state.key.topic)
+        && error != ErrorCode::UnknownTopicOrPartition
+    {
+        return state.refused(error, options);
+    }
+
+    // A broker that lists no brokers may only just have started.
+    let is_omitted = !leaders.brokers.is_empty() && !leaders.includes(&state.key);
+    if is_omitted && !state.is_begun() {
+        return state.omitted(leaders.partitions_of(&state.key.topic));
+    }
+    Failed::Retriable(why)
 }
 
 /// Takes the partition's leader from `leaders`.
-fn led(
-    reading: &mut PartitionState,
+fn take_leader(
+    state: &mut PartitionState,
     leaders: &Leaders,
     options: &PartitionReadOptions,
 ) -> Result<(), Failed> {
-    let (led, leader) =
-        leaders.broker_of(&reading.key).map_err(|why| match leaders.refusal(&reading.key.topic) {
-            Some(error) if error != ErrorCode::UnknownTopicOrPartition => reading.refused(error, options),
-            // a broker that lists no brokers may only just have started
-            _ if !leaders.brokers.is_empty() && !leaders.includes(&reading.key) && !reading.is_begun() => {
-                reading.not_known(leaders.partitions_of(&reading.key.topic))
-            }
-            _ => Failed::Try(why),
-        })?;
-    (reading.leader, reading.lineage.leader_epoch) = (Some(leader.clone()), led.epoch);
-    reading.lineage.leader_has_ids = leaders.topic_id(&reading.key.topic).is_some();
+    let (led, leader) = match leaders.broker_of(&state.key) {
+        Ok(found) => found,
+        Err(why) => return Err(leaderless(state, leaders, why, options)),
+    };
+
+    state.leader = Some(leader.clone());
+    state.lineage.leader_epoch = led.epoch;
+    state.lineage.leader_has_ids = leaders.topic_id(&state.key.topic).is_some();
     Ok(())
 }

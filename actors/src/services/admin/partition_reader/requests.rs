@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::fetch::{
     FetchPartition, FetchRequest, FetchTopic, FetchedPartition, NO_SESSION_EPOCH, TopicIds,
@@ -17,30 +17,34 @@ use tokio::time::Instant;
 use super::PartitionReadOptions;
 use super::state::{Bounds, Question};
 use crate::clients::broker_connection::ConnectionError;
-use crate::clients::brokers::{BrokerAddress, ClusterClient, LeaderConnection, Leaders};
+use crate::clients::brokers::{BrokerAddress, ClusterClient, LeaderConnection, Leaders, Listed};
 use crate::services::admin::kafka_logs::is_compacted_at;
 
 /// The size limit of a whole response (Fetch v3 and later).
-const MOST_BYTES: i32 = 16 << 20;
+const MAX_RESPONSE_BYTES: i32 = 16 << 20;
 /// The number of partitions per fetch on brokers without that limit.
-const MOST_PARTITIONS: usize = 8;
+const MAX_PARTITIONS: usize = 8;
 /// The first Fetch version (Kafka 0.10.1) with a response size limit.
-const LIMITS_WHOLE: i16 = 3;
+const FIRST_LIMITING_VERSION: i16 = 3;
 /// The minimum interval between empty fetches from one broker.
-const LEAST_PERIOD: Duration = Duration::from_millis(50);
+const MIN_EMPTY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A completed request.
 pub(super) enum Event {
-    Found(Result<Arc<Leaders>, String>),
-    /// A leader, and the ends of its logs.
-    Listed(i32, Vec<(TopicPartition, Result<Bounds, BoundsError>)>),
-    /// A leader, the questions about its epochs, and its answers.
-    Validated(i32, Vec<(TopicPartition, EpochPartition)>, Result<EpochEnds, String>),
-    /// A leader, the partitions that it was asked for, and its response.
-    Fetched(i32, Vec<Wanted>, Result<Vec<(TopicPartition, FetchedPartition)>, String>),
+    /// The result of a leader lookup.
+    LookedUp(Result<Arc<Leaders>, String>),
+    /// A leader has reported the bounds of its logs.
+    Listed { broker: i32, bounds: Vec<(TopicPartition, Result<Bounds, BoundsError>)> },
+    /// A leader has answered where the epochs in `asked` end.
+    Validated { broker: i32, asked: Vec<(TopicPartition, EpochPartition)>, ends: Result<EpochEnds, String> },
+    /// A leader has responded to a fetch of the partitions in `asked`.
+    Fetched { broker: i32, asked: Vec<Wanted>, response: Result<FetchedPartitions, String> },
 }
 
+/// One partition's part of a fetch request.
 pub(super) type Wanted = (TopicPartition, FetchPartition);
+
+pub(super) type FetchedPartitions = Vec<(TopicPartition, FetchedPartition)>;
 
 pub(super) type EpochEnds = OrderedMap<TopicPartition, EpochEnd>;
 
@@ -50,6 +54,46 @@ pub(super) enum BoundsError {
     Unanswered(String),
 }
 
+/// A leader's responses about its logs.
+struct Listings {
+    log_starts: Listed,
+    high_watermarks: Listed,
+    /// Empty unless the reader is `read_committed`.
+    last_stable_offsets: Listed,
+    /// Only for the partitions that start at a timestamp.
+    at_times: Listed,
+    /// The topics whose policy was asked for, and that are compacted.
+    compacted: Vec<Arc<str>>,
+}
+
+impl Listings {
+    fn bounds_of(&self, key: &TopicPartition) -> Result<Bounds, BoundsError> {
+        let offset_in = |listed: &Listed| match listed.get(key) {
+            Some(listed) => listed.error.ok().map(|()| listed.offset).map_err(BoundsError::Refused),
+            None => Ok(None),
+        };
+        let log_start = offset_in(&self.log_starts)?;
+        let high_watermark = offset_in(&self.high_watermarks)?;
+        let last_stable_offset = offset_in(&self.last_stable_offsets)?;
+        let at_time = offset_in(&self.at_times)?;
+
+        let Some((log_start, high_watermark)) = log_start.zip(high_watermark) else {
+            let why = "its leader did not report the log start and end offsets";
+            return Err(BoundsError::Unanswered(why.to_owned()));
+        };
+        let log_end = last_stable_offset.unwrap_or(high_watermark);
+
+        Ok(Bounds {
+            log_start,
+            log_end,
+            // The last stable offset was read later, and may have passed the reported high watermark.
+            high_watermark: high_watermark.max(log_end),
+            is_compacted: self.compacted.contains(&key.topic),
+            at_time,
+        })
+    }
+}
+
 /// Asks `leader` for the ends of logs.
 pub(super) async fn list(
     client: ClusterClient,
@@ -57,42 +101,48 @@ pub(super) async fn list(
     read_committed: bool,
     wanted: Vec<(TopicPartition, Question)>,
 ) -> Event {
-    let keys = Vec::from_iter(wanted.iter().map(|(key, _)| key.clone()));
-    let times = Vec::from_iter(wanted.iter().filter_map(|(key, asked)| Some((key.clone(), asked.time?))));
-    let stable = Vec::from_iter(keys.iter().filter(|_| read_committed).map(|key| (key.clone(), LATEST)));
-    let in_doubt = wanted.iter().filter(|(_, asked)| asked.asks_for_policy);
-    let in_doubt: BTreeSet<_> = in_doubt.map(|(key, _)| Arc::clone(&key.topic)).collect_tree();
+    let mut keys = Vec::new();
+    let mut time_queries = Vec::new();
+    let mut stable_queries = Vec::new();
+    let mut policy_topics = BTreeSet::new();
+    for (key, question) in wanted {
+        if let Some(time) = question.time {
+            time_queries.push((key.clone(), time));
+        }
+        if read_committed {
+            stable_queries.push((key.clone(), LATEST));
+        }
+        if question.asks_for_policy {
+            policy_topics.insert(Arc::clone(&key.topic));
+        }
+        keys.push(key);
+    }
+
     let requests = |connection| async {
         let mut leader = LeaderConnection { connection, read_committed };
-        let times = leader.list_ends(&times).await?.asked;
-        // each offset only grows, so in this order a later record is not mistaken for one behind a transaction
-        let [starts, ends] = leader.bounds(&keys).await?;
-        let listed = [starts, ends, leader.list(stable.clone()).await?, times];
+
+        // Each offset only grows, so in this order a later record is not mistaken for one behind a
+        // transaction.
+        let at_times = leader.list_ends(&time_queries).await?.asked;
+        let [log_starts, high_watermarks] = leader.bounds(&keys).await?;
+        let last_stable_offsets = leader.list(stable_queries.clone()).await?;
+
         let mut compacted = Vec::new();
-        for topic in &in_doubt {
-            compacted.extend(is_compacted_at(&mut leader.connection, topic).await.then(|| Arc::clone(topic)));
+        for topic in &policy_topics {
+            if is_compacted_at(&mut leader.connection, topic).await {
+                compacted.push(Arc::clone(topic));
+            }
         }
-        Ok((listed, compacted))
+        Ok(Listings { log_starts, high_watermarks, last_stable_offsets, at_times, compacted })
     };
-    let listed = client.ask(&leader, requests).await;
-    let bounds = |key: &TopicPartition| {
-        let (listed, compacted) =
-            listed.as_ref().map_err(|error| BoundsError::Unanswered(error.to_string()))?;
-        let listed = listed.each_ref().map(|listed| listed.get(key));
-        listed
-            .into_iter()
-            .flatten()
-            .try_for_each(|listed| listed.error.ok())
-            .map_err(BoundsError::Refused)?;
-        let [Some(log_start), Some(end), stable, at_time] = listed.map(|listed| listed?.offset) else {
-            return Err(BoundsError::Unanswered(
-                "its leader did not report the log start and end offsets".to_owned(),
-            ));
-        };
-        let (log_end, is_compacted) = (stable.unwrap_or(end), compacted.contains(&key.topic));
-        Ok(Bounds { log_start, log_end, high_watermark: end.max(log_end), is_compacted, at_time })
+    let listings = client.ask(&leader, requests).await;
+
+    let bounds_of = |key: &TopicPartition| match &listings {
+        Ok(listings) => listings.bounds_of(key),
+        Err(error) => Err(BoundsError::Unanswered(error.to_string())),
     };
-    Event::Listed(leader.id, keys.iter().map(|key| (key.clone(), bounds(key))).collect())
+    let bounds = keys.iter().map(|key| (key.clone(), bounds_of(key))).collect();
+    Event::Listed { broker: leader.id, bounds }
 }
 
 /// Asks a new `leader` where the epochs of the last fetched records end.
@@ -105,7 +155,7 @@ pub(super) async fn validate(
         LeaderConnection { connection, read_committed: false }.epoch_ends(&asked).await
     };
     let ends = client.ask(&leader, requests).await.map_err(|error| error.to_string());
-    Event::Validated(leader.id, asked, ends)
+    Event::Validated { broker: leader.id, asked, ends }
 }
 
 /// Fetches from `leader`, which fills its response in the order of `wanted`.
@@ -118,32 +168,38 @@ pub(super) async fn fetch(
 ) -> Event {
     let fetched = async {
         let mut connection = client.connect(&leader).await?;
-        if connection.version_of::<FetchRequest>()? < LIMITS_WHOLE {
-            wanted.truncate(MOST_PARTITIONS);
+        if connection.version_of::<FetchRequest>()? < FIRST_LIMITING_VERSION {
+            wanted.truncate(MAX_PARTITIONS);
         }
+
         let sent = Instant::now();
-        let answer = connection.fetch_by_id(&request(&wanted, &options), topic_ids.as_ref()).await?;
-        if answer.partitions.iter().all(|(_, partition)| partition.records.is_empty()) {
-            tokio::time::sleep_until(sent + LEAST_PERIOD).await;
+        let response = connection.fetch_by_id(&fetch_request(&wanted, &options), topic_ids.as_ref()).await?;
+        if response.partitions.iter().all(|(_, partition)| partition.records.is_empty()) {
+            tokio::time::sleep_until(sent + MIN_EMPTY_INTERVAL).await;
         }
-        Ok::<_, ConnectionError>(
-            answer.head.error.ok().map(|()| answer.partitions).map_err(|it| it.to_string()),
-        )
+        Ok::<_, ConnectionError>(response)
     };
-    let fetched = fetched.await.unwrap_or_else(|error| Err(error.to_string()));
-    Event::Fetched(leader.id, wanted, fetched)
+
+    let response = match fetched.await {
+        Ok(response) if response.head.error.is_ok() => Ok(response.partitions),
+        Ok(response) => Err(response.head.error.to_string()),
+        Err(error) => Err(error.to_string()),
+    };
+    Event::Fetched { broker: leader.id, asked: wanted, response }
 }
 
-fn request(wanted: &[Wanted], options: &PartitionReadOptions) -> FetchRequest {
-    // group only adjacent partitions by topic, to keep the order
-    let topics = wanted.chunk_by(|one, next| one.0.topic == next.0.topic).map(|run| FetchTopic {
+fn fetch_request(wanted: &[Wanted], options: &PartitionReadOptions) -> FetchRequest {
+    // Only adjacent partitions are grouped by topic, to keep the order.
+    let runs = wanted.chunk_by(|(key, _), (next_key, _)| key.topic == next_key.topic);
+    let topics = runs.map(|run| FetchTopic {
         topic: Arc::clone(&run[0].0.topic),
         partitions: run.iter().map(|(_, partition)| *partition).collect(),
     });
+
     FetchRequest {
         max_wait_ms: i32::try_from(options.max_wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: 1,
-        max_bytes: MOST_BYTES,
+        max_bytes: MAX_RESPONSE_BYTES,
         read_committed: options.read.read_committed,
         session_id: 0,
         session_epoch: NO_SESSION_EPOCH,

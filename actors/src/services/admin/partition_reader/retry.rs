@@ -14,14 +14,28 @@ const MAX_BACKOFF: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Retry {
     failures: u32,
-    /// The time of the last failure, and the backoff after it.
-    backoff: Option<(Instant, Duration)>,
+    /// The pause after the last failure.
+    pause: Option<Pause>,
     /// When the current period of patience began.
-    since: Option<Instant>,
+    patience_began: Option<Instant>,
     /// Why the partition cannot be read. A single failure does not set it: every leader change causes one.
     pub(super) cause: Option<String>,
-    /// Outlives a recovery, so that a slow broker is not reported at every fetch.
+    /// When a failure was last reported. It outlives a recovery, so that a slow broker is not reported at
+    /// every fetch.
     reported: Option<Instant>,
+}
+
+#[derive(Clone, Copy)]
+struct Pause {
+    began: Instant,
+    length: Duration,
+}
+
+/// Whether a partition has been failing for as long as [`PartitionReadOptions::patience`].
+pub(super) enum Patience {
+    Remains,
+    /// The failure must be reported. A new period of patience has begun.
+    Exhausted,
 }
 
 impl Retry {
@@ -30,31 +44,43 @@ impl Retry {
     }
 
     pub(super) fn is_due(&self) -> bool {
-        self.backoff.is_none_or(|(failed, backoff)| failed.elapsed() >= backoff)
+        self.pause.is_none_or(|pause| pause.began.elapsed() >= pause.length)
     }
 
-    pub(super) fn delay(&mut self, backoff: Duration) {
-        self.backoff = Some((Instant::now(), backoff));
+    /// Postpones the next attempt, without counting a failure.
+    pub(super) fn delay(&mut self, length: Duration) {
+        self.pause = Some(Pause { began: Instant::now(), length });
     }
 
-    /// Counts a failure. Returns whether the patience has run out, in which case it starts again.
-    pub(super) fn fail(&mut self, why: &str, options: &PartitionReadOptions) -> bool {
-        let left = options.patience.saturating_sub(self.since.get_or_insert_with(Instant::now).elapsed());
+    /// Counts a failure, and postpones the next attempt.
+    pub(super) fn fail(&mut self, why: &str, options: &PartitionReadOptions) -> Patience {
+        let patience_began = *self.patience_began.get_or_insert_with(Instant::now);
+        let patience_left = options.patience.saturating_sub(patience_began.elapsed());
+
         self.failures = self.failures.saturating_add(1);
-        self.delay(backoff(options.backoff, self.failures, MAX_BACKOFF.min(left)).max(options.backoff));
-        if self.failures > 1 || left.is_zero() {
+        let doubled = backoff(options.backoff, self.failures, MAX_BACKOFF.min(patience_left));
+        self.delay(doubled.max(options.backoff));
+
+        if self.failures > 1 || patience_left.is_zero() {
             self.cause = Some(why.to_owned());
         }
-        if left.is_zero() {
-            self.since = Some(Instant::now());
-            self.reported = self.since;
+        if !patience_left.is_zero() {
+            return Patience::Remains;
         }
-        left.is_zero()
+
+        let now = Instant::now();
+        self.patience_began = Some(now);
+        self.reported = Some(now);
+        Patience::Exhausted
     }
 
     /// The cause, unless a failure was reported within the last `period`.
     pub(super) fn report(&mut self, period: Duration) -> Option<String> {
-        let cause = self.cause.as_ref().filter(|_| self.reported.is_none_or(|at| at.elapsed() > period))?;
+        let cause = self.cause.as_ref()?;
+        if self.reported.is_some_and(|reported| reported.elapsed() <= period) {
+            return None;
+        }
+
         self.reported = Some(Instant::now());
         Some(cause.clone())
     }

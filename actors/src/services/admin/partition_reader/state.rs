@@ -12,7 +12,7 @@ use kafka_troupe_proto::kafka::records::extent;
 use tokio::time::Instant;
 
 use super::lineage::{Change, Lineage};
-use super::retry::Retry;
+use super::retry::{Patience, Retry};
 use super::walk::Chunk;
 use super::{PartitionReadError, PartitionReadOptions, ReadUntil, StartAt};
 use crate::clients::brokers::{Acl, BrokerAddress};
@@ -45,6 +45,22 @@ pub(super) struct Bounds {
     pub(super) at_time: Option<i64>,
 }
 
+impl Bounds {
+    /// The offset that `start` stands for. It may lie outside the log.
+    fn resolve(&self, start: StartAt) -> i64 {
+        match start {
+            StartAt::Earliest => self.log_start,
+            StartAt::Latest => self.log_end,
+            StartAt::BeforeEnd(count) => {
+                let count = i64::try_from(count).unwrap_or(i64::MAX);
+                self.log_end.saturating_sub(count).max(self.log_start)
+            }
+            StartAt::Offset(offset) => offset,
+            StartAt::Time(_) => self.at_time.unwrap_or(self.log_end),
+        }
+    }
+}
+
 /// What a partition needs to know beside the ends of its log.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Question {
@@ -55,14 +71,14 @@ pub(super) struct Question {
 }
 
 /// How many consecutive metadata responses must lack a partition before it counts as missing: a broker may be behind.
-const UNKNOWN_MOST: u32 = 3;
+const MISSING_CHECKS: u32 = 3;
 
 /// How often the leader is looked up again before a log counts as truncated: a deposed leader has a shorter log too.
 const TRUNCATION_CHECKS: u32 = 3;
 
 /// How long fetches must stay empty before the log end is checked again. The high watermark of a newly elected leader
 /// lags until its followers have fetched.
-const QUIET: Duration = Duration::from_secs(5);
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
 
 /// After this many such periods below the end of a compacted log, the cleaner has removed the last batches whole.
 const TAIL_CHECKS: u32 = 3;
@@ -80,6 +96,7 @@ enum Place {
     End(ReadProgress),
 }
 
+/// The position of one partition, its leader, and the evidence about its log that is not yet conclusive.
 pub(super) struct PartitionState {
     pub(super) key: Arc<TopicPartition>,
     /// The presumed leader.
@@ -89,7 +106,8 @@ pub(super) struct PartitionState {
     is_outdated: bool,
     place: Place,
     /// The last progress, kept while `place` has none.
-    known: Option<ReadProgress>,
+    last_progress: Option<ReadProgress>,
+    /// The fetch size, which grows to fit the largest batch.
     pub(super) fetch_bytes: i32,
     /// Set by a permanent error or by `leave`, and cleared by a seek.
     stopped: bool,
@@ -99,15 +117,16 @@ pub(super) struct PartitionState {
     /// The explanation of the last authorization error.
     pub(super) denial: Option<String>,
     /// How often in a row the log ended before the position.
-    truncated: u32,
+    short_logs: u32,
     /// Since when fetches have been empty.
     quiet_since: Option<Instant>,
-    /// How often in a row the leader has returned no record of any partition for [`QUIET`], although this one has lag.
+    /// How often in a row the leader has returned no record of any partition for [`QUIET_PERIOD`], although
+    /// this one has lag.
     pub(super) quiet_periods: u32,
     /// The offset of the last open transaction that was logged.
     reported_transaction: Option<i64>,
     /// How many consecutive metadata responses lacked the partition.
-    unknown: u32,
+    omissions: u32,
 }
 
 impl PartitionState {
@@ -116,7 +135,7 @@ impl PartitionState {
             key: Arc::new(key),
             leader: None,
             place: Place::Begin(start),
-            known: None,
+            last_progress: None,
             fetch_bytes,
             stopped: false,
             is_queued: false,
@@ -126,29 +145,39 @@ impl PartitionState {
             reported_transaction: None,
             retry: Retry::default(),
             denial: None,
-            truncated: 0,
+            short_logs: 0,
             quiet_since: None,
-            unknown: 0,
+            omissions: 0,
         }
+    }
+
+    /// A copy of the key, for an error or a request.
+    pub(super) fn partition(&self) -> TopicPartition {
+        TopicPartition::clone(&self.key)
     }
 
     pub(super) fn progress(&self) -> Option<ReadProgress> {
         match self.place {
             Place::At(progress) | Place::End(progress) => Some(progress),
-            Place::Begin(_) | Place::Outside(_) => self.known,
+            Place::Begin(_) | Place::Outside(_) => self.last_progress,
         }
     }
 
     /// `Some` if the log bounds are needed.
     pub(super) fn wants_bounds(&self) -> Option<Question> {
+        // The validation comes first, because the point of a truncation is more exact than the end of the
+        // log.
+        if self.wants_validation().is_some() {
+            return None;
+        }
+
         match self.place {
             Place::At(_) => None,
-            // the point of a truncation is more exact than the end of the log
-            _ if self.wants_validation().is_some() => None,
             Place::Begin(StartAt::Time(time)) => Some(Question { time: Some(time), ..Question::default() }),
             Place::Begin(_) | Place::Outside(_) => Some(Question::default()),
             Place::End(_) => {
-                Some(Question { time: None, asks_for_policy: self.quiet_periods + 1 >= TAIL_CHECKS })
+                let is_last_check = self.quiet_periods + 1 >= TAIL_CHECKS;
+                Some(Question { time: None, asks_for_policy: is_last_check })
             }
         }
     }
@@ -159,7 +188,7 @@ impl PartitionState {
     }
 
     pub(super) fn leader_id(&self) -> Option<i32> {
-        self.leader.as_ref().map(|it| it.id)
+        self.leader.as_ref().map(|leader| leader.id)
     }
 
     /// Whether the last fetch returned no records.
@@ -167,10 +196,12 @@ impl PartitionState {
         self.quiet_since.is_some()
     }
 
+    /// Whether the start position is resolved, or the partition is stopped.
     pub(super) fn is_begun(&self) -> bool {
         self.stopped || self.progress().is_some()
     }
 
+    /// The offset before which reading ends. `None` if it never ends, or the log end is not known yet.
     pub(super) fn until(&self, until: ReadUntil) -> Option<i64> {
         match until {
             ReadUntil::Forever => None,
@@ -186,12 +217,14 @@ impl PartitionState {
     }
 
     /// The offset to fetch from, if it is to be fetched.
-    pub(super) fn due(&self, until: ReadUntil) -> Option<i64> {
-        match self.place {
-            _ if self.wants_validation().is_some() => None,
-            Place::At(progress) if !self.is_queued && !self.is_over(until) => Some(progress.position),
-            _ => None,
+    pub(super) fn fetch_offset(&self, until: ReadUntil) -> Option<i64> {
+        let Place::At(progress) = self.place else { return None };
+
+        let must_wait = self.is_queued || self.wants_validation().is_some();
+        if must_wait || self.is_over(until) {
+            return None;
         }
+        Some(progress.position)
     }
 
     /// Marks the offsets before `position` as read.
@@ -202,13 +235,21 @@ impl PartitionState {
     }
 
     pub(super) fn seek(&mut self, offset: i64) {
-        (self.stopped, self.is_queued) = (false, false);
-        (self.quiet_since, self.quiet_periods) = (None, 0);
+        self.stopped = false;
+        self.is_queued = false;
+        self.quiet_since = None;
+        self.quiet_periods = 0;
         self.retry.reset();
         self.lineage.forget_position();
-        if std::mem::take(&mut self.is_outdated) {
-            (self.place, self.known) = (Place::Begin(StartAt::Offset(offset)), None);
+
+        // The bounds of a deleted topic say nothing about the new one, so they are requested again.
+        if self.is_outdated {
+            self.is_outdated = false;
+            self.last_progress = None;
+            self.place = Place::Begin(StartAt::Offset(offset));
+            return;
         }
+
         self.place = match self.progress() {
             Some(progress) => Place::At(ReadProgress { position: offset, ..progress }),
             None => Place::Begin(StartAt::Offset(offset)),
@@ -221,75 +262,94 @@ impl PartitionState {
 
     /// Stops the partition, because its log has changed. Returns the error, unless nothing depends on the old log.
     pub(super) fn changed(&mut self, change: Change) -> Option<PartitionReadError> {
-        let (partition, position) = (TopicPartition::clone(&self.key), self.progress()?.position);
+        let position = self.progress()?.position;
+
         self.leader = None;
         self.is_outdated |= matches!(change, Change::Recreated);
-        let was_stopped = std::mem::replace(&mut self.stopped, true);
-        (!was_stopped).then_some(match change {
+        if self.stopped {
+            return None;
+        }
+        self.stopped = true;
+
+        let partition = self.partition();
+        Some(match change {
             Change::Recreated => PartitionReadError::Recreated { partition },
             Change::Truncated(offset) => PartitionReadError::Truncated { partition, offset, position },
         })
     }
 
-    /// Applies the log bounds. Under `read_committed` the end is the last stable offset, so a later offset is out of
-    /// range only if a fetch was rejected too.
-    pub(super) fn bounded(&mut self, bounds: Bounds, options: &PartitionReadOptions) -> Result<(), Failed> {
-        let is_reported = matches!(self.place, Place::Outside(_)) || !options.read.read_committed;
-        self.unknown = 0;
+    /// Applies the log bounds, which resolve the start position, or confirm an offset or the end of the log.
+    pub(super) fn apply_bounds(
+        &mut self,
+        bounds: Bounds,
+        options: &PartitionReadOptions,
+    ) -> Result<(), Failed> {
+        self.omissions = 0;
         self.retry.reset();
-        let Bounds { log_start, log_end, high_watermark, at_time, .. } = bounds;
+
+        let Bounds { log_start, log_end, high_watermark, .. } = bounds;
         let end = if options.until == ReadUntil::HighWatermark { high_watermark } else { log_end };
         let is_truncated = match self.place {
             Place::Outside(position) => position > log_end,
             Place::End(progress) => progress.position >= end,
             Place::Begin(_) | Place::At(_) => false,
         };
-        if is_truncated && self.truncated < TRUNCATION_CHECKS {
-            self.truncated += 1;
+        if is_truncated && self.short_logs < TRUNCATION_CHECKS {
+            self.short_logs += 1;
             return Err(Failed::Unconfirmed);
         }
-        self.truncated = 0;
+        self.short_logs = 0;
+
+        let was_fetch_rejected = matches!(self.place, Place::Outside(_));
         let position = match self.place {
-            Place::Begin(StartAt::Earliest) => log_start,
-            Place::Begin(StartAt::Latest) => log_end,
-            Place::Begin(StartAt::BeforeEnd(count)) => {
-                log_end.saturating_sub(i64::try_from(count).unwrap_or(i64::MAX)).max(log_start)
-            }
-            Place::Begin(StartAt::Offset(offset)) | Place::Outside(offset) => offset,
-            Place::Begin(StartAt::Time(_)) => at_time.unwrap_or(log_end),
+            Place::Begin(start) => bounds.resolve(start),
+            Place::Outside(offset) => offset,
             Place::At(progress) => progress.position,
-            Place::End(progress) => {
-                // a truncated log will not reach its former end
-                let log_end = if is_truncated || self.is_at_tail(progress.position, bounds) {
-                    progress.position
-                } else {
-                    progress.log_end
-                };
-                self.place = Place::At(ReadProgress { log_end, ..progress });
+            Place::End(mut progress) => {
+                // A log that is truncated, or whose last batches are cleaned, will not reach its former end.
+                if is_truncated || self.check_tail(progress.position, bounds) {
+                    progress.log_end = progress.position;
+                }
+                self.place = Place::At(progress);
                 return Ok(());
             }
         };
-        let progress =
-            self.known.unwrap_or(ReadProgress { start: position, position, log_end: end, high_watermark });
-        let progress = ReadProgress { position, ..progress };
-        (self.place, self.known) = (Place::At(progress), Some(progress));
-        if position >= log_start && (position <= log_end || !is_reported) {
-            return Ok(());
+
+        let progress = match self.last_progress {
+            Some(earlier) => ReadProgress { position, ..earlier },
+            None => ReadProgress { start: position, position, log_end: end, high_watermark },
+        };
+        self.place = Place::At(progress);
+        self.last_progress = Some(progress);
+
+        // Under `read_committed`, `log_end` is the last stable offset. A later offset is then out of range
+        // only if a fetch was rejected too.
+        let is_after_end = position > log_end && (was_fetch_rejected || !options.read.read_committed);
+        if position < log_start || is_after_end {
+            let partition = self.partition();
+            let error = PartitionReadError::OutOfRange { partition, offset: position, log_start, log_end };
+            return Err(self.stop_with(error));
         }
-        self.stopped = true;
-        let partition = TopicPartition::clone(&self.key);
-        Err(Failed::Now(PartitionReadError::OutOfRange { partition, offset: position, log_start, log_end }))
+        Ok(())
     }
 
-    /// Whether a partition whose fetches are empty before its end has no further record.
-    fn is_at_tail(&mut self, position: i64, bounds: Bounds) -> bool {
+    /// Stops the partition because of a permanent error.
+    fn stop_with(&mut self, error: PartitionReadError) -> Failed {
+        self.stopped = true;
+        Failed::Permanent(error)
+    }
+
+    /// Counts a period in which fetches were empty before the expected end, and returns whether the partition
+    /// has no further record. At the last stable offset, it logs the open transaction instead.
+    fn check_tail(&mut self, position: i64, bounds: Bounds) -> bool {
         if position < bounds.log_end {
             self.quiet_periods += 1;
-            return self.quiet_periods >= TAIL_CHECKS
-                && bounds.is_compacted
-                && bounds.log_end == bounds.high_watermark;
+            let has_open_transaction = bounds.log_end != bounds.high_watermark;
+            return self.quiet_periods >= TAIL_CHECKS && bounds.is_compacted && !has_open_transaction;
         }
-        if self.reported_transaction.replace(position) != Some(position) {
+
+        if self.reported_transaction != Some(position) {
+            self.reported_transaction = Some(position);
             tracing::warn!(partition = %self.key, offset = position, "the reader waits for an open transaction, which hides the later records");
         }
         false
@@ -301,37 +361,32 @@ impl PartitionState {
             ErrorCode::TopicAuthorizationFailed => !options.retry_in_background,
             _ => error.disposition() == Disposition::Fatal,
         };
-        match (error.disposition(), self.place) {
-            _ if is_fatal => {
-                self.stopped = true;
-                Failed::Now(PartitionReadError::Refused {
-                    partition: TopicPartition::clone(&self.key),
-                    error,
-                })
-            }
-            (Disposition::ResetOffset, Place::At(progress)) => {
-                (self.known, self.place) = (Some(progress), Place::Outside(progress.position));
-                Failed::Unconfirmed
-            }
-            _ => {
-                let why = Acl::Read.explain(error, &self.key.topic);
-                self.denial = (error == ErrorCode::TopicAuthorizationFailed).then(|| why.clone());
-                Failed::Try(why)
-            }
+        if is_fatal {
+            return self.stop_with(PartitionReadError::Refused { partition: self.partition(), error });
         }
-    }
 
-    /// A broker's metadata lacks the partition. That broker may be behind, so others are asked first.
-    pub(super) fn not_known(&mut self, partitions: usize) -> Failed {
-        self.unknown += 1;
-        if self.unknown < UNKNOWN_MOST {
+        if error.disposition() == Disposition::ResetOffset
+            && let Place::At(progress) = self.place
+        {
+            self.last_progress = Some(progress);
+            self.place = Place::Outside(progress.position);
             return Failed::Unconfirmed;
         }
-        self.stopped = true;
-        Failed::Now(PartitionReadError::NoSuchPartition {
-            partition: TopicPartition::clone(&self.key),
-            partitions,
-        })
+
+        let why = Acl::Read.explain(error, &self.key.topic);
+        self.denial = (error == ErrorCode::TopicAuthorizationFailed).then(|| why.clone());
+        Failed::Retriable(why)
+    }
+
+    /// Notes that a broker's metadata lacks the partition. That broker may be behind, so others are asked
+    /// first.
+    pub(super) fn omitted(&mut self, partitions: usize) -> Failed {
+        self.omissions += 1;
+        if self.omissions < MISSING_CHECKS {
+            return Failed::Unconfirmed;
+        }
+
+        self.stop_with(PartitionReadError::NoSuchPartition { partition: self.partition(), partitions })
     }
 
     /// Forgets the leader and schedules the next attempt. Returns the error to report, if one is due.
@@ -341,52 +396,57 @@ impl PartitionState {
         options: &PartitionReadOptions,
     ) -> Option<PartitionReadError> {
         self.leader = None;
+
         match failed {
-            Failed::Now(error) => Some(error),
+            Failed::Permanent(error) => Some(error),
             Failed::Unconfirmed => {
                 self.retry.delay(options.backoff);
                 None
             }
-            Failed::Try(why) if self.retry.fail(&why, options) => {
-                let offset = self.progress().map(|it| it.position);
-                self.stopped |= offset.is_none() && !options.retry_in_background;
-                Some(PartitionReadError::Unavailable {
-                    partition: TopicPartition::clone(&self.key),
-                    offset,
-                    why,
-                })
-            }
-            Failed::Try(_) => self.report(options),
+            Failed::Retriable(why) => match self.retry.fail(&why, options) {
+                Patience::Remains => self.report(options),
+                Patience::Exhausted => {
+                    let offset = self.progress().map(|progress| progress.position);
+                    if offset.is_none() && !options.retry_in_background {
+                        self.stopped = true;
+                    }
+                    Some(PartitionReadError::Unavailable { partition: self.partition(), offset, why })
+                }
+            },
         }
     }
 
     /// The notice that the partition is being retried, if one is due.
     pub(super) fn report(&mut self, options: &PartitionReadOptions) -> Option<PartitionReadError> {
-        let why = self.retry.report(options.patience).filter(|_| options.retry_in_background)?;
-        Some(PartitionReadError::Retrying { partition: TopicPartition::clone(&self.key), why })
+        let why = self.retry.report(options.patience)?;
+        options.retry_in_background.then(|| PartitionReadError::Retrying { partition: self.partition(), why })
     }
 
     /// Applies a fetch response, and returns the chunk to decode, if any.
     pub(super) fn fetched(
         &mut self,
         from: i64,
-        answer: FetchedPartition,
+        response: FetchedPartition,
         options: &PartitionReadOptions,
     ) -> Result<Option<Chunk>, PartitionReadError> {
         self.retry.reset();
-        let FetchedPartition { records, aborted, high_watermark, .. } = answer;
+
+        let FetchedPartition { records, aborted, high_watermark, .. } = response;
         let extent = extent(&records);
         if extent.is_oversize() {
-            let size = extent.partial.and_then(|it| it.size);
-            return self.grow(&records, size, options.most_fetch_bytes).map(|()| None);
+            let batch_size = extent.partial.and_then(|partial| partial.size);
+            self.grow_fetch_size(&records, batch_size, options.most_fetch_bytes)?;
+            return Ok(None);
         }
+
         if extent.entries == 0 && extent.error.is_none() {
             if from == high_watermark {
                 self.lineage.found_log_end();
             }
-            self.nothing_came(options.until);
+            self.note_empty_fetch(options.until);
             return Ok(None);
         }
+
         self.quiet_since = None;
         self.is_queued = true;
         self.lineage.fetched(extent.leader_epoch);
@@ -394,37 +454,48 @@ impl PartitionState {
         Ok(Some(Chunk { partition: Arc::clone(&self.key), from, next, records, aborted }))
     }
 
-    fn nothing_came(&mut self, until: ReadUntil) {
+    /// Schedules another check of the log end if the fetches before it have been empty for [`QUIET_PERIOD`].
+    fn note_empty_fetch(&mut self, until: ReadUntil) {
         let now = Instant::now();
-        let since = *self.quiet_since.get_or_insert(now);
-        if let (Place::At(progress), ReadUntil::LogEnd | ReadUntil::HighWatermark) = (self.place, until)
-            && now.duration_since(since) >= QUIET
+        let quiet_since = *self.quiet_since.get_or_insert(now);
+
+        let ends_with_log = matches!(until, ReadUntil::LogEnd | ReadUntil::HighWatermark);
+        if let Place::At(progress) = self.place
+            && ends_with_log
+            && now.duration_since(quiet_since) >= QUIET_PERIOD
         {
-            (self.place, self.quiet_since, self.leader) = (Place::End(progress), None, None);
+            self.place = Place::End(progress);
+            self.quiet_since = None;
+            self.leader = None;
         }
     }
 
     /// Raises the fetch size. KIP-74 guarantees a whole batch only for the first partition of a response.
-    fn grow(&mut self, records: &Bytes, size: Option<usize>, most: i32) -> Result<(), PartitionReadError> {
-        let asked = self.fetch_bytes.max(i32::try_from(records.len()).unwrap_or(i32::MAX));
-        let size = size.map_or(0, |size| i32::try_from(size).unwrap_or(i32::MAX));
-        if asked >= most || size > most {
+    fn grow_fetch_size(
+        &mut self,
+        records: &Bytes,
+        batch_size: Option<usize>,
+        most: i32,
+    ) -> Result<(), PartitionReadError> {
+        let too_small = self.fetch_bytes.max(i32::try_from(records.len()).unwrap_or(i32::MAX));
+        let needed = batch_size.map_or(0, |size| i32::try_from(size).unwrap_or(i32::MAX));
+        if too_small >= most || needed > most {
             self.stopped = true;
-            let (partition, offset) = (TopicPartition::clone(&self.key), self.progress());
-            let offset = offset.map_or(0, |progress| progress.position);
-            return Err(PartitionReadError::TooLarge { partition, offset, most });
+            let offset = self.progress().map_or(0, |progress| progress.position);
+            return Err(PartitionReadError::TooLarge { partition: self.partition(), offset, most });
         }
-        self.fetch_bytes = asked.saturating_mul(2).max(size).min(most);
+
+        self.fetch_bytes = too_small.saturating_mul(2).max(needed).min(most);
         Ok(())
     }
 }
 
 /// How a request failed.
 pub(super) enum Failed {
-    /// A permanent error.
-    Now(PartitionReadError),
-    /// A retriable error.
-    Try(String),
+    /// The error is reported at once.
+    Permanent(PartitionReadError),
+    /// The request is retried, and the error is reported if it persists.
+    Retriable(String),
     /// The answer may come from a broker with stale metadata: look up the leader again before reporting anything.
     Unconfirmed,
 }

@@ -27,12 +27,16 @@ pub(super) struct Chunk {
 /// A cursor in one chunk.
 pub(super) struct Walk {
     pub(super) partition: Arc<TopicPartition>,
+    /// The offset to fetch after this chunk.
     pub(super) next: i64,
+    /// The first offset wanted.
     from: i64,
     /// The end offset, exclusive.
     until: i64,
     batches: RecordBatches,
+    /// `None` unless the reader is `read_committed`.
     filter: Option<TransactionFilter>,
+    /// The batch that is being read, and the place in it.
     current: Option<(Arc<SharedBatch>, RecordCursor)>,
 }
 
@@ -59,21 +63,24 @@ impl Walk {
                 let wanted = raw.map(|raw| (raw.offset < until).then(|| Record::new(Arc::clone(batch), raw)));
                 return wanted.transpose();
             }
+
             match self.batches.next_batch(decompressor)? {
                 Ok(batch) if batch.base_offset >= self.until => return None,
-                Ok(batch) => self.current = self.wanted(batch),
+                Ok(batch) => self.current = self.open(batch),
                 Err(error) => return Some(Err(error)),
             }
         }
     }
 
-    fn wanted(&mut self, batch: RecordBatch) -> Option<(Arc<SharedBatch>, RecordCursor)> {
-        // the filter must see batches before `from` too, because their markers end transactions
+    /// Opens a batch, unless it is aborted or ends before `from`.
+    fn open(&mut self, batch: RecordBatch) -> Option<(Arc<SharedBatch>, RecordCursor)> {
+        // The filter must see batches before `from` too, because their markers end transactions.
         let admitted = self.filter.as_mut().is_none_or(|filter| filter.admits(&batch));
         if !admitted || batch.next_offset <= self.from {
             return None;
         }
-        // the cursor of a control batch yields no records
+
+        // The cursor of a control batch yields no records.
         let cursor = batch.records();
         let from = ReadFrom::Partition(Arc::clone(&self.partition));
         Some((Arc::new(SharedBatch { batch, from }), cursor))
