@@ -162,9 +162,12 @@ pub enum AdminError {
     },
 }
 
-fn listed(members: &[impl ToString]) -> String {
-    match members {
-        [] => String::new(),
-        members => format!(": {}", members.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
+/// Formats the end of a message, such as `: a, b`. It is empty if there are no items.
+fn listed(items: &[impl ToString]) -> String {
+    if items.is_empty() {
+        return String::new();
     }
+
+    let texts: Vec<_> = items.iter().map(ToString::to_string).collect();
+    format!(": {}", texts.join(", "))
 }

@@ -31,6 +31,7 @@ use crate::services::topic_metadata::{KnownTopic, MetadataSnapshot};
 #[derive(Clone, Debug)]
 pub struct KafkaAdmin {
     pub(super) client: ClusterClient,
+    /// The timeout of each call, including its retries.
     pub(super) limit: Duration,
     /// Disables retries.
     pub(super) once: bool,
@@ -44,11 +45,13 @@ pub struct KafkaAdmin {
 }
 
 /// How long metadata must stay without topics before the cluster counts as empty.
-const SETTLED: Duration = Duration::from_secs(3);
+const EMPTY_METADATA_WAIT: Duration = Duration::from_secs(3);
 
 /// Why an attempt failed.
 pub(super) enum AttemptError {
+    /// The call tries again until its timeout.
     Retriable(String),
+    /// The call ends with [`AdminError::Refused`].
     Permanent(String),
     /// The broker does not support the request.
     Unsupported(String),
@@ -87,6 +90,7 @@ impl AttemptError {
         Self::refused(error, acl.explain(error, name))
     }
 
+    /// Classifies a broker's error code. `why` is the message for it.
     pub(super) fn refused(error: ErrorCode, why: impl Display) -> Self {
         match (error, error.disposition()) {
             (ErrorCode::NonEmptyGroup | ErrorCode::GroupSubscribedToTopic, _) => Self::Active,
@@ -109,12 +113,14 @@ impl KafkaAdmin {
         let Err(errors) = with_runtime(admin.client.metadata(Some(&Topics::new()))).await else {
             return Ok(admin);
         };
-        // a broker that is starting will have the metadata soon
-        if errors.0.iter().any(|it| matches!(it.problem, ConnectionProblem::NoMetadata)) {
+
+        // A broker that is starting will have the metadata soon.
+        if errors.0.iter().any(|error| matches!(error.problem, ConnectionProblem::NoMetadata)) {
             return Ok(admin);
         }
+
         if admin.client.options.is_plain() {
-            // the ports may require TLS or SASL
+            // The ports may require TLS or SASL.
             admin.check_security().await?;
         }
         Err(AdminError::Unreachable { why: errors.into() })
@@ -127,13 +133,13 @@ impl KafkaAdmin {
     /// [`AdminError::Refused`] if the configuration is invalid, and the errors of [`connect`](Self::connect).
     pub async fn from_config(config: ConsumerConfigBuilder) -> Result<Self, AdminError> {
         let invalid = |why: String| AdminError::Refused { what: "configuration".to_owned(), why };
-        // the group's name is only the default of `client.id` here
+
+        // The group's name is only the default of `client.id` here.
         let config = config.group_id("troupe-admin").build().map_err(|errors| invalid(errors.to_string()))?;
-        config
-            .unreported()
-            .iter()
-            .filter(|notice| notice.key() != "group.id")
-            .for_each(|notice| tracing::warn!("{notice}"));
+        for notice in config.unreported().iter().filter(|notice| notice.key() != "group.id") {
+            tracing::warn!("{notice}");
+        }
+
         let admin = Self::of_client(&config).await?;
         let read = ReadOptions::from(&config);
         Ok(Self { read_committed: read.read_committed, read, ..admin })
@@ -161,9 +167,15 @@ impl KafkaAdmin {
 
     /// Creates a client that shares the brokers and connections of `client`.
     pub(crate) fn with(client: ClusterClient) -> Self {
-        let (limit, saw_offsets_topic) = (client.options.socket_timeout, Arc::default());
-        let read = ReadOptions::default();
-        Self { client, limit, once: false, read_committed: false, read, is_used: false, saw_offsets_topic }
+        Self {
+            limit: client.options.socket_timeout,
+            client,
+            once: false,
+            read_committed: false,
+            read: ReadOptions::default(),
+            is_used: false,
+            saw_offsets_topic: Arc::default(),
+        }
     }
 
     /// Tries the TLS and SASL settings, if there are any, so that a wrong one is not retried until the timeout.
@@ -213,10 +225,17 @@ impl KafkaAdmin {
 
     /// The brokers in the latest metadata, followed by the remaining bootstrap brokers.
     pub fn brokers(&self) -> Vec<BrokerAddress> {
-        let mut all = self.client.cluster.brokers().concat();
-        let mut ids = BTreeSet::new();
-        all.retain(|it| it.id < 0 || ids.insert(it.id));
-        all
+        let mut brokers = self.client.cluster.brokers().concat();
+
+        // A bootstrap broker whose id is unknown has a negative one, and is always kept.
+        let mut seen_ids = BTreeSet::new();
+        brokers.retain(|broker| broker.id < 0 || seen_ids.insert(broker.id));
+        brokers
+    }
+
+    /// Whether an attempt that follows the backoff would begin before `deadline`.
+    pub(super) fn has_time_to_retry(&self, deadline: Instant) -> bool {
+        Instant::now() + self.client.options.backoff < deadline
     }
 
     /// Pauses after a failed attempt. The retry begins at the next broker, because the last one may be stale.
@@ -230,53 +249,59 @@ impl KafkaAdmin {
     /// # Errors
     /// [`AdminError::TimedOut`] if no broker responds or none has the cluster's metadata yet.
     pub async fn topics(&self) -> Result<BTreeMap<Arc<str>, KnownTopic>, AdminError> {
-        let asked = async || self.picture().await.map(|picture| picture.topics);
-        self.retry("topics", asked).await
+        let attempt = async || self.snapshot().await.map(|snapshot| snapshot.topics);
+        self.retry("topics", attempt).await
     }
 
     /// Fetches metadata for all topics.
-    pub(super) async fn picture(&self) -> Result<MetadataSnapshot, AttemptError> {
+    pub(super) async fn snapshot(&self) -> Result<MetadataSnapshot, AttemptError> {
         Ok(MetadataSnapshot::of(None, self.client.metadata(None).await?))
     }
 
     /// Connects to the group's coordinator, or returns `None` if the group cannot have stored anything in Kafka. That
     /// check comes first because a coordinator lookup makes the brokers create the offsets topic.
     pub(super) async fn coordinator_if_any(&self, group: &str) -> Result<Option<Connection>, AttemptError> {
-        match self.is_used || self.may_have(group).await? {
-            true => self.coordinator(group).await.map(Some),
-            false => Ok(None),
+        let may_exist = self.is_used || self.may_have_group(group).await?;
+        if !may_exist {
+            return Ok(None);
         }
+
+        self.coordinator(group).await.map(Some)
     }
 
     /// Fetches metadata, retrying for a while if it lists no topics. A broker that has just started reports none, so a
     /// group would seem to have no offsets, and a copy could overwrite them.
-    async fn settled_picture(&self) -> Result<MetadataSnapshot, AttemptError> {
-        let until = Instant::now() + SETTLED.min(self.limit / 3);
+    async fn settled_snapshot(&self) -> Result<MetadataSnapshot, AttemptError> {
+        let until = Instant::now() + EMPTY_METADATA_WAIT.min(self.limit / 3);
         loop {
-            let picture = self.picture().await?;
-            if !picture.topics.is_empty() || Instant::now() >= until {
-                return Ok(picture);
+            let snapshot = self.snapshot().await?;
+            if !snapshot.topics.is_empty() || Instant::now() >= until {
+                return Ok(snapshot);
             }
             sleep(self.client.options.backoff).await;
         }
     }
 
-    async fn may_have(&self, group: &str) -> Result<bool, AttemptError> {
-        let picture = self.settled_picture().await?;
-        if picture.topics.contains_key(OFFSETS_TOPIC) {
+    /// Whether the group may exist on the brokers. The check does not make them create the offsets topic.
+    async fn may_have_group(&self, group: &str) -> Result<bool, AttemptError> {
+        let snapshot = self.settled_snapshot().await?;
+        if snapshot.topics.contains_key(OFFSETS_TOPIC) {
             self.saw_offsets_topic.store(true, Relaxed);
             return Ok(true);
         }
-        // a restarted broker can take longer to learn its topics than the wait above
-        if picture.topics.is_empty() && self.saw_offsets_topic.load(Relaxed) {
+
+        // A restarted broker can take longer to learn its topics than the wait above.
+        if snapshot.topics.is_empty() && self.saw_offsets_topic.load(Relaxed) {
             return Ok(true);
         }
-        // ACLs may hide the offsets topic but not the group, and requesting it by name makes some brokers create it
-        for broker in &picture.brokers {
+
+        // ACLs may hide the offsets topic but not the group, and a request that names the topic makes some
+        // brokers create it. So each broker is asked for the group instead.
+        for broker in &snapshot.brokers {
             match self.may_coordinate(broker, group).await {
                 Ok(true) => return Ok(true),
-                // 0.8 brokers cannot list groups, but have no ACLs either
-                Ok(_) | Err(AttemptError::Unsupported(_)) => {}
+                // Brokers of Kafka 0.8 cannot list groups, but have no ACLs either.
+                Ok(false) | Err(AttemptError::Unsupported(_)) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -285,7 +310,8 @@ impl KafkaAdmin {
 
     /// Looks up the group's coordinator and connects to it.
     pub(super) async fn coordinator(&self, group: &str) -> Result<Connection, AttemptError> {
-        Ok(self.client.connect_checked(&self.locate(group).await?).await?)
+        let broker = self.find_coordinator(group).await?;
+        Ok(self.client.connect_checked(&broker).await?)
     }
 
     /// The broker that coordinates a group. The request makes brokers create `__consumer_offsets` if it is missing.
@@ -294,10 +320,10 @@ impl KafkaAdmin {
     /// [`AdminError::TimedOut`] without a coordinator; [`AdminError::Refused`] if access to the group is denied.
     pub async fn coordinator_of(&self, group: &str) -> Result<BrokerAddress, AdminError> {
         let what = format!("coordinator of group {group:?}");
-        self.retry_for_group(what, group, || self.locate(group)).await
+        self.retry_for_group(what, group, || self.find_coordinator(group)).await
     }
 
-    async fn locate(&self, group: &str) -> Result<BrokerAddress, AttemptError> {
+    async fn find_coordinator(&self, group: &str) -> Result<BrokerAddress, AttemptError> {
         let found = self.client.find_coordinator(&CoordinatorKey::Group(group.into())).await;
         found.map_err(|mut errors| match errors.refusal() {
             Some((_, error @ ErrorCode::GroupAuthorizationFailed)) => {
@@ -308,15 +334,16 @@ impl KafkaAdmin {
         })
     }
 
-    /// Retries `ask` until it succeeds, fails permanently or times out.
+    /// Retries `attempt` until it succeeds, fails permanently or times out.
     ///
-    /// `ask` is no `AsyncFn`, because the compiler cannot prove that the future of such a closure is `Send`.
+    /// `attempt` is not an `AsyncFn`, because the compiler cannot prove that the future of such a closure is
+    /// `Send`.
     pub(super) async fn retry<T, F: Future<Output = Result<T, AttemptError>>>(
         &self,
         what: impl Display,
-        ask: impl Fn() -> F,
+        attempt: impl Fn() -> F,
     ) -> Result<T, AdminError> {
-        self.retry_for_group(what, "", ask).await
+        self.retry_for_group(what, "", attempt).await
     }
 
     /// Like [`Self::retry`], with the `group` to name in errors.
@@ -324,37 +351,43 @@ impl KafkaAdmin {
         &self,
         what: impl Display,
         group: &str,
-        ask: impl Fn() -> F,
+        attempt: impl Fn() -> F,
     ) -> Result<T, AdminError> {
-        with_runtime(self.attempt_until_timeout(what, group, ask)).await
+        with_runtime(self.attempt_until_timeout(what, group, attempt)).await
     }
 
     async fn attempt_until_timeout<T, F: Future<Output = Result<T, AttemptError>>>(
         &self,
         what: impl Display,
         group: &str,
-        ask: impl Fn() -> F,
+        attempt: impl Fn() -> F,
     ) -> Result<T, AdminError> {
-        let (limit, group) = (self.limit, group.to_owned());
+        let limit = self.limit;
+        let group = group.to_owned();
         let deadline = Instant::now() + limit;
-        let mut last = "the brokers are not responding".to_owned();
+        let mut last_error = "the brokers are not responding".to_owned();
+
         loop {
-            let error = match timeout_at(deadline, ask()).await {
+            let error = match timeout_at(deadline, attempt()).await {
                 Ok(Ok(done)) => return Ok(done),
                 Ok(Err(error)) => error,
-                Err(_) => return Err(AdminError::TimedOut { what: what.to_string(), limit, why: last }),
+                Err(_) => {
+                    return Err(AdminError::TimedOut { what: what.to_string(), limit, why: last_error });
+                }
             };
+
             let what = what.to_string();
             match error {
                 AttemptError::Retriable(why) if self.once => return Err(AdminError::Refused { what, why }),
-                AttemptError::Retriable(why) => last = why,
+                AttemptError::Retriable(why) => last_error = why,
                 AttemptError::Permanent(why) => return Err(AdminError::Refused { what, why }),
                 AttemptError::Unsupported(why) => return Err(AdminError::Unsupported { what, why }),
                 AttemptError::Active => return Err(AdminError::Active { group, members: Vec::new() }),
                 AttemptError::NoSuchGroup => return Err(AdminError::NoSuchGroup { group }),
             }
-            if Instant::now() + self.client.options.backoff >= deadline {
-                return Err(AdminError::TimedOut { what, limit, why: last });
+
+            if !self.has_time_to_retry(deadline) {
+                return Err(AdminError::TimedOut { what, limit, why: last_error });
             }
             self.back_off().await;
         }

@@ -39,14 +39,19 @@ impl KafkaAdmin {
         if topics.is_empty() {
             return Ok(());
         }
+
         self.retry("topics", async || {
             let topics = &topics;
             let request = |mut connection: Connection| async move {
                 denied_topics(&mut connection, topics.clone()).await
             };
             let (_, denied) = self.client.ask_any(self.client.candidates(), request).await?;
+            if denied.is_empty() {
+                return Ok(());
+            }
+
             let denials: Vec<_> = denied.iter().map(|topic| topic_denial(topic)).collect();
-            if denials.is_empty() { Ok(()) } else { Err(AttemptError::Permanent(denials.join("; "))) }
+            Err(AttemptError::Permanent(denials.join("; ")))
         })
         .await
     }
@@ -59,15 +64,16 @@ impl KafkaAdmin {
     ) -> Result<bool, AttemptError> {
         let mut connection = self.client.connect_checked(broker).await?;
         let listed = connection.call(&ListGroupsRequest).await?;
-        // before Kafka 2.1, the list needs an ACL on the cluster; later, it omits denied groups
-        if listed.error == ErrorCode::ClusterAuthorizationFailed
-            || listed.groups.iter().any(|it| *it.group == *group)
-        {
+
+        // Before Kafka 2.1, the list needs an ACL on the cluster. Later versions omit the denied groups.
+        let is_list_denied = listed.error == ErrorCode::ClusterAuthorizationFailed;
+        if is_list_denied || listed.groups.iter().any(|listed| *listed.group == *group) {
             return Ok(true);
         }
         listed.error.ok()?;
-        let described = connection.call(&DescribeGroupsRequest { groups: vec![group.into()] }).await?;
-        match described.groups.first().map(|it| it.error) {
+
+        let response = connection.call(&DescribeGroupsRequest { groups: vec![group.into()] }).await?;
+        match response.groups.first().map(|described| described.error) {
             Some(error @ ErrorCode::GroupAuthorizationFailed) => {
                 Err(AttemptError::needing(Acl::Describe, group, error))
             }

@@ -14,7 +14,7 @@ use kafka_troupe_proto::kafka::list_groups::{ListGroupsRequest, ListedGroup};
 use kafka_troupe_proto::kafka::offsets_topic::OFFSETS_TOPIC;
 
 use super::kafka::AttemptError;
-use super::kafka_describe::{consumers_at, describe_at};
+use super::kafka_describe::{describe_any_group, describe_consumer_group};
 use super::{AdminError, KafkaAdmin};
 use crate::clients::broker_connection::BrokerConnection;
 use crate::clients::brokers::{Acl, BrokerAddress, Topics};
@@ -22,10 +22,14 @@ use crate::clients::brokers::{Acl, BrokerAddress, Topics};
 /// The type of groups that use the protocol from before KIP-848.
 pub(super) const CLASSIC: &str = "classic";
 
+/// The type of groups that use the protocol of KIP-848.
+pub(super) const CONSUMER: &str = "consumer";
+
+/// The type of share groups (KIP-932).
 pub(super) const SHARE: &str = "share";
 
 /// The group types that are consumer groups.
-const TYPES: [&str; 2] = [CLASSIC, "consumer"];
+const CONSUMER_GROUP_TYPES: [&str; 2] = [CLASSIC, CONSUMER];
 
 /// A group as listed by [`KafkaAdmin::groups`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,46 +94,56 @@ impl KafkaAdmin {
     /// [`AdminError::Unsupported`] if all brokers run 0.8; [`AdminError::Unreachable`] if no broker lists its groups;
     /// [`AdminError::Refused`] if access is denied.
     pub async fn groups(&self) -> Result<(Vec<KafkaGroupListing>, Vec<String>), AdminError> {
-        let brokers =
-            self.retry("brokers", async || Ok(self.client.metadata(Some(&Topics::new())).await?)).await?;
-        let brokers = BrokerAddress::listed(&brokers);
-        let asked = join_all(brokers.iter().map(async |broker| {
-            let what = format!("groups of broker {}", broker.id);
-            self.retry(what, async || list(&mut *self.client.connect_checked(broker).await?).await).await
-        }));
-        let (mut groups, mut errors) = (BTreeMap::new(), Vec::new());
-        for reported in asked.await {
-            match reported {
-                Ok(reported) => groups.extend(reported.into_iter().map(|it| (it.name.clone(), it))),
+        let fetch_metadata = async || Ok(self.client.metadata(Some(&Topics::new())).await?);
+        let metadata = self.retry("brokers", fetch_metadata).await?;
+        let brokers = BrokerAddress::listed(&metadata);
+        let results = join_all(brokers.iter().map(|broker| self.groups_of(broker))).await;
+
+        let mut groups = BTreeMap::new();
+        let mut errors = Vec::new();
+        for result in results {
+            match result {
+                Ok(listed) => groups.extend(listed.into_iter().map(|group| (group.name.clone(), group))),
                 Err(error) => errors.push(error),
             }
         }
+
         let mut reasons: Vec<_> = errors.iter().map(ToString::to_string).collect();
-        match errors.pop() {
-            Some(error @ (AdminError::Unsupported { .. } | AdminError::Refused { .. }))
-                if reasons.len() == brokers.len() =>
-            {
-                Err(error)
-            }
-            Some(_) if reasons.len() == brokers.len() => {
-                Err(AdminError::Unreachable { why: reasons.join("; ") })
-            }
-            _ => {
-                reasons.extend(self.retry("leaders", || self.leaderless()).await?);
-                Ok((groups.into_values().collect(), reasons))
-            }
+        let have_all_failed = errors.len() == brokers.len();
+        if have_all_failed && let Some(last_error) = errors.pop() {
+            return Err(match last_error {
+                AdminError::Unsupported { .. } | AdminError::Refused { .. } => last_error,
+                _ => AdminError::Unreachable { why: reasons.join("; ") },
+            });
         }
+
+        reasons.extend(self.retry("leaders", || self.leaderless()).await?);
+        Ok((groups.into_values().collect(), reasons))
+    }
+
+    /// Lists the groups that one broker coordinates, with retries.
+    async fn groups_of(&self, broker: &BrokerAddress) -> Result<Vec<KafkaGroupListing>, AdminError> {
+        let attempt = async || {
+            let mut connection = self.client.connect_checked(broker).await?;
+            list_groups(&mut connection).await
+        };
+        self.retry(format!("groups of broker {}", broker.id), attempt).await
     }
 
     /// Reports leaderless partitions of the offsets topic: the only sign that a stopped broker's groups are missing.
     async fn leaderless(&self) -> Result<Option<String>, AttemptError> {
         let found = self.client.clone().leaders([OFFSETS_TOPIC.into()].into(), BTreeSet::new()).await;
         let leaders = found.map_err(AttemptError::Retriable)?;
+
         let count = leaders.partitions_of(OFFSETS_TOPIC);
-        let keys = (0..i32::try_from(count).unwrap_or(0)).map(|it| TopicPartition::new(OFFSETS_TOPIC, it));
-        let without = keys.filter(|key| leaders.of(key).is_err()).count();
-        let why = || format!("{without} of {count} partitions of {OFFSETS_TOPIC} have no leader");
-        Ok((without > 0).then(why))
+        let numbers = 0..i32::try_from(count).unwrap_or(0);
+        let keys = numbers.map(|number| TopicPartition::new(OFFSETS_TOPIC, number));
+        let leaderless = keys.filter(|key| leaders.of(key).is_err()).count();
+        if leaderless == 0 {
+            return Ok(None);
+        }
+
+        Ok(Some(format!("{leaderless} of {count} partitions of {OFFSETS_TOPIC} have no leader")))
     }
 
     /// Describes a group's state and members.
@@ -138,28 +152,29 @@ impl KafkaAdmin {
     /// [`AdminError::NoSuchGroup`]; [`AdminError::Unsupported`] before Kafka 0.9, unless the group has offsets there.
     pub async fn describe(&self, group: &str) -> Result<KafkaGroup, AdminError> {
         let what = format!("description of group {group:?}");
-        let described = async || match self.coordinator_if_any(group).await? {
-            Some(mut connection) => describe_at(&mut connection, group).await,
+        let attempt = async || match self.coordinator_if_any(group).await? {
+            Some(mut coordinator) => describe_any_group(&mut coordinator, group).await,
             None => Err(AttemptError::NoSuchGroup),
         };
-        match self.retry_for_group(what, group, described).await {
-            // brokers before 0.10.1 cannot describe a group that only has offsets; before 0.9, any group
-            Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. })
-                if !self.committed(group, None).await?.is_empty() =>
-            {
-                Ok(KafkaGroup::of_offsets(group))
+        let described = self.retry_for_group(what, group, attempt).await;
+
+        // Brokers before 0.10.1 cannot describe a group that only has offsets, and before 0.9 no group.
+        if let Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) = described {
+            let has_offsets = !self.committed(group, None).await?.is_empty();
+            if has_offsets {
+                return Ok(KafkaGroup::of_offsets(group));
             }
-            described => described,
         }
+        described
     }
 
     /// Describes a classic or KIP-848 group without listing groups. `None` if the coordinator has no such group.
     pub(crate) async fn consumers(&self, group: &str) -> Result<Option<KafkaGroup>, AdminError> {
-        let described = async || match self.coordinator_if_any(group).await? {
-            Some(mut coordinator) => consumers_at(&mut coordinator, group).await,
+        let attempt = async || match self.coordinator_if_any(group).await? {
+            Some(mut coordinator) => describe_consumer_group(&mut coordinator, group).await,
             None => Ok(None),
         };
-        self.retry_for_group(format!("members of group {group:?}"), group, described).await
+        self.retry_for_group(format!("members of group {group:?}"), group, attempt).await
     }
 
     /// Deletes an empty group and its offsets.
@@ -169,26 +184,29 @@ impl KafkaAdmin {
     /// before Kafka 1.1, if the group exists.
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         self.check_type(group).await?;
+
         let request = Extended(DeleteGroupsRequest { groups: vec![group.into()] });
         let was_sent = AtomicBool::new(false);
-        let deleted = async || {
+        let attempt = async || {
             let coordinator = self.coordinator_if_any(group).await?;
-            let was_sent = was_sent.swap(true, Relaxed);
-            let answer = coordinator.ok_or(AttemptError::NoSuchGroup)?.call(&request).await?;
-            let error = answer.results.first().map_or(ErrorCode::UnknownServerError, |(_, error)| *error);
+            let is_repeated = was_sent.swap(true, Relaxed);
+            let response = coordinator.ok_or(AttemptError::NoSuchGroup)?.call(&request).await?;
+
+            let error = response.results.first().map_or(ErrorCode::UnknownServerError, |(_, error)| *error);
             match error.ok().map_err(|error| AttemptError::needing(Acl::Delete, group, error)) {
-                // an earlier attempt deleted the group, and its response was lost
-                Err(AttemptError::NoSuchGroup) if was_sent => Ok(()),
+                // An earlier attempt deleted the group, and its response was lost.
+                Err(AttemptError::NoSuchGroup) if is_repeated => Ok(()),
                 deleted => deleted,
             }
         };
-        match self.retry_for_group(format!("deletion of group {group:?}"), group, deleted).await {
-            Err(AdminError::Active { group, .. }) => Err(self.active(group).await),
-            Err(why @ AdminError::Unsupported { .. }) => match self.describe(group).await {
+
+        match self.retry_for_group(format!("deletion of group {group:?}"), group, attempt).await {
+            Err(AdminError::Active { group, .. }) => Err(self.active_error(group).await),
+            Err(unsupported @ AdminError::Unsupported { .. }) => match self.describe(group).await {
                 Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => {
                     Err(AdminError::NoSuchGroup { group: group.to_owned() })
                 }
-                _ => Err(why),
+                _ => Err(unsupported),
             },
             deleted => deleted,
         }
@@ -197,7 +215,9 @@ impl KafkaAdmin {
     /// Rejects share and streams groups, which brokers would delete too. A group that cannot be described passes.
     pub(super) async fn check_type(&self, group: &str) -> Result<(), AdminError> {
         match self.describe(group).await {
-            Ok(KafkaGroup { name: group, group_type, .. }) if !TYPES.contains(&group_type.as_str()) => {
+            Ok(KafkaGroup { name: group, group_type, .. })
+                if !CONSUMER_GROUP_TYPES.contains(&group_type.as_str()) =>
+            {
                 Err(AdminError::OfAnotherType { group, group_type })
             }
             Err(missing @ AdminError::NoSuchGroup { .. }) => Err(missing),
@@ -206,9 +226,12 @@ impl KafkaAdmin {
     }
 
     /// Builds [`AdminError::Active`] with the group's member ids.
-    pub(super) async fn active(&self, group: String) -> AdminError {
-        let members = self.describe(&group).await.map(|it| it.members).unwrap_or_default();
-        AdminError::Active { group, members: members.into_iter().map(|it| it.id).collect() }
+    pub(super) async fn active_error(&self, group: String) -> AdminError {
+        let members = match self.describe(&group).await {
+            Ok(described) => described.members.into_iter().map(|member| member.id).collect(),
+            Err(_) => Vec::new(),
+        };
+        AdminError::Active { group, members }
     }
 }
 
@@ -225,20 +248,26 @@ impl KafkaGroup {
     }
 }
 
-/// The groups of one broker.
-pub(super) async fn list(connection: &mut BrokerConnection) -> Result<Vec<KafkaGroupListing>, AttemptError> {
-    let answer = connection.call(&ListGroupsRequest).await?;
-    answer.error.ok().map_err(|error| AttemptError::needing(Acl::Describe, "", error))?;
-    // a broker without ConsumerGroupDescribe has only classic groups
-    let all_classic = connection.version_of::<ConsumerGroupDescribeRequest>().is_err();
-    Ok(answer.groups.into_iter().map(|group| listing(group, all_classic)).collect())
+/// Sends one ListGroups request, for the groups that the broker coordinates.
+pub(super) async fn list_groups(
+    connection: &mut BrokerConnection,
+) -> Result<Vec<KafkaGroupListing>, AttemptError> {
+    let response = connection.call(&ListGroupsRequest).await?;
+    response.error.ok().map_err(|error| AttemptError::needing(Acl::Describe, "", error))?;
+
+    // A broker without ConsumerGroupDescribe has only classic groups.
+    let has_only_classic = connection.version_of::<ConsumerGroupDescribeRequest>().is_err();
+    let default_type = has_only_classic.then_some(CLASSIC);
+    Ok(response.groups.into_iter().map(|group| listing(group, default_type)).collect())
 }
 
-fn listing(group: ListedGroup, is_classic: bool) -> KafkaGroupListing {
-    let reported = group.group_type.map(|it| it.to_lowercase()).filter(|it| !it.is_empty());
+/// Converts a listed group, which has `default_type` if the broker reports no type.
+fn listing(group: ListedGroup, default_type: Option<&str>) -> KafkaGroupListing {
+    let reported_type = group.group_type.map(|name| name.to_lowercase()).filter(|name| !name.is_empty());
+
     KafkaGroupListing {
         name: group.group.to_string(),
-        group_type: reported.or(is_classic.then(|| CLASSIC.to_owned())),
+        group_type: reported_type.or(default_type.map(str::to_owned)),
         state: group.state.map(|state| state.to_string()),
         protocol_type: group.protocol_type.to_string(),
     }

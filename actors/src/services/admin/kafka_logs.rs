@@ -24,9 +24,9 @@ use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, Write
 pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
 
 /// The resource type of a topic in DescribeConfigs.
-const TOPIC: i8 = 2;
+const TOPIC_RESOURCE: i8 = 2;
 const CLEANUP_POLICY: &str = "cleanup.policy";
-const NO_TIMES: &str = "a search by time needs Kafka 0.10.1 and a message.format.version of 0.10.0 or later; use an offset instead";
+const NO_SEARCH_BY_TIME: &str = "a search by time needs Kafka 0.10.1 and a message.format.version of 0.10.0 or later; use an offset instead";
 
 /// The kind of lookup, with its timestamp.
 #[derive(Clone, Copy)]
@@ -38,6 +38,26 @@ enum Question {
     /// Like `Position`, but an error where the broker knows only the times of segments.
     ExactPosition(i64),
 }
+
+/// Why one attempt has found no offset for a partition.
+#[derive(Clone)]
+struct Failure {
+    why: String,
+    is_retriable: bool,
+}
+
+impl Failure {
+    fn retriable(why: impl Into<String>) -> Self {
+        Self { why: why.into(), is_retriable: true }
+    }
+
+    fn permanent(why: impl Into<String>) -> Self {
+        Self { why: why.into(), is_retriable: false }
+    }
+}
+
+/// The result of one attempt for one partition.
+type Outcome = Result<Option<i64>, Failure>;
 
 impl KafkaAdmin {
     /// Looks up each partition's offset for `at`, which is a timestamp in milliseconds since the Unix epoch or one of
@@ -71,7 +91,8 @@ impl KafkaAdmin {
     /// Fails if no broker responds, or the brokers are too old to say.
     #[doc(hidden)]
     pub async fn is_compacted(&self, topic: &str) -> Result<bool, AdminError> {
-        Ok(self.topic_setting(topic, CLEANUP_POLICY).await?.is_some_and(|policy| policy.contains("compact")))
+        let response = self.describe_settings(topic, &[CLEANUP_POLICY]).await?;
+        Ok(reports_compaction(&response))
     }
 
     /// The effective value of a topic's setting; `None` if the topic is missing or the ACL DescribeConfigs is.
@@ -100,11 +121,11 @@ impl KafkaAdmin {
         topic: &str,
         keys: &[&'static str],
     ) -> Result<DescribeConfigsResponse, AdminError> {
-        let request = describe(topic, keys);
+        let request = settings_request(topic, keys);
         self.retry(keys.join(", "), async || {
             let request = &request;
-            let request = |mut connection: Connection| async move { connection.call(request).await };
-            let (_, response) = self.client.ask_any(self.client.candidates(), request).await?;
+            let send = |mut connection: Connection| async move { connection.call(request).await };
+            let (_, response) = self.client.ask_any(self.client.candidates(), send).await?;
             Ok(response)
         })
         .await
@@ -116,16 +137,12 @@ impl KafkaAdmin {
     pub fn output(&self) -> Output {
         let buffer = Buffer::new(Slot::default(), Limits::AWAITED);
         let collector = Collector::new(buffer.writer().clone(), Duration::ZERO, 0);
-        let setup = WriterSetup::of(
-            &buffer,
-            self.client.clone(),
-            Settings::new(Compression::Gzip, self.client.options.backoff),
-        );
-        setup.with(Arc::clone(&collector) as _).start(
-            &actix::Arbiter::current(),
-            ActorMeter::default(),
-            None,
-        );
+
+        let settings = Settings::new(Compression::Gzip, self.client.options.backoff);
+        let setup = WriterSetup::of(&buffer, self.client.clone(), settings);
+        let arbiter = actix::Arbiter::current();
+        setup.with(Arc::clone(&collector) as _).start(&arbiter, ActorMeter::default(), None);
+
         let output = Output::new(collector, buffer, usize::MAX, false, Conventions::default());
         output.set_running(true);
         output
@@ -137,15 +154,20 @@ impl KafkaAdmin {
 
     async fn ask_leaders_until_timeout(&self, keys: &[TopicPartition], question: Question) -> LogOffsets {
         let deadline = Instant::now() + self.limit;
-        let (mut reported, mut open) = (LogOffsets::new(), keys.to_vec());
+        let mut offsets = LogOffsets::new();
+        let mut to_ask = keys.to_vec();
+
         loop {
-            for (key, outcome) in self.ask_round(std::mem::take(&mut open), question, deadline).await {
-                open.extend(matches!(outcome, Err((_, true))).then(|| key.clone()));
-                // an error is the result unless a retry replaces it
-                reported.insert(key, outcome.map_err(|(why, _)| why));
+            for (key, outcome) in self.ask_round(std::mem::take(&mut to_ask), question, deadline).await {
+                if outcome.as_ref().is_err_and(|failure| failure.is_retriable) {
+                    to_ask.push(key.clone());
+                }
+                // An error is the result unless a retry replaces it.
+                offsets.insert(key, outcome.map_err(|failure| failure.why));
             }
-            if open.is_empty() || self.once || Instant::now() + self.client.options.backoff >= deadline {
-                return reported;
+
+            if to_ask.is_empty() || self.once || !self.has_time_to_retry(deadline) {
+                return offsets;
             }
             self.back_off().await;
         }
@@ -159,28 +181,39 @@ impl KafkaAdmin {
         deadline: Instant,
     ) -> Vec<(TopicPartition, Outcome)> {
         let topics = keys.iter().map(|key| Arc::clone(&key.topic)).collect_tree();
-        let found = timeout_at(deadline, self.client.clone().leaders(topics, BTreeSet::new())).await;
-        let found = found.unwrap_or_else(|_| Err("the brokers are not responding".to_owned()));
-        let (mut outcomes, mut by_leader) = (Vec::new(), OrderedMap::new());
+        let lookup = timeout_at(deadline, self.client.clone().leaders(topics, BTreeSet::new())).await;
+        let leaders = match lookup.unwrap_or_else(|_| Err("the brokers are not responding".to_owned())) {
+            Ok(leaders) => leaders,
+            Err(why) => return keys.into_iter().map(|key| (key, Err(Failure::retriable(&why)))).collect(),
+        };
+
+        let mut outcomes = Vec::new();
+        let mut by_leader = OrderedMap::new();
         for key in keys {
-            match found.as_ref().map_err(|why| (why.clone(), true)).and_then(|leaders| leader(leaders, &key))
-            {
-                Ok(broker) => by_leader.entry(broker.id).or_insert((broker, Vec::new())).1.push(key),
+            match leader_of(&leaders, &key) {
+                Ok(broker) => {
+                    let (_, led_keys) = by_leader.entry(broker.id).or_insert((broker, Vec::new()));
+                    led_keys.push(key);
+                }
                 Err(failure) => outcomes.push((key, Err(failure))),
             }
         }
-        let asked = by_leader.into_values().map(async |(broker, keys)| {
+
+        let queries = by_leader.into_values().map(async |(broker, keys)| {
             let requests = |connection| self.ask_leader(connection, &keys, question);
             let listed = match timeout_at(deadline, self.client.ask(broker, requests)).await {
-                Ok(listed) => listed.unwrap_or_else(|error| Err((error.to_string(), true))),
-                Err(_) => Err((format!("broker {} is not responding", broker.id), true)),
+                Ok(Ok(listed)) => listed,
+                Ok(Err(error)) => Err(Failure::retriable(error.to_string())),
+                Err(_) => Err(Failure::retriable(format!("broker {} is not responding", broker.id))),
             };
-            keys.iter().map(|key| (key.clone(), outcome(&listed, key))).collect::<Vec<_>>()
+            keys.iter().map(|key| (key.clone(), outcome_of(&listed, key))).collect::<Vec<_>>()
         });
-        outcomes.extend(tasks::join_all(asked).await.into_iter().flatten());
+        outcomes.extend(tasks::join_all(queries).await.into_iter().flatten());
         outcomes
     }
 
+    /// Sends the requests for `question` to one leader. The inner error means that the leader cannot answer
+    /// such a question.
     async fn ask_leader(
         &self,
         connection: Connection,
@@ -188,56 +221,65 @@ impl KafkaAdmin {
         question: Question,
     ) -> Result<Result<Listed, Failure>, ConnectionError> {
         let mut leader = LeaderConnection { connection, read_committed: self.read_committed };
-        let at = |time| keys.iter().map(|key| (key.clone(), time)).collect::<Vec<_>>();
-        Ok(Ok(match question {
-            Question::Listed(time) => leader.list(at(time)).await?,
+        let keys_at = |time| keys.iter().map(|key| (key.clone(), time)).collect::<Vec<_>>();
+
+        let listed = match question {
+            Question::Listed(time) => leader.list(keys_at(time)).await?,
             Question::ExactPosition(_) if leader.knows_only_segment_times()? => {
-                return Ok(Err((NO_TIMES.to_owned(), false)));
+                return Ok(Err(Failure::permanent(NO_SEARCH_BY_TIME)));
             }
             Question::Position(time) | Question::ExactPosition(time) => {
-                leader.list_ends(&at(time)).await?.asked
+                leader.list_ends(&keys_at(time)).await?.asked
             }
-        }))
+        };
+        Ok(Ok(listed))
     }
 }
 
-fn describe(topic: &str, keys: &[&str]) -> DescribeConfigsRequest {
+fn settings_request(topic: &str, keys: &[&str]) -> DescribeConfigsRequest {
     let keys = keys.iter().map(|key| (*key).into()).collect();
-    DescribeConfigsRequest { resource_type: TOPIC, name: topic.into(), keys: Some(keys) }
+    DescribeConfigsRequest { resource_type: TOPIC_RESOURCE, name: topic.into(), keys: Some(keys) }
 }
 
 /// Whether this broker reports the topic as compacted.
 pub(super) async fn is_compacted_at(connection: &mut Connection, topic: &str) -> bool {
-    let response = connection.call(&describe(topic, &[CLEANUP_POLICY])).await;
-    response.is_ok_and(|it| it.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact")))
+    let response = connection.call(&settings_request(topic, &[CLEANUP_POLICY])).await;
+    response.is_ok_and(|response| reports_compaction(&response))
 }
 
-/// An error message, and whether a retry may help.
-type Failure = (String, bool);
+fn reports_compaction(response: &DescribeConfigsResponse) -> bool {
+    response.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact"))
+}
 
-/// The result of one attempt for one partition.
-type Outcome = Result<Option<i64>, Failure>;
-
-fn leader<'a>(leaders: &'a Leaders, key: &TopicPartition) -> Result<&'a BrokerAddress, Failure> {
-    let permanent = match (leaders.refusal(&key.topic), leaders.partitions_of(&key.topic)) {
-        (None, 0) | (Some(ErrorCode::UnknownTopicOrPartition), _) => "there is no such topic".to_owned(),
+/// Finds a partition's leader. A missing topic or partition and a fatal error are permanent failures.
+fn leader_of<'a>(leaders: &'a Leaders, key: &TopicPartition) -> Result<&'a BrokerAddress, Failure> {
+    match (leaders.refusal(&key.topic), leaders.partitions_of(&key.topic)) {
+        (None, 0) | (Some(ErrorCode::UnknownTopicOrPartition), _) => {
+            Err(Failure::permanent("there is no such topic"))
+        }
         (Some(error), _) if error.disposition() == Disposition::Fatal => {
-            Acl::Describe.explain(error, &key.topic)
+            Err(Failure::permanent(Acl::Describe.explain(error, &key.topic)))
         }
         (None, count) if !leaders.includes(key) => {
-            format!("there is no such partition: the topic has {count}")
+            Err(Failure::permanent(format!("there is no such partition: the topic has {count}")))
         }
-        _ => return leaders.broker_of(key).map(|(_, broker)| broker).map_err(|why| (why, true)),
-    };
-    Err((permanent, false))
+        _ => leaders.broker_of(key).map(|(_, broker)| broker).map_err(Failure::retriable),
+    }
 }
 
-fn outcome(listed: &Result<Listed, Failure>, key: &TopicPartition) -> Outcome {
-    let listed = listed.as_ref().map_err(Clone::clone)?.get(key);
-    let listed = listed.ok_or_else(|| ("the partition is missing from the response".to_owned(), true))?;
-    let failure = |error: ErrorCode| match error {
-        ErrorCode::UnsupportedForMessageFormat => (NO_TIMES.to_owned(), false),
-        _ => (Acl::Describe.explain(error, &key.topic), error.disposition() != Disposition::Fatal),
+/// Takes one partition's result from its leader's response.
+fn outcome_of(response: &Result<Listed, Failure>, key: &TopicPartition) -> Outcome {
+    let partitions = response.as_ref().map_err(Failure::clone)?;
+    let Some(listed) = partitions.get(key) else {
+        return Err(Failure::retriable("the partition is missing from the response"));
     };
-    listed.error.ok().map(|()| listed.offset).map_err(failure)
+
+    match listed.error.ok() {
+        Ok(()) => Ok(listed.offset),
+        Err(ErrorCode::UnsupportedForMessageFormat) => Err(Failure::permanent(NO_SEARCH_BY_TIME)),
+        Err(error) => Err(Failure {
+            why: Acl::Describe.explain(error, &key.topic),
+            is_retriable: error.disposition() != Disposition::Fatal,
+        }),
+    }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::kafka::consumer_protocol::NO_GENERATION;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::offset_commit::{
     CommitPartition, CommitTopic, MemberCommitRequest, OffsetCommitRequest,
@@ -16,9 +17,10 @@ use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchRes
 use super::kafka::AttemptError;
 use super::{AdminError, KafkaAdmin};
 use crate::clients::brokers::{Acl, hint};
+use crate::data::registry::NO_OFFSET;
 
 /// The first OffsetFetch version that can return all of a group's offsets.
-const LISTS_ALL: i16 = 2;
+const FIRST_LISTING_VERSION: i16 = 2;
 
 /// An offset committed to Kafka.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,42 +70,47 @@ impl KafkaAdmin {
         let fetch = async || {
             let response =
                 self.client.ask(coordinator, async |mut connection| connection.call(request).await).await?;
-            let is_listing = true;
-            found(group, is_listing, response)
+            read_offsets(request, response)
         };
 
         self.retry_for_group(format!("offsets of group {group:?} in kafka"), group, fetch).await
     }
 
+    /// One attempt of [`committed`](Self::committed).
     async fn fetch_committed(
         &self,
         group: &str,
         keys: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
         let mut stored = self.fetch_stored(group, keys).await?;
-        stored.retain(|_, it| it.offset >= 0);
+        stored.retain(|_, committed| committed.offset >= 0);
         Ok(stored)
     }
 
+    /// Fetches the stored offsets once, including those that have metadata and the offset -1.
     async fn fetch_stored(
         &self,
         group: &str,
         keys: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
         let Some(mut connection) = self.coordinator_if_any(group).await? else { return Ok(BTreeMap::new()) };
-        let lists_all = connection.version_of::<OffsetFetchRequest>()? >= LISTS_ALL;
+
+        let can_list_all = connection.version_of::<OffsetFetchRequest>()? >= FIRST_LISTING_VERSION;
         let topics = match keys {
             Some(keys) => Some(by_topic(keys.iter().map(|key| (key, key.partition)))),
-            None if lists_all => None,
-            None => Some(
-                self.picture().await?.topics.into_iter().map(|(name, it)| (name, it.partitions)).collect(),
-            ),
+            None if can_list_all => None,
+            None => {
+                let existing = self.snapshot().await?.topics;
+                Some(existing.into_iter().map(|(name, topic)| (name, topic.partitions)).collect())
+            }
         };
         if topics.as_ref().is_some_and(Vec::is_empty) {
             return Ok(BTreeMap::new());
         }
-        let is_listing = topics.is_none();
-        found(group, is_listing, connection.call(&OffsetFetchRequest { group: group.into(), topics }).await?)
+
+        let request = OffsetFetchRequest { group: group.into(), topics };
+        let response = connection.call(&request).await?;
+        read_offsets(&request, response)
     }
 
     /// Commits offsets from outside the group (generation -1), as Kafka's tools do, and returns each partition's
@@ -133,75 +140,54 @@ impl KafkaAdmin {
         group: &str,
         commits: &[(TopicPartition, i64, String)],
     ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, AdminError> {
-        let offsets = &Vec::from_iter(commits.iter().map(|(key, offset, _)| (key.clone(), *offset)));
-        if offsets.is_empty() {
+        if commits.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let topics = by_topic(commits.iter().map(|(key, offset, metadata)| {
-            let metadata = Arc::from(metadata.as_str());
-            (key, CommitPartition { partition: key.partition, offset: *offset, metadata })
-        }));
-        let topics =
-            topics.into_iter().map(|(topic, partitions)| CommitTopic { topic, partitions }).collect();
-        let commit = OffsetCommitRequest { group: group.into(), generation: -1, member: "".into(), topics };
-        let request = MemberCommitRequest { commit, instance: None, epochs: BTreeMap::new() };
-        let what = format!("commit of offsets of group {group:?} to kafka");
-        let before = self.committed(group, Some(&keys(offsets))).await?;
+
+        let keys: Vec<_> = commits.iter().map(|(key, ..)| key.clone()).collect();
+        let request = commit_request(group, commits);
+        let before = self.committed(group, Some(&keys)).await?;
+
         let was_sent = AtomicBool::new(false);
-        let commit = async || {
-            if was_sent.swap(true, Relaxed) {
-                self.check_unchanged(group, offsets, &before).await?;
+        let attempt = async || {
+            let is_retry = was_sent.swap(true, Relaxed);
+            if is_retry {
+                let now = self.fetch_committed(group, Some(&keys)).await?;
+                check_no_other_commit(commits, &before, &now)?;
             }
             self.send_commit(&request).await
         };
-        let mut reported = self.retry_for_group(what, group, commit).await?;
-        for (key, _) in offsets {
-            reported
-                .entry(key.clone())
-                .or_insert_with(|| Err("the group coordinator did not confirm the commit".to_owned()));
+        let what = format!("commit of offsets of group {group:?} to kafka");
+        let mut outcomes = self.retry_for_group(what, group, attempt).await?;
+
+        let unconfirmed = || Err("the group coordinator did not confirm the commit".to_owned());
+        for key in keys {
+            outcomes.entry(key).or_insert_with(unconfirmed);
         }
-        Ok(reported)
+        Ok(outcomes)
     }
 
-    /// Fails unless each stored offset is either ours or the one from before the first attempt.
-    async fn check_unchanged(
-        &self,
-        group: &str,
-        ours: &[(TopicPartition, i64)],
-        before: &BTreeMap<TopicPartition, Committed>,
-    ) -> Result<(), AttemptError> {
-        let now = self.fetch_committed(group, Some(&keys(ours))).await?;
-        let offset = |of: &BTreeMap<TopicPartition, Committed>, key| of.get(key).map(|it| it.offset);
-        for (key, ours) in ours {
-            let stored = offset(&now, key);
-            if stored != Some(*ours) && stored != offset(before, key) {
-                let why = format!(
-                    "another client has committed {stored:?} for {key} meanwhile; check the offsets before you retry"
-                );
-                return Err(AttemptError::Permanent(why));
-            }
-        }
-        Ok(())
-    }
-
-    /// A commit is idempotent, so a retriable error on any partition retries the whole request.
+    /// Sends a commit once. It is idempotent, so a retriable error on any partition retries the whole
+    /// request.
     async fn send_commit(
         &self,
         request: &MemberCommitRequest,
     ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, AttemptError> {
-        let answer = self.coordinator(&request.commit.group).await?.call(request).await?;
+        let group = &request.commit.group;
+        let response = self.coordinator(group).await?.call(request).await?;
+
         let mut outcomes = BTreeMap::new();
-        for topic in answer.topics {
+        for topic in response.topics {
             for (partition, error) in topic.partitions {
                 if let Err(failure @ AttemptError::Retriable(_)) = error.ok().map_err(AttemptError::from)
                     && error != ErrorCode::UnknownTopicOrPartition
                 {
                     return Err(failure);
                 }
-                let outcome = error.ok().map_err(|error| {
-                    Acl::Read.explain_offset(error, &request.commit.group, &topic.topic) + hint(error)
-                });
-                outcomes.insert(TopicPartition::new(Arc::clone(&topic.topic), partition), outcome);
+
+                let explain = |error| Acl::Read.explain_offset(error, group, &topic.topic) + hint(error);
+                let key = TopicPartition::new(Arc::clone(&topic.topic), partition);
+                outcomes.insert(key, error.ok().map_err(explain));
             }
         }
         Ok(outcomes)
@@ -214,20 +200,23 @@ impl KafkaAdmin {
     /// [`AdminError::Active`] while a member subscribes to the topic; [`AdminError::Unsupported`] before Kafka 2.4.
     pub async fn delete_group_topic(&self, group: &str, topic: &str) -> Result<(), AdminError> {
         self.check_type(group).await?;
+
         let what = format!("deletion of offsets of topic {topic} of group {group:?} in kafka");
         let was_sent = AtomicBool::new(false);
-        let deleted = async || self.delete_offsets(group, topic, &was_sent).await;
-        match self.retry_for_group(what, group, deleted).await {
+        let attempt = async || self.delete_offsets(group, topic, &was_sent).await;
+
+        match self.retry_for_group(what, group, attempt).await {
             Ok(()) if !was_sent.load(Relaxed) => {
+                // The brokers also omit the offsets of a topic that the client may not describe.
                 self.check_access([topic]).await?;
                 Err(AdminError::NothingOfTopic { group: group.to_owned(), topic: topic.to_owned() })
             }
-            Err(AdminError::Active { group, .. }) => Err(self.active(group).await),
+            Err(AdminError::Active { group, .. }) => Err(self.active_error(group).await),
             deleted => deleted,
         }
     }
 
-    /// One idempotent attempt. Sends no deletion if the topic has no offsets.
+    /// One idempotent attempt. It sends a deletion, and sets `was_sent`, only if the topic has offsets.
     async fn delete_offsets(
         &self,
         group: &str,
@@ -240,12 +229,14 @@ impl KafkaAdmin {
         if partitions.is_empty() {
             return Ok(());
         }
+
         let topics = vec![(topic.into(), partitions)];
         let mut coordinator = self.coordinator(group).await?;
         was_sent.store(true, Relaxed);
-        let answer = coordinator.call(&OffsetDeleteRequest { group: group.into(), topics }).await?;
-        answer.error.ok().map_err(|error| AttemptError::needing(Acl::Delete, group, error))?;
-        for (_, error) in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
+        let response = coordinator.call(&OffsetDeleteRequest { group: group.into(), topics }).await?;
+
+        response.error.ok().map_err(|error| AttemptError::needing(Acl::Delete, group, error))?;
+        for (_, error) in response.topics.into_iter().flat_map(|topic| topic.partitions) {
             match error {
                 ErrorCode::UnknownTopicOrPartition => {
                     let why =
@@ -259,45 +250,83 @@ impl KafkaAdmin {
     }
 }
 
-/// Reads the offsets of a response. One that `is_listing` names only partitions that have an offset.
-fn found(
-    group: &str,
-    is_listing: bool,
-    answer: OffsetFetchResponse,
+/// Reads the offsets of the response to `request`.
+fn read_offsets(
+    request: &OffsetFetchRequest,
+    response: OffsetFetchResponse,
 ) -> Result<BTreeMap<TopicPartition, Committed>, AttemptError> {
-    answer.error.ok().map_err(|error| AttemptError::needing(Acl::Describe, group, error))?;
+    let group = &*request.group;
+    response.error.ok().map_err(|error| AttemptError::needing(Acl::Describe, group, error))?;
+
+    // Without a list of partitions in the request, the response has only those with an offset.
+    let names_partitions = request.topics.is_some();
     let mut committed = BTreeMap::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         for fetched in topic.partitions {
             match fetched.error {
                 ErrorCode::None => {}
-                // 0.8 brokers return this error for a partition without an offset
-                ErrorCode::UnknownTopicOrPartition if !is_listing => {}
+                // Brokers of Kafka 0.8 return this error for a partition without an offset.
+                ErrorCode::UnknownTopicOrPartition if names_partitions => {}
                 error => {
-                    return Err(AttemptError::refused(
-                        error,
-                        Acl::Describe.explain_offset(error, group, &topic.topic),
-                    ));
+                    let why = Acl::Describe.explain_offset(error, group, &topic.topic);
+                    return Err(AttemptError::refused(error, why));
                 }
             }
+
             let key = TopicPartition::new(Arc::clone(&topic.topic), fetched.partition);
             let metadata = fetched.metadata.map(|text| text.to_string()).unwrap_or_default();
             if fetched.offset.is_some() || !metadata.is_empty() {
-                committed.insert(key, Committed { offset: fetched.offset.unwrap_or(-1), metadata });
+                committed.insert(key, Committed { offset: fetched.offset.unwrap_or(NO_OFFSET), metadata });
             }
         }
     }
     Ok(committed)
 }
 
-fn keys(offsets: &[(TopicPartition, i64)]) -> Vec<TopicPartition> {
-    offsets.iter().map(|(key, _)| key.clone()).collect()
+/// Builds a commit from outside the group, which has neither a generation nor a member id.
+fn commit_request(group: &str, commits: &[(TopicPartition, i64, String)]) -> MemberCommitRequest {
+    let partitions = commits.iter().map(|(key, offset, metadata)| {
+        let metadata = Arc::from(metadata.as_str());
+        (key, CommitPartition { partition: key.partition, offset: *offset, metadata })
+    });
+    let topics =
+        by_topic(partitions).into_iter().map(|(topic, partitions)| CommitTopic { topic, partitions });
+
+    let commit = OffsetCommitRequest {
+        group: group.into(),
+        generation: NO_GENERATION,
+        member: "".into(),
+        topics: topics.collect(),
+    };
+    MemberCommitRequest { commit, instance: None, epochs: BTreeMap::new() }
 }
 
-fn by_topic<'a, T>(all: impl Iterator<Item = (&'a TopicPartition, T)>) -> Vec<(Arc<str>, Vec<T>)> {
+/// Fails unless each offset that is stored `now` is that of `commits`, or that from `before` the first
+/// attempt.
+fn check_no_other_commit(
+    commits: &[(TopicPartition, i64, String)],
+    before: &BTreeMap<TopicPartition, Committed>,
+    now: &BTreeMap<TopicPartition, Committed>,
+) -> Result<(), AttemptError> {
+    for (key, own_offset, _) in commits {
+        let stored = now.get(key).map(|committed| committed.offset);
+        let stored_before = before.get(key).map(|committed| committed.offset);
+
+        if stored != Some(*own_offset) && stored != stored_before {
+            let why = format!(
+                "another client has committed {stored:?} for {key} meanwhile; check the offsets before you retry"
+            );
+            return Err(AttemptError::Permanent(why));
+        }
+    }
+    Ok(())
+}
+
+/// Groups one value for each partition by topic, in the order of the topics' names.
+fn by_topic<'a, T>(values: impl Iterator<Item = (&'a TopicPartition, T)>) -> Vec<(Arc<str>, Vec<T>)> {
     let mut topics: OrderedMap<Arc<str>, Vec<T>> = OrderedMap::new();
-    for (key, one) in all {
-        topics.entry(Arc::clone(&key.topic)).or_default().push(one);
+    for (key, value) in values {
+        topics.entry(Arc::clone(&key.topic)).or_default().push(value);
     }
     topics.into_iter().collect()
 }

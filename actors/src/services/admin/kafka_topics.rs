@@ -80,7 +80,7 @@ impl Change {
         }
 
         match error {
-            // old brokers report an invalid value of a setting as an unknown error
+            // Old brokers report an invalid value of a setting as an unknown error.
             ErrorCode::UnknownServerError | ErrorCode::UnknownTopicOrPartition => {
                 AttemptError::Permanent(why)
             }
@@ -120,7 +120,7 @@ impl KafkaAdmin {
         let what = format!("cannot create topic {}", topic.name);
         let is_new = self.retry(what, || self.try_create(topic.clone(), &change)).await?;
 
-        // the ACL Create does not imply Describe, and the topic exists in any case
+        // The ACL Create does not imply Describe, and the topic exists in any case.
         let _ = self.topic_when_ready(&topic.name).await;
         Ok(is_new)
     }
@@ -225,7 +225,7 @@ impl KafkaAdmin {
 
     /// Connects to the broker that takes a request of type `R` for the controller.
     async fn controller<R: Request>(&self) -> Result<Connection, AttemptError> {
-        // brokers that are too old name no controller either
+        // The version is checked first, because brokers that are too old name no controller either.
         let any = self.client.ask_any(self.client.candidates(), |connection| async move { Ok(connection) });
         any.await?.1.version_of::<R>()?;
 

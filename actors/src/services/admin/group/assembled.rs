@@ -4,6 +4,7 @@
 //! earlier session, or be persistent, in which case it never expires.
 
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{OrderedMap, SharedSort};
@@ -12,9 +13,6 @@ use kafka_troupe_proto::kafka::describe_share_group_offsets::ShareProgress;
 use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView, SubscribedTopic};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use kafka_troupe_proto::zk::registration::{Registration, Subscription};
-
-use std::time::SystemTime;
-
 use tokio::time::Instant;
 
 use super::broker_group::BrokerGroup;
@@ -33,11 +31,14 @@ pub(crate) struct Found {
     /// The partitions to show, sorted.
     pub(crate) partitions: Vec<TopicPartition>,
     pub(crate) owners: OrderedMap<TopicPartition, Result<FoundOwner, String>>,
+    /// The offsets in ZooKeeper.
     pub(crate) committed: OrderedMap<TopicPartition, Result<i64, String>>,
     pub(crate) committed_kafka: BTreeMap<TopicPartition, Committed>,
     pub(crate) share_progress: OrderedMap<TopicPartition, ShareProgress>,
     pub(crate) log_ends: BTreeMap<TopicPartition, i64>,
+    /// Only for partitions without a committed offset.
     pub(crate) log_starts: BTreeMap<TopicPartition, i64>,
+    /// The failures that belong to no single member or partition.
     pub(crate) errors: Vec<String>,
 }
 
@@ -50,14 +51,16 @@ pub(crate) struct FoundMember {
 }
 
 impl FoundMember {
+    /// Whether the member subscribes by a topic filter instead of by names.
     pub(crate) fn is_filtered(&self) -> bool {
-        let subscription = self.registration.as_ref().map(|registration| &registration.subscription);
-        subscription.is_ok_and(|it| !matches!(it, Subscription::Static(_)))
+        let Ok(registration) = &self.registration else { return false };
+        !matches!(registration.subscription, Subscription::Static(_))
     }
 }
 
 /// An owner node.
 pub(crate) struct FoundOwner {
+    /// The node's data, which is the id of a consumer thread.
     pub(crate) thread: String,
     pub(crate) stat: Stat,
 }
@@ -88,12 +91,15 @@ fn assemble(found: Found, known: &Known) -> GroupView {
     let mut members: Vec<_> =
         found.members.iter().map(describe_member).chain(found.broker_group.members()).collect();
     members.shared_sort_by(|one, other| one.id.cmp(&other.id));
+
     let partitions: Vec<_> =
-        found.partitions.iter().map(|key| partition(key, &found, &members, known)).collect();
+        found.partitions.iter().map(|key| describe_partition(key, &found, &members, known)).collect();
+
     for member in &mut members {
-        let owned = partitions.iter().filter(|it| readers(it).any(|id| id == member.id)).count();
+        let owned = partitions.iter().filter(|partition| is_read_by(partition, &member.id)).count();
         member.owned = u32::try_from(owned).unwrap_or(u32::MAX);
     }
+
     GroupView { members, partitions, errors: found.errors, ..GroupView::default() }
 }
 
@@ -103,15 +109,14 @@ pub(crate) fn with_own(mut view: GroupView, own: &[String]) -> GroupView {
         member.is_own = own.contains(&member.id);
     }
     for partition in &mut view.partitions {
-        let is_own = readers(partition).any(|id| own.iter().any(|it| it == id));
-        partition.is_own = is_own;
+        partition.is_own = own.iter().any(|id| is_read_by(partition, id));
     }
     view
 }
 
-/// The partition's owner, or the members that share it.
-fn readers(partition: &GroupPartition) -> impl Iterator<Item = &str> {
-    partition.shared_by().chain([partition.owner_member.as_str()])
+/// Whether the member owns the partition, or is one of those that share it.
+fn is_read_by(partition: &GroupPartition, member_id: &str) -> bool {
+    partition.owner_member == member_id || partition.shared_by().any(|id| id == member_id)
 }
 
 fn describe_member(found: &FoundMember) -> GroupMember {
@@ -122,66 +127,95 @@ fn describe_member(found: &FoundMember) -> GroupMember {
         session_id: stat.ephemeral_owner,
         ..GroupMember::default()
     };
+
     match &found.registration {
-        Ok(registration) => subscribed(member, &registration.subscription),
+        Ok(registration) => with_subscription(member, &registration.subscription),
         Err(why) => GroupMember { error: why.clone(), ..member },
     }
 }
 
-fn subscribed(member: GroupMember, subscription: &Subscription) -> GroupMember {
-    let (pattern, text, streams, topics) = match subscription {
+fn with_subscription(mut member: GroupMember, subscription: &Subscription) -> GroupMember {
+    match subscription {
         Subscription::Static(topics) => {
-            let text: Vec<_> = topics.iter().map(|(topic, streams)| format!("{topic} ({streams})")).collect();
-            let streams = topics.iter().map(|(_, streams)| streams).sum();
-            let topics = topics.iter().cloned();
-            let topics = topics.map(|(topic, streams)| SubscribedTopic { topic, streams });
-            ("static", text.join(", "), streams, topics.collect())
+            let texts: Vec<_> =
+                topics.iter().map(|(topic, streams)| format!("{topic} ({streams})")).collect();
+            let subscribed =
+                topics.iter().cloned().map(|(topic, streams)| SubscribedTopic { topic, streams });
+
+            member.pattern = "static".to_owned();
+            member.subscription = texts.join(", ");
+            member.streams = topics.iter().map(|(_, streams)| streams).sum();
+            member.topics = subscribed.collect();
         }
-        Subscription::WhiteList { filter, streams } => ("white_list", filter.clone(), *streams, Vec::new()),
-        Subscription::BlackList { filter, streams } => ("black_list", filter.clone(), *streams, Vec::new()),
-        other => ("", format!("{other:?}"), 0, Vec::new()),
-    };
-    GroupMember { pattern: pattern.to_owned(), subscription: text, streams, topics, ..member }
+        Subscription::WhiteList { filter, streams } => {
+            member.pattern = "white_list".to_owned();
+            member.subscription = filter.clone();
+            member.streams = *streams;
+        }
+        Subscription::BlackList { filter, streams } => {
+            member.pattern = "black_list".to_owned();
+            member.subscription = filter.clone();
+            member.streams = *streams;
+        }
+        other => member.subscription = format!("{other:?}"),
+    }
+    member
 }
 
-fn partition(key: &TopicPartition, found: &Found, members: &[GroupMember], known: &Known) -> GroupPartition {
+fn describe_partition(
+    key: &TopicPartition,
+    found: &Found,
+    members: &[GroupMember],
+    known: &Known,
+) -> GroupPartition {
     let in_kafka = found.committed_kafka.get(key);
-    // after a move, only bridges keep ZooKeeper up to date
-    let is_superseded = found.is_moved && in_kafka.is_some_and(|it| it.metadata != TAG);
-    let committed = found.committed.get(key).filter(|_| !is_superseded);
+    // After a move, only bridges keep ZooKeeper up to date, and they tag their commits to Kafka.
+    let is_superseded = found.is_moved && in_kafka.is_some_and(|committed| committed.metadata != TAG);
+    let in_zookeeper = if is_superseded { None } else { found.committed.get(key) };
+
     let mut shown = GroupPartition {
         topic: key.topic.to_string(),
         partition: key.partition,
         exists: known.exists(key),
         is_subscribed: known.is_wanted(key),
-        committed_zookeeper: committed.and_then(|read| read.as_ref().ok().copied()),
-        committed_kafka: in_kafka.map(|it| it.offset),
+        committed_zookeeper: in_zookeeper.and_then(|read| read.as_ref().ok().copied()),
+        committed_kafka: in_kafka.map(|committed| committed.offset),
         log_end: found.log_ends.get(key).copied(),
         log_start: found.log_starts.get(key).copied(),
-        error: committed.and_then(|read| read.as_ref().err().cloned()).unwrap_or_default(),
+        error: in_zookeeper.and_then(|read| read.as_ref().err().cloned()).unwrap_or_default(),
         ..GroupPartition::default()
     };
+
     let committed = shown.committed_zookeeper.max(shown.committed_kafka);
     shown.lag = committed.zip(shown.log_end).map(|(committed, end)| (end - committed).max(0));
     if let Some(progress) = found.share_progress.get(key) {
-        (shown.committed_kafka, shown.lag) = (progress.start_offset, progress.lag);
+        shown.committed_kafka = progress.start_offset;
+        shown.lag = progress.lag;
     }
+
     match found.owners.get(key) {
         None => {}
         Some(Err(why)) => shown.error.clone_from(why),
-        Some(Ok(owner)) => owned(&mut shown, owner, members),
+        Some(Ok(owner)) => add_owner(&mut shown, owner, members),
     }
     found.broker_group.assign(key, &mut shown);
     shown
 }
 
-fn owned(shown: &mut GroupPartition, owner: &FoundOwner, members: &[GroupMember]) {
-    let id = ConsumerThreadId::parse(&owner.thread);
-    let registered = id.ok().and_then(|id| members.iter().find(|member| member.id == id.consumer()));
-    shown.owner_is_missing = registered.is_none();
-    shown.session_differs = registered.is_some_and(|it| it.session_id != owner.stat.ephemeral_owner);
-    shown.owner_member = registered.map(|member| member.id.clone()).unwrap_or_default();
+/// Adds an owner node to a partition, and compares it with the registration of the member that it names.
+fn add_owner(shown: &mut GroupPartition, owner: &FoundOwner, members: &[GroupMember]) {
     shown.owner_thread = Some(owner.thread.clone());
     shown.session_id = owner.stat.ephemeral_owner;
-    (shown.since_ms, shown.thread_since_ms) = (Some(owner.stat.ctime), Some(owner.stat.mtime));
+    shown.since_ms = Some(owner.stat.ctime);
+    shown.thread_since_ms = Some(owner.stat.mtime);
+
+    let thread_id = ConsumerThreadId::parse(&owner.thread).ok();
+    let registered = thread_id.and_then(|id| members.iter().find(|member| member.id == id.consumer()));
+    match registered {
+        Some(member) => {
+            shown.owner_member = member.id.clone();
+            shown.session_differs = member.session_id != owner.stat.ephemeral_owner;
+        }
+        None => shown.owner_is_missing = true,
+    }
 }

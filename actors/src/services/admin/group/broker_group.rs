@@ -23,6 +23,7 @@ pub(crate) struct BrokerGroup {
     pub(super) readers: BTreeMap<TopicPartition, Vec<String>>,
     /// The topics that the members subscribe to.
     pub(super) topics: BTreeSet<Arc<str>>,
+    /// The group has members and is in one of the [`REBALANCING`] states, so the assignment is unknown.
     is_rebalancing: bool,
 }
 
@@ -34,39 +35,51 @@ impl BrokerGroup {
         registered: &[&str],
     ) -> Result<Self, AdminError> {
         let Some(described) = kafka.consumers(group).await? else { return Ok(Self::default()) };
-        let mut read = Self { members: described.members, ..Self::default() };
-        read.members
-            .retain(|it| bridge::consumer_id(&it.client_id).is_none_or(|id| !registered.contains(&id)));
-        for member in &read.members {
-            read.owners.extend(member.partitions.iter().map(|key| (key.clone(), member.id.clone())));
-            read.topics.extend(topics(member).into_iter().map(Arc::from));
+
+        let mut members = described.members;
+        members.retain(|member| {
+            let consumer_id = bridge::consumer_id(&member.client_id);
+            consumer_id.is_none_or(|id| !registered.contains(&id))
+        });
+
+        let mut owners = BTreeMap::new();
+        let mut topics = BTreeSet::new();
+        for member in &members {
+            owners.extend(member.partitions.iter().map(|key| (key.clone(), member.id.clone())));
+            topics.extend(topics_of(member).into_iter().map(Arc::from));
         }
-        read.is_rebalancing = !read.members.is_empty() && REBALANCING.contains(&described.state.as_str());
-        if read.is_rebalancing {
-            // otherwise the group's lag would seem to vanish during each rebalance
-            read.topics.extend(kafka.committed(group, None).await?.into_keys().map(|key| key.topic));
+
+        let is_rebalancing = !members.is_empty() && REBALANCING.contains(&described.state.as_str());
+        if is_rebalancing {
+            // Without the topics that have offsets, the group's lag would seem to vanish in each rebalance.
+            let committed = kafka.committed(group, None).await?;
+            topics.extend(committed.into_keys().map(|key| key.topic));
         }
-        Ok(read)
+        Ok(Self { members, owners, readers: BTreeMap::new(), topics, is_rebalancing })
     }
 
     /// Describes a share group.
     pub(super) async fn read_share(kafka: &KafkaAdmin, group: &str) -> Result<Self, AdminError> {
-        let members = kafka.share_group(group).await?.map(|it| it.members).unwrap_or_default();
-        let mut read = Self { members, ..Self::default() };
-        for member in &read.members {
-            read.topics.extend(topics(member).into_iter().map(Arc::from));
+        let Some(described) = kafka.share_group(group).await? else { return Ok(Self::default()) };
+
+        let mut readers = BTreeMap::<_, Vec<_>>::new();
+        let mut topics = BTreeSet::new();
+        for member in &described.members {
+            topics.extend(topics_of(member).into_iter().map(Arc::from));
             for key in &member.partitions {
-                read.readers.entry(key.clone()).or_default().push(member.id.clone());
+                readers.entry(key.clone()).or_default().push(member.id.clone());
             }
         }
-        Ok(read)
+        Ok(Self { members: described.members, readers, topics, ..Self::default() })
     }
 
+    /// The members as the view shows them.
     pub(super) fn members(&self) -> impl Iterator<Item = GroupMember> {
         self.members.iter().map(|member| {
-            let topics = Vec::from_iter(topics(member));
+            let topics = Vec::from_iter(topics_of(member));
             let text = format!("{} (client {} at {})", topics.join(", "), member.client_id, member.host);
             let subscribed = |topic: &str| SubscribedTopic { topic: topic.to_owned(), streams: 0 };
+
             GroupMember {
                 id: member.id.clone(),
                 pattern: GroupMember::IN_KAFKA.to_owned(),
@@ -82,8 +95,12 @@ impl BrokerGroup {
         if let Some(ids) = self.readers.get(key) {
             shown.owner_thread = Some(ids.join(","));
         }
+
         match (self.owners.get(key), &shown.owner_thread) {
-            (Some(id), None) => (shown.owner_thread, shown.owner_member) = (Some(id.clone()), id.clone()),
+            (Some(id), None) => {
+                shown.owner_thread = Some(id.clone());
+                shown.owner_member = id.clone();
+            }
             (Some(id), Some(_)) => shown.error = format!("{} {id}", GroupPartition::ALSO_ASSIGNED),
             (None, None) if self.is_rebalancing => GroupPartition::REBALANCING.clone_into(&mut shown.error),
             (None, _) => {}
@@ -91,7 +108,9 @@ impl BrokerGroup {
     }
 }
 
-/// Includes the assigned topics, because a KIP-848 member that subscribes by a regular expression names none.
-fn topics(member: &KafkaMember) -> BTreeSet<&str> {
-    member.topics.iter().chain(member.partitions.iter().map(|key| &key.topic)).map(|it| &**it).collect_tree()
+/// The topics that a member subscribes to or is assigned. The assigned ones count, because a KIP-848 member
+/// that subscribes by a regular expression names none.
+fn topics_of(member: &KafkaMember) -> BTreeSet<&str> {
+    let assigned = member.partitions.iter().map(|key| &key.topic);
+    member.topics.iter().chain(assigned).map(|topic| &**topic).collect_tree()
 }

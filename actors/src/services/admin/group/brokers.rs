@@ -11,8 +11,9 @@ use crate::clients::brokers::ClusterClient;
 use crate::services::admin::{Committed, KafkaAdmin, LogOffsets};
 
 /// The timeout for broker requests. Later results are omitted from the view.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Reads the offsets of a member's view from the brokers.
 pub(crate) struct Brokers {
     group: String,
     /// A client without retries: the next view asks again.
@@ -21,7 +22,7 @@ pub(crate) struct Brokers {
 
 impl Brokers {
     pub(crate) fn new(config: &ConsumerConfig, client: ClusterClient) -> Self {
-        let admin = KafkaAdmin::with(client).with_timeout(PATIENCE).asking_once().of_groups_in_kafka();
+        let admin = KafkaAdmin::with(client).with_timeout(REQUEST_TIMEOUT).asking_once().of_groups_in_kafka();
         let admin = admin.with_read_committed(config.isolation_level == IsolationLevel::ReadCommitted);
         Self { group: config.group_id.clone(), admin }
     }
@@ -31,7 +32,7 @@ impl Brokers {
         &self,
         keys: &[TopicPartition],
     ) -> (BTreeMap<TopicPartition, i64>, Vec<String>) {
-        reported(self.admin.log_offsets(keys, LATEST).await)
+        split_errors(self.admin.log_offsets(keys, LATEST).await)
     }
 
     /// Returns the offsets that the group has committed to Kafka.
@@ -44,21 +45,27 @@ impl Brokers {
 }
 
 /// Separates offsets from errors, with one message for all partitions that share an error.
-pub(crate) fn reported(offsets: LogOffsets) -> (BTreeMap<TopicPartition, i64>, Vec<String>) {
-    let mut reported = BTreeMap::new();
-    let mut missing = BTreeMap::<String, BTreeSet<TopicPartition>>::new();
-    for (key, offset) in offsets {
-        match offset {
-            Ok(offset) => reported.extend(offset.map(|offset| (key, offset))),
-            Err(why) => drop(missing.entry(why).or_default().insert(key)),
+pub(crate) fn split_errors(results: LogOffsets) -> (BTreeMap<TopicPartition, i64>, Vec<String>) {
+    let mut offsets = BTreeMap::new();
+    let mut keys_by_error = BTreeMap::<String, BTreeSet<TopicPartition>>::new();
+    for (key, result) in results {
+        match result {
+            Ok(Some(offset)) => {
+                offsets.insert(key, offset);
+            }
+            Ok(None) => {}
+            Err(why) => {
+                keys_by_error.entry(why).or_default().insert(key);
+            }
         }
     }
-    let reasons = missing.iter().map(|(why, keys)| {
+
+    let messages = keys_by_error.iter().map(|(why, keys)| {
         let first = keys.first().map(ToString::to_string).unwrap_or_default();
         match keys.len() {
             1 => format!("log end of {first}: {why}"),
-            more => format!("log ends of {first} and {} more: {why}", more - 1),
+            count => format!("log ends of {first} and {} more: {why}", count - 1),
         }
     });
-    (reported, reasons.collect())
+    (offsets, messages.collect())
 }

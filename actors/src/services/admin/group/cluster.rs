@@ -44,7 +44,9 @@ pub(crate) struct RecordedTopic {
 impl<'a> GroupCluster<'a> {
     pub(crate) async fn read(nodes: &'a Nodes) -> Result<Self, ZkError> {
         let path = nodes.paths.cluster();
-        let (recorded, local) = try_join(nodes.data(&path), of_kafka(nodes, paths::CLUSTER_ID)).await?;
+        let (recorded, local) =
+            try_join(nodes.data(&path), read_kafka_node(nodes, paths::CLUSTER_ID)).await?;
+
         Ok(Self {
             nodes,
             recorded: recorded.map(|(data, _)| cluster_id::of_group(&data)),
@@ -54,23 +56,27 @@ impl<'a> GroupCluster<'a> {
 
     /// Returns an error message if the group has recorded a cluster other than `found`.
     pub(crate) fn refusal_by_id(&self, found: Option<&str>) -> Option<String> {
-        let (recorded, _) =
-            self.recorded.as_deref().zip(found).filter(|(recorded, found)| recorded != found)?;
+        let recorded = self.recorded.as_deref()?;
+        if recorded == found? {
+            return None;
+        }
+
         Some(self.message(found, &format!("the group belongs to cluster {recorded:?}")))
     }
 
     /// Returns an error message if the brokers belong to another cluster. Only `topics` count as evidence against them.
     pub(crate) async fn refusal(
         &self,
-        picture: &MetadataSnapshot,
+        snapshot: &MetadataSnapshot,
         topics: &[Arc<str>],
         kafka: &KafkaAdmin,
     ) -> Result<Option<String>, ZkError> {
-        let found = picture.cluster_id.as_deref();
+        let found = snapshot.cluster_id.as_deref();
         if self.recorded.is_some() && found.is_some() {
             return Ok(self.refusal_by_id(found));
         }
-        let evidence = self.evidence(picture, topics, kafka).await?;
+
+        let evidence = self.evidence(snapshot, topics, kafka).await?;
         Ok(evidence.map(|evidence| self.message(found, &evidence)))
     }
 
@@ -83,61 +89,106 @@ impl<'a> GroupCluster<'a> {
         )
     }
 
+    /// Describes what the group's history shows against the brokers, by the numbered rules of this module.
     async fn evidence(
         &self,
-        picture: &MetadataSnapshot,
+        snapshot: &MetadataSnapshot,
         topics: &[Arc<str>],
         kafka: &KafkaAdmin,
     ) -> Result<Option<String>, ZkError> {
-        let nodes = self.nodes;
-        let recorded = self.topics(picture).await?;
-        if recorded.iter().any(|topic| topic.matches) {
+        let recorded_topics = self.recorded_topics(snapshot).await?;
+        if recorded_topics.iter().any(|topic| topic.matches) {
             return Ok(None);
         }
-        let is_local = self.local.is_some() && self.local == picture.cluster_id;
-        let has_no_ids = self.recorded.is_none() && picture.cluster_id.is_none();
-        let counts = |name: &str| topics.iter().any(|topic| **topic == *name);
-        for RecordedTopic { name, stat, .. } in recorded.iter().filter(|topic| counts(&topic.name)) {
-            let made = of_kafka(nodes, &paths::topic(name)).await?;
-            let is_recreated = is_local && made.is_some_and(|(_, made)| made.czxid > stat.mzxid);
-            // brokers that report topic ids but no cluster id could never be confirmed
-            let is_anonymous =
-                has_no_ids && picture.topics.get(name.as_str()).is_some_and(|it| it.id.is_some());
-            if !is_recreated && !is_anonymous {
+
+        for topic in &recorded_topics {
+            let RecordedTopic { name, .. } = topic;
+            if includes(topics, name) && self.is_other_topic(snapshot, topic).await? {
                 return Ok(Some(format!(
                     "the group read {name:?} under another topic id, so this is another cluster or the topic was recreated"
                 )));
             }
         }
-        // with no id on either side, an operator would have no way to confirm the brokers
-        if is_local || has_no_ids {
+
+        // With no id on either side, an operator would have no way to confirm the brokers.
+        if self.is_local(snapshot) || self.has_no_cluster_ids(snapshot) {
             return Ok(None);
         }
-        // imported offsets have no owner nodes, and need not fit any log
-        let mut consumed = nodes.children(&nodes.paths.owners()).await?;
-        consumed.retain(|name| counts(name));
-        if let (Some(local), Some(_)) = (&self.local, &picture.cluster_id) {
-            let committed = nodes.children(&nodes.paths.offsets()).await?;
-            for name in committed.iter().filter(|name| counts(name)).chain(&consumed) {
-                let has_id = picture.topics.get(name.as_str()).is_some_and(|it| it.id.is_some());
-                if has_id && of_kafka(nodes, &paths::topic(name)).await?.is_some() {
-                    return Ok(Some(format!(
-                        "the group is stored in the ZooKeeper of cluster {local:?}, which also has topic {name:?}"
-                    )));
-                }
-            }
+
+        // Only topics with owner nodes count as consumed. Imported offsets have none, and need not fit any
+        // log.
+        let mut consumed = self.nodes.children(&self.nodes.paths.owners()).await?;
+        consumed.retain(|name| includes(topics, name));
+
+        if let Some(evidence) = self.topic_in_local_cluster(snapshot, topics, &consumed).await? {
+            return Ok(Some(evidence));
         }
-        self.offset_beyond_log(picture, &consumed, kafka).await
+        self.offset_beyond_log(snapshot, &consumed, kafka).await
     }
 
+    /// Whether the brokers belong to the cluster that uses the group's ZooKeeper.
+    fn is_local(&self, snapshot: &MetadataSnapshot) -> bool {
+        self.local.is_some() && self.local == snapshot.cluster_id
+    }
+
+    /// Whether neither the group nor the brokers have a cluster id.
+    fn has_no_cluster_ids(&self, snapshot: &MetadataSnapshot) -> bool {
+        self.recorded.is_none() && snapshot.cluster_id.is_none()
+    }
+
+    /// Whether a topic whose recorded id the brokers do not report is evidence against them (rule 2).
+    async fn is_other_topic(
+        &self,
+        snapshot: &MetadataSnapshot,
+        topic: &RecordedTopic,
+    ) -> Result<bool, ZkError> {
+        let kafka_node = read_kafka_node(self.nodes, &paths::topic(&topic.name)).await?;
+        let is_newer_than_recorded_id = kafka_node.is_some_and(|(_, stat)| stat.czxid > topic.stat.mzxid);
+        let is_recreated = self.is_local(snapshot) && is_newer_than_recorded_id;
+
+        // Brokers that report topic ids but no cluster id could never be confirmed.
+        let is_anonymous = self.has_no_cluster_ids(snapshot) && has_topic_id(snapshot, &topic.name);
+        Ok(!is_recreated && !is_anonymous)
+    }
+
+    /// Describes a topic of the group that both the brokers and the cluster of its ZooKeeper have (rule 3).
+    async fn topic_in_local_cluster(
+        &self,
+        snapshot: &MetadataSnapshot,
+        topics: &[Arc<str>],
+        consumed: &[String],
+    ) -> Result<Option<String>, ZkError> {
+        let Some(local) = &self.local else { return Ok(None) };
+        if snapshot.cluster_id.is_none() {
+            return Ok(None);
+        }
+
+        let mut committed = self.nodes.children(&self.nodes.paths.offsets()).await?;
+        committed.retain(|name| includes(topics, name));
+
+        for name in committed.iter().chain(consumed) {
+            if !has_topic_id(snapshot, name) {
+                continue;
+            }
+            if read_kafka_node(self.nodes, &paths::topic(name)).await?.is_some() {
+                return Ok(Some(format!(
+                    "the group is stored in the ZooKeeper of cluster {local:?}, which also has topic {name:?}"
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Describes a committed offset that lies beyond the end of the brokers' log (rule 4).
+    ///
     /// A partition whose leader does not answer is no evidence: it must not keep the others from being read.
     async fn offset_beyond_log(
         &self,
-        picture: &MetadataSnapshot,
+        snapshot: &MetadataSnapshot,
         topics: &[String],
         kafka: &KafkaAdmin,
     ) -> Result<Option<String>, ZkError> {
-        let topics = topics.iter().filter_map(|name| picture.topics.get_key_value(name.as_str()));
+        let topics = topics.iter().filter_map(|name| snapshot.topics.get_key_value(name.as_str()));
         let mut keys = Vec::new();
         for (name, topic) in topics {
             keys.extend(topic.partitions.iter().map(|number| TopicPartition::new(&**name, *number)));
@@ -145,29 +196,39 @@ impl<'a> GroupCluster<'a> {
         if keys.is_empty() {
             return Ok(None);
         }
-        // offsets before log ends, because running members advance both
+
+        // The offsets are read before the log ends, because running members advance both.
         let paths: Vec<_> = keys.iter().map(|key| self.nodes.paths.offset(key)).collect();
         let stored = self.read_all(paths.clone()).await?;
         let ends = kafka.log_offsets(&keys, LATEST).await;
-        Ok(keys.iter().zip(paths).zip(stored).find_map(|((key, path), node)| {
-            let offset = parse_offset(&path, &node?.0).ok()??;
-            let end = ends.get(key)?.clone().ok()??;
-            (offset > end).then(|| {
-                format!(
+
+        for ((key, path), node) in keys.iter().zip(paths).zip(stored) {
+            if let Some((data, _)) = node
+                && let Ok(Some(offset)) = parse_offset(&path, &data)
+                && let Some(&Ok(Some(end))) = ends.get(key)
+                && offset > end
+            {
+                return Ok(Some(format!(
                     "the group committed offset {offset} of {key}, whose log ends at {end}, so this is another cluster \
                      or the log was truncated"
-                )
-            })
-        }))
+                )));
+            }
+        }
+        Ok(None)
     }
 
-    /// The topics whose ids the group has recorded, compared with `picture`.
-    pub(crate) async fn topics(&self, picture: &MetadataSnapshot) -> Result<Vec<RecordedTopic>, ZkError> {
+    /// The topics whose ids the group has recorded, compared with `snapshot`.
+    pub(crate) async fn recorded_topics(
+        &self,
+        snapshot: &MetadataSnapshot,
+    ) -> Result<Vec<RecordedTopic>, ZkError> {
         let names = self.nodes.children(&self.nodes.paths.topics()).await?;
-        let read = self.read_all(names.iter().map(|name| self.nodes.paths.topic(name)).collect()).await?;
+        let paths = names.iter().map(|name| self.nodes.paths.topic(name)).collect();
+        let read = self.read_all(paths).await?;
+
         let topics = names.into_iter().zip(read).filter_map(|(name, node)| {
             let (data, stat) = node?;
-            let id = picture.topics.get(name.as_str()).and_then(|topic| topic.id);
+            let id = snapshot.topics.get(name.as_str()).and_then(|topic| topic.id);
             let matches = id.is_some_and(|id| TopicIds::parse(&data).standing(id.0) == Standing::Present);
             Some(RecordedTopic { name, stat, matches })
         });
@@ -175,12 +236,21 @@ impl<'a> GroupCluster<'a> {
     }
 
     async fn read_all(&self, paths: Vec<String>) -> Result<Vec<Option<(Vec<u8>, Stat)>>, ZkError> {
-        self.nodes.each(paths, |path| async move { self.nodes.data(&path).await }).await.into_iter().collect()
+        let read = self.nodes.each(paths, |path| async move { self.nodes.data(&path).await }).await;
+        read.into_iter().collect()
     }
 }
 
+fn includes(topics: &[Arc<str>], name: &str) -> bool {
+    topics.iter().any(|topic| **topic == *name)
+}
+
+fn has_topic_id(snapshot: &MetadataSnapshot, name: &str) -> bool {
+    snapshot.topics.get(name).is_some_and(|topic| topic.id.is_some())
+}
+
 /// Reads one of Kafka's own nodes, which consumers need not be allowed to read.
-async fn of_kafka(nodes: &Nodes, path: &str) -> Result<Option<(Vec<u8>, Stat)>, ZkError> {
+async fn read_kafka_node(nodes: &Nodes, path: &str) -> Result<Option<(Vec<u8>, Stat)>, ZkError> {
     match nodes.data(path).await {
         Err(ZkError::NoAuth(_)) => Ok(None),
         read => read,

@@ -11,7 +11,7 @@ use crate::clients::zookeeper::ZkError;
 use crate::clients::zookeeper::port::{Stat, ZkFuture};
 
 /// Reads in flight at once: a quarter of the session's limit, which leaves room for claims and releases.
-const AT_A_TIME: usize = 8;
+const DEFAULT_WINDOW: usize = 8;
 
 /// Read access to ZooKeeper, through a member's session or a separate client.
 pub(crate) trait ReadNodes: Send + Sync {
@@ -19,7 +19,7 @@ pub(crate) trait ReadNodes: Send + Sync {
     fn data(&self, path: &str) -> ZkFuture<(Vec<u8>, Stat)>;
     /// How many requests may be in flight at once.
     fn window(&self) -> usize {
-        AT_A_TIME
+        DEFAULT_WINDOW
     }
 }
 
@@ -27,23 +27,23 @@ pub(crate) trait ReadNodes: Send + Sync {
 #[derive(Clone)]
 pub(crate) struct Nodes {
     pub(crate) paths: GroupPaths,
-    way: Arc<dyn ReadNodes>,
+    client: Arc<dyn ReadNodes>,
 }
 
 impl Nodes {
-    pub(crate) fn new(group: &str, way: Arc<dyn ReadNodes>) -> Self {
-        Self { paths: GroupPaths::new(group), way }
+    pub(crate) fn new(group: &str, client: Arc<dyn ReadNodes>) -> Self {
+        Self { paths: GroupPaths::new(group), client }
     }
 
     pub(crate) async fn children(&self, path: &str) -> Result<Vec<String>, ZkError> {
-        match self.way.children(path).await {
+        match self.client.children(path).await {
             Err(ZkError::NoNode(_)) => Ok(Vec::new()),
             read => read,
         }
     }
 
     pub(crate) async fn data(&self, path: &str) -> Result<Option<(Vec<u8>, Stat)>, ZkError> {
-        match self.way.data(path).await {
+        match self.client.data(path).await {
             Ok(read) => Ok(Some(read)),
             Err(ZkError::NoNode(_)) => Ok(None),
             Err(error) => Err(error),
@@ -56,6 +56,6 @@ impl Nodes {
         keys: impl IntoIterator<Item = K>,
         read: impl Fn(K) -> F,
     ) -> Vec<T> {
-        stream::iter(keys.into_iter().map(read)).buffered(self.way.window()).collect().await
+        stream::iter(keys.into_iter().map(read)).buffered(self.client.window()).collect().await
     }
 }

@@ -18,7 +18,7 @@ use crate::base::supervise::Slot;
 use crate::clients::brokers::topic_denial;
 use crate::clients::zookeeper::ZkError;
 use crate::services::admin::{Committed, KafkaAdmin};
-use crate::services::topic_metadata::{KnownTopic, Scope, TopicMetadata, read};
+use crate::services::topic_metadata::{KnownTopic, TopicMetadata, read};
 
 /// The sources and options for reading a group.
 pub(crate) struct Reading {
@@ -33,16 +33,17 @@ pub(crate) struct Reading {
 
 /// The source of topic metadata.
 pub(crate) enum TopicsFrom {
+    /// The brokers' nodes below `/brokers/topics`.
     ZooKeeper,
-    /// With `bootstrap.servers`.
+    /// The metadata actor of a member with `bootstrap.servers`.
     Metadata(Slot<TopicMetadata>),
     /// Metadata that was already fetched from the brokers.
-    Told(Topics),
+    Fetched(Topics),
 }
 
 impl From<&BTreeMap<Arc<str>, KnownTopic>> for TopicsFrom {
     fn from(topics: &BTreeMap<Arc<str>, KnownTopic>) -> Self {
-        Self::Told(topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect_tree())
+        Self::Fetched(partition_numbers(topics))
     }
 }
 
@@ -55,7 +56,7 @@ pub(crate) struct Known {
     /// A topic without partitions does not exist.
     topics: Topics,
     /// Whether `topics` is complete. If not, a missing topic could not be read.
-    pub(crate) are_all: bool,
+    pub(crate) is_complete: bool,
     /// The topics that any member subscribes to.
     wanted: BTreeSet<Arc<str>>,
 }
@@ -63,15 +64,17 @@ pub(crate) struct Known {
 impl Known {
     /// Whether the partition exists; `None` if its topic could not be read.
     pub(crate) fn exists(&self, key: &TopicPartition) -> Option<bool> {
-        let numbers = self.topics.get(&key.topic);
-        let listed = numbers.map(|numbers| numbers.binary_search(&key.partition).is_ok());
-        listed.or(self.are_all.then_some(false))
+        match self.topics.get(&key.topic) {
+            Some(numbers) => Some(numbers.binary_search(&key.partition).is_ok()),
+            None if self.is_complete => Some(false),
+            None => None,
+        }
     }
 
     /// The subscribed topics and those of `keys` that the brokers' metadata omits.
     pub(crate) fn omitted(&self, keys: &[TopicPartition]) -> Vec<Arc<str>> {
         let names = keys.iter().map(|key| &key.topic).chain(&self.wanted);
-        names.filter(|name| self.are_all && !self.topics.contains_key(*name)).cloned().collect()
+        names.filter(|name| self.is_complete && !self.topics.contains_key(*name)).cloned().collect()
     }
 
     /// Keeps the partitions that are known to exist, because old brokers create any topic that a request names.
@@ -84,6 +87,7 @@ impl Known {
         self.wanted.contains(&key.topic)
     }
 
+    /// The existing partitions of the topics that any member subscribes to.
     fn subscribed(&self) -> impl Iterator<Item = TopicPartition> {
         let topics = self.topics.iter().filter(|(topic, _)| self.wanted.contains(*topic));
         topics.flat_map(|(topic, numbers)| {
@@ -100,27 +104,31 @@ impl Reading {
         in_kafka: BTreeMap<TopicPartition, Committed>,
         kafka: Option<&KafkaAdmin>,
     ) -> Result<(Found, Known), String> {
-        let mut found =
-            Found { members: self.members().await?, committed_kafka: in_kafka, ..Found::default() };
-        found.is_moved = found.members.extract_if(.., |member| member.id == MARKER).count() > 0;
-        self.owners(&mut found).await;
-        self.latecomers(&mut found).await;
-        if let Some(kafka) = kafka.filter(|_| found.is_moved) {
+        let mut members = self.read_members().await?;
+        let is_moved = members.iter().any(|member| member.id == MARKER);
+        members.retain(|member| member.id != MARKER);
+
+        let mut found = Found { members, is_moved, committed_kafka: in_kafka, ..Found::default() };
+        self.add_owners(&mut found).await;
+        self.add_late_members(&mut found).await;
+        if is_moved && let Some(kafka) = kafka {
             let registered: Vec<_> = found.members.iter().map(|member| member.id.as_str()).collect();
             match BrokerGroup::read(kafka, &self.group, &registered).await {
                 Ok(group) => found.broker_group = group,
                 Err(error) => found.errors.push(error.to_string()),
             }
         }
+
         let mut keys: BTreeSet<_> =
             found.owners.keys().chain(found.committed_kafka.keys()).cloned().collect_tree();
         if self.shows_left_offsets {
             keys.extend(self.partitions_below(&self.nodes.paths.offsets(), &mut found.errors).await);
         }
-        let known = self.topics(&keys, &mut found).await;
+        let known = self.read_topics(&keys, &mut found).await;
         keys.extend(known.subscribed());
         found.partitions = keys.into_iter().collect();
-        self.offsets(&mut found).await;
+
+        self.add_offsets(&mut found).await;
         Ok((found, known))
     }
 
@@ -129,7 +137,8 @@ impl Reading {
         let broker_group =
             BrokerGroup::read(kafka, &self.group, &[]).await.map_err(|error| error.to_string())?;
         let mut found = Found { broker_group, ..Found::default() };
-        let known = self.topics(&BTreeSet::new(), &mut found).await;
+
+        let known = self.read_topics(&BTreeSet::new(), &mut found).await;
         found.partitions = known.subscribed().collect();
         Ok((found, known))
     }
@@ -138,82 +147,114 @@ impl Reading {
     pub(crate) async fn read_share(&self, kafka: &KafkaAdmin) -> Result<(Found, Known), String> {
         let broker_group =
             BrokerGroup::read_share(kafka, &self.group).await.map_err(|error| error.to_string())?;
+
         let mut known = Known { wanted: broker_group.topics.clone(), ..Known::default() };
         for key in broker_group.readers.keys() {
             known.topics.entry(Arc::clone(&key.topic)).or_default().push(key.partition);
         }
-        Ok((Found { partitions: known.subscribed().collect(), broker_group, ..Found::default() }, known))
+
+        let found = Found { partitions: known.subscribed().collect(), broker_group, ..Found::default() };
+        Ok((found, known))
     }
 
-    async fn members(&self) -> Result<Vec<FoundMember>, String> {
+    async fn read_members(&self) -> Result<Vec<FoundMember>, String> {
         let ids = self.nodes.children(&self.nodes.paths.ids()).await.map_err(|error| error.to_string())?;
-        Ok(self.nodes.each(ids, async |id| self.member(id).await).await.into_iter().flatten().collect())
+        let members = self.nodes.each(ids, async |id| self.read_member(id).await).await;
+        Ok(members.into_iter().flatten().collect())
     }
 
     /// Reads a registration; `None` if the member has left.
-    async fn member(&self, id: String) -> Option<FoundMember> {
-        let read = self.nodes.data(&self.nodes.paths.id(&id)).await;
-        let (stat, registration) = match read.map_err(|error| error.to_string()).transpose()? {
-            Ok((data, stat)) => {
-                (Some(stat), Registration::parse(&id, &data).map_err(|error| error.to_string()))
+    async fn read_member(&self, id: String) -> Option<FoundMember> {
+        match self.nodes.data(&self.nodes.paths.id(&id)).await {
+            Ok(None) => None,
+            Ok(Some((data, stat))) => {
+                let registration = Registration::parse(&id, &data).map_err(|error| error.to_string());
+                Some(FoundMember { id, stat: Some(stat), registration })
             }
-            Err(why) => (None, Err(why)),
-        };
-        Some(FoundMember { id, stat, registration })
+            Err(error) => Some(FoundMember { id, stat: None, registration: Err(error.to_string()) }),
+        }
     }
 
     /// Adds the owners that have registered or re-registered since the members were read.
-    async fn latecomers(&self, found: &mut Found) {
-        let ids = found.owners.values().flatten().filter_map(|owner| {
-            let id = ConsumerThreadId::parse(&owner.thread).ok()?.consumer().to_owned();
-            let known = found.members.iter().find(|member| member.id == id).and_then(|member| member.stat);
-            (known.map(|stat| stat.ephemeral_owner) != Some(owner.stat.ephemeral_owner)).then_some(id)
-        });
-        for member in self
-            .nodes
-            .each(ids.collect_tree::<BTreeSet<_>>(), async |id| self.member(id).await)
-            .await
-            .into_iter()
-            .flatten()
-        {
-            found.members.retain(|it| it.id != member.id);
+    async fn add_late_members(&self, found: &mut Found) {
+        let mut late_ids = BTreeSet::new();
+        for owner in found.owners.values().flatten() {
+            let Ok(thread_id) = ConsumerThreadId::parse(&owner.thread) else { continue };
+
+            let member = found.members.iter().find(|member| member.id == thread_id.consumer());
+            let registered_session = member.and_then(|member| member.stat).map(|stat| stat.ephemeral_owner);
+            if registered_session != Some(owner.stat.ephemeral_owner) {
+                late_ids.insert(thread_id.consumer().to_owned());
+            }
+        }
+
+        let late_members = self.nodes.each(late_ids, async |id| self.read_member(id).await).await;
+        for member in late_members.into_iter().flatten() {
+            found.members.retain(|earlier| earlier.id != member.id);
             found.members.push(member);
         }
     }
 
     /// Reads the subscribed topics and those of `keys`.
-    async fn topics(&self, keys: &BTreeSet<TopicPartition>, found: &mut Found) -> Known {
-        let is_filtered = found.members.iter().any(FoundMember::is_filtered);
-        let mut denials = Vec::new();
-        let source = match &self.topics_from {
-            TopicsFrom::ZooKeeper => self.names(is_filtered).await.map(|names| (names, None)),
-            TopicsFrom::Metadata(metadata) => {
-                let owned = keys.iter().map(|key| Arc::clone(&key.topic));
-                let scope =
-                    (!is_filtered).then(|| self.wanted(&[], found).into_iter().chain(owned).collect_tree());
-                reported_by(metadata, scope, &mut denials).await.map(with_names)
-            }
-            TopicsFrom::Told(topics) => Ok(with_names(topics.clone())),
-        };
-        let (names, reported) = source.unwrap_or_else(|why| {
-            found.errors.push(why);
-            (Vec::new(), None)
-        });
-        let wanted = self.wanted(&names, found);
-        let are_all = denials.is_empty();
-        found.errors.extend(denials);
-        match reported {
-            Some(topics) => Known { topics, are_all, wanted },
-            None if matches!(self.topics_from, TopicsFrom::Metadata(_)) => Known::default(),
-            None => {
-                let left = keys.iter().map(|key| Arc::clone(&key.topic));
-                let topics = self.numbers(wanted.iter().cloned().chain(left).collect_tree(), found).await;
-                Known { topics, are_all: false, wanted }
+    async fn read_topics(&self, keys: &BTreeSet<TopicPartition>, found: &mut Found) -> Known {
+        match &self.topics_from {
+            TopicsFrom::ZooKeeper => self.topics_from_zookeeper(keys, found).await,
+            TopicsFrom::Metadata(metadata) => self.topics_from_metadata(metadata, keys, found).await,
+            TopicsFrom::Fetched(topics) => {
+                let wanted = self.expand_subscriptions(&names_of(topics), found);
+                Known { topics: topics.clone(), is_complete: true, wanted }
             }
         }
     }
 
-    fn wanted(&self, names: &[String], found: &mut Found) -> BTreeSet<Arc<str>> {
+    async fn topics_from_zookeeper(&self, keys: &BTreeSet<TopicPartition>, found: &mut Found) -> Known {
+        // Only a topic filter needs the names of all topics.
+        let mut names = Vec::new();
+        if found.members.iter().any(FoundMember::is_filtered) {
+            match self.nodes.children(paths::BROKER_TOPICS).await {
+                Ok(listed) => names = listed,
+                Err(error) => found.errors.push(error.to_string()),
+            }
+        }
+        let wanted = self.expand_subscriptions(&names, found);
+
+        let to_read = with_topics_of(keys, wanted.clone());
+        let topics = self.read_topic_nodes(to_read, &mut found.errors).await;
+        Known { topics, is_complete: false, wanted }
+    }
+
+    async fn topics_from_metadata(
+        &self,
+        metadata: &Slot<TopicMetadata>,
+        keys: &BTreeSet<TopicPartition>,
+        found: &mut Found,
+    ) -> Known {
+        // Only a topic filter needs the metadata of all topics.
+        let scope = if found.members.iter().any(FoundMember::is_filtered) {
+            None
+        } else {
+            Some(with_topics_of(keys, self.expand_subscriptions(&[], found)))
+        };
+
+        let snapshot = match read(metadata, scope).await {
+            Ok(snapshot) => snapshot,
+            Err(why) => {
+                found.errors.push(why);
+                // An invalid subscription is still shown as its member's error.
+                self.expand_subscriptions(&[], found);
+                return Known::default();
+            }
+        };
+
+        found.errors.extend(snapshot.denied.iter().map(|topic| topic_denial(topic)));
+        let topics = partition_numbers(&snapshot.topics);
+        let wanted = self.expand_subscriptions(&names_of(&topics), found);
+        Known { topics, is_complete: snapshot.denied.is_empty(), wanted }
+    }
+
+    /// Returns the topics that any member subscribes to, where a filter selects among `names`. A subscription
+    /// that cannot be expanded turns its member's registration into an error.
+    fn expand_subscriptions(&self, names: &[String], found: &mut Found) -> BTreeSet<Arc<str>> {
         let mut wanted = found.broker_group.topics.clone();
         for member in &mut found.members {
             let Ok(registration) = &member.registration else { continue };
@@ -225,16 +266,9 @@ impl Reading {
         wanted
     }
 
-    /// Lists all topics if a filter needs them.
-    async fn names(&self, is_filtered: bool) -> Result<Vec<String>, String> {
-        match is_filtered {
-            true => self.nodes.children(paths::BROKER_TOPICS).await.map_err(|error| error.to_string()),
-            false => Ok(Vec::new()),
-        }
-    }
-
-    async fn numbers(&self, wanted: BTreeSet<Arc<str>>, found: &mut Found) -> Topics {
-        let read = self.nodes.each(wanted, async |name: Arc<str>| {
+    /// Reads the partition numbers of topics from ZooKeeper. A topic that cannot be read is left out.
+    async fn read_topic_nodes(&self, names: BTreeSet<Arc<str>>, errors: &mut Vec<String>) -> Topics {
+        let reads = self.nodes.each(names, async |name: Arc<str>| {
             let numbers = match self.nodes.data(&paths::topic(&name)).await {
                 Ok(Some((data, _))) => topic::partition_ids(&name, &data).map_err(|error| error.to_string()),
                 Ok(None) => Ok(Vec::new()),
@@ -242,28 +276,31 @@ impl Reading {
             };
             (name, numbers)
         });
+
         let mut topics = Topics::new();
-        for (name, numbers) in read.await {
+        for (name, numbers) in reads.await {
             match numbers {
-                Ok(numbers) => drop(topics.insert(name, numbers)),
-                Err(why) => found.errors.push(why),
+                Ok(numbers) => {
+                    topics.insert(name, numbers);
+                }
+                Err(why) => errors.push(why),
             }
         }
         topics
     }
 
-    /// The partitions that have a node below owners or offsets.
+    /// The partitions that have a node below `path`, which is the group's `owners` or `offsets`.
     async fn partitions_below(&self, path: &str, errors: &mut Vec<String>) -> Vec<TopicPartition> {
         let Listing { keys, errors: failed, .. } = partitions_below(&self.nodes, path).await;
         errors.extend(failed.iter().map(ToString::to_string));
         keys
     }
 
-    async fn owners(&self, found: &mut Found) {
+    async fn add_owners(&self, found: &mut Found) {
         let keys = self.partitions_below(&self.nodes.paths.owners(), &mut found.errors).await;
-        let read = self.nodes.each(keys, async |key: TopicPartition| {
-            let read = self.nodes.data(&self.nodes.paths.owner(&key)).await;
-            let owner = match read {
+
+        let reads = self.nodes.each(keys, async |key: TopicPartition| {
+            let owner = match self.nodes.data(&self.nodes.paths.owner(&key)).await {
                 Ok(None) => return None,
                 Ok(Some((data, stat))) => {
                     Ok(FoundOwner { thread: String::from_utf8_lossy(&data).into_owned(), stat })
@@ -272,12 +309,13 @@ impl Reading {
             };
             Some((key, owner))
         });
-        found.owners = read.await.into_iter().flatten().collect_tree();
+        found.owners = reads.await.into_iter().flatten().collect_tree();
     }
 
-    async fn offsets(&self, found: &mut Found) {
-        // with borrowed keys, the compiler cannot prove that the future is `Send`
-        let read = self.nodes.each(found.partitions.clone(), async |key: TopicPartition| {
+    /// Adds the offsets in ZooKeeper of the partitions to show.
+    async fn add_offsets(&self, found: &mut Found) {
+        // With borrowed keys, the compiler cannot prove that the future is `Send`.
+        let reads = self.nodes.each(found.partitions.clone(), async |key: TopicPartition| {
             let path = self.nodes.paths.offset(&key);
             match self.nodes.data(&path).await {
                 Ok(None) => None,
@@ -288,7 +326,7 @@ impl Reading {
                 Err(error) => Some((key, Err(error.to_string()))),
             }
         });
-        found.committed = read.await.into_iter().flatten().collect_tree();
+        found.committed = reads.await.into_iter().flatten().collect_tree();
     }
 }
 
@@ -307,15 +345,23 @@ pub(crate) async fn partitions_below(nodes: &Nodes, path: &str) -> Listing {
         Ok(topics) => topics,
         Err(error) => return Listing { errors: vec![error], ..Listing::default() },
     };
-    let listed = nodes.each(topics, async |topic: String| {
-        let listed = nodes.children(&format!("{path}/{topic}")).await;
-        (Arc::<str>::from(topic), listed)
+    let reads = nodes.each(topics, async |topic: String| {
+        let children = nodes.children(&format!("{path}/{topic}")).await;
+        (Arc::<str>::from(topic), children)
     });
+
     let mut listing = Listing::default();
-    for (topic, listed) in listed.await {
-        for name in listed.map_err(|error| listing.errors.push(error)).unwrap_or_default() {
-            // `07` and `+7` parse as 7, but are not the node of partition 7
-            match name.parse().ok().filter(|number: &i32| *number >= 0 && number.to_string() == name) {
+    for (topic, children) in reads.await {
+        let names = match children {
+            Ok(names) => names,
+            Err(error) => {
+                listing.errors.push(error);
+                continue;
+            }
+        };
+
+        for name in names {
+            match parse_partition(&name) {
                 Some(number) => listing.keys.push(TopicPartition::new(Arc::clone(&topic), number)),
                 None => listing.unrecognized.push(format!("{path}/{topic}/{name}")),
             }
@@ -324,16 +370,23 @@ pub(crate) async fn partitions_below(nodes: &Nodes, path: &str) -> Listing {
     listing
 }
 
-async fn reported_by(
-    metadata: &Slot<TopicMetadata>,
-    scope: Scope,
-    denials: &mut Vec<String>,
-) -> Result<Topics, String> {
-    let picture = read(metadata, scope).await?;
-    denials.extend(picture.denied.iter().map(|topic| topic_denial(topic)));
-    Ok(picture.topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect_tree())
+/// Parses the name of a partition's node. `07` and `+7` parse as 7, but are not the node of partition 7.
+fn parse_partition(name: &str) -> Option<i32> {
+    let number: i32 = name.parse().ok()?;
+    let is_canonical = number >= 0 && number.to_string() == name;
+    is_canonical.then_some(number)
 }
 
-fn with_names(topics: Topics) -> (Vec<String>, Option<Topics>) {
-    (topics.keys().map(ToString::to_string).collect(), Some(topics))
+fn partition_numbers(topics: &BTreeMap<Arc<str>, KnownTopic>) -> Topics {
+    topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions.clone())).collect_tree()
+}
+
+/// Adds the topics of `keys` to `names`.
+fn with_topics_of(keys: &BTreeSet<TopicPartition>, mut names: BTreeSet<Arc<str>>) -> BTreeSet<Arc<str>> {
+    names.extend(keys.iter().map(|key| Arc::clone(&key.topic)));
+    names
+}
+
+fn names_of(topics: &Topics) -> Vec<String> {
+    topics.keys().map(ToString::to_string).collect()
 }

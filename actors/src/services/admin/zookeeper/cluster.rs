@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{AdminError, ZooKeeperAdmin};
+use super::{AdminError, ZooKeeperAdmin, check_name};
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::cluster::GroupCluster;
 use crate::services::topic_metadata::MetadataSnapshot;
@@ -24,11 +24,16 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// [`AdminError::OtherCluster`]; ZooKeeper or the brokers do not respond; the group name is invalid.
     pub async fn check_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<(), AdminError> {
-        self.group(group)?;
-        let (nodes, picture) = (self.nodes(group), picture(kafka).await?);
-        let topics: Vec<_> = picture.topics.keys().cloned().collect();
-        let refusal = GroupCluster::read(&nodes).await?.refusal(&picture, &topics, kafka).await?;
-        refusal.map_or(Ok(()), |why| Err(AdminError::OtherCluster { why }))
+        check_name("group", group)?;
+        let nodes = self.nodes(group);
+        let snapshot = fetch_snapshot(kafka).await?;
+        let topics: Vec<_> = snapshot.topics.keys().cloned().collect();
+
+        let stored = GroupCluster::read(&nodes).await?;
+        match stored.refusal(&snapshot, &topics, kafka).await? {
+            Some(why) => Err(AdminError::OtherCluster { why }),
+            None => Ok(()),
+        }
     }
 
     /// Returns what [`set_cluster`](Self::set_cluster) would change, without writing anything.
@@ -37,8 +42,10 @@ impl ZooKeeperAdmin {
     /// [`AdminError::NoSuchGroup`]; [`AdminError::Active`]; ZooKeeper or the brokers do not respond.
     pub async fn plan_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<ClusterChange, AdminError> {
         self.check_stopped(group).await?;
+
         let from = GroupCluster::read(&self.nodes(group)).await?.recorded;
-        Ok(ClusterChange { from, to: picture(kafka).await?.cluster_id })
+        let to = fetch_snapshot(kafka).await?.cluster_id;
+        Ok(ClusterChange { from, to })
     }
 
     /// Assigns a stopped group to the cluster that `kafka` reaches. Its offsets in ZooKeeper stay unchanged and from now
@@ -47,34 +54,43 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// As [`plan_cluster`](Self::plan_cluster). After any error it is safe to call this again.
     pub async fn set_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<ClusterChange, AdminError> {
-        let (nodes, picture) = (self.nodes(group), picture(kafka).await?);
+        let nodes = self.nodes(group);
+        let snapshot = fetch_snapshot(kafka).await?;
         self.check_stopped(group).await?;
+
         let stored = GroupCluster::read(&nodes).await?;
-        let change = ClusterChange { from: stored.recorded.clone(), to: picture.cluster_id.clone() };
+        let change = ClusterChange { from: stored.recorded.clone(), to: snapshot.cluster_id.clone() };
         if change.to.is_some() && change.from == change.to {
             return Ok(change);
         }
-        // members would take the new cluster's topics for recreated ones and discard the offsets, even after a reset
-        for topic in stored.topics(&picture).await?.iter().filter(|topic| !topic.matches) {
+
+        // With the old topic ids, members would take the new cluster's topics for recreated ones, and discard
+        // the offsets even after a reset.
+        let topics = stored.recorded_topics(&snapshot).await?;
+        for topic in topics.iter().filter(|topic| !topic.matches) {
             self.client.delete(&nodes.paths.topic(&topic.name), Some(topic.stat.version)).await?;
         }
+
         let path = nodes.paths.cluster();
         match &change.to {
             None => self.client.delete(&path, None).await?,
             Some(id) => self.client.create_or_set(&path, id.as_bytes()).await?,
         }
-        // a member that joined meanwhile may still read the former cluster
-        self.check_stopped(group).await.map(|()| change)
+
+        // A member that joined meanwhile may still read the former cluster.
+        self.check_stopped(group).await?;
+        Ok(change)
     }
 
+    /// Fails unless the group exists and has no registered member.
     pub(super) async fn check_stopped(&self, group: &str) -> Result<(), AdminError> {
-        match self.group_exists(group).await? {
-            true => self.check_idle(group).await,
-            false => Err(AdminError::NoSuchGroup { group: group.to_owned() }),
+        if !self.group_exists(group).await? {
+            return Err(AdminError::NoSuchGroup { group: group.to_owned() });
         }
+        self.check_idle(group).await
     }
 }
 
-async fn picture(kafka: &KafkaAdmin) -> Result<MetadataSnapshot, AdminError> {
-    kafka.retry("the cluster id", || kafka.picture()).await
+async fn fetch_snapshot(kafka: &KafkaAdmin) -> Result<MetadataSnapshot, AdminError> {
+    kafka.retry("the cluster id", || kafka.snapshot()).await
 }

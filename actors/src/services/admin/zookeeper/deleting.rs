@@ -7,7 +7,7 @@ use kafka_troupe_proto::group::bridge::marker_path;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 
 use super::retrying::WINDOW;
-use super::{AdminError, ZooKeeperAdmin, named};
+use super::{AdminError, ZooKeeperAdmin, check_name, group_paths};
 use crate::clients::zookeeper::ZkError;
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::nodes::Nodes;
@@ -15,11 +15,12 @@ use crate::services::admin::group::nodes::Nodes;
 /// A node to delete.
 struct Node {
     path: String,
+    /// The version at the time of the listing.
     version: i32,
 }
 
 /// How often to try deleting `ids` while members briefly join and leave.
-const ATTEMPTS: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 
 impl ZooKeeperAdmin {
     /// Deletes all of the group's nodes in ZooKeeper.
@@ -31,13 +32,14 @@ impl ZooKeeperAdmin {
     /// [`AdminError::NoSuchGroup`]; [`AdminError::Active`] if a member is registered (nothing is deleted);
     /// [`AdminError::Used`] if a member joined during the deletion; [`AdminError::Moved`]; ZooKeeper does not respond.
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
-        let paths = self.group(group)?;
+        let paths = group_paths(group)?;
         if !self.group_exists(group).await? {
             return Err(AdminError::NoSuchGroup { group: group.to_owned() });
         }
-        let seen = self.below(paths.root()).await?;
+
+        let levels = self.list_subtree(paths.root()).await?;
         self.delete_ids(group, &paths).await?;
-        self.delete_seen(group, &paths, seen).await
+        self.delete_levels(group, &paths, levels).await
     }
 
     /// Deletes the nodes of a [moved](Self::is_moved) group that has no members in either system. Its offsets in Kafka
@@ -48,10 +50,11 @@ impl ZooKeeperAdmin {
     pub async fn delete_moved_group(&self, group: &str, kafka: &KafkaAdmin) -> Result<(), AdminError> {
         self.check_cluster(group, kafka).await?;
         self.check_idle(group).await?;
-        if kafka.consumers(group).await?.is_some_and(|it| !it.members.is_empty()) {
-            return Err(kafka.active(group.to_owned()).await);
+        if kafka.consumers(group).await?.is_some_and(|described| !described.members.is_empty()) {
+            return Err(kafka.active_error(group.to_owned()).await);
         }
-        self.client.delete(&marker_path(&self.group(group)?), None).await?;
+
+        self.client.delete(&marker_path(&group_paths(group)?), None).await?;
         self.delete_group(group).await
     }
 
@@ -60,28 +63,33 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// As [`delete_group`](Self::delete_group); [`AdminError::NothingOfTopic`], which leaves the group unchanged.
     pub async fn delete_group_topic(&self, group: &str, topic: &str) -> Result<(), AdminError> {
-        let paths = self.group(group)?;
-        let topic = named("topic", topic)?;
+        let paths = group_paths(group)?;
+        check_name("topic", topic)?;
         self.check_stopped(group).await?;
+
+        // A group without topics is unrelated to this topic, and must remain.
         let topics = self.topics(&paths).await?;
-        // a group without topics is unrelated to this topic, and must remain
-        if !topics.is_empty() && topics.iter().all(|it| it == topic) && !self.is_moved(group).await? {
+        let is_only_topic = topics.len() == 1 && topics.contains(topic);
+        if is_only_topic && !self.is_moved(group).await? {
             return self.delete_group(group).await;
         }
-        if !topics.contains(topic) && self.client.stat(&paths.topic(topic)).await?.is_none() {
+
+        let has_nodes = topics.contains(topic) || self.client.stat(&paths.topic(topic)).await?.is_some();
+        if !has_nodes {
             return Err(AdminError::NothingOfTopic { group: group.to_owned(), topic: topic.to_owned() });
         }
+
         for root in [paths.owner_topic(topic), paths.offsets_topic(topic), paths.topic(topic)] {
-            let seen = self.below(&root).await?;
+            let levels = self.list_subtree(&root).await?;
             self.check_idle(group).await?;
-            self.delete_seen(group, &paths, seen).await?;
+            self.delete_levels(group, &paths, levels).await?;
         }
         Ok(())
     }
 
     /// The topics for which the group has owner or offset nodes.
     async fn topics(&self, paths: &GroupPaths) -> Result<BTreeSet<String>, AdminError> {
-        let nodes = self.nodes("");
+        let nodes = self.global_nodes();
         let mut topics = BTreeSet::new();
         for root in [paths.owners(), paths.offsets()] {
             topics.extend(nodes.children(&root).await?);
@@ -89,59 +97,67 @@ impl ZooKeeperAdmin {
         Ok(topics)
     }
 
+    /// Fails if the group has a registered member.
     pub(super) async fn check_idle(&self, group: &str) -> Result<(), AdminError> {
-        match self.members(group).await? {
-            members if members.is_empty() => Ok(()),
-            members => Err(AdminError::Active { group: group.to_owned(), members }),
+        let members = self.members(group).await?;
+        if !members.is_empty() {
+            return Err(AdminError::Active { group: group.to_owned(), members });
         }
+        Ok(())
     }
 
     /// Deletes `ids`. ZooKeeper rejects this if the node has children, so unlike a check it cannot race with a join.
     async fn delete_ids(&self, group: &str, paths: &GroupPaths) -> Result<(), AdminError> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             match self.client.delete(&paths.ids(), None).await {
-                Err(ZkError::NotEmpty(_)) if self.is_moved(group).await? => {
-                    return Err(AdminError::Moved { group: group.to_owned() });
-                }
-                // retry if the member has already left
-                Err(ZkError::NotEmpty(_)) => self.check_idle(group).await?,
+                Err(ZkError::NotEmpty(_)) => {}
                 deleted => return Ok(deleted?),
             }
+
+            // The child is the marker of a move, or a member. If that has already left, try again.
+            if self.is_moved(group).await? {
+                return Err(AdminError::Moved { group: group.to_owned() });
+            }
+            self.check_idle(group).await?;
         }
-        Err(self.used(group, &paths.ids()))
+        Err(modified_error(group, &paths.ids()))
     }
 
     /// Lists a subtree by level, deepest first.
-    async fn below(&self, root: &str) -> Result<Vec<Vec<Node>>, AdminError> {
-        let nodes = self.nodes("");
-        let mut found = Vec::new();
-        let mut level = vec![root.to_owned()];
-        while !level.is_empty() {
-            let read = nodes.each(level, async |path: String| look(&nodes, path).await);
-            let read = self.client.unless_silent(root, read).await?;
-            level = Vec::new();
-            let mut seen = Vec::new();
-            for node in read {
-                let Some((node, children)) = node? else { continue };
-                level.extend(children.iter().map(|child| format!("{}/{child}", node.path)));
-                seen.push(node);
+    async fn list_subtree(&self, root: &str) -> Result<Vec<Vec<Node>>, AdminError> {
+        let nodes = self.global_nodes();
+        let mut levels = Vec::new();
+        let mut to_read = vec![root.to_owned()];
+
+        while !to_read.is_empty() {
+            let reads = nodes.each(to_read, async |path: String| read_with_children(&nodes, path).await);
+            let results = self.client.unless_silent(root, reads).await?;
+
+            let mut level = Vec::new();
+            to_read = Vec::new();
+            for result in results {
+                let Some((node, children)) = result? else { continue };
+                to_read.extend(children.iter().map(|child| format!("{}/{child}", node.path)));
+                level.push(node);
             }
-            found.push(seen);
+            levels.push(level);
         }
-        found.reverse();
-        Ok(found)
+
+        levels.reverse();
+        Ok(levels)
     }
 
     /// Pipelines the deletions within each level, and stops at the first failure.
-    async fn delete_seen(
+    async fn delete_levels(
         &self,
         group: &str,
         paths: &GroupPaths,
-        seen: Vec<Vec<Node>>,
+        levels: Vec<Vec<Node>>,
     ) -> Result<(), AdminError> {
-        for mut level in seen {
-            // `delete_ids` has deleted that node; one that exists now belongs to a new member
+        for mut level in levels {
+            // `delete_ids` has deleted that node. One that exists now belongs to a new member.
             level.retain(|node| node.path != paths.ids());
+
             let delete = |node| self.delete_node(group, node);
             stream::iter(level).map(Ok).try_for_each_concurrent(WINDOW, delete).await?;
         }
@@ -150,17 +166,18 @@ impl ZooKeeperAdmin {
 
     async fn delete_node(&self, group: &str, node: Node) -> Result<(), AdminError> {
         match self.client.delete(&node.path, Some(node.version)).await {
-            Err(ZkError::NotEmpty(_) | ZkError::BadVersion(_)) => Err(self.used(group, &node.path)),
+            Err(ZkError::NotEmpty(_) | ZkError::BadVersion(_)) => Err(modified_error(group, &node.path)),
             deleted => Ok(deleted?),
         }
     }
-
-    fn used(&self, group: &str, path: &str) -> AdminError {
-        AdminError::Used { group: group.to_owned(), path: path.to_owned() }
-    }
 }
 
-async fn look(nodes: &Nodes, path: String) -> Result<Option<(Node, Vec<String>)>, ZkError> {
+fn modified_error(group: &str, path: &str) -> AdminError {
+    AdminError::Used { group: group.to_owned(), path: path.to_owned() }
+}
+
+/// Reads a node's version and the names of its children; `None` if the node does not exist.
+async fn read_with_children(nodes: &Nodes, path: String) -> Result<Option<(Node, Vec<String>)>, ZkError> {
     let Some((_, stat)) = nodes.data(&path).await? else { return Ok(None) };
     let children = nodes.children(&path).await?;
     Ok(Some((Node { path, version: stat.version }, children)))

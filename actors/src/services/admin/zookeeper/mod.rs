@@ -81,7 +81,9 @@ impl ZooKeeperAdmin {
         mut config: SessionConfig,
         timeout: Duration,
     ) -> Result<Self, AdminError> {
-        (config.connection_timeout, config.operation_timeout) = (timeout, timeout);
+        config.connection_timeout = timeout;
+        config.operation_timeout = timeout;
+
         let spec = ConnectSpec::new(SessionEpoch(1), &config);
         let client = with_runtime(async { connector.connect(spec, Arc::new(|_| {})).await }).await?;
         Ok(Self { client: RetryingClient::new(client, timeout) })
@@ -92,7 +94,7 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// ZooKeeper does not respond.
     pub async fn groups(&self) -> Result<Vec<String>, AdminError> {
-        let mut groups = self.nodes("").children(paths::CONSUMERS).await?;
+        let mut groups = self.global_nodes().children(paths::CONSUMERS).await?;
         groups.shared_sort();
         Ok(groups)
     }
@@ -102,7 +104,8 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// ZooKeeper does not respond, or the name is invalid.
     pub async fn group_exists(&self, group: &str) -> Result<bool, AdminError> {
-        Ok(self.client.stat(self.group(group)?.root()).await?.is_some())
+        let paths = group_paths(group)?;
+        Ok(self.client.stat(paths.root()).await?.is_some())
     }
 
     /// Lists the ids of the group's registered members, sorted. A [moved](Self::is_moved) group can have others.
@@ -110,7 +113,9 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// ZooKeeper does not respond, or the name is invalid.
     pub async fn members(&self, group: &str) -> Result<Vec<String>, AdminError> {
-        let mut members = self.nodes(group).children(&self.group(group)?.ids()).await?;
+        let paths = group_paths(group)?;
+
+        let mut members = self.nodes(group).children(&paths.ids()).await?;
         members.retain(|id| id != MARKER);
         members.shared_sort();
         Ok(members)
@@ -133,24 +138,28 @@ impl ZooKeeperAdmin {
         &self,
         protocol: SecurityProtocol,
     ) -> Result<(Vec<BrokerAddress>, Vec<String>), AdminError> {
-        let nodes = self.nodes("");
-        let ids = nodes.children(paths::BROKER_IDS).await?;
-        let mut ids: Vec<i32> = ids.iter().filter_map(|id| id.parse().ok()).collect();
+        let nodes = self.global_nodes();
+        let names = nodes.children(paths::BROKER_IDS).await?;
+        let mut ids: Vec<i32> = names.iter().filter_map(|name| name.parse().ok()).collect();
         ids.shared_sort();
-        let read = nodes.each(ids, async |id| (id, nodes.data(&paths::broker(id)).await)).await;
-        let (mut brokers, mut warnings) = (Vec::new(), Vec::new());
-        for (id, read) in read {
-            // the broker may have deregistered since the listing
-            let Some((data, _)) = read? else { continue };
-            match address(id, &data, protocol) {
+        let registrations = nodes.each(ids, async |id| (id, nodes.data(&paths::broker(id)).await)).await;
+
+        let mut brokers = Vec::new();
+        let mut warnings = Vec::new();
+        for (id, registration) in registrations {
+            // The broker may have deregistered since the listing.
+            let Some((data, _)) = registration? else { continue };
+            match listener_address(id, &data, protocol) {
                 Ok(address) => brokers.push(address),
                 Err(why) => warnings.push(why),
             }
         }
+
         if brokers.is_empty() {
-            let why = match warnings.is_empty() {
-                true => format!("none is registered in {}", paths::BROKER_IDS),
-                false => warnings.join("; "),
+            let why = if warnings.is_empty() {
+                format!("none is registered in {}", paths::BROKER_IDS)
+            } else {
+                warnings.join("; ")
             };
             return Err(AdminError::NoListener { protocol: protocol.to_string(), why });
         }
@@ -162,8 +171,10 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// ZooKeeper does not respond, or the topic's node cannot be read.
     pub async fn partitions(&self, topic: &str) -> Result<Option<Vec<i32>>, AdminError> {
-        let path = paths::topic(named("topic", topic)?);
-        let Some((data, _)) = self.nodes("").data(&path).await? else { return Ok(None) };
+        check_name("topic", topic)?;
+        let path = paths::topic(topic);
+        let Some((data, _)) = self.global_nodes().data(&path).await? else { return Ok(None) };
+
         let numbers = topic::partition_ids(topic, &data);
         numbers.map(Some).map_err(|error| AdminError::Unreadable { why: error.to_string() })
     }
@@ -177,19 +188,30 @@ impl ZooKeeperAdmin {
         Nodes::new(group, Arc::new(self.client.clone()))
     }
 
-    fn group(&self, group: &str) -> Result<GroupPaths, AdminError> {
-        named("group", group).map(GroupPaths::new)
+    /// Like [`Self::nodes`], for a caller that needs no group's paths.
+    fn global_nodes(&self) -> Nodes {
+        self.nodes("")
     }
 }
 
-fn address(id: i32, data: &[u8], protocol: SecurityProtocol) -> Result<BrokerAddress, String> {
+/// The paths of a group, if its name is valid.
+fn group_paths(group: &str) -> Result<GroupPaths, AdminError> {
+    check_name("group", group)?;
+    Ok(GroupPaths::new(group))
+}
+
+/// Finds the listener for `protocol` in the data of a broker's registration.
+fn listener_address(id: i32, data: &[u8], protocol: SecurityProtocol) -> Result<BrokerAddress, String> {
     let broker = BrokerRegistration::parse(id, data).map_err(|error| error.to_string())?;
     let (host, port) = broker.address(protocol).map_err(|error| error.to_string())?;
     Ok(BrokerAddress { id, host: host.to_owned(), port })
 }
 
 /// Rejects only names that are not a single path segment, because other clients allow almost any group name.
-fn named<'a>(what: &'static str, name: &'a str) -> Result<&'a str, AdminError> {
-    let is_one = !matches!(name, "" | "." | "..") && !name.contains(|c: char| c == '/' || c.is_control());
-    is_one.then_some(name).ok_or_else(|| AdminError::Name { what, name: name.to_owned() })
+fn check_name(what: &'static str, name: &str) -> Result<(), AdminError> {
+    let is_reserved = matches!(name, "" | "." | "..");
+    if is_reserved || name.contains(|character: char| character == '/' || character.is_control()) {
+        return Err(AdminError::Name { what, name: name.to_owned() });
+    }
+    Ok(())
 }

@@ -11,14 +11,15 @@ use kafka_troupe_proto::group::moving::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{AdminError, ZooKeeperAdmin};
+use super::{AdminError, ZooKeeperAdmin, group_paths};
 use crate::base::tasks::with_runtime;
 use crate::clients::zookeeper::ZkError;
 use crate::services::admin::KafkaAdmin;
+use crate::services::admin::group::assembled::Found;
 use crate::services::admin::group::nodes::Nodes;
 
 /// The pause between two reads of a moving group.
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The direction and options of [`ZooKeeperAdmin::move_group`].
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +44,20 @@ impl GroupMove {
     /// Sets how long the move waits for the members. A request in flight still runs to its own timeout.
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
+    }
+}
+
+/// The switch that a move has made or found, and that the members are expected to follow.
+#[derive(Clone, Copy)]
+struct AwaitedSwitch {
+    /// The group's marker after the switch.
+    marker: Option<Marker>,
+}
+
+impl AwaitedSwitch {
+    /// Whether the group is still switched to `to`, and has not been switched back and forth meanwhile.
+    fn still_holds(self, facts: &Facts, to: MoveTarget) -> bool {
+        self.marker == facts.marker && facts.is_written(to)
     }
 }
 
@@ -97,9 +112,9 @@ impl ZooKeeperAdmin {
     ) -> Result<MovePlan, AdminError> {
         let began = Instant::now();
         self.check_cluster(group, kafka).await?;
-        // the state of the marker that the members are expected to follow
-        let mut awaited: Option<Option<Marker>> = None;
-        let mut reported = None;
+
+        let mut awaited: Option<AwaitedSwitch> = None;
+        let mut reported_plan = None;
         loop {
             let facts = match self.facts(group, kafka, how).await {
                 Err(error) if is_transient(&error) && began.elapsed() < how.timeout => {
@@ -110,20 +125,27 @@ impl ZooKeeperAdmin {
                 facts => facts?,
             };
             if self.marker(group).await? != facts.marker {
-                // the facts are a mix from before and after another client's switch
+                // The facts are a mix from before and after another client's switch.
                 continue;
             }
-            if awaited.is_some_and(|marker| marker != facts.marker || !facts.is_written(how.to)) {
+
+            if awaited.is_some_and(|switch| !switch.still_holds(&facts, how.to)) {
                 return Err(AdminError::MoveReversed { group: group.to_owned() });
             }
-            awaited = facts.is_written(how.to).then_some(facts.marker);
+            awaited = facts.is_written(how.to).then_some(AwaitedSwitch { marker: facts.marker });
+
             let plan = facts.plan(how.to, how.force);
-            if reported.as_ref() != Some(&plan) {
-                progress(reported.insert(plan.clone()));
+            if reported_plan.as_ref() != Some(&plan) {
+                reported_plan = Some(plan.clone());
+                progress(&plan);
             }
+
             match plan.step {
                 MoveStep::Done => return Ok(plan),
-                MoveStep::Switch => awaited = Some(self.switch(group, how.to).await?),
+                MoveStep::Switch => {
+                    let marker = self.switch(group, how.to).await?;
+                    awaited = Some(AwaitedSwitch { marker });
+                }
                 _ if began.elapsed() < how.timeout => pause().await,
                 _ => {
                     return Err(AdminError::MoveIncomplete { group: group.to_owned(), plan: Box::new(plan) });
@@ -134,35 +156,44 @@ impl ZooKeeperAdmin {
 
     /// Creates or deletes the marker, and returns its new state.
     async fn switch(&self, group: &str, to: MoveTarget) -> Result<Option<Marker>, AdminError> {
-        let path = bridge::marker_path(&self.group(group)?);
+        let path = bridge::marker_path(&group_paths(group)?);
         let written = match to {
             MoveTarget::Kafka => self.client.create(&path, MARKER_DATA.as_bytes()).await,
             _ => self.client.delete(&path, None).await,
         };
+
         match written {
-            // an attempt whose response was lost, or a concurrent move, may have created it
+            // An attempt whose response was lost, or a concurrent move, may have created it.
             Ok(()) | Err(ZkError::NodeExists(_)) => self.marker(group).await,
             Err(error) => Err(error.into()),
         }
     }
 
     async fn marker(&self, group: &str) -> Result<Option<Marker>, AdminError> {
-        let stat = self.client.stat(&bridge::marker_path(&self.group(group)?)).await?;
+        let path = bridge::marker_path(&group_paths(group)?);
+        let stat = self.client.stat(&path).await?;
         Ok(stat.map(|stat| Marker(stat.czxid)))
     }
 
+    /// Reads what the plan of a move depends on, from both ZooKeeper and the brokers.
     async fn facts(&self, group: &str, kafka: &KafkaAdmin, how: GroupMove) -> Result<Facts, AdminError> {
         let is_absent = !self.group_exists(group).await?;
         let mut facts = Facts { is_absent, ..self.registrations(group).await? };
-        // a coordinator lookup creates the offsets topic, but bridges have already made one
-        let is_used = facts.stage() != MoveStage::ZooKeeper;
-        let kafka = &if is_used { kafka.clone().of_groups_in_kafka() } else { kafka.clone() };
-        let members = kafka.consumers(group).await?.into_iter().flat_map(|it| it.members);
-        facts.in_broker_group = members.map(|it| (it.id, it.client_id)).collect_tree();
-        if is_absent || !facts.is_written(how.to) {
-            facts.offsets = self.stored(group, kafka, how.force).await?;
+
+        // A coordinator lookup creates the offsets topic, but bridges have already made one.
+        let has_offsets_topic = facts.stage() != MoveStage::ZooKeeper;
+        let kafka = &if has_offsets_topic { kafka.clone().of_groups_in_kafka() } else { kafka.clone() };
+        if let Some(described) = kafka.consumers(group).await? {
+            let members = described.members.into_iter();
+            facts.in_broker_group = members.map(|member| (member.id, member.client_id)).collect_tree();
         }
-        if is_absent && facts.in_broker_group.is_empty() && facts.offsets.is_empty() && !how.force {
+
+        if is_absent || !facts.is_written(how.to) {
+            facts.offsets = self.stored_offsets(group, kafka, how.force).await?;
+        }
+
+        let is_in_neither = is_absent && facts.in_broker_group.is_empty() && facts.offsets.is_empty();
+        if is_in_neither && !how.force {
             return Err(AdminError::NoSuchGroup { group: group.to_owned() });
         }
         Ok(facts)
@@ -171,17 +202,21 @@ impl ZooKeeperAdmin {
     /// Reads the marker first, so that the list has every member that registered before the marker was created.
     async fn registrations(&self, group: &str) -> Result<Facts, AdminError> {
         let mut facts = Facts { marker: self.marker(group).await?, ..Facts::default() };
+        let ids = self.members(group).await?;
+
         let nodes = self.nodes(group);
-        let read =
-            nodes.each(self.members(group).await?, async |id: String| (registered(&nodes, &id).await, id));
-        for (registered, id) in self.client.unless_silent(nodes.paths.root(), read).await? {
+        let reads = nodes.each(ids, async |id: String| {
+            let registered = read_registered(&nodes, &id).await;
+            (id, registered)
+        });
+        for (id, registered) in self.client.unless_silent(nodes.paths.root(), reads).await? {
             facts.registered.insert(id, registered?);
         }
         Ok(facts)
     }
 
     /// Reads both offsets of each existing partition. Without `force`, anything unreadable is an error.
-    async fn stored(
+    async fn stored_offsets(
         &self,
         group: &str,
         kafka: &KafkaAdmin,
@@ -189,36 +224,50 @@ impl ZooKeeperAdmin {
     ) -> Result<BTreeMap<TopicPartition, Stored>, AdminError> {
         let topics = kafka.topics().await?;
         let reading = self.reading(group, (&topics).into());
-        let read = reading.read(kafka.committed(group, None).await?, None);
-        let read = self.client.unless_silent(reading.nodes.paths.root(), read).await?;
+        let in_kafka = kafka.committed(group, None).await?;
+        let read =
+            self.client.unless_silent(reading.nodes.paths.root(), reading.read(in_kafka, None)).await?;
         let (found, known) = read.map_err(|why| AdminError::Unreadable { why })?;
+
         if !force {
-            // brokers omit the offsets of a denied topic
+            // Brokers omit the offsets of a denied topic.
             kafka.check_access(known.omitted(&found.partitions)).await?;
-            let members = found.members.iter().filter(|it| it.stat.is_none());
-            let members = members.filter_map(|it| it.registration.as_ref().err());
-            let offsets = found.committed.values().filter_map(|it| it.as_ref().err());
-            if let Some(why) = found.errors.iter().chain(members).chain(offsets).next() {
+            if let Some(why) = first_read_error(&found) {
                 return Err(AdminError::Unreadable { why: why.clone() });
             }
         }
-        let stored = |key: &TopicPartition| Stored {
-            zookeeper: found.committed.get(key).and_then(|it| it.clone().ok()),
-            kafka: found
-                .committed_kafka
-                .get(key)
-                .map(|it| KafkaOffset { offset: it.offset, is_tagged: it.metadata == bridge::TAG }),
-            is_subscribed: known.is_wanted(key),
-        };
-        Ok(known.existing(&found.partitions).iter().map(|key| (key.clone(), stored(key))).collect_tree())
+
+        let mut offsets = BTreeMap::new();
+        for key in known.existing(&found.partitions) {
+            let zookeeper = found.committed.get(&key).and_then(|read| read.as_ref().ok().copied());
+            let kafka = found.committed_kafka.get(&key).map(|committed| KafkaOffset {
+                offset: committed.offset,
+                is_tagged: committed.metadata == bridge::TAG,
+            });
+            let is_subscribed = known.is_wanted(&key);
+            offsets.insert(key, Stored { zookeeper, kafka, is_subscribed });
+        }
+        Ok(offsets)
     }
 }
 
-/// A node below `bridges` counts only in the registration's session: a killed bridge may have had the same id.
-async fn registered(nodes: &Nodes, id: &str) -> Result<Registered, ZkError> {
+/// The first error of a listing, a registration or an offset. A registration that was read but is invalid
+/// does not count.
+fn first_read_error(found: &Found) -> Option<&String> {
+    let unread_members = found.members.iter().filter(|member| member.stat.is_none());
+    let of_members = unread_members.filter_map(|member| member.registration.as_ref().err());
+    let of_offsets = found.committed.values().filter_map(|offset| offset.as_ref().err());
+
+    found.errors.iter().chain(of_members).chain(of_offsets).next()
+}
+
+/// Reads whether a registered member is a bridge. A node below `bridges` counts only in the registration's
+/// session, because a killed bridge may have had the same id.
+async fn read_registered(nodes: &Nodes, id: &str) -> Result<Registered, ZkError> {
     let Some((data, bridge)) = nodes.data(&bridge::bridge_path(&nodes.paths, id)).await? else {
         return Ok(Registered::Other);
     };
+
     Ok(match nodes.data(&nodes.paths.id(id)).await? {
         Some((_, stat)) if stat.ephemeral_owner != bridge.ephemeral_owner => Registered::Other,
         _ => Registered::Bridge(bridge::acknowledged(&data)),
@@ -226,7 +275,7 @@ async fn registered(nodes: &Nodes, id: &str) -> Result<Registered, ZkError> {
 }
 
 async fn pause() {
-    with_runtime(async { sleep(POLL).await }).await;
+    with_runtime(async { sleep(POLL_INTERVAL).await }).await;
 }
 
 fn is_transient(error: &AdminError) -> bool {

@@ -4,8 +4,9 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::zk::offset::{format_offset, parse_offset};
 
-use super::{AdminError, ZooKeeperAdmin, named};
+use super::{AdminError, ZooKeeperAdmin, check_name, group_paths};
 use crate::clients::zookeeper::ZkError;
+use crate::data::registry::NO_OFFSET;
 use crate::services::admin::group::reading::{Listing, partitions_below};
 
 /// An offset node of a group in ZooKeeper.
@@ -27,19 +28,23 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// ZooKeeper does not respond, or the name is invalid.
     pub async fn offsets(&self, group: &str) -> Result<Vec<OffsetNode>, AdminError> {
-        let paths = self.group(group)?;
+        let paths = group_paths(group)?;
         let nodes = self.nodes(group);
         let mut keys = self.list_partitions(&paths.offsets()).await?.keys;
         keys.shared_sort();
-        let read = nodes.each(keys, async |key: TopicPartition| {
+
+        let reads = nodes.each(keys, async |key: TopicPartition| {
             let path = paths.offset(&key);
             let Some((data, stat)) = nodes.data(&path).await? else { return Ok(None) };
             let offset = read_offset(&path, &data);
             Ok::<_, ZkError>(Some(OffsetNode { key, offset, version: stat.version }))
         });
-        let read = self.client.unless_silent(paths.root(), read).await?;
-        let read: Result<Vec<_>, ZkError> = read.into_iter().collect();
-        Ok(read?.into_iter().flatten().collect())
+
+        let mut offsets = Vec::new();
+        for node in self.client.unless_silent(paths.root(), reads).await? {
+            offsets.extend(node?);
+        }
+        Ok(offsets)
     }
 
     /// The paths of the group's offset nodes whose names are not partition numbers, such as `offsets/orders/14578-0`.
@@ -48,12 +53,15 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// ZooKeeper does not respond, or the group's name is invalid.
     pub async fn unrecognized_offset_nodes(&self, group: &str) -> Result<Vec<String>, AdminError> {
-        Ok(self.list_partitions(&self.group(group)?.offsets()).await?.unrecognized)
+        let root = group_paths(group)?.offsets();
+        Ok(self.list_partitions(&root).await?.unrecognized)
     }
 
     /// Lists the nodes `<topic>/<partition>` below `root`. Fails if any topic cannot be listed.
     pub(super) async fn list_partitions(&self, root: &str) -> Result<Listing, AdminError> {
-        let listing = self.client.unless_silent(root, partitions_below(&self.nodes(""), root)).await?;
+        let nodes = self.global_nodes();
+        let listing = self.client.unless_silent(root, partitions_below(&nodes, root)).await?;
+
         match listing.errors.first() {
             Some(error) => Err(error.clone().into()),
             None => Ok(listing),
@@ -72,20 +80,24 @@ impl ZooKeeperAdmin {
         offset: i64,
         version: Option<i32>,
     ) -> Result<(), AdminError> {
-        let path = self.group(group)?.offset(key);
-        named("topic", &key.topic)?;
+        let path = group_paths(group)?.offset(key);
+        check_name("topic", &key.topic)?;
         let text = format_offset(offset);
-        let wrote = match version {
+
+        let written = match version {
             Some(_) => self.client.set(&path, text.as_bytes(), version).await.map(drop),
             None => self.client.create(&path, text.as_bytes()).await,
         };
-        match wrote {
-            Ok(()) => Ok(()),
-            Err(error) if self.was_written(&error, &path, &text, version).await? => Ok(()),
-            Err(ZkError::BadVersion(_) | ZkError::NodeExists(_) | ZkError::NoNode(_)) => {
+        let Err(error) = written else { return Ok(()) };
+
+        if self.was_written(&error, &path, &text, version).await? {
+            return Ok(());
+        }
+        match error {
+            ZkError::BadVersion(_) | ZkError::NodeExists(_) | ZkError::NoNode(_) => {
                 Err(AdminError::Changed { group: group.to_owned(), key: key.clone() })
             }
-            Err(error) => Err(error.into()),
+            error => Err(error.into()),
         }
     }
 
@@ -101,9 +113,10 @@ impl ZooKeeperAdmin {
         if !may_have_run {
             return Ok(false);
         }
-        let now = self.nodes("").data(path).await?;
-        let next = version.map_or(0, |version| version.wrapping_add(1));
-        Ok(now.is_some_and(|(data, stat)| data == text.as_bytes() && stat.version == next))
+
+        let node = self.global_nodes().data(path).await?;
+        let next_version = version.map_or(0, |version| version.wrapping_add(1));
+        Ok(node.is_some_and(|(data, stat)| data == text.as_bytes() && stat.version == next_version))
     }
 
     /// Writes an offset unconditionally, creating the node and its parents if needed.
@@ -111,9 +124,10 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// ZooKeeper does not respond, or a name is invalid.
     pub async fn put_offset(&self, group: &str, key: &TopicPartition, offset: i64) -> Result<(), AdminError> {
-        let path = self.group(group)?.offset(key);
-        named("topic", &key.topic)?;
+        let path = group_paths(group)?.offset(key);
+        check_name("topic", &key.topic)?;
         let text = format_offset(offset);
+
         match self.client.set(&path, text.as_bytes(), None).await {
             Err(ZkError::NoNode(_)) => Ok(self.client.create_or_set(&path, text.as_bytes()).await?),
             set => Ok(set.map(drop)?),
@@ -121,11 +135,15 @@ impl ZooKeeperAdmin {
     }
 }
 
+/// Like [`parse_offset`], but keeps the value of a negative offset.
 fn read_offset(path: &str, data: &[u8]) -> Result<i64, String> {
     match parse_offset(path, data) {
         Ok(Some(offset)) => Ok(offset),
-        // `None` means a valid negative number
-        Ok(None) => Ok(str::from_utf8(data).ok().and_then(|text| text.parse().ok()).unwrap_or(-1)),
+        // `None` means a valid negative number.
+        Ok(None) => {
+            let negative = str::from_utf8(data).ok().and_then(|text| text.parse().ok());
+            Ok(negative.unwrap_or(NO_OFFSET))
+        }
         Err(error) => Err(error.to_string()),
     }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
+use kafka_troupe_proto::zk::paths;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep};
 
@@ -16,7 +17,7 @@ use crate::clients::zookeeper::{ZkCall, ZkError};
 use crate::services::admin::group::nodes::ReadNodes;
 
 /// The pause before a retry.
-const RETRY: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 
 /// Requests in flight at once: as many as the ZooKeeper client sends without queueing.
 pub(super) const WINDOW: usize = 32;
@@ -37,29 +38,31 @@ impl RetryingClient {
         Self { client, patience, gave_up: Arc::default(), window: Arc::new(Semaphore::new(WINDOW)) }
     }
 
-    async fn again<T, F>(&self, ask: impl Fn(&dyn ZkClient) -> F) -> Result<T, ZkError>
+    /// Waits for a place in the window, and sends a request until its outcome is known or the patience ends.
+    async fn retry<T, F>(&self, request: impl Fn(&dyn ZkClient) -> F) -> Result<T, ZkError>
     where
         F: Future<Output = Result<T, ZkError>>,
     {
         let _permit = self.window.acquire().await;
-        with_runtime(self.until_answered(ask)).await
+        with_runtime(self.until_answered(request)).await
     }
 
-    async fn until_answered<T, F>(&self, ask: impl Fn(&dyn ZkClient) -> F) -> Result<T, ZkError>
+    async fn until_answered<T, F>(&self, request: impl Fn(&dyn ZkClient) -> F) -> Result<T, ZkError>
     where
         F: Future<Output = Result<T, ZkError>>,
     {
-        let until = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.patience;
         loop {
-            match ask(&*self.client).await {
-                Err(error) if error.is_in_doubt() && Instant::now() < until => sleep(RETRY).await,
-                answer => {
-                    if answer.as_ref().is_err_and(ZkError::is_in_doubt) {
-                        self.gave_up.notify_waiters();
-                    }
-                    return answer;
-                }
+            let result = request(&*self.client).await;
+            if !result.as_ref().is_err_and(ZkError::is_in_doubt) {
+                return result;
             }
+
+            if Instant::now() >= deadline {
+                self.gave_up.notify_waiters();
+                return result;
+            }
+            sleep(BACKOFF).await;
         }
     }
 
@@ -78,34 +81,38 @@ impl RetryingClient {
     }
 
     pub(super) async fn stat(&self, path: &str) -> Result<Option<Stat>, ZkError> {
-        self.again(|client| client.exists(path, false)).await
+        self.retry(|client| client.exists(path, false)).await
     }
 
     /// Creates a persistent node and its parents. Fails if the node exists, even if an attempt whose response was lost
     /// created it.
     pub(super) async fn create(&self, path: &str, data: &[u8]) -> Result<(), ZkError> {
-        let make = |path: &str, data: &[u8]| {
-            let (path, data) = (path.to_owned(), data.to_vec());
-            self.again(move |client| client.create(&path, data.clone(), NodeMode::Persistent))
-        };
-        match make(path, data).await {
+        match self.create_node(path, data).await {
             Err(ZkError::NoNode(_)) => {}
-            made => return made,
+            created => return created,
         }
-        let mut denied = None;
-        for parent in kafka_troupe_proto::zk::paths::parents(path) {
-            denied = match make(parent, &[]).await {
-                Ok(()) | Err(ZkError::NodeExists(_)) => None,
-                // the server checks the ACL first, so the parent may exist
-                Err(error @ ZkError::NoAuth(_)) => Some(error),
+
+        // The server checks the ACL first, so a parent whose creation is denied may exist. The denial becomes
+        // the error only if the next node then lacks its parent.
+        let mut denial = None;
+        for parent in paths::parents(path) {
+            match self.create_node(parent, &[]).await {
+                Ok(()) | Err(ZkError::NodeExists(_)) => denial = None,
+                Err(error @ ZkError::NoAuth(_)) => denial = Some(error),
                 Err(ZkError::NoNode(_)) => break,
                 Err(error) => return Err(error),
-            };
+            }
         }
-        match (make(path, data).await, denied) {
-            (Err(ZkError::NoNode(_)), Some(denied)) => Err(denied),
-            (made, _) => made,
+
+        match self.create_node(path, data).await {
+            Err(no_parent @ ZkError::NoNode(_)) => Err(denial.unwrap_or(no_parent)),
+            created => created,
         }
+    }
+
+    /// Creates a persistent node whose parent must exist.
+    async fn create_node(&self, path: &str, data: &[u8]) -> Result<(), ZkError> {
+        self.retry(|client| client.create(path, data.to_vec(), NodeMode::Persistent)).await
     }
 
     /// Creates a persistent node and its parents, or sets the node's data if it exists.
@@ -120,10 +127,11 @@ impl RetryingClient {
     /// `ConnectionLoss`: the outcome is unknown.
     pub(super) async fn set(&self, path: &str, data: &[u8], version: Option<i32>) -> Result<Stat, ZkError> {
         let attempts = AtomicUsize::new(0);
-        let set = self.again(|client| {
+        let set = self.retry(|client| {
             attempts.fetch_add(1, Ordering::Relaxed);
             client.set_data(path, data.to_vec(), version)
         });
+
         match set.await {
             Err(ZkError::BadVersion(call)) if attempts.load(Ordering::Relaxed) > 1 => {
                 Err(ZkError::ConnectionLoss(call))
@@ -134,14 +142,14 @@ impl RetryingClient {
 
     /// Deletes a node at `version`. A missing node counts as success.
     pub(super) async fn delete(&self, path: &str, version: Option<i32>) -> Result<(), ZkError> {
-        match self.again(|client| client.delete(path, version)).await {
+        match self.retry(|client| client.delete(path, version)).await {
             Err(ZkError::NoNode(_)) => Ok(()),
-            answer => answer,
+            deleted => deleted,
         }
     }
 
     pub(super) async fn close(self) {
-        // the session owns no nodes, and expires if the request is lost
+        // The session owns no nodes, and expires if the request is lost.
         let _ = self.client.close().await;
         self.client.end();
     }
@@ -153,12 +161,14 @@ impl ReadNodes for RetryingClient {
     }
 
     fn children(&self, path: &str) -> ZkFuture<Vec<String>> {
-        let (this, path) = (self.clone(), path.to_owned());
-        Box::pin(async move { this.again(|client| client.children(&path, false)).await })
+        let this = self.clone();
+        let path = path.to_owned();
+        Box::pin(async move { this.retry(|client| client.children(&path, false)).await })
     }
 
     fn data(&self, path: &str) -> ZkFuture<(Vec<u8>, Stat)> {
-        let (this, path) = (self.clone(), path.to_owned());
-        Box::pin(async move { this.again(|client| client.data(&path, false)).await })
+        let this = self.clone();
+        let path = path.to_owned();
+        Box::pin(async move { this.retry(|client| client.data(&path, false)).await })
     }
 }

@@ -18,10 +18,12 @@ pub(crate) fn cluster_of(config: &ConsumerConfig, connector: Arc<dyn ZkConnector
 
     let config = Arc::new(config.clone());
     Cluster::with_finder(SeedFinder::new(move || {
-        let (config, connector) = (Arc::clone(&config), Arc::clone(&connector));
-        Box::pin(
-            async move { registered_brokers(&config, &*connector).await.map_err(|error| error.to_string()) },
-        )
+        let config = Arc::clone(&config);
+        let connector = Arc::clone(&connector);
+        Box::pin(async move {
+            let brokers = registered_brokers(&config, &*connector).await;
+            brokers.map_err(|error| error.to_string())
+        })
     }))
 }
 
@@ -38,6 +40,8 @@ pub(crate) async fn registered_brokers(
     zookeeper.close().await;
 
     let (brokers, warnings) = registered?;
-    warnings.iter().for_each(|why| tracing::warn!(why, "broker cannot be used"));
+    for why in &warnings {
+        tracing::warn!(why, "broker cannot be used");
+    }
     Ok(brokers)
 }

@@ -9,9 +9,9 @@ use kafka_troupe_proto::schemas::group::v1::GroupView;
 use kafka_troupe_proto::zk::paths;
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 
-use super::{AdminError, ZooKeeperAdmin};
+use super::{AdminError, ZooKeeperAdmin, check_name, group_paths};
 use crate::services::admin::group::assembled::{Found, Taking};
-use crate::services::admin::group::brokers::reported;
+use crate::services::admin::group::brokers::split_errors;
 use crate::services::admin::group::reading::{Known, Reading, TopicsFrom};
 use crate::services::admin::{Committed, KafkaAdmin};
 
@@ -28,40 +28,50 @@ impl ZooKeeperAdmin {
     /// ZooKeeper does not respond, or the name is invalid.
     pub async fn view(&self, group: &str, brokers: Option<&KafkaAdmin>) -> Result<GroupView, AdminError> {
         let taking = Taking::begun();
-        self.group(group)?;
+        check_name("group", group)?;
+
         let mut errors = Vec::new();
         let topics_from = self.topics_from(brokers, &mut errors).await?;
-        // brokers that failed the metadata request would fail the other requests too
-        let brokers = brokers.filter(|_| errors.is_empty());
+        // Brokers that failed the metadata request would fail the other requests too.
+        let brokers = if errors.is_empty() { brokers } else { None };
         let reading = self.reading(group, topics_from);
-        let in_kafka = match brokers {
-            Some(brokers) if self.may_keep_offsets(&reading.topics_from).await? => {
-                committed(brokers, group, &mut errors).await
-            }
-            _ => BTreeMap::new(),
-        };
+
+        let mut in_kafka = BTreeMap::new();
+        if let Some(brokers) = brokers
+            && self.may_have_offsets_topic(&reading.topics_from).await?
+        {
+            in_kafka = committed_in_kafka(brokers, group, &mut errors).await;
+        }
+
         let root = reading.nodes.paths.root().to_owned();
         let read = self.client.unless_silent(&root, reading.read(in_kafka, brokers)).await?;
         let (mut found, mut known) = read.map_err(|why| AdminError::Unreadable { why })?;
         found.errors.splice(0..0, errors);
+
         if let Some(brokers) = brokers {
             if let Err(error) = brokers.check_access(known.omitted(&found.partitions)).await {
                 found.errors.push(error.to_string());
-                known.are_all = false;
+                known.is_complete = false;
             }
-            ask_logs(brokers, &known, &mut found).await;
+            add_log_offsets(brokers, &known, &mut found).await;
         } else if found.is_moved {
             let why = "the group has moved to the brokers: without them, members may be missing and offsets out of date";
             found.errors.push(why.to_owned());
         }
-        // fail if ZooKeeper has become unreachable: nodes that could not be read would look absent
+
+        // Fail if ZooKeeper has become unreachable, because nodes that could not be read would look absent.
         self.client.stat(paths::CONSUMERS).await?;
         Ok(taking.ended(group, found, &known))
     }
 
     pub(super) fn reading(&self, group: &str, topics_from: TopicsFrom) -> Reading {
-        let (group, nodes) = (group.to_owned(), self.nodes(group));
-        Reading { group, nodes, kept_out: INTERNAL_TOPICS, topics_from, shows_left_offsets: true }
+        Reading {
+            group: group.to_owned(),
+            nodes: self.nodes(group),
+            kept_out: INTERNAL_TOPICS,
+            topics_from,
+            shows_left_offsets: true,
+        }
     }
 
     /// The consumer thread id in each of the group's owner nodes. Unlike [`view`](Self::view), this reads no offsets.
@@ -69,20 +79,25 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// ZooKeeper does not respond or denies access, or the group's name is invalid.
     pub async fn owners(&self, group: &str) -> Result<BTreeMap<TopicPartition, String>, AdminError> {
-        let (nodes, root) = (self.nodes(group), self.group(group)?.owners());
+        let root = group_paths(group)?.owners();
+        let nodes = self.nodes(group);
         let listing = self.list_partitions(&root).await?;
-        let read = nodes.each(listing.keys, async |key: TopicPartition| {
-            (nodes.data(&nodes.paths.owner(&key)).await, key)
+        let reads = nodes.each(listing.keys, async |key: TopicPartition| {
+            let node = nodes.data(&nodes.paths.owner(&key)).await;
+            (key, node)
         });
+
         let mut owners = BTreeMap::new();
-        for (node, key) in self.client.unless_silent(&root, read).await? {
-            owners.extend(node?.map(|(data, _)| (key, String::from_utf8_lossy(&data).into_owned())));
+        for (key, node) in self.client.unless_silent(&root, reads).await? {
+            if let Some((data, _)) = node? {
+                owners.insert(key, String::from_utf8_lossy(&data).into_owned());
+            }
         }
         Ok(owners)
     }
 
     /// Whether the offsets topic may exist. A coordinator lookup would create it, so ZooKeeper is checked first.
-    async fn may_keep_offsets(&self, topics: &TopicsFrom) -> Result<bool, AdminError> {
+    async fn may_have_offsets_topic(&self, topics: &TopicsFrom) -> Result<bool, AdminError> {
         match topics {
             TopicsFrom::ZooKeeper => Ok(self.client.stat(&paths::topic(OFFSETS_TOPIC)).await?.is_some()),
             _ => Ok(true),
@@ -97,22 +112,30 @@ impl ZooKeeperAdmin {
         errors: &mut Vec<String>,
     ) -> Result<TopicsFrom, AdminError> {
         let Some(brokers) = brokers else { return Ok(TopicsFrom::ZooKeeper) };
-        if !self.nodes("").children(paths::BROKER_IDS).await?.is_empty() {
+        let has_registered_brokers = !self.global_nodes().children(paths::BROKER_IDS).await?.is_empty();
+        if has_registered_brokers {
             return Ok(TopicsFrom::ZooKeeper);
         }
-        let topics = brokers.topics().await.map_err(|error| errors.push(error.to_string()));
-        Ok(topics.as_ref().map_or(TopicsFrom::ZooKeeper, TopicsFrom::from))
+
+        match brokers.topics().await {
+            Ok(topics) => Ok(TopicsFrom::from(&topics)),
+            Err(error) => {
+                errors.push(error.to_string());
+                Ok(TopicsFrom::ZooKeeper)
+            }
+        }
     }
 }
 
-async fn committed(
+/// Fetches the group's offsets from the brokers. A failure is added to `errors`, and gives no offsets.
+async fn committed_in_kafka(
     brokers: &KafkaAdmin,
     group: &str,
     errors: &mut Vec<String>,
 ) -> BTreeMap<TopicPartition, Committed> {
     match brokers.committed(group, None).await {
         Ok(committed) => committed,
-        // brokers this old cannot store offsets
+        // Brokers this old cannot store offsets.
         Err(AdminError::Unsupported { .. }) => BTreeMap::new(),
         Err(error) => {
             errors.push(error.to_string());
@@ -122,20 +145,23 @@ async fn committed(
 }
 
 /// Adds the log end offsets, and the log start offsets of partitions without a committed offset.
-async fn ask_logs(brokers: &KafkaAdmin, known: &Known, found: &mut Found) {
+async fn add_log_offsets(brokers: &KafkaAdmin, known: &Known, found: &mut Found) {
     let keys = known.existing(&found.partitions);
     if keys.is_empty() {
         return;
     }
-    let (ends, missing) = reported(brokers.log_offsets(&keys, LATEST).await);
+
+    let (ends, errors) = split_errors(brokers.log_offsets(&keys, LATEST).await);
     found.log_ends = ends;
-    found.errors.extend(missing);
-    let has_none = |key: &&TopicPartition| {
-        !found.committed_kafka.contains_key(key) && !found.committed.get(key).is_some_and(Result::is_ok)
+    found.errors.extend(errors);
+
+    let has_offset = |key: &TopicPartition| {
+        found.committed_kafka.contains_key(key) || found.committed.get(key).is_some_and(Result::is_ok)
     };
-    let bare: Vec<_> = found.log_ends.keys().filter(has_none).cloned().collect();
-    if !bare.is_empty() {
-        // the lookup of the log ends has already reported any errors
-        found.log_starts = reported(brokers.log_offsets(&bare, EARLIEST).await).0;
+    let without_offset: Vec<_> = found.log_ends.keys().filter(|key| !has_offset(key)).cloned().collect();
+    if !without_offset.is_empty() {
+        // The lookup of the log ends has already reported any errors.
+        let (starts, _) = split_errors(brokers.log_offsets(&without_offset, EARLIEST).await);
+        found.log_starts = starts;
     }
 }
