@@ -12,6 +12,7 @@ use crate::data::record::Record;
 use crate::data::record::decoder::Decoder;
 use crate::services::schema_registry::{Decoded, OnEncryption, Part, WriterSchemas};
 
+/// Converts a payload, without its schema id, to the decoder's output.
 type Convert<T> = fn(&Arc<Reading>, &[u8]) -> Result<T, avro::Error>;
 
 /// Decodes Avro values, or [keys](Self::key), with the writer's schema from a [`Registry`]. The schema id may be in the
@@ -21,6 +22,7 @@ type Convert<T> = fn(&Arc<Reading>, &[u8]) -> Result<T, avro::Error>;
 /// registry does not know the id. Only a record that does not match its schema, the reader's or `T` is undecodable.
 pub struct Avro<T> {
     writers: WriterSchemas<Arc<Reading>>,
+    /// The schema to which each record is resolved, if the application has given one.
     reader: Option<Arc<Schema>>,
     convert: Convert<T>,
 }
@@ -106,18 +108,14 @@ impl<T: 'static> Decoder for Avro<T> {
         let located = self.writers.part.locate_header_first(record)?;
         let id = located.id;
 
-        self.writers.read(
-            record,
-            &located,
-            |writer: Arc<WriterSchema>| {
-                let reader = Reader::new(Arc::clone(&writer.0), self.reader.as_ref());
-                Arc::new(Reading { id, reader })
-            },
-            |writer| {
-                let converted = (self.convert)(&writer.schema, located.payload);
-                converted.map_err(|why| self.writers.payload_error(writer, &why))
-            },
-        )
+        let prepare = |writer: Arc<WriterSchema>| {
+            let reader = Reader::new(Arc::clone(&writer.0), self.reader.as_ref());
+            Arc::new(Reading { id, reader })
+        };
+        self.writers.read(record, &located, prepare, |writer| {
+            let converted = (self.convert)(&writer.schema, located.payload);
+            converted.map_err(|why| self.writers.payload_error(writer, &why))
+        })
     }
 
     fn may_wait(&self) -> bool {
@@ -139,7 +137,10 @@ impl<T: 'static> Decoder for Optional<T> {
     type Output = Option<T>;
 
     fn decode(&self, record: &Record) -> Decoded<Option<T>> {
-        self.0.writers.part.bytes(record).map(|_| self.0.decode(record)).transpose()
+        match self.0.writers.part.bytes(record) {
+            Some(_) => self.0.decode(record).map(Some),
+            None => Ok(None),
+        }
     }
 
     fn may_wait(&self) -> bool {

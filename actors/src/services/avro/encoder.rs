@@ -10,12 +10,16 @@ use serde::Serialize;
 use super::AvroError;
 use crate::services::schema_registry::subject::prefix;
 
+/// The bytes that are allocated for an encoded value before its size is known.
+const INITIAL_CAPACITY: usize = 128;
+
 /// Encodes keys or values with one schema, and puts its id before each. It never contacts the registry, and clones are
 /// cheap. Get one from a [`Subject`](super::Subject).
 #[derive(Clone)]
 pub struct Encoder {
     id: u32,
     schema: Arc<Schema>,
+    /// Lets the encoder and its clones warn only once of a variant that is matched by its position.
     position_warning: Arc<Once>,
 }
 
@@ -33,6 +37,7 @@ impl Encoder {
     pub fn encode(&self, value: &impl Serialize) -> Result<Vec<u8>, AvroError> {
         let mut out = self.prefix();
         let by_position = self.schema.write(value, &mut out).map_err(|why| self.error(&why))?;
+
         if let Some(ByPosition { variant, record }) = by_position {
             self.position_warning.call_once(|| {
                 tracing::warn!(
@@ -62,8 +67,9 @@ impl Encoder {
         self.id
     }
 
+    /// Returns a buffer that starts with the schema id.
     fn prefix(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(128);
+        let mut out = Vec::with_capacity(INITIAL_CAPACITY);
         out.extend(prefix(self.id));
         out
     }

@@ -35,7 +35,7 @@ impl Format {
     /// Returns the format of a schema in the registry's JSON form, if it is `wanted` or none is wanted. The error completes
     /// the sentence "the schema is".
     pub(super) fn of(schema: &Value, wanted: Option<Self>) -> Result<Self, String> {
-        // the API omits the type of an Avro schema
+        // The API omits the type of an Avro schema.
         let schema_type = schema["schemaType"].as_str().unwrap_or("AVRO");
         let all = [Self::Avro, Self::Protobuf, Self::Json];
         let format = all.into_iter().find(|format| format.schema_type() == schema_type);

@@ -6,6 +6,9 @@ use super::Decoded;
 use crate::data::record::Record;
 use crate::data::record::decoder::schema_id::{KEY_HEADER, SchemaId, VALUE_HEADER};
 
+/// A registry's ids are signed 32-bit numbers, and none is negative.
+const FIRST_INVALID_ID: u32 = 0x8000_0000;
+
 /// The part of a record that a decoder reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
@@ -86,8 +89,7 @@ impl Part {
     #[inline]
     fn valid<'r>(self, located: Option<Located<'r>>, bytes: &[u8]) -> Decoded<Located<'r>> {
         match located {
-            // a registry's ids are signed 32-bit numbers, and none is negative
-            None | Some(Located { id: SchemaId::Number(0x8000_0000..), .. }) => {
+            None | Some(Located { id: SchemaId::Number(FIRST_INVALID_ID..), .. }) => {
                 Err(self.lacks_id(bytes).into())
             }
             Some(located) => Ok(located),

@@ -32,13 +32,15 @@ impl Query {
     pub(super) async fn ask(&self, client: &RegistryClient, denials: u32) -> Result<Value, Problem> {
         let Some(subject) = &self.subject else { return self.ask_by_guid(client).await };
         let path = format!("/schemas/ids/{}", self.id.text());
+
         // The producer may name its subjects in another way. Confluent's server then looks in the default context, but it
         // denies the id if the URL names a context. Every second attempt therefore omits the subject.
         if denials % 2 == 1 {
             return client.request(&path, None).await;
         }
+
         match client.request(&format!("{path}?subject={}", escaped(subject)), None).await {
-            // the client may be allowed to read only the producer's subject
+            // The client may be allowed to read only the producer's subject.
             Err(Problem::Declined(why, 400 | 403)) => {
                 let schema = client.request(&path, None).await?;
                 tracing::warn!(
@@ -57,7 +59,8 @@ impl Query {
     async fn ask_by_guid(&self, client: &RegistryClient) -> Result<Value, Problem> {
         match client.request(&format!("/schemas/guids/{}", self.id.text()), None).await {
             Err(Problem::Declined(why, status)) if self.is_doubtful => {
-                // a registry without GUIDs gives a verdict on a number, unlike a proxy without a backend
+                // A 404 comes from a registry without GUIDs, or from a proxy without a backend. Only the
+                // registry gives a verdict on a numeric id.
                 if status == 404 {
                     client.request("/schemas/ids/1", None).await?;
                 }
@@ -71,8 +74,10 @@ impl Query {
 /// The topic for which a record was encoded. This is the topic of [`Record::origin`], without its allocations.
 #[inline]
 pub(super) fn original_topic(record: &Record) -> &str {
-    let origins =
-        record.headers().filter(|it| matches!(it.key, b"kafka_dlt-original-topic" | b"kafka_original-topic"));
-    let named = origins.last().and_then(|it| str::from_utf8(it.value?).ok());
-    named.filter(|it| is_topic_name(it)).unwrap_or_else(|| record.topic())
+    let origins = record
+        .headers()
+        .filter(|header| matches!(header.key, b"kafka_dlt-original-topic" | b"kafka_original-topic"));
+
+    let named = origins.last().and_then(|header| str::from_utf8(header.value?).ok());
+    named.filter(|name| is_topic_name(name)).unwrap_or_else(|| record.topic())
 }

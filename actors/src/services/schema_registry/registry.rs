@@ -2,10 +2,10 @@
 
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
+use std::{fmt, io};
 
 use futures_util::{FutureExt, future};
 use kafka_troupe_proto::config::{ConsumerConfig, ProducerConfig};
@@ -29,8 +29,9 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// How often in a row the registry must deny an id. This takes 3 s, in which a replica can catch up.
 const DENIALS: u32 = 6;
-/// How long a denial or a refusal is remembered after its first use, and until then. A slow handler can delay a partition's next turn.
+/// How long a denial or a refusal is remembered after its first use.
 const DENIAL_LIFETIME: Duration = Duration::from_secs(10);
+/// How long an unused denial or refusal is remembered. A slow handler can delay a partition's next turn.
 const UNUSED_DENIAL_LIFETIME: Duration = Duration::from_secs(600);
 const CONCURRENT_LOOKUPS: usize = 8;
 
@@ -127,10 +128,29 @@ struct Progress {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
+    /// The registry has given no verdict yet.
     Trying,
     Cached,
+    /// The registry does not know the id.
     Unknown,
+    /// The schema is invalid or past a limit.
     Refused,
+}
+
+/// What one attempt of a lookup has achieved.
+struct Attempt {
+    progress: Progress,
+    /// What to cache. It is `None` while the state is [`State::Trying`].
+    entry: Option<Entry>,
+}
+
+impl Attempt {
+    /// An attempt that ends the lookup without a schema.
+    fn failed(state: State, why: String) -> Self {
+        let expires = Instant::now() + UNUSED_DENIAL_LIFETIME;
+        let entry = Entry::Failed { state, why: why.clone(), expires };
+        Self { progress: Progress { state, why }, entry: Some(entry) }
+    }
 }
 
 impl Registry {
@@ -141,16 +161,11 @@ impl Registry {
     pub fn from_config(config: &ConsumerConfig) -> Result<Self, RegistryError> {
         let config = config.registry().map_err(|error| RegistryError::Config(error.to_string()))?;
         let client = RegistryClient::new(config).map_err(RegistryError::Config)?;
-        let failed =
-            |error| RegistryError::Unavailable(format!("cannot start the schema registry's thread: {error}"));
-        let ((started, handle), (stop, stopped)) = (std::sync::mpsc::channel(), oneshot::channel());
-        // an async caller must not drop a runtime, so the thread creates its own
-        let run = move || match runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => _ = (started.send(Ok(runtime.handle().clone())), runtime.block_on(stopped)),
-            Err(error) => _ = started.send(Err(error)),
-        };
-        std::thread::Builder::new().name("troupe-schemas".to_owned()).spawn(run).map_err(failed)?;
-        let handle = handle.recv().map_err(std::io::Error::other).flatten().map_err(failed)?;
+
+        let (stop, stopped) = oneshot::channel();
+        let handle = start_thread(stopped).map_err(|error| {
+            RegistryError::Unavailable(format!("cannot start the schema registry's thread: {error}"))
+        })?;
         Ok(Self::new(client, config.capacity, Some((handle, stop))))
     }
 
@@ -167,15 +182,25 @@ impl Registry {
         capacity: usize,
         thread: Option<(Handle, oneshot::Sender<()>)>,
     ) -> Self {
-        let (cache, permits) = (Mutex::default(), Semaphore::new(CONCURRENT_LOOKUPS));
-        Self(Arc::new(Shared { client, capacity, cache, permits, warnings: Warnings::default(), thread }))
+        Self(Arc::new(Shared {
+            client,
+            capacity,
+            cache: Mutex::default(),
+            permits: Semaphore::new(CONCURRENT_LOOKUPS),
+            warnings: Warnings::default(),
+            thread,
+        }))
     }
 
     pub(super) fn spawn<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        self.0.thread.as_ref().map_or_else(Handle::current, |(handle, _)| handle.clone()).spawn(task)
+        let runtime = match &self.0.thread {
+            Some((handle, _)) => handle.clone(),
+            None => Handle::current(),
+        };
+        runtime.spawn(task)
     }
 
     /// Returns a cached schema, or starts or joins its lookup and returns [`NotReady`].
@@ -200,12 +225,14 @@ impl Registry {
             _ => {}
         }
 
-        let running = cache.lookups.get(&key).and_then(Weak::upgrade);
-        let lookup = running.unwrap_or_else(|| {
-            let lookup = self.start_lookup::<S>(key.clone());
-            cache.lookups.insert(key, Arc::downgrade(&lookup));
-            lookup
-        });
+        let lookup = match cache.lookups.get(&key).and_then(Weak::upgrade) {
+            Some(running) => running,
+            None => {
+                let started = self.start_lookup::<S>(key.clone());
+                cache.lookups.insert(key, Arc::downgrade(&started));
+                started
+            }
+        };
 
         // The lookup checks for receivers under the cache's lock, so it cannot miss this one.
         let progress = lookup.progress.subscribe();
@@ -234,42 +261,57 @@ impl Registry {
     }
 }
 
+/// Starts the thread of the lookups, and returns its runtime. The thread runs until `stopped` completes.
+fn start_thread(stopped: oneshot::Receiver<()>) -> io::Result<Handle> {
+    let (report_start, started) = std::sync::mpsc::channel();
+
+    // An async caller must not drop a runtime, so the thread creates its own.
+    let run = move || match runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => {
+            let _ = report_start.send(Ok(runtime.handle().clone()));
+            let _ = runtime.block_on(stopped);
+        }
+        Err(error) => {
+            let _ = report_start.send(Err(error));
+        }
+    };
+    std::thread::Builder::new().name("troupe-schemas".to_owned()).spawn(run)?;
+
+    started.recv().map_err(io::Error::other)?
+}
+
 impl Shared {
     /// Asks for a schema until the registry gives a verdict, or until nobody waits.
     async fn look_up<S: ParsedSchema>(self: Arc<Self>, key: Key, lookup: Arc<Lookup>) {
         let query = &key.query;
-        let id = query.id;
         let mut denials = 0;
 
-        for failures in 1_u32.. {
+        for attempts in 1_u32.. {
             let fetched = AssertUnwindSafe(self.fetch::<S>(query, denials)).catch_unwind().await;
             let fetched = fetched.unwrap_or_else(|_| Err(Problem::Refused("the lookup panicked".to_owned())));
             denials = if matches!(fetched, Err(Problem::NotFound(_))) { denials + 1 } else { 0 };
-            let pause = if let Err(Problem::Busy(_, pause)) = fetched { pause } else { Duration::ZERO };
-            let (state, why, entry) = match fetched {
-                Ok(entry) => (State::Cached, format!("{id} has arrived"), Some(entry)),
-                Err(Problem::NotFound(_)) if denials >= DENIALS || query.is_doubtful => {
-                    let why = format!(
-                        "{id} is unknown to the registry at {}; check that schema.registry.url names the producer's registry",
-                        self.client
-                    );
-                    (State::Unknown, why.clone(), Some(Entry::failed(State::Unknown, why)))
-                }
-                Err(Problem::Refused(why)) => {
-                    let why = format!("cannot use {id} from {}: {why}", self.client);
-                    (State::Refused, why.clone(), Some(Entry::failed(State::Refused, why)))
-                }
-                Err(problem) => (State::Trying, self.cannot_fetch(id, problem), None),
-            };
-            if state == State::Trying && denials == 0 && lookup.progress.borrow().why != why {
+            let requested_pause =
+                if let Err(Problem::Busy(_, pause)) = fetched { pause } else { Duration::ZERO };
+
+            let Attempt { progress: Progress { state, why }, entry } = self.judge(query, fetched, denials);
+
+            let is_new_outage = state == State::Trying && denials == 0 && lookup.progress.borrow().why != why;
+            if is_new_outage {
                 tracing::warn!(
                     target: log_target::AVRO_REGISTRY,
                     why,
                     "a schema is unavailable; its partitions wait, and the lookup is retried"
                 );
-            } else if state == State::Cached && failures > 1 {
-                tracing::info!(target: log_target::AVRO_REGISTRY, %id, failures = failures - 1, "the schema is available again");
+            } else if state == State::Cached && attempts > 1 {
+                tracing::info!(
+                    target: log_target::AVRO_REGISTRY,
+                    id = %query.id,
+                    failures = attempts - 1,
+                    "the schema is available again"
+                );
             }
+
+            // Decoders subscribe under the same lock, so none can join a lookup that is about to end.
             {
                 let mut cache = lock(&self.cache);
                 if let Some(entry) = entry {
@@ -281,7 +323,33 @@ impl Shared {
                     return;
                 }
             }
-            sleep(backoff(FIRST_BACKOFF, failures, MAX_BACKOFF).max(pause)).await;
+
+            sleep(backoff(FIRST_BACKOFF, attempts, MAX_BACKOFF).max(requested_pause)).await;
+        }
+    }
+
+    /// Decides whether a result ends the lookup. `denials` counts the denials in a row, including this one.
+    fn judge(&self, query: &Query, fetched: Result<Entry, Problem>, denials: u32) -> Attempt {
+        let id = query.id;
+        match fetched {
+            Ok(entry) => {
+                let why = format!("{id} has arrived");
+                Attempt { progress: Progress { state: State::Cached, why }, entry: Some(entry) }
+            }
+            Err(Problem::NotFound(_)) if denials >= DENIALS || query.is_doubtful => {
+                let why = format!(
+                    "{id} is unknown to the registry at {}; check that schema.registry.url names the producer's registry",
+                    self.client
+                );
+                Attempt::failed(State::Unknown, why)
+            }
+            Err(Problem::Refused(why)) => {
+                Attempt::failed(State::Refused, format!("cannot use {id} from {}: {why}", self.client))
+            }
+            Err(problem) => {
+                let why = self.cannot_fetch(id, problem);
+                Attempt { progress: Progress { state: State::Trying, why }, entry: None }
+            }
         }
     }
 
@@ -306,19 +374,16 @@ impl Shared {
     }
 }
 
-impl Entry {
-    fn failed(state: State, why: String) -> Self {
-        Self::Failed { state, why, expires: Instant::now() + UNUSED_DENIAL_LIFETIME }
-    }
-}
-
 impl Cache {
     fn insert(&mut self, key: &Key, entry: Entry, capacity: usize) {
         if self.entries.insert(key.clone(), entry).is_none() {
             self.order.push_back(key.clone());
         }
-        if self.order.len() > capacity {
-            self.order.pop_front().and_then(|oldest| self.entries.remove(&oldest));
+
+        if self.order.len() > capacity
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.entries.remove(&oldest);
         }
     }
 }

@@ -66,8 +66,8 @@ pub(super) async fn needed_by<S: ParsedSchema>(
     schema: &Value,
 ) -> Result<Sources, Problem> {
     let has_references = references_of(schema).next().is_some();
-    let references = if !has_references || !S::needs_references(schema["schema"].as_str().unwrap_or_default())
-    {
+    let text = schema["schema"].as_str().unwrap_or_default();
+    let references = if !has_references || !S::needs_references(text) {
         References::Unneeded
     } else if S::TOLERATES_MISSING_REFERENCES {
         References::IfPresent
@@ -182,8 +182,7 @@ impl Walk<'_> {
         let context = context_of(schema["subject"].as_str().unwrap_or_default());
 
         for reference in references_of(schema) {
-            let (Some(subject), Some(version)) =
-                (reference["subject"].as_str(), reference["version"].as_i64())
+            let Some((subject, version)) = reference["subject"].as_str().zip(reference["version"].as_i64())
             else {
                 return refused("a reference has no subject or no version".to_owned());
             };
@@ -210,24 +209,7 @@ impl Walk<'_> {
                 ));
             }
 
-            // a version that was deleted softly is still needed for the records that use it
-            let path = format!("/subjects/{}/versions/{version}?deleted=true", escaped(&subject));
-            let described = format!("its reference to {}", excerpt(&link, 2 * MAX_QUOTED_BYTES));
-            let referred = match self.client.request_patiently(&path, None).await {
-                Err(Problem::NotFound(why)) => {
-                    let why = format!("{described} is missing: {why}");
-                    if self.references == References::Required {
-                        return refused(why);
-                    }
-
-                    self.missing.get_or_insert(why);
-                    continue;
-                }
-                Err(Problem::Declined(why, status)) => {
-                    return Err(Problem::Declined(format!("{described}: {why}"), status));
-                }
-                other => other?,
-            };
+            let Some(referred) = self.fetch_version(&subject, version, &link).await? else { continue };
             format_of(&referred, Some(self.format))?;
             let source = self.source(&name, &referred)?;
 
@@ -238,6 +220,36 @@ impl Walk<'_> {
             self.finished.push(source);
         }
         Ok(())
+    }
+
+    /// Fetches the version that a reference names. Returns `None` if the registry no longer has it, and the
+    /// walk can do without. `link` describes the version in messages.
+    async fn fetch_version(
+        &mut self,
+        subject: &str,
+        version: i64,
+        link: &str,
+    ) -> Result<Option<Value>, Problem> {
+        // A version that was deleted softly is still needed for the records that use it.
+        let path = format!("/subjects/{}/versions/{version}?deleted=true", escaped(subject));
+        let described = format!("its reference to {}", excerpt(link, 2 * MAX_QUOTED_BYTES));
+
+        match self.client.request_patiently(&path, None).await {
+            Ok(schema) => Ok(Some(schema)),
+            Err(Problem::NotFound(why)) => {
+                let why = format!("{described} is missing: {why}");
+                if self.references == References::Required {
+                    return Err(Problem::Refused(why));
+                }
+
+                self.missing.get_or_insert(why);
+                Ok(None)
+            }
+            Err(Problem::Declined(why, status)) => {
+                Err(Problem::Declined(format!("{described}: {why}"), status))
+            }
+            Err(problem) => Err(problem),
+        }
     }
 }
 

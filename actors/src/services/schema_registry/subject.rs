@@ -116,10 +116,9 @@ impl Subject {
 
         // A repeated registration is harmless, because the registry returns the version that it has.
         let registry = self.registry.clone();
-        let opened = registry
-            .spawn(async move { outlasting_restart(|| self.find_version(&wanted, &check)).await })
-            .await;
-        let opened = opened.unwrap_or_else(|error| Err(Problem::Refused(error.to_string())));
+        let task =
+            registry.spawn(async move { outlasting_restart(|| self.find_version(&wanted, &check)).await });
+        let opened = task.await.unwrap_or_else(|error| Err(Problem::Refused(error.to_string())));
 
         opened.map_err(|problem| match problem {
             Problem::Unavailable(why)
@@ -179,7 +178,7 @@ impl Subject {
             },
         };
 
-        // in another context, the references name other schemas
+        // In another context, the references name other schemas.
         if let Some(found_in) = response["subject"].as_str()
             && context_of(found_in) != context_of(&self.name)
         {
@@ -201,7 +200,7 @@ impl Subject {
         let query = if self.needs_normalizing(S::ENCODES, text).await? { NORMALIZED } else { "" };
         let response = self.post(&format!("/versions{query}"), S::ENCODES, text).await?;
 
-        // a response with only the id does not show the rules that the registry has added
+        // A response with only the id does not show the rules that the registry has added.
         if response["schema"].is_null() {
             self.check_latest().await?;
         }
@@ -278,7 +277,7 @@ impl Subject {
     async fn check_latest(&self) -> Result<(), Problem> {
         match self.get(LATEST).await {
             Ok(version) => refuse_encryption(&version),
-            // a client may be allowed only to write
+            // A client may be allowed only to write.
             Err(Problem::NotFound(_) | Problem::Declined(_, 403)) => Ok(()),
             Err(problem) => Err(problem),
         }

@@ -168,8 +168,9 @@ impl<R: Send> WriterSchemas<R> {
             return Ok(());
         };
         self.admit(rule, id, topic)?;
-        Err(self
-            .payload_error(&Prepared { schema: (), id, caveats }, &"it is not in the format of its schema"))
+
+        let writer = Prepared { schema: (), id, caveats };
+        Err(self.payload_error(&writer, &"it is not in the format of its schema"))
     }
 
     /// Returns the error of [`check_false_prefix`](Self::check_false_prefix) if there is one, and otherwise `error`.
