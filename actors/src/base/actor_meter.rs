@@ -174,7 +174,9 @@ impl ActorMeter {
         let metered = poll_fn(move |task| {
             let _busy = meter.begin_work();
             let poll = || {
-                actor = actor.take().or_else(|| create.take().map(|create| create()));
+                if let Some(create) = create.take() {
+                    actor = Some(create());
+                }
                 actor.as_mut().map_or(Poll::Ready(()), |actor| actor.as_mut().poll(task))
             };
             witnessed(poll, |message| meter.count_panic(message))

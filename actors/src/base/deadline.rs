@@ -23,7 +23,9 @@ impl Deadline {
     pub(crate) fn bring_forward(&self, to: Instant) -> bool {
         self.0.send_if_modified(|moment| {
             let is_earlier = moment.is_none_or(|moment| to < moment);
-            *moment = Some(moment.filter(|_| !is_earlier).unwrap_or(to));
+            if is_earlier {
+                *moment = Some(to);
+            }
             is_earlier
         })
     }
@@ -47,10 +49,11 @@ impl Deadline {
                     None => pending().await,
                 }
             };
+
             tokio::select! {
                 biased;
                 () = passes => return,
-                // cannot fail: `self` holds the sender
+                // This cannot fail, because `self` holds the sender.
                 _ = moment.changed() => {}
             }
         }

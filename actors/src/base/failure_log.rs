@@ -35,7 +35,9 @@ pub(crate) struct FailureLog(Arc<Mutex<Vec<Interval>>>);
 struct Interval {
     message: &'static str,
     began: Instant,
+    /// The causes that were logged, at most [`MOST_CAUSES`].
     causes: Vec<String>,
+    /// The failures that were only counted.
     unlogged: u64,
 }
 
@@ -46,28 +48,47 @@ pub(crate) struct Line {
 }
 
 impl FailureLog {
+    /// Returns permission to log a failure, or else counts it.
     pub(crate) fn admit(&self, message: &'static str, why: &str) -> Option<Line> {
-        let (cause, mut all) = (cause_of(why), lock(&self.0));
-        let at = all.iter().position(|it| it.message == message);
-        let Some(current) = at.map(|at| &mut all[at]).filter(|it| it.began.elapsed() < INTERVAL) else {
-            let ended = at.map(|at| all.swap_remove(at)).filter(|it| it.unlogged > 0);
-            all.push(Interval { message, began: Instant::now(), causes: vec![cause], unlogged: 0 });
-            let describe =
-                |it: Interval| format!("{} more in the last {} s", it.unlogged, it.began.elapsed().as_secs());
-            return Some(Line { repeats: ended.map(describe) });
-        };
-        if current.causes.len() == MOST_CAUSES || current.causes.contains(&cause) {
-            current.unlogged += 1;
+        let cause = cause_of(why);
+        let mut intervals = lock(&self.0);
+
+        let mut ended = None;
+        if let Some(index) = intervals.iter().position(|interval| interval.message == message) {
+            if intervals[index].began.elapsed() < INTERVAL {
+                return intervals[index].admit(cause);
+            }
+            ended = Some(intervals.swap_remove(index));
+        }
+
+        intervals.push(Interval { message, began: Instant::now(), causes: vec![cause], unlogged: 0 });
+        Some(Line { repeats: ended.and_then(|ended| ended.describe_unlogged()) })
+    }
+}
+
+impl Interval {
+    fn admit(&mut self, cause: String) -> Option<Line> {
+        if self.causes.len() == MOST_CAUSES || self.causes.contains(&cause) {
+            self.unlogged += 1;
             return None;
         }
-        current.causes.push(cause);
+
+        self.causes.push(cause);
         Some(Line { repeats: None })
+    }
+
+    fn describe_unlogged(&self) -> Option<String> {
+        if self.unlogged == 0 {
+            return None;
+        }
+        Some(format!("{} more in the last {} s", self.unlogged, self.began.elapsed().as_secs()))
     }
 }
 
 /// An error's text without the words that have a digit, such as offsets, ids and ports.
 fn cause_of(why: &str) -> String {
-    why.split_whitespace().filter(|word| !word.contains(|it: char| it.is_ascii_digit())).collect()
+    let has_digit = |word: &str| word.contains(|character: char| character.is_ascii_digit());
+    why.split_whitespace().filter(|word| !has_digit(word)).collect()
 }
 
 #[cfg(test)]

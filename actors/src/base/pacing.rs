@@ -97,8 +97,8 @@ impl PacedTasks {
         let _ = backlog.send(operation);
         self.backlog = Some(backlog);
 
-        let no_slot = None;
-        run(&mut self.tasks, work_off(waiting, Arc::clone(&self.slots)).boxed_local(), no_slot);
+        // The task that works off the backlog holds no slot itself.
+        run(&mut self.tasks, work_off(waiting, Arc::clone(&self.slots)).boxed_local(), None);
     }
 }
 

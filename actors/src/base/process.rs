@@ -48,7 +48,7 @@ impl MemoryProcess {
 
     /// Returns the process whose code is running, or `None` in the test's own code.
     pub fn current() -> Option<Self> {
-        // a destructor may ask while the thread ends
+        // A destructor may ask while the thread ends.
         CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
     }
 

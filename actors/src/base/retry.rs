@@ -25,31 +25,38 @@ pub(crate) async fn first_success<C, T, E, F: Future<Output = Result<T, E>>>(
     patience: Duration,
     attempt: impl Fn(C) -> F,
 ) -> Result<T, Vec<E>> {
-    let (mut waiting, mut attempts) = (candidates.into_iter(), Vec::new());
-    let (mut errors, mut more) = (Vec::new(), 1);
+    let mut waiting = candidates.into_iter();
+    let mut attempts = Vec::new();
+    let mut errors = Vec::new();
+    let mut to_start = 1;
+
     loop {
-        for candidate in waiting.by_ref().take(more) {
+        for candidate in waiting.by_ref().take(to_start) {
             attempts.push(Box::pin(attempt(candidate)));
         }
         if attempts.is_empty() {
             return Err(errors);
         }
-        // the attempts are few, and a `FuturesUnordered` for each caller would lengthen the build
-        let next = poll_fn(|task| {
-            for at in 0..attempts.len() {
-                if let Poll::Ready(outcome) = attempts[at].as_mut().poll(task) {
-                    drop(attempts.remove(at));
+
+        // The attempts are few, and a `FuturesUnordered` for each caller would lengthen the build.
+        let next_outcome = poll_fn(|task| {
+            for index in 0..attempts.len() {
+                if let Poll::Ready(outcome) = attempts[index].as_mut().poll(task) {
+                    drop(attempts.remove(index));
                     return Poll::Ready(outcome);
                 }
             }
             Poll::Pending
         });
+
         let limit = if waiting.len() == 0 { Duration::MAX } else { patience };
-        more = 1;
-        match timeout(limit, next).await {
+        match timeout(limit, next_outcome).await {
             Ok(Ok(done)) => return Ok(done),
-            Ok(Err(error)) => errors.push(error),
-            Err(_) => more = attempts.len(),
+            Ok(Err(error)) => {
+                errors.push(error);
+                to_start = 1;
+            }
+            Err(_) => to_start = attempts.len(),
         }
     }
 }

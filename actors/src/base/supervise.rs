@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::future::Future;
 use std::panic::RefUnwindSafe;
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use actix::dev::ToEnvelope;
@@ -59,6 +59,7 @@ impl Drop for ExitGuard {
 /// Limits a child to 10 restarts in 60 s. The delay starts at 100 ms and doubles up to 5 s.
 #[derive(Default)]
 pub struct RestartBudget {
+    /// The times of the restarts in the current window, oldest first.
     recent: VecDeque<Instant>,
     /// The total number of restarts.
     pub restarts: u64,
@@ -67,20 +68,24 @@ pub struct RestartBudget {
 impl RestartBudget {
     const WINDOW: Duration = Duration::from_secs(60);
     const MOST: usize = 10;
+    const FIRST_DELAY_MS: u64 = 100;
+    const MAX_DELAY: Duration = Duration::from_secs(5);
 
     /// Counts a restart and returns its delay, or `None` if the budget is exhausted.
     pub fn next_delay(&mut self) -> Option<Duration> {
         let now = Instant::now();
-        while self.recent.front().is_some_and(|at| now - *at > Self::WINDOW) {
+        while self.recent.front().is_some_and(|restart| now - *restart > Self::WINDOW) {
             self.recent.pop_front();
         }
+
         let so_far = self.recent.len();
         if so_far >= Self::MOST {
             return None;
         }
+
         self.recent.push_back(now);
         self.restarts += 1;
-        Some(Duration::from_millis(100 << so_far).min(Duration::from_secs(5)))
+        Some(Duration::from_millis(Self::FIRST_DELAY_MS << so_far).min(Self::MAX_DELAY))
     }
 }
 
@@ -114,12 +119,12 @@ impl<A: Actor> Slot<A> {
 
     /// Like [`set`](Self::set), for an instance whose messages are counted.
     pub(crate) fn put(&self, address: Address<A>) {
-        *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(address);
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(address);
     }
 
     /// Empties the slot, because the actor will not be restarted.
     pub fn clear(&self) {
-        *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = None;
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// Returns the address of the current instance.
@@ -129,7 +134,7 @@ impl<A: Actor> Slot<A> {
 
     /// Like [`get`](Self::get), for messages that must be counted.
     pub(crate) fn address(&self) -> Option<Address<A>> {
-        self.0.read().unwrap_or_else(std::sync::PoisonError::into_inner).clone()
+        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Sends without waiting. The message is dropped if the actor is not running; a restart rebuilds its state.

@@ -34,19 +34,35 @@ pub(crate) fn name_thread(name: &CStr) {
     let _ = rustix::thread::set_name(name);
 }
 
+/// Listens for SIGHUP, unless the process ignores it, as under `nohup`.
 pub(super) fn hangup() -> io::Result<Option<Listener>> {
-    (!is_in_mask("SigIgn:", SignalKind::hangup())).then(|| listen(HANGUP)).transpose()
+    let is_ignored = is_in_mask("SigIgn:", SignalKind::hangup());
+    if is_ignored {
+        return Ok(None);
+    }
+    listen(HANGUP).map(Some)
 }
 
+/// Listens for those signals of termination for which the process has a handler.
 pub(super) fn already_handled() -> Vec<Listener> {
-    let handled = TERMINATION.into_iter().filter(|(_, kind)| is_in_mask("SigCgt:", *kind));
-    handled.filter_map(|signal| listen(signal).ok()).collect()
+    let mut listeners = Vec::new();
+    for (name, kind) in TERMINATION {
+        if is_in_mask("SigCgt:", kind)
+            && let Ok(listener) = listen((name, kind))
+        {
+            listeners.push(listener);
+        }
+    }
+    listeners
 }
 
 /// Whether a mask of `/proc/self/status` contains the signal. Returns `false` if that file is unavailable.
 fn is_in_mask(field: &str, kind: SignalKind) -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix(field));
-    let mask = mask.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or(0);
-    mask >> (kind.as_raw_value() - 1) & 1 == 1
+    let hex = status.lines().find_map(|line| line.strip_prefix(field));
+    let mask = hex.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok()).unwrap_or(0);
+
+    // The lowest bit stands for signal 1.
+    let bit = kind.as_raw_value() - 1;
+    (mask >> bit) & 1 == 1
 }

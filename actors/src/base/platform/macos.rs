@@ -31,7 +31,10 @@ pub(crate) fn name_thread(_: &CStr) {}
 /// that writes to one does not run under it.
 pub(super) fn hangup() -> io::Result<Option<Listener>> {
     let has_terminal = io::stdout().is_terminal() || io::stderr().is_terminal();
-    has_terminal.then(|| listen(HANGUP)).transpose()
+    if !has_terminal {
+        return Ok(None);
+    }
+    listen(HANGUP).map(Some)
 }
 
 pub(super) fn already_handled() -> Vec<Listener> {

@@ -60,8 +60,12 @@ impl Signals {
     /// Waits for the next signal, and returns its name. The future is cancel-safe.
     pub async fn next(&mut self) -> &'static str {
         poll_fn(|task| {
-            let received = self.0.iter_mut().find_map(|it| (it.poll)(task).is_ready().then_some(it.name));
-            received.map_or(Poll::Pending, Poll::Ready)
+            for listener in &mut self.0 {
+                if (listener.poll)(task).is_ready() {
+                    return Poll::Ready(listener.name);
+                }
+            }
+            Poll::Pending
         })
         .await
     }

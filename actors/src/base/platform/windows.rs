@@ -30,8 +30,11 @@ pub(crate) fn host_name() -> String {
 pub(crate) fn name_thread(_: &CStr) {}
 
 pub(super) fn termination() -> io::Result<Vec<Listener>> {
-    let (mut interrupt, mut interrupt_by_break) = (ctrl_c()?, ctrl_break()?);
-    let (mut close, mut shutdown) = (ctrl_close()?, ctrl_shutdown()?);
+    let mut interrupt = ctrl_c()?;
+    let mut interrupt_by_break = ctrl_break()?;
+    let mut close = ctrl_close()?;
+    let mut shutdown = ctrl_shutdown()?;
+
     Ok(vec![
         Listener { name: "Ctrl-C", poll: Box::new(move |task| interrupt.poll_recv(task)) },
         Listener { name: "Ctrl-Break", poll: Box::new(move |task| interrupt_by_break.poll_recv(task)) },
