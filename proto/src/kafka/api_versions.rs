@@ -10,6 +10,13 @@ use crate::collections::CollectTree;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
+// The first version with each field.
+const THROTTLE_TIME_FROM: i16 = 1;
+const CLIENT_SOFTWARE_FROM: i16 = 3;
+
+/// The fewest bytes of an element of the array in a response.
+const MIN_API_BYTES: usize = 6;
+
 /// Requests the version table.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ApiVersionsRequest;
@@ -74,9 +81,9 @@ impl ApiVersions {
             ApiKey::DescribeGroups,
             ApiKey::ListGroups,
         ];
-        let mut all = Self::for_0_8();
-        all.by_api.extend(groups.map(|api| (api.code(), VersionRange::new(0, 0))));
-        all
+        let mut versions = Self::for_0_8();
+        versions.by_api.extend(groups.map(|api| (api.code(), VersionRange::new(0, 0))));
+        versions
     }
 
     /// The broker's range for `api`, if it knows it.
@@ -118,7 +125,7 @@ impl Request for NamedApiVersionsRequest {
     type Response = ApiVersionsResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
-        if version >= 3 {
+        if version >= CLIENT_SOFTWARE_FROM {
             out.string("ApiVersionsRequest.client_software_name", self.software_name);
             out.string("ApiVersionsRequest.client_software_version", self.software_version);
         }
@@ -145,17 +152,22 @@ impl Response for ApiVersionsResponse {
 impl ApiVersionsResponse {
     /// Reads the layout of `version`. Unlike other responses, this one has no tagged fields in its header.
     fn read(version: i16, reader: Reader<&[u8]>) -> Result<Self, WireError> {
-        let mut r = reader.flexible(version >= NamedApiVersionsRequest::FLEXIBLE_FROM);
-        let error = r.i16("ApiVersionsResponse.error_code")?.into();
-        let ranges = r.array("ApiVersionsResponse.api_keys", 6, |r| {
-            let api = r.i16("ApiVersionsResponse.api_keys.api_key")?;
-            let min = r.i16("ApiVersionsResponse.api_keys.min_version")?;
-            let max = r.i16("ApiVersionsResponse.api_keys.max_version")?;
-            r.tagged_fields("ApiVersionsResponse.api_keys")?;
+        let mut reader = reader.flexible(version >= NamedApiVersionsRequest::FLEXIBLE_FROM);
+
+        let error = reader.i16("ApiVersionsResponse.error_code")?.into();
+        let ranges = reader.array("ApiVersionsResponse.api_keys", MIN_API_BYTES, |reader| {
+            let api = reader.i16("ApiVersionsResponse.api_keys.api_key")?;
+            let min = reader.i16("ApiVersionsResponse.api_keys.min_version")?;
+            let max = reader.i16("ApiVersionsResponse.api_keys.max_version")?;
+            reader.tagged_fields("ApiVersionsResponse.api_keys")?;
             Ok((api, VersionRange::new(min, max)))
         })?;
-        let throttle_ms = if version >= 1 { r.i32("ApiVersionsResponse.throttle_time_ms")? } else { 0 };
-        r.tagged_fields("ApiVersionsResponse")?;
+        let throttle_ms = if version >= THROTTLE_TIME_FROM {
+            reader.i32("ApiVersionsResponse.throttle_time_ms")?
+        } else {
+            0
+        };
+        reader.tagged_fields("ApiVersionsResponse")?;
 
         Ok(Self { error, versions: ranges.into_iter().collect(), throttle_ms })
     }

@@ -1,12 +1,21 @@
 //! ConsumerGroupDescribe 0 and 1: the state and members of KIP-848 groups, from their group coordinator. Requires Kafka
 //! 4.0, or the preview in 3.7. All versions are flexible.
 
+use super::consumer_protocol::read_topic_partitions;
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
 use crate::TopicPartition;
 use bytes::Bytes;
 use std::sync::Arc;
+
+/// The first version with the type of each member.
+const MEMBER_TYPE_FROM: i16 = 1;
+
+// The fewest bytes of an element of each array.
+const MIN_GROUP_BYTES: usize = 20;
+const MIN_MEMBER_BYTES: usize = 16;
+const MIN_TOPIC_BYTES: usize = 19;
 
 /// Requests the descriptions of groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -82,13 +91,16 @@ impl Request for ConsumerGroupDescribeRequest {
 impl Response for ConsumerGroupDescribeResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         ConsumerGroupDescribeRequest::VERSIONS.check("ConsumerGroupDescribeResponse", version)?;
-        let mut r = Reader::new(body).flexible(true);
-        r.tagged_fields("ConsumerGroupDescribeResponse.header")?;
+        let mut reader = Reader::new(body).flexible(true);
+        reader.tagged_fields("ConsumerGroupDescribeResponse.header")?;
+
         let response = Self {
-            throttle_ms: r.i32("ConsumerGroupDescribeResponse.throttle_time_ms")?,
-            groups: r.array("ConsumerGroupDescribeResponse.groups", 20, |r| group(version, r))?,
+            throttle_ms: reader.i32("ConsumerGroupDescribeResponse.throttle_time_ms")?,
+            groups: reader.array("ConsumerGroupDescribeResponse.groups", MIN_GROUP_BYTES, |reader| {
+                read_group(version, reader)
+            })?,
         };
-        r.tagged_fields("ConsumerGroupDescribeResponse")?;
+        reader.tagged_fields("ConsumerGroupDescribeResponse")?;
         Ok(response)
     }
 
@@ -97,50 +109,56 @@ impl Response for ConsumerGroupDescribeResponse {
     }
 }
 
-fn group(version: i16, r: &mut Reader) -> Result<DescribedConsumerGroup, WireError> {
-    let error = r.i16("ConsumerGroupDescribeResponse.groups.error_code")?.into();
-    let message = r.nullable_string("ConsumerGroupDescribeResponse.groups.error_message")?;
-    let group = r.string("ConsumerGroupDescribeResponse.groups.group_id")?;
-    let state = r.string("ConsumerGroupDescribeResponse.groups.group_state")?;
-    r.i32("ConsumerGroupDescribeResponse.groups.group_epoch")?;
-    r.i32("ConsumerGroupDescribeResponse.groups.assignment_epoch")?;
-    let assignor = r.string("ConsumerGroupDescribeResponse.groups.assignor_name")?;
-    let members = r.array("ConsumerGroupDescribeResponse.groups.members", 16, |r| member(version, r))?;
-    r.i32("ConsumerGroupDescribeResponse.groups.authorized_operations")?;
-    r.tagged_fields("ConsumerGroupDescribeResponse.groups")?;
+fn read_group(version: i16, reader: &mut Reader) -> Result<DescribedConsumerGroup, WireError> {
+    let error = reader.i16("ConsumerGroupDescribeResponse.groups.error_code")?.into();
+    let message = reader.nullable_string("ConsumerGroupDescribeResponse.groups.error_message")?;
+    let group = reader.string("ConsumerGroupDescribeResponse.groups.group_id")?;
+    let state = reader.string("ConsumerGroupDescribeResponse.groups.group_state")?;
+    reader.i32("ConsumerGroupDescribeResponse.groups.group_epoch")?;
+    reader.i32("ConsumerGroupDescribeResponse.groups.assignment_epoch")?;
+    let assignor = reader.string("ConsumerGroupDescribeResponse.groups.assignor_name")?;
+    let members =
+        reader.array("ConsumerGroupDescribeResponse.groups.members", MIN_MEMBER_BYTES, |reader| {
+            read_member(version, reader)
+        })?;
+    reader.i32("ConsumerGroupDescribeResponse.groups.authorized_operations")?;
+    reader.tagged_fields("ConsumerGroupDescribeResponse.groups")?;
+
     Ok(DescribedConsumerGroup { error, message, group, state, assignor, members })
 }
 
-fn member(version: i16, r: &mut Reader) -> Result<DescribedConsumer, WireError> {
-    let member = r.string("ConsumerGroupDescribeResponse.groups.members.member_id")?;
-    let instance = r.nullable_string("ConsumerGroupDescribeResponse.groups.members.instance_id")?;
-    r.nullable_string("ConsumerGroupDescribeResponse.groups.members.rack_id")?;
-    r.i32("ConsumerGroupDescribeResponse.groups.members.member_epoch")?;
-    let client_id = r.string("ConsumerGroupDescribeResponse.groups.members.client_id")?;
-    let client_host = r.string("ConsumerGroupDescribeResponse.groups.members.client_host")?;
-    let what = "ConsumerGroupDescribeResponse.groups.members.subscribed_topic_names";
-    let topics = r.array(what, 1, |r| r.string(what))?;
-    r.nullable_string("ConsumerGroupDescribeResponse.groups.members.subscribed_topic_regex")?;
-    let partitions = assignment(r, "ConsumerGroupDescribeResponse.groups.members.assignment")?;
-    let target = assignment(r, "ConsumerGroupDescribeResponse.groups.members.target_assignment")?;
-    if version >= 1 {
-        r.i8("ConsumerGroupDescribeResponse.groups.members.member_type")?;
+fn read_member(version: i16, reader: &mut Reader) -> Result<DescribedConsumer, WireError> {
+    let member = reader.string("ConsumerGroupDescribeResponse.groups.members.member_id")?;
+    let instance = reader.nullable_string("ConsumerGroupDescribeResponse.groups.members.instance_id")?;
+    reader.nullable_string("ConsumerGroupDescribeResponse.groups.members.rack_id")?;
+    reader.i32("ConsumerGroupDescribeResponse.groups.members.member_epoch")?;
+    let client_id = reader.string("ConsumerGroupDescribeResponse.groups.members.client_id")?;
+    let client_host = reader.string("ConsumerGroupDescribeResponse.groups.members.client_host")?;
+    let topics =
+        reader.string_array("ConsumerGroupDescribeResponse.groups.members.subscribed_topic_names")?;
+    reader.nullable_string("ConsumerGroupDescribeResponse.groups.members.subscribed_topic_regex")?;
+    let partitions = read_assignment(reader, "ConsumerGroupDescribeResponse.groups.members.assignment")?;
+    let target = read_assignment(reader, "ConsumerGroupDescribeResponse.groups.members.target_assignment")?;
+    if version >= MEMBER_TYPE_FROM {
+        reader.i8("ConsumerGroupDescribeResponse.groups.members.member_type")?;
     }
-    r.tagged_fields("ConsumerGroupDescribeResponse.groups.members")?;
+    reader.tagged_fields("ConsumerGroupDescribeResponse.groups.members")?;
+
     Ok(DescribedConsumer { member, instance, client_id, client_host, partitions, target, topics })
 }
 
-pub(super) fn assignment(r: &mut Reader, what: &'static str) -> Result<Vec<TopicPartition>, WireError> {
-    let mut all = Vec::new();
-    r.array(what, 19, |r| {
-        r.uuid(what)?; // topic_id
-        let topic = r.string(what)?;
-        r.array(what, 4, |r| {
-            all.push(TopicPartition::new(Arc::clone(&topic), r.i32(what)?));
-            Ok(())
-        })?;
-        r.tagged_fields(what)
+/// Reads a member's current or target assignment.
+pub(super) fn read_assignment(
+    reader: &mut Reader,
+    what: &'static str,
+) -> Result<Vec<TopicPartition>, WireError> {
+    let mut partitions = Vec::new();
+    reader.array(what, MIN_TOPIC_BYTES, |reader| {
+        reader.uuid(what)?; // topic_id
+        read_topic_partitions(reader, what, &mut partitions)?;
+        reader.tagged_fields(what)
     })?;
-    r.tagged_fields(what)?;
-    Ok(all)
+    reader.tagged_fields(what)?;
+
+    Ok(partitions)
 }

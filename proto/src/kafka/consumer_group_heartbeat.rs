@@ -9,6 +9,9 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+/// The fewest bytes of an element of the array in a response.
+const MIN_TOPIC_BYTES: usize = 18;
+
 /// Reports a member's state. Joining requires the rebalance timeout, the topics and an empty `owned`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerGroupHeartbeatRequest {
@@ -74,10 +77,12 @@ impl Request for ConsumerGroupHeartbeatRequest {
         out.nullable_string("ConsumerGroupHeartbeatRequest.instance_id", self.instance.as_deref());
         out.nullable_string("ConsumerGroupHeartbeatRequest.rack_id", self.rack.as_deref());
         out.i32(self.rebalance_timeout_ms.unwrap_or(-1));
+
         let what = "ConsumerGroupHeartbeatRequest.subscribed_topic_names";
         out.nullable_array(what, self.topics.as_deref(), |out, topic| out.string(what, topic));
         out.nullable_string("ConsumerGroupHeartbeatRequest.subscribed_topic_regex", None);
         out.nullable_string("ConsumerGroupHeartbeatRequest.server_assignor", self.assignor.as_deref());
+
         let what = "ConsumerGroupHeartbeatRequest.topic_partitions";
         out.nullable_array(what, self.owned.as_deref(), |out, (topic, partitions)| {
             out.uuid(topic.0);
@@ -91,21 +96,19 @@ impl Request for ConsumerGroupHeartbeatRequest {
 impl Response for ConsumerGroupHeartbeatResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         ConsumerGroupHeartbeatRequest::VERSIONS.check("ConsumerGroupHeartbeatResponse", version)?;
-        let mut r = Reader::new(body).flexible(true);
-        r.tagged_fields("ConsumerGroupHeartbeatResponse.header")?;
+        let mut reader = Reader::new(body).flexible(true);
+        reader.tagged_fields("ConsumerGroupHeartbeatResponse.header")?;
+
         let response = Self {
-            throttle_ms: r.i32("ConsumerGroupHeartbeatResponse.throttle_time_ms")?,
-            error: r.i16("ConsumerGroupHeartbeatResponse.error_code")?.into(),
-            message: r.nullable_string("ConsumerGroupHeartbeatResponse.error_message")?,
-            member: r.nullable_string("ConsumerGroupHeartbeatResponse.member_id")?,
-            epoch: r.i32("ConsumerGroupHeartbeatResponse.member_epoch")?,
-            heartbeat_interval_ms: r.i32("ConsumerGroupHeartbeatResponse.heartbeat_interval_ms")?,
-            assignment: match r.i8("ConsumerGroupHeartbeatResponse.assignment")? {
-                0.. => Some(assignment(&mut r)?),
-                _ => None,
-            },
+            throttle_ms: reader.i32("ConsumerGroupHeartbeatResponse.throttle_time_ms")?,
+            error: reader.i16("ConsumerGroupHeartbeatResponse.error_code")?.into(),
+            message: reader.nullable_string("ConsumerGroupHeartbeatResponse.error_message")?,
+            member: reader.nullable_string("ConsumerGroupHeartbeatResponse.member_id")?,
+            epoch: reader.i32("ConsumerGroupHeartbeatResponse.member_epoch")?,
+            heartbeat_interval_ms: reader.i32("ConsumerGroupHeartbeatResponse.heartbeat_interval_ms")?,
+            assignment: read_assignment(&mut reader)?,
         };
-        r.tagged_fields("ConsumerGroupHeartbeatResponse")?;
+        reader.tagged_fields("ConsumerGroupHeartbeatResponse")?;
         Ok(response)
     }
 
@@ -114,13 +117,24 @@ impl Response for ConsumerGroupHeartbeatResponse {
     }
 }
 
-fn assignment(r: &mut Reader) -> Result<Vec<(TopicId, Vec<i32>)>, WireError> {
+/// Partition indexes, by topic.
+type Assignment = Vec<(TopicId, Vec<i32>)>;
+
+fn read_assignment(reader: &mut Reader) -> Result<Option<Assignment>, WireError> {
+    // A nullable struct begins with a byte that is negative for null.
+    let is_null = reader.i8("ConsumerGroupHeartbeatResponse.assignment")? < 0;
+    if is_null {
+        return Ok(None);
+    }
+
     let what = "ConsumerGroupHeartbeatResponse.assignment.topic_partitions";
-    let topics = r.array(what, 18, |r| {
-        let topic = (TopicId(r.uuid(what)?), r.array(what, 4, |r| r.i32(what))?);
-        r.tagged_fields(what)?;
-        Ok(topic)
+    let topics = reader.array(what, MIN_TOPIC_BYTES, |reader| {
+        let topic = TopicId(reader.uuid(what)?);
+        let partitions = reader.i32_array(what)?;
+        reader.tagged_fields(what)?;
+        Ok((topic, partitions))
     })?;
-    r.tagged_fields("ConsumerGroupHeartbeatResponse.assignment")?;
-    Ok(topics)
+    reader.tagged_fields("ConsumerGroupHeartbeatResponse.assignment")?;
+
+    Ok(Some(topics))
 }

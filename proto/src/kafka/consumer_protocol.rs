@@ -3,11 +3,20 @@
 //! Brokers relay these bytes unchecked, so they may come from any client. Later versions only append fields, and
 //! every reader ignores what it does not know. `offsets_topic::ConsumerAssignment` decodes assignments.
 
-use super::wire::{Reader, WireError, WireProblem, Writer};
+use super::frame::VersionRange;
+use super::wire::{Reader, WireError, Writer};
 use crate::TopicPartition;
 use crate::collections::SharedSort;
 use bytes::Bytes;
 use std::sync::Arc;
+
+// The first version with each field.
+const OWNED_FROM: i16 = 1;
+const GENERATION_FROM: i16 = 2;
+const RACK_FROM: i16 = 3;
+
+/// The fewest bytes of a topic in an array of partitions.
+const MIN_TOPIC_BYTES: usize = 6;
 
 /// The protocol type of consumer groups.
 pub const PROTOCOL_TYPE: &str = "consumer";
@@ -40,8 +49,11 @@ impl ConsumerSubscription {
         out.i16(VERSION);
         let what = "ConsumerProtocolSubscription.topics";
         out.array(what, &self.topics, |out, topic| out.string(what, topic));
+
         let generation = self.generation.to_be_bytes();
-        out.nullable_bytes("ConsumerProtocolSubscription.user_data", cooperative.then_some(&generation[..]));
+        let user_data = cooperative.then_some(&generation[..]);
+        out.nullable_bytes("ConsumerProtocolSubscription.user_data", user_data);
+
         write_partitions(&mut out, "ConsumerProtocolSubscription.owned_partitions", &self.owned);
         out.i32(self.generation);
         out.nullable_string("ConsumerProtocolSubscription.rack_id", self.rack.as_deref());
@@ -54,22 +66,25 @@ impl ConsumerSubscription {
     /// # Errors
     /// [`WireError`] names the field that cannot be read.
     pub fn decode(bytes: Bytes) -> Result<Self, WireError> {
-        let mut r = Reader::new(bytes);
-        let version = read_version(&mut r, "ConsumerProtocolSubscription.version")?;
-        let what = "ConsumerProtocolSubscription.topics";
-        let topics = r.array(what, 2, |r| r.string(what))?;
-        let user_data = r.nullable_bytes("ConsumerProtocolSubscription.user_data")?;
+        let mut reader = Reader::new(bytes);
+        let version = read_version(&mut reader, "ConsumerProtocolSubscription.version")?;
+        let topics = reader.string_array("ConsumerProtocolSubscription.topics")?;
+        let user_data = reader.nullable_bytes("ConsumerProtocolSubscription.user_data")?;
         let mut subscription = Self { topics, owned: Vec::new(), generation: NO_GENERATION, rack: None };
-        // some clients label the layout of version 0 as version 1
-        if version >= 2 || (version == 1 && r.remaining() > 0) {
-            subscription.owned = read_partitions(&mut r, "ConsumerProtocolSubscription.owned_partitions")?;
+
+        // Some clients label the layout of version 0 as version 1.
+        let has_owned = version > OWNED_FROM || (version == OWNED_FROM && reader.remaining() > 0);
+        if has_owned {
+            subscription.owned =
+                read_partitions(&mut reader, "ConsumerProtocolSubscription.owned_partitions")?;
         }
-        if version >= 2 {
-            subscription.generation = r.i32("ConsumerProtocolSubscription.generation_id")?;
+        if version >= GENERATION_FROM {
+            subscription.generation = reader.i32("ConsumerProtocolSubscription.generation_id")?;
         }
-        if version >= 3 {
-            subscription.rack = r.nullable_string("ConsumerProtocolSubscription.rack_id")?;
+        if version >= RACK_FROM {
+            subscription.rack = reader.nullable_string("ConsumerProtocolSubscription.rack_id")?;
         }
+
         if subscription.generation < 0 {
             subscription.generation = user_data.and_then(sticky_generation).unwrap_or(NO_GENERATION);
         }
@@ -91,39 +106,53 @@ pub fn encode_assignment<'a>(
     Ok(out.finish()?.freeze())
 }
 
+/// Reads the generation in the user data of a sticky assignor.
+///
 /// Java's user data is the generation alone. librdkafka's is the previous assignment followed by the generation.
 fn sticky_generation(user_data: Bytes) -> Option<i32> {
     let what = "ConsumerProtocolSubscription.user_data";
-    let mut r = Reader::new(user_data);
-    if r.remaining() > size_of::<i32>() {
-        read_partitions(&mut r, what).ok()?;
+    let mut reader = Reader::new(user_data);
+    if reader.remaining() > size_of::<i32>() {
+        read_partitions(&mut reader, what).ok()?;
     }
-    let generation = r.i32(what).ok()?;
-    (generation >= 0 && r.remaining() == 0).then_some(generation)
+
+    let generation = reader.i32(what).ok()?;
+    (generation >= 0 && reader.remaining() == 0).then_some(generation)
 }
 
-pub(super) fn read_version(r: &mut Reader, what: &'static str) -> Result<i16, WireError> {
-    match r.i16(what)? {
-        version @ 0.. => Ok(version),
-        version => {
-            Err(WireError { what, at: 0, problem: WireProblem::Version { version, min: 0, max: i16::MAX } })
-        }
-    }
+/// Reads the version that a subscription or an assignment begins with. Only a negative one is an error.
+pub(super) fn read_version(reader: &mut Reader, what: &'static str) -> Result<i16, WireError> {
+    let version = reader.i16(what)?;
+    VersionRange::new(0, i16::MAX).check(what, version)?;
+    Ok(version)
 }
 
-pub(super) fn read_partitions(r: &mut Reader, what: &'static str) -> Result<Vec<TopicPartition>, WireError> {
-    let mut all = Vec::new();
-    r.array(what, 6, |r| {
-        let topic = r.string(what)?;
-        r.array(what, 4, |r| {
-            all.push(TopicPartition::new(Arc::clone(&topic), r.i32(what)?));
-            Ok(())
-        })?;
+/// Reads an array of topics, each with its partition indexes.
+pub(super) fn read_partitions(
+    reader: &mut Reader,
+    what: &'static str,
+) -> Result<Vec<TopicPartition>, WireError> {
+    let mut partitions = Vec::new();
+    reader.array(what, MIN_TOPIC_BYTES, |reader| read_topic_partitions(reader, what, &mut partitions))?;
+    Ok(partitions)
+}
+
+/// Reads the name of a topic and an array of its partition indexes, and appends them to `partitions`.
+pub(super) fn read_topic_partitions(
+    reader: &mut Reader,
+    what: &'static str,
+    partitions: &mut Vec<TopicPartition>,
+) -> Result<(), WireError> {
+    let topic = reader.string(what)?;
+    reader.array(what, size_of::<i32>(), |reader| {
+        let index = reader.i32(what)?;
+        partitions.push(TopicPartition::new(Arc::clone(&topic), index));
         Ok(())
     })?;
-    Ok(all)
+    Ok(())
 }
 
+/// Writes an array of topics, each with its partition indexes, in ascending order.
 fn write_partitions<'a>(
     out: &mut Writer,
     what: &'static str,
@@ -131,9 +160,10 @@ fn write_partitions<'a>(
 ) {
     let mut partitions = Vec::from_iter(partitions);
     partitions.shared_sort();
-    let topics: Vec<_> = partitions.chunk_by(|a, b| a.topic == b.topic).collect();
+
+    let topics: Vec<_> = partitions.chunk_by(|one, other| one.topic == other.topic).collect();
     out.array(what, &topics, |out, partitions| {
         out.string(what, &partitions[0].topic);
-        out.array(what, partitions, |out, it| out.i32(it.partition));
+        out.array(what, partitions, |out, key| out.i32(key.partition));
     });
 }

@@ -8,6 +8,9 @@ use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
 
+/// The fewest bytes of an element of the array in a response.
+const MIN_RESULT_BYTES: usize = 6;
+
 /// Grows one topic. The brokers choose the replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatePartitionsRequest {
@@ -51,7 +54,7 @@ impl Response for CreatePartitionsResponse {
         let mut reader = Reader::new(body);
 
         let throttle_ms = reader.i32("CreatePartitionsResponse.throttle_time_ms")?;
-        let results = reader.array("CreatePartitionsResponse.results", 6, |reader| {
+        let results = reader.array("CreatePartitionsResponse.results", MIN_RESULT_BYTES, |reader| {
             reader.string("CreatePartitionsResponse.results.name")?;
             let error = reader.i16("CreatePartitionsResponse.results.error_code")?.into();
             let message = reader.nullable_string("CreatePartitionsResponse.results.error_message")?;

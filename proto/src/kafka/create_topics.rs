@@ -6,6 +6,14 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+// The first version with each field.
+const VALIDATE_ONLY_FROM: i16 = 1;
+const ERROR_MESSAGE_FROM: i16 = 1;
+const THROTTLE_TIME_FROM: i16 = 2;
+
+/// The fewest bytes of an element of the array in a response.
+const MIN_TOPIC_BYTES: usize = 4;
+
 /// The first version in which the brokers supply a missing partition count or replication factor (KIP-464).
 pub const DEFAULTS_FROM: i16 = 4;
 
@@ -83,8 +91,9 @@ impl Request for CreateTopicsRequest {
                 out.string("CreateTopicsRequest.topics.configs.value", value);
             });
         });
+
         out.i32(self.timeout_ms);
-        if version >= 1 {
+        if version >= VALIDATE_ONLY_FROM {
             out.bool(false); // validate_only
         }
     }
@@ -93,17 +102,25 @@ impl Request for CreateTopicsRequest {
 impl Response for CreateTopicsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         CreateTopicsRequest::VERSIONS.check("CreateTopicsResponse", version)?;
-        let mut r = Reader::new(body);
-        let throttle_ms = if version >= 2 { r.i32("CreateTopicsResponse.throttle_time_ms")? } else { 0 };
-        let results = r.array("CreateTopicsResponse.topics", 4, |r| {
-            r.string("CreateTopicsResponse.topics.name")?;
-            let error = r.i16("CreateTopicsResponse.topics.error_code")?.into();
+        let mut reader = Reader::new(body);
+
+        let throttle_ms = if version >= THROTTLE_TIME_FROM {
+            reader.i32("CreateTopicsResponse.throttle_time_ms")?
+        } else {
+            0
+        };
+        let results = reader.array("CreateTopicsResponse.topics", MIN_TOPIC_BYTES, |reader| {
+            reader.string("CreateTopicsResponse.topics.name")?;
+            let error = reader.i16("CreateTopicsResponse.topics.error_code")?.into();
             let message = match version {
-                1.. => r.nullable_string("CreateTopicsResponse.topics.error_message")?,
+                ERROR_MESSAGE_FROM.. => {
+                    reader.nullable_string("CreateTopicsResponse.topics.error_message")?
+                }
                 _ => None,
             };
             Ok((error, message))
         })?;
+
         Ok(Self { throttle_ms, results })
     }
 

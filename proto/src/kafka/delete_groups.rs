@@ -6,6 +6,9 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+/// The fewest bytes of an element of the array in a response.
+const MIN_RESULT_BYTES: usize = 4;
+
 /// Names the groups to delete.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeleteGroupsRequest {
@@ -50,12 +53,15 @@ impl Request for Extended<DeleteGroupsRequest> {
 impl Response for DeleteGroupsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         Extended::<DeleteGroupsRequest>::VERSIONS.check("DeleteGroupsResponse", version)?;
-        let mut r = Reader::new(body);
-        let throttle_ms = r.i32("DeleteGroupsResponse.throttle_time_ms")?;
-        let results = r.array("DeleteGroupsResponse.results", 4, |r| {
-            let group = r.string("DeleteGroupsResponse.results.group_id")?;
-            Ok((group, r.i16("DeleteGroupsResponse.results.error_code")?.into()))
+        let mut reader = Reader::new(body);
+
+        let throttle_ms = reader.i32("DeleteGroupsResponse.throttle_time_ms")?;
+        let results = reader.array("DeleteGroupsResponse.results", MIN_RESULT_BYTES, |reader| {
+            let group = reader.string("DeleteGroupsResponse.results.group_id")?;
+            let error = reader.i16("DeleteGroupsResponse.results.error_code")?.into();
+            Ok((group, error))
         })?;
+
         Ok(Self { throttle_ms, results })
     }
 

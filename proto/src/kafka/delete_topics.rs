@@ -8,6 +8,12 @@ use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
 
+/// The first version with a throttle time.
+const THROTTLE_TIME_FROM: i16 = 1;
+
+/// The fewest bytes of an element of the array in a response.
+const MIN_RESULT_BYTES: usize = 4;
+
 /// Deletes one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteTopicsRequest {
@@ -45,9 +51,12 @@ impl Response for DeleteTopicsResponse {
         DeleteTopicsRequest::VERSIONS.check("DeleteTopicsResponse", version)?;
         let mut reader = Reader::new(body);
 
-        let throttle_ms =
-            if version >= 1 { reader.i32("DeleteTopicsResponse.throttle_time_ms")? } else { 0 };
-        let results = reader.array("DeleteTopicsResponse.responses", 4, |reader| {
+        let throttle_ms = if version >= THROTTLE_TIME_FROM {
+            reader.i32("DeleteTopicsResponse.throttle_time_ms")?
+        } else {
+            0
+        };
+        let results = reader.array("DeleteTopicsResponse.responses", MIN_RESULT_BYTES, |reader| {
             reader.string("DeleteTopicsResponse.responses.name")?;
             Ok(reader.i16("DeleteTopicsResponse.responses.error_code")?.into())
         })?;

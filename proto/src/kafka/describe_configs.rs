@@ -7,6 +7,11 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+// The fewest bytes of an element of each array.
+const MIN_RESULT_BYTES: usize = 11;
+const MIN_CONFIG_BYTES: usize = 11;
+const MIN_SYNONYM_BYTES: usize = 5;
+
 /// Requests settings of one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribeConfigsRequest {
@@ -46,7 +51,9 @@ impl DescribeConfigsRequest {
 impl DescribeConfigsResponse {
     /// Returns the value of the setting `key`, if the broker reported one.
     pub fn value(&self, key: &str) -> Option<&str> {
-        self.results.iter().flat_map(|result| &result.configs).find(|(name, _)| **name == *key)?.1.as_deref()
+        let mut configs = self.results.iter().flat_map(|result| &result.configs);
+        let (_, value) = configs.find(|(name, _)| **name == *key)?;
+        value.as_deref()
     }
 }
 
@@ -70,12 +77,12 @@ impl Request for DescribeConfigsRequest {
 impl Response for DescribeConfigsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         DescribeConfigsRequest::VERSIONS.check("DescribeConfigsResponse", version)?;
-        let mut r = Reader::new(body);
-        let response = Self {
-            throttle_ms: r.i32("DescribeConfigsResponse.throttle_time_ms")?,
-            results: r.array("DescribeConfigsResponse.results", 11, result)?,
-        };
-        Ok(response)
+        let mut reader = Reader::new(body);
+
+        Ok(Self {
+            throttle_ms: reader.i32("DescribeConfigsResponse.throttle_time_ms")?,
+            results: reader.array("DescribeConfigsResponse.results", MIN_RESULT_BYTES, read_result)?,
+        })
     }
 
     fn throttle_ms(&self) -> i32 {
@@ -83,24 +90,32 @@ impl Response for DescribeConfigsResponse {
     }
 }
 
-fn result(r: &mut Reader) -> Result<DescribedConfigs, WireError> {
-    let error = r.i16("DescribeConfigsResponse.results.error_code")?.into();
-    let message = r.nullable_string("DescribeConfigsResponse.results.error_message")?;
-    r.i8("DescribeConfigsResponse.results.resource_type")?;
-    r.string("DescribeConfigsResponse.results.resource_name")?;
-    let configs = r.array("DescribeConfigsResponse.results.configs", 11, |r| {
-        let name = r.string("DescribeConfigsResponse.results.configs.name")?;
-        let value = r.nullable_string("DescribeConfigsResponse.results.configs.value")?;
-        r.bool("DescribeConfigsResponse.results.configs.read_only")?;
-        r.i8("DescribeConfigsResponse.results.configs.config_source")?;
-        r.bool("DescribeConfigsResponse.results.configs.is_sensitive")?;
-        let what = "DescribeConfigsResponse.results.configs.synonyms";
-        r.array(what, 5, |r| {
-            r.string(what)?;
-            r.nullable_string(what)?;
-            r.i8(what).map(drop)
-        })?;
+fn read_result(reader: &mut Reader) -> Result<DescribedConfigs, WireError> {
+    let error = reader.i16("DescribeConfigsResponse.results.error_code")?.into();
+    let message = reader.nullable_string("DescribeConfigsResponse.results.error_message")?;
+    reader.i8("DescribeConfigsResponse.results.resource_type")?;
+    reader.string("DescribeConfigsResponse.results.resource_name")?;
+
+    let configs = reader.array("DescribeConfigsResponse.results.configs", MIN_CONFIG_BYTES, |reader| {
+        let name = reader.string("DescribeConfigsResponse.results.configs.name")?;
+        let value = reader.nullable_string("DescribeConfigsResponse.results.configs.value")?;
+        reader.bool("DescribeConfigsResponse.results.configs.read_only")?;
+        reader.i8("DescribeConfigsResponse.results.configs.config_source")?;
+        reader.bool("DescribeConfigsResponse.results.configs.is_sensitive")?;
+        skip_synonyms(reader)?;
         Ok((name, value))
     })?;
+
     Ok(DescribedConfigs { error, message, configs })
+}
+
+fn skip_synonyms(reader: &mut Reader) -> Result<(), WireError> {
+    let what = "DescribeConfigsResponse.results.configs.synonyms";
+    reader.array(what, MIN_SYNONYM_BYTES, |reader| {
+        reader.string(what)?; // name
+        reader.nullable_string(what)?; // value
+        reader.i8(what)?; // source
+        Ok(())
+    })?;
+    Ok(())
 }

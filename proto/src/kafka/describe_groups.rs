@@ -13,6 +13,15 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+// The first version with each field.
+const THROTTLE_TIME_FROM: i16 = 1;
+const AUTHORIZED_OPERATIONS_FROM: i16 = 3;
+const INSTANCE_FROM: i16 = 4;
+
+// The fewest bytes of an element of each array.
+const MIN_GROUP_BYTES: usize = 14;
+const MIN_MEMBER_BYTES: usize = 14;
+
 /// Requests the descriptions of groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DescribeGroupsRequest {
@@ -77,7 +86,7 @@ impl Request for DescribeGroupsRequest {
         out.array("DescribeGroupsRequest.groups", &self.groups, |out, group| {
             out.string("DescribeGroupsRequest.groups", group);
         });
-        if version >= 3 {
+        if version >= AUTHORIZED_OPERATIONS_FROM {
             out.bool(false); // include_authorized_operations
         }
     }
@@ -86,12 +95,18 @@ impl Request for DescribeGroupsRequest {
 impl Response for DescribeGroupsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         DescribeGroupsRequest::VERSIONS.check("DescribeGroupsResponse", version)?;
-        let mut r = Reader::new(body);
-        let response = Self {
-            throttle_ms: if version >= 1 { r.i32("DescribeGroupsResponse.throttle_time_ms")? } else { 0 },
-            groups: r.array("DescribeGroupsResponse.groups", 14, |r| group(version, r))?,
-        };
-        Ok(response)
+        let mut reader = Reader::new(body);
+
+        Ok(Self {
+            throttle_ms: if version >= THROTTLE_TIME_FROM {
+                reader.i32("DescribeGroupsResponse.throttle_time_ms")?
+            } else {
+                0
+            },
+            groups: reader.array("DescribeGroupsResponse.groups", MIN_GROUP_BYTES, |reader| {
+                read_group(version, reader)
+            })?,
+        })
     }
 
     fn throttle_ms(&self) -> i32 {
@@ -99,31 +114,35 @@ impl Response for DescribeGroupsResponse {
     }
 }
 
-fn group(version: i16, r: &mut Reader) -> Result<DescribedGroup, WireError> {
+fn read_group(version: i16, reader: &mut Reader) -> Result<DescribedGroup, WireError> {
     let group = DescribedGroup {
-        error: r.i16("DescribeGroupsResponse.groups.error_code")?.into(),
-        group: r.string("DescribeGroupsResponse.groups.group_id")?,
-        state: r.string("DescribeGroupsResponse.groups.group_state")?,
-        protocol_type: r.string("DescribeGroupsResponse.groups.protocol_type")?,
-        protocol: r.string("DescribeGroupsResponse.groups.protocol_data")?,
-        members: r.array("DescribeGroupsResponse.groups.members", 14, |r| member(version, r))?,
+        error: reader.i16("DescribeGroupsResponse.groups.error_code")?.into(),
+        group: reader.string("DescribeGroupsResponse.groups.group_id")?,
+        state: reader.string("DescribeGroupsResponse.groups.group_state")?,
+        protocol_type: reader.string("DescribeGroupsResponse.groups.protocol_type")?,
+        protocol: reader.string("DescribeGroupsResponse.groups.protocol_data")?,
+        members: reader.array("DescribeGroupsResponse.groups.members", MIN_MEMBER_BYTES, |reader| {
+            read_member(version, reader)
+        })?,
     };
-    if version >= 3 {
-        r.i32("DescribeGroupsResponse.groups.authorized_operations")?;
+    if version >= AUTHORIZED_OPERATIONS_FROM {
+        reader.i32("DescribeGroupsResponse.groups.authorized_operations")?;
     }
     Ok(group)
 }
 
-fn member(version: i16, r: &mut Reader) -> Result<DescribedMember, WireError> {
+fn read_member(version: i16, reader: &mut Reader) -> Result<DescribedMember, WireError> {
     Ok(DescribedMember {
-        member: r.string("DescribeGroupsResponse.groups.members.member_id")?,
+        member: reader.string("DescribeGroupsResponse.groups.members.member_id")?,
         instance: match version {
-            4.. => r.nullable_string("DescribeGroupsResponse.groups.members.group_instance_id")?,
+            INSTANCE_FROM.. => {
+                reader.nullable_string("DescribeGroupsResponse.groups.members.group_instance_id")?
+            }
             _ => None,
         },
-        client_id: r.string("DescribeGroupsResponse.groups.members.client_id")?,
-        client_host: r.string("DescribeGroupsResponse.groups.members.client_host")?,
-        metadata: r.bytes("DescribeGroupsResponse.groups.members.member_metadata")?,
-        assignment: r.bytes("DescribeGroupsResponse.groups.members.member_assignment")?,
+        client_id: reader.string("DescribeGroupsResponse.groups.members.client_id")?,
+        client_host: reader.string("DescribeGroupsResponse.groups.members.client_host")?,
+        metadata: reader.bytes("DescribeGroupsResponse.groups.members.member_metadata")?,
+        assignment: reader.bytes("DescribeGroupsResponse.groups.members.member_assignment")?,
     })
 }

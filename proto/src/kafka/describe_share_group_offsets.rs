@@ -7,8 +7,16 @@ use bytes::Bytes;
 
 use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::share_fetch::Refusal;
-use super::wire::{Reader, WireError, Writer};
+use super::wire::{Reader, WireError, Writer, known};
 use crate::TopicPartition;
+
+/// The first version with the lag.
+const LAG_FROM: i16 = 1;
+
+// The fewest bytes of an element of each array.
+const MIN_GROUP_BYTES: usize = 6;
+const MIN_TOPIC_BYTES: usize = 19;
+const MIN_PARTITION_BYTES: usize = 20;
 
 /// Requests a group's progress in all of its topics that the client may describe.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +55,7 @@ impl Request for DescribeShareGroupOffsetsRequest {
     fn encode(&self, _version: i16, out: &mut Writer) {
         out.array("DescribeShareGroupOffsetsRequest.groups", &[&self.group], |out, group| {
             out.string("DescribeShareGroupOffsetsRequest.groups.group_id", group);
+            // A null array requests all topics.
             out.nullable_array("DescribeShareGroupOffsetsRequest.groups.topics", None, |_, (): &()| ());
             out.no_tagged_fields();
         });
@@ -57,20 +66,23 @@ impl Request for DescribeShareGroupOffsetsRequest {
 impl Response for DescribeShareGroupOffsetsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         DescribeShareGroupOffsetsRequest::VERSIONS.check("DescribeShareGroupOffsetsResponse", version)?;
-        let mut r = Reader::new(body).flexible(true);
-        r.tagged_fields("DescribeShareGroupOffsetsResponse.header")?;
-        let throttle_ms = r.i32("DescribeShareGroupOffsetsResponse.throttle_time_ms")?;
+        let mut reader = Reader::new(body).flexible(true);
+        reader.tagged_fields("DescribeShareGroupOffsetsResponse.header")?;
+
+        let throttle_ms = reader.i32("DescribeShareGroupOffsetsResponse.throttle_time_ms")?;
         let mut response = Self { throttle_ms, result: Ok(()), partitions: Vec::new() };
+
         let what = "DescribeShareGroupOffsetsResponse.groups";
-        r.array(what, 6, |r| {
-            r.string("DescribeShareGroupOffsetsResponse.groups.group_id")?;
-            r.array("DescribeShareGroupOffsetsResponse.groups.topics", 19, |r| {
-                response.add_topic(version, r)
+        reader.array(what, MIN_GROUP_BYTES, |reader| {
+            reader.string("DescribeShareGroupOffsetsResponse.groups.group_id")?;
+            reader.array("DescribeShareGroupOffsetsResponse.groups.topics", MIN_TOPIC_BYTES, |reader| {
+                response.add_topic(version, reader)
             })?;
-            response.result = Refusal::decode(r, what)?;
-            r.tagged_fields(what)
+            response.result = Refusal::decode(reader, what)?;
+            reader.tagged_fields(what)
         })?;
-        r.tagged_fields("DescribeShareGroupOffsetsResponse")?;
+        reader.tagged_fields("DescribeShareGroupOffsetsResponse")?;
+
         Ok(response)
     }
 
@@ -80,20 +92,25 @@ impl Response for DescribeShareGroupOffsetsResponse {
 }
 
 impl DescribeShareGroupOffsetsResponse {
-    fn add_topic(&mut self, version: i16, r: &mut Reader) -> Result<(), WireError> {
-        let topic = r.string("DescribeShareGroupOffsetsResponse.groups.topics.topic_name")?;
-        r.uuid("DescribeShareGroupOffsetsResponse.groups.topics.topic_id")?;
+    /// Reads one topic, and appends its partitions.
+    fn add_topic(&mut self, version: i16, reader: &mut Reader) -> Result<(), WireError> {
+        let topic = reader.string("DescribeShareGroupOffsetsResponse.groups.topics.topic_name")?;
+        reader.uuid("DescribeShareGroupOffsetsResponse.groups.topics.topic_id")?;
+
         let what = "DescribeShareGroupOffsetsResponse.groups.topics.partitions";
-        let known = |value: i64| (value >= 0).then_some(value);
-        r.array(what, 20, |r| {
-            let key = TopicPartition::new(Arc::clone(&topic), r.i32(what)?);
-            let start_offset = known(r.i64(what)?);
-            r.i32(what)?; // leader_epoch
-            let lag = if version >= 1 { known(r.i64(what)?) } else { None };
-            let progress = Refusal::decode(r, what)?.map(|()| ShareProgress { start_offset, lag });
+        reader.array(what, MIN_PARTITION_BYTES, |reader| {
+            let index = reader.i32(what)?;
+            let start_offset = known(reader.i64(what)?);
+            reader.i32(what)?; // leader_epoch
+            let lag = if version >= LAG_FROM { known(reader.i64(what)?) } else { None };
+            let result = Refusal::decode(reader, what)?;
+            reader.tagged_fields(what)?;
+
+            let key = TopicPartition::new(Arc::clone(&topic), index);
+            let progress = result.map(|()| ShareProgress { start_offset, lag });
             self.partitions.push((key, progress));
-            r.tagged_fields(what)
+            Ok(())
         })?;
-        r.tagged_fields("DescribeShareGroupOffsetsResponse.groups.topics")
+        reader.tagged_fields("DescribeShareGroupOffsetsResponse.groups.topics")
     }
 }

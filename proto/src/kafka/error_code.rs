@@ -23,6 +23,7 @@ pub enum Disposition {
     Fatal,
 }
 
+/// Defines [`ErrorCode`] from rows of a number, a name, a [`Disposition`] and a meaning.
 macro_rules! error_codes {
     ($($code:literal $name:ident $disposition:ident $doc:literal;)*) => {
         /// A broker error code (Kafka's `Errors`) that a consumer may receive.
@@ -178,7 +179,16 @@ impl ErrorCode {
     /// Whether a transaction that meets this error cannot commit, although the next one may.
     #[doc(hidden)]
     pub const fn ends_transaction(self) -> bool {
-        matches!(self.code(), 45 | 47..=49 | 53 | 59 | 90 | 120)
+        // Compares numbers, because a caller may have put a named one into `Unknown`.
+        let code = self.code();
+        code == Self::OutOfOrderSequenceNumber.code()
+            || code == Self::InvalidProducerEpoch.code()
+            || code == Self::InvalidTxnState.code()
+            || code == Self::InvalidProducerIdMapping.code()
+            || code == Self::TransactionalIdAuthorizationFailed.code()
+            || code == Self::UnknownProducerId.code()
+            || code == Self::ProducerFenced.code()
+            || code == Self::TransactionAbortable.code()
     }
 
     /// `Ok` for code 0, else the code as an error.

@@ -6,6 +6,18 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+// The first version with each field.
+const THROTTLE_TIME_FROM: i16 = 1;
+const ERROR_MESSAGE_FROM: i16 = 1;
+
+/// The first version in which the client must wait for the throttle time. Before it, the broker has already
+/// delayed its response by that time (KIP-219).
+const CLIENT_THROTTLES_FROM: i16 = 2;
+
+// The values of the field `key_type`.
+const GROUP_KEY_TYPE: i8 = 0;
+const TRANSACTION_KEY_TYPE: i8 = 1;
+
 /// Requests a group's coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FindCoordinatorRequest {
@@ -32,9 +44,12 @@ impl Request for CoordinatorKey {
     type Response = FindCoordinatorResponse;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
-        let (Self::Group(key) | Self::Transaction(key)) = self;
+        let (key, key_type) = match self {
+            Self::Group(key) => (key, GROUP_KEY_TYPE),
+            Self::Transaction(key) => (key, TRANSACTION_KEY_TYPE),
+        };
         out.string("FindCoordinatorRequest.key", key);
-        out.i8(matches!(self, Self::Transaction(_)).into());
+        out.i8(key_type);
     }
 }
 
@@ -79,20 +94,25 @@ impl Request for FindCoordinatorRequest {
 impl Response for FindCoordinatorResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         VersionRange::new(0, 2).check("FindCoordinatorResponse", version)?;
-        let mut r = Reader::new(body);
-        let throttle_ms = if version >= 1 { r.i32("FindCoordinatorResponse.throttle_time_ms")? } else { 0 };
-        let error = r.i16("FindCoordinatorResponse.error_code")?.into();
-        if version >= 1 {
-            r.nullable_string("FindCoordinatorResponse.error_message")?;
-        }
-        let response = Self {
-            error,
-            id: r.i32("FindCoordinatorResponse.node_id")?,
-            host: r.string("FindCoordinatorResponse.host")?,
-            port: r.i32("FindCoordinatorResponse.port")?,
-            throttle_ms: if version >= 2 { throttle_ms } else { 0 },
+        let mut reader = Reader::new(body);
+
+        let throttle_ms = if version >= THROTTLE_TIME_FROM {
+            reader.i32("FindCoordinatorResponse.throttle_time_ms")?
+        } else {
+            0
         };
-        Ok(response)
+        let error = reader.i16("FindCoordinatorResponse.error_code")?.into();
+        if version >= ERROR_MESSAGE_FROM {
+            reader.nullable_string("FindCoordinatorResponse.error_message")?;
+        }
+
+        Ok(Self {
+            error,
+            id: reader.i32("FindCoordinatorResponse.node_id")?,
+            host: reader.string("FindCoordinatorResponse.host")?,
+            port: reader.i32("FindCoordinatorResponse.port")?,
+            throttle_ms: if version >= CLIENT_THROTTLES_FROM { throttle_ms } else { 0 },
+        })
     }
 
     fn throttle_ms(&self) -> i32 {

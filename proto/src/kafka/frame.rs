@@ -119,6 +119,7 @@ impl VersionRange {
         if self.contains(version) {
             return Ok(());
         }
+
         let problem = WireProblem::Version { version, min: self.min, max: self.max };
         Err(WireError { what, at: 0, problem })
     }
@@ -147,7 +148,8 @@ pub trait Request {
     fn encode(&self, version: i16, out: &mut Writer);
 }
 
-/// A released request with later versions than its own [`Request::VERSIONS`], which programs rely on.
+/// Sends a public request in later versions too. Its own [`Request::VERSIONS`] must not grow, because
+/// programs rely on them.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Extended<R>(pub R);
@@ -206,14 +208,17 @@ pub fn encode_request_into<R: Request>(
     client_id: &str,
 ) -> Result<BytesMut, WireError> {
     R::VERSIONS.check(R::NAME, version)?;
+
     let mut out = Writer::new(out);
     let start = out.position();
-    out.i32(0);
+    out.i32(0); // size: set below
+
     RequestHeader { api: R::API, version, correlation_id, client_id }.encode(&mut out);
     if version >= R::FLEXIBLE_FROM {
         out.begin_flexible();
         out.no_tagged_fields();
     }
+
     request.encode(version, &mut out);
     out.close_size(R::NAME, start);
     out.finish()
@@ -222,13 +227,16 @@ pub fn encode_request_into<R: Request>(
 /// Bytes of the size prefix.
 pub const SIZE_PREFIX: usize = 4;
 
+/// The size of the correlation id, which every response begins with.
+const CORRELATION_ID_BYTES: usize = 4;
+
 /// Reads the size prefix of a response: the bytes that follow it, from 4 (the correlation id) to `limit`.
 ///
 /// The error identifies a TLS or HTTP peer by these bytes, before any memory is allocated for the response.
 pub fn response_size(prefix: [u8; SIZE_PREFIX], limit: usize) -> Result<usize, WireError> {
     let size = u32::from_be_bytes(prefix);
     match usize::try_from(size) {
-        Ok(size) if (4..=limit).contains(&size) => Ok(size),
+        Ok(size) if (CORRELATION_ID_BYTES..=limit).contains(&size) => Ok(size),
         _ => {
             let problem = WireProblem::FrameSize { size, limit, hint: foreign_hint(prefix) };
             Err(WireError { what: "response", at: 0, problem })
@@ -236,8 +244,10 @@ pub fn response_size(prefix: [u8; SIZE_PREFIX], limit: usize) -> Result<usize, W
     }
 }
 
+/// Says what a size prefix that is out of range looks like, as the end of an error message.
 fn foreign_hint(prefix: [u8; SIZE_PREFIX]) -> &'static str {
     match prefix {
+        // A TLS record begins with its content type and the major version 3.
         [0x14..=0x17, 3, ..] => ": not a Kafka reply but TLS; the port requires an encrypted connection",
         [b'H', b'T', b'T', b'P'] => ": not a Kafka reply but HTTP",
         [0, 0, 0, 0..4] => ": too short for a Kafka reply",

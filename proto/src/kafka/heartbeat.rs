@@ -6,6 +6,10 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+// The first version with each field.
+const THROTTLE_TIME_FROM: i16 = 1;
+const INSTANCE_FROM: i16 = 3;
+
 /// Renews a member's session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeartbeatRequest {
@@ -38,7 +42,7 @@ impl Request for HeartbeatRequest {
         out.string("HeartbeatRequest.group_id", &self.group);
         out.i32(self.generation);
         out.string("HeartbeatRequest.member_id", &self.member);
-        if version >= 3 {
+        if version >= INSTANCE_FROM {
             out.nullable_string("HeartbeatRequest.group_instance_id", self.instance.as_deref());
         }
     }
@@ -47,12 +51,16 @@ impl Request for HeartbeatRequest {
 impl Response for HeartbeatResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         HeartbeatRequest::VERSIONS.check("HeartbeatResponse", version)?;
-        let mut r = Reader::new(body);
-        let response = Self {
-            throttle_ms: if version >= 1 { r.i32("HeartbeatResponse.throttle_time_ms")? } else { 0 },
-            error: r.i16("HeartbeatResponse.error_code")?.into(),
-        };
-        Ok(response)
+        let mut reader = Reader::new(body);
+
+        Ok(Self {
+            throttle_ms: if version >= THROTTLE_TIME_FROM {
+                reader.i32("HeartbeatResponse.throttle_time_ms")?
+            } else {
+                0
+            },
+            error: reader.i16("HeartbeatResponse.error_code")?.into(),
+        })
     }
 
     fn throttle_ms(&self) -> i32 {

@@ -26,22 +26,27 @@ impl Request for InitProducerIdRequest {
     type Response = InitProducerIdResponse;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
-        out.nullable_string("InitProducerIdRequest.transactional_id", self.0.as_ref().map(|(id, _)| &**id));
-        out.i32(self.0.as_ref().map_or(i32::MAX, |(_, timeout_ms)| *timeout_ms));
+        let (transactional_id, timeout_ms) = match &self.0 {
+            Some((id, timeout_ms)) => (Some(&**id), *timeout_ms),
+            // Without a transactional id, the broker ignores the timeout.
+            None => (None, i32::MAX),
+        };
+        out.nullable_string("InitProducerIdRequest.transactional_id", transactional_id);
+        out.i32(timeout_ms);
     }
 }
 
 impl Response for InitProducerIdResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         InitProducerIdRequest::VERSIONS.check("InitProducerIdResponse", version)?;
-        let mut r = Reader::new(body);
-        let response = Self {
-            throttle_ms: r.i32("InitProducerIdResponse.throttle_time_ms")?,
-            error: r.i16("InitProducerIdResponse.error_code")?.into(),
-            producer_id: r.i64("InitProducerIdResponse.producer_id")?,
-            epoch: r.i16("InitProducerIdResponse.producer_epoch")?,
-        };
-        Ok(response)
+        let mut reader = Reader::new(body);
+
+        Ok(Self {
+            throttle_ms: reader.i32("InitProducerIdResponse.throttle_time_ms")?,
+            error: reader.i16("InitProducerIdResponse.error_code")?.into(),
+            producer_id: reader.i64("InitProducerIdResponse.producer_id")?,
+            epoch: reader.i16("InitProducerIdResponse.producer_epoch")?,
+        })
     }
 
     fn throttle_ms(&self) -> i32 {

@@ -15,6 +15,14 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+// The first version with each field.
+const THROTTLE_TIME_FROM: i16 = 2;
+const PROTOCOL_TYPE_FROM: i16 = 7;
+const REASON_FROM: i16 = 8;
+
+/// The fewest bytes of an element of the array in a response.
+const MIN_MEMBER_BYTES: usize = 4;
+
 /// Joins or rejoins a group with the protocol type `consumer`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinGroupRequest {
@@ -94,13 +102,15 @@ impl Request for JoinGroupRequest {
         if version >= Self::INSTANCE_FROM {
             out.nullable_string("JoinGroupRequest.group_instance_id", self.instance.as_deref());
         }
+
         out.string("JoinGroupRequest.protocol_type", PROTOCOL_TYPE);
         out.array("JoinGroupRequest.protocols", &self.protocols, |out, (name, metadata)| {
             out.string("JoinGroupRequest.protocols.name", name);
             out.nullable_bytes("JoinGroupRequest.protocols.metadata", Some(metadata));
             out.no_tagged_fields();
         });
-        if version >= 8 {
+
+        if version >= REASON_FROM {
             out.nullable_string("JoinGroupRequest.reason", self.reason.as_deref());
         }
         out.no_tagged_fields();
@@ -110,24 +120,35 @@ impl Request for JoinGroupRequest {
 impl Response for JoinGroupResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         JoinGroupRequest::VERSIONS.check("JoinGroupResponse", version)?;
-        let mut r = Reader::new(body).flexible(version >= JoinGroupRequest::FLEXIBLE_FROM);
-        r.tagged_fields("JoinGroupResponse.header")?;
+        let mut reader = Reader::new(body).flexible(version >= JoinGroupRequest::FLEXIBLE_FROM);
+        reader.tagged_fields("JoinGroupResponse.header")?;
+
         let response = Self {
-            throttle_ms: if version >= 2 { r.i32("JoinGroupResponse.throttle_time_ms")? } else { 0 },
-            error: r.i16("JoinGroupResponse.error_code")?.into(),
-            generation: r.i32("JoinGroupResponse.generation_id")?,
+            throttle_ms: if version >= THROTTLE_TIME_FROM {
+                reader.i32("JoinGroupResponse.throttle_time_ms")?
+            } else {
+                0
+            },
+            error: reader.i16("JoinGroupResponse.error_code")?.into(),
+            generation: reader.i32("JoinGroupResponse.generation_id")?,
             protocol_type: match version {
-                7.. => r.nullable_string("JoinGroupResponse.protocol_type")?,
+                PROTOCOL_TYPE_FROM.. => reader.nullable_string("JoinGroupResponse.protocol_type")?,
                 _ => None,
             },
-            protocol: r.nullable_string("JoinGroupResponse.protocol_name")?.unwrap_or_default(),
-            leader: r.string("JoinGroupResponse.leader")?,
-            skip_assignment: version >= JoinGroupRequest::SKIP_ASSIGNMENT_FROM
-                && r.bool("JoinGroupResponse.skip_assignment")?,
-            member: r.string("JoinGroupResponse.member_id")?,
-            members: r.array("JoinGroupResponse.members", 4, |r| member(version, r))?,
+            protocol: reader.nullable_string("JoinGroupResponse.protocol_name")?.unwrap_or_default(),
+            leader: reader.string("JoinGroupResponse.leader")?,
+            skip_assignment: match version {
+                JoinGroupRequest::SKIP_ASSIGNMENT_FROM.. => {
+                    reader.bool("JoinGroupResponse.skip_assignment")?
+                }
+                _ => false,
+            },
+            member: reader.string("JoinGroupResponse.member_id")?,
+            members: reader.array("JoinGroupResponse.members", MIN_MEMBER_BYTES, |reader| {
+                read_member(version, reader)
+            })?,
         };
-        r.tagged_fields("JoinGroupResponse")?;
+        reader.tagged_fields("JoinGroupResponse")?;
         Ok(response)
     }
 
@@ -136,17 +157,17 @@ impl Response for JoinGroupResponse {
     }
 }
 
-fn member(version: i16, r: &mut Reader) -> Result<JoinedMember, WireError> {
+fn read_member(version: i16, reader: &mut Reader) -> Result<JoinedMember, WireError> {
     let member = JoinedMember {
-        member: r.string("JoinGroupResponse.members.member_id")?,
+        member: reader.string("JoinGroupResponse.members.member_id")?,
         instance: match version {
             JoinGroupRequest::INSTANCE_FROM.. => {
-                r.nullable_string("JoinGroupResponse.members.group_instance_id")?
+                reader.nullable_string("JoinGroupResponse.members.group_instance_id")?
             }
             _ => None,
         },
-        metadata: r.bytes("JoinGroupResponse.members.metadata")?,
+        metadata: reader.bytes("JoinGroupResponse.members.metadata")?,
     };
-    r.tagged_fields("JoinGroupResponse.members")?;
+    reader.tagged_fields("JoinGroupResponse.members")?;
     Ok(member)
 }

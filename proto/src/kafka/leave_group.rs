@@ -6,6 +6,9 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+/// The first version with a throttle time.
+const THROTTLE_TIME_FROM: i16 = 1;
+
 /// Leaves a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaveGroupRequest {
@@ -39,12 +42,16 @@ impl Request for LeaveGroupRequest {
 impl Response for LeaveGroupResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         LeaveGroupRequest::VERSIONS.check("LeaveGroupResponse", version)?;
-        let mut r = Reader::new(body);
-        let response = Self {
-            throttle_ms: if version >= 1 { r.i32("LeaveGroupResponse.throttle_time_ms")? } else { 0 },
-            error: r.i16("LeaveGroupResponse.error_code")?.into(),
-        };
-        Ok(response)
+        let mut reader = Reader::new(body);
+
+        Ok(Self {
+            throttle_ms: if version >= THROTTLE_TIME_FROM {
+                reader.i32("LeaveGroupResponse.throttle_time_ms")?
+            } else {
+                0
+            },
+            error: reader.i16("LeaveGroupResponse.error_code")?.into(),
+        })
     }
 
     fn throttle_ms(&self) -> i32 {

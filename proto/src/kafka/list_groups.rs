@@ -11,6 +11,14 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+// The first version with each field.
+const THROTTLE_TIME_FROM: i16 = 1;
+const STATES_FROM: i16 = 4;
+const TYPES_FROM: i16 = 5;
+
+/// The fewest bytes of an element of the array in a response.
+const MIN_GROUP_BYTES: usize = 3;
+
 /// Requests the groups that one broker coordinates. Send it to every broker to list all groups.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ListGroupsRequest;
@@ -49,13 +57,13 @@ impl Request for ListGroupsRequest {
     type Response = ListGroupsResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
-        // no filter: all
-        let none: &[Arc<str>] = &[];
-        if version >= 4 {
-            out.array("ListGroupsRequest.states_filter", none, |_, _| ());
+        // An empty filter admits every group.
+        let empty_filter: &[Arc<str>] = &[];
+        if version >= STATES_FROM {
+            out.array("ListGroupsRequest.states_filter", empty_filter, |_, _| ());
         }
-        if version >= 5 {
-            out.array("ListGroupsRequest.types_filter", none, |_, _| ());
+        if version >= TYPES_FROM {
+            out.array("ListGroupsRequest.types_filter", empty_filter, |_, _| ());
         }
         out.no_tagged_fields();
     }
@@ -64,14 +72,19 @@ impl Request for ListGroupsRequest {
 impl Response for ListGroupsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         ListGroupsRequest::VERSIONS.check("ListGroupsResponse", version)?;
-        let mut r = Reader::new(body).flexible(version >= ListGroupsRequest::FLEXIBLE_FROM);
-        r.tagged_fields("ListGroupsResponse.header")?;
+        let mut reader = Reader::new(body).flexible(version >= ListGroupsRequest::FLEXIBLE_FROM);
+        reader.tagged_fields("ListGroupsResponse.header")?;
+
         let response = Self {
-            throttle_ms: if version >= 1 { r.i32("ListGroupsResponse.throttle_time_ms")? } else { 0 },
-            error: r.i16("ListGroupsResponse.error_code")?.into(),
-            groups: groups(version, &mut r)?,
+            throttle_ms: if version >= THROTTLE_TIME_FROM {
+                reader.i32("ListGroupsResponse.throttle_time_ms")?
+            } else {
+                0
+            },
+            error: reader.i16("ListGroupsResponse.error_code")?.into(),
+            groups: read_groups(version, &mut reader)?,
         };
-        r.tagged_fields("ListGroupsResponse")?;
+        reader.tagged_fields("ListGroupsResponse")?;
         Ok(response)
     }
 
@@ -82,27 +95,30 @@ impl Response for ListGroupsResponse {
 
 /// Allocates the vector once. An entry takes 64 bytes in memory and at least 3 on the wire, which is within the
 /// decoders' memory bound only if the vector never grows.
-fn groups(version: i16, r: &mut Reader) -> Result<Vec<ListedGroup>, WireError> {
+fn read_groups(version: i16, reader: &mut Reader) -> Result<Vec<ListedGroup>, WireError> {
     let what = "ListGroupsResponse.groups";
-    let count = r.array_len(what, 3)?.unwrap_or_default();
+    let count = reader.array_len(what, MIN_GROUP_BYTES)?.unwrap_or_default();
+
     let mut groups = Vec::with_capacity(count);
     for _ in 0..count {
-        groups.push(group(version, r)?);
+        groups.push(read_group(version, reader)?);
     }
     Ok(groups)
 }
 
-fn group(version: i16, r: &mut Reader) -> Result<ListedGroup, WireError> {
-    let from = |since: i16, r: &mut Reader, what: &'static str| match version >= since {
-        true => r.string(what).map(Some),
-        false => Ok(None),
-    };
+fn read_group(version: i16, reader: &mut Reader) -> Result<ListedGroup, WireError> {
     let group = ListedGroup {
-        group: r.string("ListGroupsResponse.groups.group_id")?,
-        protocol_type: r.string("ListGroupsResponse.groups.protocol_type")?,
-        state: from(4, r, "ListGroupsResponse.groups.group_state")?,
-        group_type: from(5, r, "ListGroupsResponse.groups.group_type")?,
+        group: reader.string("ListGroupsResponse.groups.group_id")?,
+        protocol_type: reader.string("ListGroupsResponse.groups.protocol_type")?,
+        state: match version {
+            STATES_FROM.. => Some(reader.string("ListGroupsResponse.groups.group_state")?),
+            _ => None,
+        },
+        group_type: match version {
+            TYPES_FROM.. => Some(reader.string("ListGroupsResponse.groups.group_type")?),
+            _ => None,
+        },
     };
-    r.tagged_fields("ListGroupsResponse.groups")?;
+    reader.tagged_fields("ListGroupsResponse.groups")?;
     Ok(group)
 }

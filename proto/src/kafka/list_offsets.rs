@@ -5,9 +5,20 @@
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Extended, Request, Response, VersionRange};
-use super::wire::{Reader, WireError, Writer};
+use super::wire::{Reader, WireError, Writer, known};
 use bytes::Bytes;
 use std::sync::Arc;
+
+// The first version with each field.
+/// One offset with its timestamp, instead of a list of offsets.
+const SINGLE_OFFSET_FROM: i16 = 1;
+const ISOLATION_LEVEL_FROM: i16 = 2;
+const THROTTLE_TIME_FROM: i16 = 2;
+const LEADER_EPOCH_FROM: i16 = 4;
+
+// The fewest bytes of an element of each array.
+const MIN_TOPIC_BYTES: usize = 6;
+const MIN_PARTITION_BYTES: usize = 10;
 
 /// The timestamp that requests the end of the log (`auto.offset.reset=largest`).
 pub const LATEST: i64 = -1;
@@ -74,14 +85,15 @@ impl Request for ListOffsetsRequest {
 
     fn encode(&self, version: i16, out: &mut Writer) {
         out.i32(-1); // replica_id: a consumer
-        if version >= 2 {
-            out.i8(self.read_committed.into());
+        if version >= ISOLATION_LEVEL_FROM {
+            out.i8(self.read_committed.into()); // isolation_level
         }
+
         out.array("ListOffsetsRequest.topics", &self.topics, |out, topic| {
             out.string("ListOffsetsRequest.topics.name", &topic.topic);
             out.array("ListOffsetsRequest.topics.partitions", &topic.partitions, |out, (partition, time)| {
                 out.i32(*partition);
-                if version >= 4 {
+                if version >= LEADER_EPOCH_FROM {
                     out.i32(-1); // current_leader_epoch: not checked
                 }
                 out.i64(*time);
@@ -107,14 +119,21 @@ impl Request for Extended<ListOffsetsRequest> {
 impl Response for ListOffsetsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         Extended::<ListOffsetsRequest>::VERSIONS.check("ListOffsetsResponse", version)?;
-        let mut r = Reader::new(body);
-        let throttle_ms = if version >= 2 { r.i32("ListOffsetsResponse.throttle_time_ms")? } else { 0 };
-        let topics = r.array("ListOffsetsResponse.topics", 6, |r| {
-            Ok(ListedTopic {
-                topic: r.string("ListOffsetsResponse.topics.name")?,
-                partitions: r.array("ListOffsetsResponse.topics.partitions", 10, |r| listed(version, r))?,
-            })
+        let mut reader = Reader::new(body);
+
+        let throttle_ms = if version >= THROTTLE_TIME_FROM {
+            reader.i32("ListOffsetsResponse.throttle_time_ms")?
+        } else {
+            0
+        };
+        let topics = reader.array("ListOffsetsResponse.topics", MIN_TOPIC_BYTES, |reader| {
+            let topic = reader.string("ListOffsetsResponse.topics.name")?;
+            let what = "ListOffsetsResponse.topics.partitions";
+            let partitions =
+                reader.array(what, MIN_PARTITION_BYTES, |reader| read_partition(version, reader))?;
+            Ok(ListedTopic { topic, partitions })
         })?;
+
         Ok(Self { throttle_ms, topics })
     }
 
@@ -123,19 +142,21 @@ impl Response for ListOffsetsResponse {
     }
 }
 
-fn listed(version: i16, r: &mut Reader) -> Result<ListedOffset, WireError> {
-    let partition = r.i32("ListOffsetsResponse.topics.partitions.partition_index")?;
-    let error = r.i16("ListOffsetsResponse.topics.partitions.error_code")?.into();
-    let (timestamp, offset) = if version == 0 {
+fn read_partition(version: i16, reader: &mut Reader) -> Result<ListedOffset, WireError> {
+    let partition = reader.i32("ListOffsetsResponse.topics.partitions.partition_index")?;
+    let error = reader.i16("ListOffsetsResponse.topics.partitions.error_code")?.into();
+
+    if version < SINGLE_OFFSET_FROM {
         let what = "ListOffsetsResponse.topics.partitions.old_style_offsets";
-        (None, r.array(what, 8, |r| r.i64(what))?.first().copied())
-    } else {
-        let timestamp = r.i64("ListOffsetsResponse.topics.partitions.timestamp")?;
-        (Some(timestamp), Some(r.i64("ListOffsetsResponse.topics.partitions.offset")?))
-    };
-    if version >= 4 {
-        r.i32("ListOffsetsResponse.topics.partitions.leader_epoch")?;
+        let offsets = reader.array(what, size_of::<i64>(), |reader| reader.i64(what))?;
+        let offset = offsets.first().copied().and_then(known);
+        return Ok(ListedOffset { partition, error, timestamp: None, offset });
     }
-    let known = |value: &i64| *value >= 0;
-    Ok(ListedOffset { partition, error, timestamp: timestamp.filter(known), offset: offset.filter(known) })
+
+    let timestamp = known(reader.i64("ListOffsetsResponse.topics.partitions.timestamp")?);
+    let offset = known(reader.i64("ListOffsetsResponse.topics.partitions.offset")?);
+    if version >= LEADER_EPOCH_FROM {
+        reader.i32("ListOffsetsResponse.topics.partitions.leader_epoch")?;
+    }
+    Ok(ListedOffset { partition, error, timestamp, offset })
 }

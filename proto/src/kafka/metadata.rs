@@ -11,9 +11,32 @@
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
-use super::wire::{Reader, WireError, Writer};
+use super::wire::{Reader, WireError, Writer, known};
 use bytes::Bytes;
 use std::sync::Arc;
+
+// The first version with each field.
+const RACK_FROM: i16 = 1;
+const CONTROLLER_FROM: i16 = 1;
+const IS_INTERNAL_FROM: i16 = 1;
+const CLUSTER_ID_FROM: i16 = 2;
+const THROTTLE_TIME_FROM: i16 = 3;
+const AUTO_CREATION_FLAG_FROM: i16 = 4;
+const OFFLINE_REPLICAS_FROM: i16 = 5;
+const LEADER_EPOCH_FROM: i16 = 7;
+const TOPIC_OPERATIONS_FROM: i16 = 8;
+const TOPIC_ID_FROM: i16 = 10;
+const NULLABLE_NAME_FROM: i16 = 12;
+
+// The fewest bytes of an element of each array.
+const MIN_BROKER_BYTES: usize = 10;
+const MIN_TOPIC_BYTES: usize = 8;
+const MIN_PARTITION_BYTES: usize = 18;
+
+/// The only version that requests all topics with an empty array instead of null.
+const EMPTY_FOR_ALL_TOPICS_VERSION: i16 = 0;
+/// The versions with the cluster's authorized operations.
+const CLUSTER_OPERATIONS_VERSIONS: VersionRange = VersionRange::new(8, 10);
 
 /// Requests some or all topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -73,7 +96,8 @@ pub struct Topic {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(pub [u8; 16]);
 
-const NO_TOPIC_ID: [u8; 16] = [0; 16];
+/// The id on the wire of a topic that has none.
+pub(super) const NO_TOPIC_ID: [u8; 16] = [0; 16];
 
 /// One partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,21 +128,26 @@ impl Request for MetadataRequest {
     type Response = MetadataResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
-        let all = if version == 0 { Some(&[][..]) } else { None };
-        out.nullable_array("MetadataRequest.topics", self.topics.as_deref().or(all), |out, topic| {
-            if version >= 10 {
-                out.uuid([0; 16]); // topic_id: we ask by name
+        let topics = match &self.topics {
+            Some(topics) => Some(&topics[..]),
+            None if version == EMPTY_FOR_ALL_TOPICS_VERSION => Some(&[][..]),
+            None => None,
+        };
+        out.nullable_array("MetadataRequest.topics", topics, |out, topic| {
+            if version >= TOPIC_ID_FROM {
+                out.uuid(NO_TOPIC_ID); // topic_id: the name identifies the topic
             }
             out.string("MetadataRequest.topics.name", topic);
             out.no_tagged_fields();
         });
-        if version >= 4 {
+
+        if version >= AUTO_CREATION_FLAG_FROM {
             out.bool(false); // allow_auto_topic_creation
         }
-        if (8..=10).contains(&version) {
+        if CLUSTER_OPERATIONS_VERSIONS.contains(version) {
             out.bool(false); // include_cluster_authorized_operations
         }
-        if version >= 8 {
+        if version >= TOPIC_OPERATIONS_FROM {
             out.bool(false); // include_topic_authorized_operations
         }
         out.no_tagged_fields();
@@ -128,20 +157,32 @@ impl Request for MetadataRequest {
 impl Response for MetadataResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         MetadataRequest::VERSIONS.check("MetadataResponse", version)?;
-        let mut r = Reader::new(body).flexible(version >= MetadataRequest::FLEXIBLE_FROM);
-        r.tagged_fields("MetadataResponse.header")?;
-        let response = Self {
-            throttle_ms: if version >= 3 { r.i32("MetadataResponse.throttle_time_ms")? } else { 0 },
-            brokers: r.array("MetadataResponse.brokers", 10, |r| broker(version, r))?,
-            cluster_id: if version >= 2 { r.nullable_string("MetadataResponse.cluster_id")? } else { None },
-            controller_id: if version >= 1 { r.i32("MetadataResponse.controller_id")? } else { -1 },
-            topics: r.array("MetadataResponse.topics", 8, |r| topic(version, r))?,
+        let mut reader = Reader::new(body).flexible(version >= MetadataRequest::FLEXIBLE_FROM);
+        reader.tagged_fields("MetadataResponse.header")?;
+
+        let throttle_ms = match version {
+            THROTTLE_TIME_FROM.. => reader.i32("MetadataResponse.throttle_time_ms")?,
+            _ => 0,
         };
-        if (8..=10).contains(&version) {
-            r.i32("MetadataResponse.cluster_authorized_operations")?;
+        let what = "MetadataResponse.brokers";
+        let brokers = reader.array(what, MIN_BROKER_BYTES, |reader| read_broker(version, reader))?;
+        let cluster_id = match version {
+            CLUSTER_ID_FROM.. => reader.nullable_string("MetadataResponse.cluster_id")?,
+            _ => None,
+        };
+        let controller_id = match version {
+            CONTROLLER_FROM.. => reader.i32("MetadataResponse.controller_id")?,
+            _ => -1,
+        };
+
+        let what = "MetadataResponse.topics";
+        let topics = reader.array(what, MIN_TOPIC_BYTES, |reader| read_topic(version, reader))?;
+        if CLUSTER_OPERATIONS_VERSIONS.contains(version) {
+            reader.i32("MetadataResponse.cluster_authorized_operations")?;
         }
-        r.tagged_fields("MetadataResponse")?;
-        Ok(response)
+        reader.tagged_fields("MetadataResponse")?;
+
+        Ok(Self { throttle_ms, brokers, cluster_id, controller_id, topics })
     }
 
     fn throttle_ms(&self) -> i32 {
@@ -149,59 +190,65 @@ impl Response for MetadataResponse {
     }
 }
 
-fn broker(version: i16, r: &mut Reader) -> Result<Broker, WireError> {
+fn read_broker(version: i16, reader: &mut Reader) -> Result<Broker, WireError> {
     let broker = Broker {
-        id: r.i32("MetadataResponse.brokers.node_id")?,
-        host: r.string("MetadataResponse.brokers.host")?,
-        port: r.i32("MetadataResponse.brokers.port")?,
-        rack: if version >= 1 { r.nullable_string("MetadataResponse.brokers.rack")? } else { None },
+        id: reader.i32("MetadataResponse.brokers.node_id")?,
+        host: reader.string("MetadataResponse.brokers.host")?,
+        port: reader.i32("MetadataResponse.brokers.port")?,
+        rack: if version >= RACK_FROM {
+            reader.nullable_string("MetadataResponse.brokers.rack")?
+        } else {
+            None
+        },
     };
-    r.tagged_fields("MetadataResponse.brokers")?;
+    reader.tagged_fields("MetadataResponse.brokers")?;
     Ok(broker)
 }
 
-fn topic(version: i16, r: &mut Reader) -> Result<Topic, WireError> {
-    let error = r.i16("MetadataResponse.topics.error_code")?.into();
+fn read_topic(version: i16, reader: &mut Reader) -> Result<Topic, WireError> {
+    let error = reader.i16("MetadataResponse.topics.error_code")?.into();
     let name = match version {
-        12.. => r.nullable_string("MetadataResponse.topics.name")?.unwrap_or_default(),
-        _ => r.string("MetadataResponse.topics.name")?,
+        NULLABLE_NAME_FROM.. => reader.nullable_string("MetadataResponse.topics.name")?.unwrap_or_default(),
+        _ => reader.string("MetadataResponse.topics.name")?,
     };
-    let id = if version >= 10 { r.uuid("MetadataResponse.topics.topic_id")? } else { NO_TOPIC_ID };
-    let topic = Topic {
-        error,
-        name,
-        id: Some(TopicId(id)).filter(|_| id != NO_TOPIC_ID),
-        is_internal: version >= 1 && r.bool("MetadataResponse.topics.is_internal")?,
-        partitions: r.array("MetadataResponse.topics.partitions", 18, |r| partition(version, r))?,
+    let id = match version {
+        TOPIC_ID_FROM.. => reader.uuid("MetadataResponse.topics.topic_id")?,
+        _ => NO_TOPIC_ID,
     };
-    if version >= 8 {
-        r.i32("MetadataResponse.topics.topic_authorized_operations")?;
+    let is_internal = match version {
+        IS_INTERNAL_FROM.. => reader.bool("MetadataResponse.topics.is_internal")?,
+        _ => false,
+    };
+
+    let what = "MetadataResponse.topics.partitions";
+    let partitions = reader.array(what, MIN_PARTITION_BYTES, |reader| read_partition(version, reader))?;
+    if version >= TOPIC_OPERATIONS_FROM {
+        reader.i32("MetadataResponse.topics.topic_authorized_operations")?;
     }
-    r.tagged_fields("MetadataResponse.topics")?;
-    Ok(topic)
+    reader.tagged_fields("MetadataResponse.topics")?;
+
+    let id = (id != NO_TOPIC_ID).then_some(TopicId(id));
+    Ok(Topic { error, name, is_internal, id, partitions })
 }
 
-fn partition(version: i16, r: &mut Reader) -> Result<Partition, WireError> {
-    let known = |number: &i32| *number >= 0;
+fn read_partition(version: i16, reader: &mut Reader) -> Result<Partition, WireError> {
     let partition = Partition {
-        error: r.i16("MetadataResponse.topics.partitions.error_code")?.into(),
-        partition: r.i32("MetadataResponse.topics.partitions.partition_index")?,
-        leader: Some(r.i32("MetadataResponse.topics.partitions.leader_id")?).filter(known),
+        error: reader.i16("MetadataResponse.topics.partitions.error_code")?.into(),
+        partition: reader.i32("MetadataResponse.topics.partitions.partition_index")?,
+        leader: known(reader.i32("MetadataResponse.topics.partitions.leader_id")?),
         leader_epoch: match version {
-            7.. => Some(r.i32("MetadataResponse.topics.partitions.leader_epoch")?).filter(known),
+            LEADER_EPOCH_FROM.. => known(reader.i32("MetadataResponse.topics.partitions.leader_epoch")?),
             _ => None,
         },
-        replicas: ids(r, "MetadataResponse.topics.partitions.replica_nodes")?,
-        isr: ids(r, "MetadataResponse.topics.partitions.isr_nodes")?,
+        replicas: reader.i32_array("MetadataResponse.topics.partitions.replica_nodes")?,
+        isr: reader.i32_array("MetadataResponse.topics.partitions.isr_nodes")?,
         offline_replicas: match version {
-            5.. => ids(r, "MetadataResponse.topics.partitions.offline_replicas")?,
+            OFFLINE_REPLICAS_FROM.. => {
+                reader.i32_array("MetadataResponse.topics.partitions.offline_replicas")?
+            }
             _ => Vec::new(),
         },
     };
-    r.tagged_fields("MetadataResponse.topics.partitions")?;
+    reader.tagged_fields("MetadataResponse.topics.partitions")?;
     Ok(partition)
-}
-
-fn ids(r: &mut Reader, what: &'static str) -> Result<Vec<i32>, WireError> {
-    r.array(what, 4, |r| r.i32(what))
 }

@@ -11,6 +11,20 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+// The first version with each field.
+const THROTTLE_TIME_FROM: i16 = 3;
+const LEADER_EPOCH_FROM: i16 = 6;
+const INSTANCE_FROM: i16 = 7;
+
+// The fewest bytes of an element of each array.
+const MIN_TOPIC_BYTES: usize = 3;
+const MIN_PARTITION_BYTES: usize = 6;
+
+/// The only version with a commit timestamp.
+const COMMIT_TIMESTAMP_VERSION: i16 = 1;
+/// The versions with a retention time.
+const RETENTION_TIME_VERSIONS: VersionRange = VersionRange::new(2, 4);
+
 /// Commits a group's offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetCommitRequest {
@@ -102,6 +116,7 @@ impl Request for MemberCommitRequest {
 }
 
 impl OffsetCommitRequest {
+    /// Writes the fields after the group id. TxnOffsetCommit ends with the same fields.
     pub(super) fn encode_after_group(
         &self,
         instance: Option<&str>,
@@ -111,22 +126,23 @@ impl OffsetCommitRequest {
     ) {
         out.i32(self.generation);
         out.string("OffsetCommitRequest.member_id", &self.member);
-        if version >= 7 {
+        if version >= INSTANCE_FROM {
             out.nullable_string("OffsetCommitRequest.group_instance_id", instance);
         }
-        if (2..=4).contains(&version) {
+        if RETENTION_TIME_VERSIONS.contains(version) {
             out.i64(-1); // retention_time_ms: the broker's default
         }
+
         out.array("OffsetCommitRequest.topics", &self.topics, |out, topic| {
             out.string("OffsetCommitRequest.topics.name", &topic.topic);
             out.array("OffsetCommitRequest.topics.partitions", &topic.partitions, |out, partition| {
                 out.i32(partition.partition);
                 out.i64(partition.offset);
-                if version >= 6 {
+                if version >= LEADER_EPOCH_FROM {
                     let key = TopicPartition::new(Arc::clone(&topic.topic), partition.partition);
-                    out.i32(epochs.get(&key).copied().unwrap_or(-1));
+                    out.i32(epochs.get(&key).copied().unwrap_or(-1)); // committed_leader_epoch
                 }
-                if version == 1 {
+                if version == COMMIT_TIMESTAMP_VERSION {
                     out.i64(-1); // commit_timestamp: the broker's clock
                 }
                 out.string("OffsetCommitRequest.topics.partitions.metadata", &partition.metadata);
@@ -141,27 +157,35 @@ impl OffsetCommitRequest {
 impl Response for OffsetCommitResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         MemberCommitRequest::VERSIONS.check("OffsetCommitResponse", version)?;
-        let mut r = Reader::new(body).flexible(version >= MemberCommitRequest::FLEXIBLE_FROM);
-        r.tagged_fields("OffsetCommitResponse.header")?;
-        let throttle_ms = if version >= 3 { r.i32("OffsetCommitResponse.throttle_time_ms")? } else { 0 };
-        let topics = r.array("OffsetCommitResponse.topics", 3, |r| {
-            let topic = CommittedTopic {
-                topic: r.string("OffsetCommitResponse.topics.name")?,
-                partitions: r.array("OffsetCommitResponse.topics.partitions", 6, |r| {
-                    let partition = r.i32("OffsetCommitResponse.topics.partitions.partition_index")?;
-                    let error = r.i16("OffsetCommitResponse.topics.partitions.error_code")?;
-                    r.tagged_fields("OffsetCommitResponse.topics.partitions")?;
-                    Ok((partition, error.into()))
-                })?,
-            };
-            r.tagged_fields("OffsetCommitResponse.topics")?;
-            Ok(topic)
-        })?;
-        r.tagged_fields("OffsetCommitResponse")?;
+        let mut reader = Reader::new(body).flexible(version >= MemberCommitRequest::FLEXIBLE_FROM);
+        reader.tagged_fields("OffsetCommitResponse.header")?;
+
+        let throttle_ms = if version >= THROTTLE_TIME_FROM {
+            reader.i32("OffsetCommitResponse.throttle_time_ms")?
+        } else {
+            0
+        };
+        let topics = reader.array("OffsetCommitResponse.topics", MIN_TOPIC_BYTES, read_topic)?;
+        reader.tagged_fields("OffsetCommitResponse")?;
+
         Ok(Self { topics, throttle_ms })
     }
 
     fn throttle_ms(&self) -> i32 {
         self.throttle_ms
     }
+}
+
+fn read_topic(reader: &mut Reader) -> Result<CommittedTopic, WireError> {
+    let topic = reader.string("OffsetCommitResponse.topics.name")?;
+    let partitions =
+        reader.array("OffsetCommitResponse.topics.partitions", MIN_PARTITION_BYTES, |reader| {
+            let partition = reader.i32("OffsetCommitResponse.topics.partitions.partition_index")?;
+            let error = reader.i16("OffsetCommitResponse.topics.partitions.error_code")?.into();
+            reader.tagged_fields("OffsetCommitResponse.topics.partitions")?;
+            Ok((partition, error))
+        })?;
+    reader.tagged_fields("OffsetCommitResponse.topics")?;
+
+    Ok(CommittedTopic { topic, partitions })
 }

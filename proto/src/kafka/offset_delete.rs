@@ -6,6 +6,10 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+// The fewest bytes of an element of each array.
+const MIN_TOPIC_BYTES: usize = 6;
+const MIN_PARTITION_BYTES: usize = 6;
+
 /// Names the offsets to delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetDeleteRequest {
@@ -57,22 +61,28 @@ impl Request for OffsetDeleteRequest {
 impl Response for OffsetDeleteResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         OffsetDeleteRequest::VERSIONS.check("OffsetDeleteResponse", version)?;
-        let mut r = Reader::new(body);
-        let error = r.i16("OffsetDeleteResponse.error_code")?.into();
-        let throttle_ms = r.i32("OffsetDeleteResponse.throttle_time_ms")?;
-        let topics = r.array("OffsetDeleteResponse.topics", 6, |r| {
-            Ok(DeletedTopic {
-                topic: r.string("OffsetDeleteResponse.topics.name")?,
-                partitions: r.array("OffsetDeleteResponse.topics.partitions", 6, |r| {
-                    let partition = r.i32("OffsetDeleteResponse.topics.partitions.partition_index")?;
-                    Ok((partition, r.i16("OffsetDeleteResponse.topics.partitions.error_code")?.into()))
-                })?,
-            })
-        })?;
+        let mut reader = Reader::new(body);
+
+        let error = reader.i16("OffsetDeleteResponse.error_code")?.into();
+        let throttle_ms = reader.i32("OffsetDeleteResponse.throttle_time_ms")?;
+        let topics = reader.array("OffsetDeleteResponse.topics", MIN_TOPIC_BYTES, read_topic)?;
+
         Ok(Self { error, throttle_ms, topics })
     }
 
     fn throttle_ms(&self) -> i32 {
         self.throttle_ms
     }
+}
+
+fn read_topic(reader: &mut Reader) -> Result<DeletedTopic, WireError> {
+    let topic = reader.string("OffsetDeleteResponse.topics.name")?;
+    let partitions =
+        reader.array("OffsetDeleteResponse.topics.partitions", MIN_PARTITION_BYTES, |reader| {
+            let partition = reader.i32("OffsetDeleteResponse.topics.partitions.partition_index")?;
+            let error = reader.i16("OffsetDeleteResponse.topics.partitions.error_code")?.into();
+            Ok((partition, error))
+        })?;
+
+    Ok(DeletedTopic { topic, partitions })
 }

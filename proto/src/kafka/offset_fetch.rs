@@ -2,9 +2,21 @@
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
-use super::wire::{Reader, WireError, Writer};
+use super::wire::{Reader, WireError, Writer, known};
 use bytes::Bytes;
 use std::sync::Arc;
+
+// The first version with each field.
+/// A null array of topics, which requests all offsets.
+const NULL_FOR_ALL_TOPICS_FROM: i16 = 2;
+const TOP_LEVEL_ERROR_FROM: i16 = 2;
+const THROTTLE_TIME_FROM: i16 = 3;
+const LEADER_EPOCH_FROM: i16 = 5;
+const REQUIRE_STABLE_FROM: i16 = 7;
+
+// The fewest bytes of an element of each array.
+const MIN_TOPIC_BYTES: usize = 3;
+const MIN_PARTITION_BYTES: usize = 16;
 
 /// Requests a group's committed offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,8 +79,12 @@ impl Request for OffsetFetchRequest {
 
     fn encode(&self, version: i16, out: &mut Writer) {
         out.string("OffsetFetchRequest.group_id", &self.group);
-        let all = if version < 2 { Some(&[][..]) } else { None };
-        let topics = self.topics.as_deref().or(all);
+
+        let topics = match &self.topics {
+            Some(topics) => Some(&topics[..]),
+            None if version < NULL_FOR_ALL_TOPICS_FROM => Some(&[][..]),
+            None => None,
+        };
         out.nullable_array("OffsetFetchRequest.topics", topics, |out, (topic, partitions)| {
             out.string("OffsetFetchRequest.topics.name", topic);
             out.array("OffsetFetchRequest.topics.partition_indexes", partitions, |out, partition| {
@@ -88,7 +104,7 @@ impl Request for StableOffsetFetchRequest {
 
     fn encode(&self, version: i16, out: &mut Writer) {
         self.0.encode(version, out);
-        if version >= 7 {
+        if version >= REQUIRE_STABLE_FROM {
             out.bool(true); // require_stable
         }
         out.no_tagged_fields();
@@ -98,20 +114,23 @@ impl Request for StableOffsetFetchRequest {
 impl Response for OffsetFetchResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         StableOffsetFetchRequest::VERSIONS.check("OffsetFetchResponse", version)?;
-        let mut r = Reader::new(body).flexible(version >= StableOffsetFetchRequest::FLEXIBLE_FROM);
-        r.tagged_fields("OffsetFetchResponse.header")?;
-        let throttle_ms = if version >= 3 { r.i32("OffsetFetchResponse.throttle_time_ms")? } else { 0 };
-        let topics = r.array("OffsetFetchResponse.topics", 3, |r| {
-            let topic = FetchedOffsets {
-                topic: r.string("OffsetFetchResponse.topics.name")?,
-                partitions: r.array("OffsetFetchResponse.topics.partitions", 16, |r| fetched(version, r))?,
-            };
-            r.tagged_fields("OffsetFetchResponse.topics")?;
-            Ok(topic)
-        })?;
-        let error = if version >= 2 { r.i16("OffsetFetchResponse.error_code")? } else { 0 };
-        r.tagged_fields("OffsetFetchResponse")?;
-        Ok(Self { topics, error: error.into(), throttle_ms })
+        let mut reader = Reader::new(body).flexible(version >= StableOffsetFetchRequest::FLEXIBLE_FROM);
+        reader.tagged_fields("OffsetFetchResponse.header")?;
+
+        let throttle_ms = if version >= THROTTLE_TIME_FROM {
+            reader.i32("OffsetFetchResponse.throttle_time_ms")?
+        } else {
+            0
+        };
+        let what = "OffsetFetchResponse.topics";
+        let topics = reader.array(what, MIN_TOPIC_BYTES, |reader| read_topic(version, reader))?;
+        let error = match version {
+            TOP_LEVEL_ERROR_FROM.. => reader.i16("OffsetFetchResponse.error_code")?.into(),
+            _ => ErrorCode::None,
+        };
+        reader.tagged_fields("OffsetFetchResponse")?;
+
+        Ok(Self { topics, error, throttle_ms })
     }
 
     fn throttle_ms(&self) -> i32 {
@@ -119,17 +138,27 @@ impl Response for OffsetFetchResponse {
     }
 }
 
-fn fetched(version: i16, r: &mut Reader) -> Result<FetchedOffset, WireError> {
-    let partition = r.i32("OffsetFetchResponse.topics.partitions.partition_index")?;
-    let offset = r.i64("OffsetFetchResponse.topics.partitions.committed_offset")?;
-    let epoch = if version >= 5 {
-        r.i32("OffsetFetchResponse.topics.partitions.committed_leader_epoch")?
-    } else {
-        -1
+fn read_topic(version: i16, reader: &mut Reader) -> Result<FetchedOffsets, WireError> {
+    let topic = reader.string("OffsetFetchResponse.topics.name")?;
+    let what = "OffsetFetchResponse.topics.partitions";
+    let partitions = reader.array(what, MIN_PARTITION_BYTES, |reader| read_partition(version, reader))?;
+    reader.tagged_fields("OffsetFetchResponse.topics")?;
+
+    Ok(FetchedOffsets { topic, partitions })
+}
+
+fn read_partition(version: i16, reader: &mut Reader) -> Result<FetchedOffset, WireError> {
+    let partition = reader.i32("OffsetFetchResponse.topics.partitions.partition_index")?;
+    let offset = known(reader.i64("OffsetFetchResponse.topics.partitions.committed_offset")?);
+    let leader_epoch = match version {
+        LEADER_EPOCH_FROM.. => {
+            known(reader.i32("OffsetFetchResponse.topics.partitions.committed_leader_epoch")?)
+        }
+        _ => None,
     };
-    let metadata = r.nullable_string("OffsetFetchResponse.topics.partitions.metadata")?;
-    let error = r.i16("OffsetFetchResponse.topics.partitions.error_code")?.into();
-    r.tagged_fields("OffsetFetchResponse.topics.partitions")?;
-    let (offset, leader_epoch) = ((offset >= 0).then_some(offset), (epoch >= 0).then_some(epoch));
+    let metadata = reader.nullable_string("OffsetFetchResponse.topics.partitions.metadata")?;
+    let error = reader.i16("OffsetFetchResponse.topics.partitions.error_code")?.into();
+    reader.tagged_fields("OffsetFetchResponse.topics.partitions")?;
+
     Ok(FetchedOffset { partition, offset, leader_epoch, metadata, error })
 }

@@ -5,9 +5,13 @@
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
-use super::wire::{Reader, WireError, Writer};
+use super::wire::{Reader, WireError, Writer, known};
 use bytes::Bytes;
 use std::sync::Arc;
+
+// The fewest bytes of an element of each array.
+const MIN_TOPIC_BYTES: usize = 6;
+const MIN_PARTITION_BYTES: usize = 18;
 
 /// Asks leaders where an epoch of each partition ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -80,10 +84,10 @@ impl Request for OffsetForLeaderEpochRequest {
         out.i32(-1); // replica_id: a consumer
         out.array("OffsetForLeaderEpochRequest.topics", &self.topics, |out, topic| {
             out.string("OffsetForLeaderEpochRequest.topics.topic", &topic.topic);
-            out.array("OffsetForLeaderEpochRequest.topics.partitions", &topic.partitions, |out, asked| {
-                out.i32(asked.partition);
-                out.i32(asked.current_leader_epoch);
-                out.i32(asked.leader_epoch);
+            out.array("OffsetForLeaderEpochRequest.topics.partitions", &topic.partitions, |out, query| {
+                out.i32(query.partition);
+                out.i32(query.current_leader_epoch);
+                out.i32(query.leader_epoch);
             });
         });
     }
@@ -92,14 +96,16 @@ impl Request for OffsetForLeaderEpochRequest {
 impl Response for OffsetForLeaderEpochResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         OffsetForLeaderEpochRequest::VERSIONS.check("OffsetForLeaderEpochResponse", version)?;
-        let mut r = Reader::new(body);
-        let throttle_ms = r.i32("OffsetForLeaderEpochResponse.throttle_time_ms")?;
-        let topics = r.array("OffsetForLeaderEpochResponse.topics", 6, |r| {
-            Ok(EpochEndTopic {
-                topic: r.string("OffsetForLeaderEpochResponse.topics.topic")?,
-                partitions: r.array("OffsetForLeaderEpochResponse.topics.partitions", 18, end)?,
-            })
+        let mut reader = Reader::new(body);
+
+        let throttle_ms = reader.i32("OffsetForLeaderEpochResponse.throttle_time_ms")?;
+        let topics = reader.array("OffsetForLeaderEpochResponse.topics", MIN_TOPIC_BYTES, |reader| {
+            let topic = reader.string("OffsetForLeaderEpochResponse.topics.topic")?;
+            let what = "OffsetForLeaderEpochResponse.topics.partitions";
+            let partitions = reader.array(what, MIN_PARTITION_BYTES, read_partition)?;
+            Ok(EpochEndTopic { topic, partitions })
         })?;
+
         Ok(Self { throttle_ms, topics })
     }
 
@@ -108,13 +114,11 @@ impl Response for OffsetForLeaderEpochResponse {
     }
 }
 
-fn end(r: &mut Reader) -> Result<EpochEnd, WireError> {
+fn read_partition(reader: &mut Reader) -> Result<EpochEnd, WireError> {
     Ok(EpochEnd {
-        error: r.i16("OffsetForLeaderEpochResponse.topics.partitions.error_code")?.into(),
-        partition: r.i32("OffsetForLeaderEpochResponse.topics.partitions.partition")?,
-        leader_epoch: Some(r.i32("OffsetForLeaderEpochResponse.topics.partitions.leader_epoch")?)
-            .filter(|epoch| *epoch >= 0),
-        end_offset: Some(r.i64("OffsetForLeaderEpochResponse.topics.partitions.end_offset")?)
-            .filter(|offset| *offset >= 0),
+        error: reader.i16("OffsetForLeaderEpochResponse.topics.partitions.error_code")?.into(),
+        partition: reader.i32("OffsetForLeaderEpochResponse.topics.partitions.partition")?,
+        leader_epoch: known(reader.i32("OffsetForLeaderEpochResponse.topics.partitions.leader_epoch")?),
+        end_offset: known(reader.i64("OffsetForLeaderEpochResponse.topics.partitions.end_offset")?),
     })
 }

@@ -12,14 +12,30 @@
 //! A broker rejects records whose magic does not match the request version ([`magic_of`]).
 
 use super::error_code::ErrorCode;
-use super::frame::{ApiKey, Request, RequestHeader, Response, VersionRange};
-use super::wire::{Reader, WireError, Writer};
+use super::frame::{ApiKey, Request, RequestHeader, Response, SIZE_PREFIX, VersionRange};
+use super::wire::{Reader, WireError, Writer, known};
 use crate::TopicPartition;
 use bytes::{Bytes, BytesMut};
 use std::sync::Arc;
 
+// The first version with each field.
+const THROTTLE_TIME_FROM: i16 = 1;
+const LOG_APPEND_TIME_FROM: i16 = 2;
+const TRANSACTIONAL_ID_FROM: i16 = 3;
+const LOG_START_OFFSET_FROM: i16 = 5;
+const ERROR_MESSAGES_FROM: i16 = 8;
+
+// The fewest bytes of an element of each array.
+const MIN_TOPIC_BYTES: usize = 6;
+const MIN_PARTITION_BYTES: usize = 14;
+const MIN_TIMED_PARTITION_BYTES: usize = 22;
+const MIN_RECORD_ERROR_BYTES: usize = 6;
+
 /// The first version that may hold batches compressed with zstd.
 pub(crate) const WITH_ZSTD: i16 = 7;
+
+/// The value of `acks` that waits for all in-sync replicas.
+const ACKS_ALL: i16 = -1;
 
 /// The format of the records that a Produce request of this version holds.
 pub const fn magic_of(version: i16) -> i8 {
@@ -95,7 +111,7 @@ impl Request for ProduceRequest {
     type Response = ProduceResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
-        begin(version, None, self.acks, self.timeout_ms, out);
+        encode_head(version, None, self.acks, self.timeout_ms, out);
         out.array("ProduceRequest.topic_data", &self.topics, |out, topic| {
             out.string("ProduceRequest.topic_data.name", &topic.topic);
             let what = "ProduceRequest.topic_data.partition_data";
@@ -107,8 +123,9 @@ impl Request for ProduceRequest {
     }
 }
 
-fn begin(version: i16, transactional_id: Option<&str>, acks: i16, timeout_ms: i32, out: &mut Writer) {
-    if version >= 3 {
+/// Writes the fields that precede the topics.
+fn encode_head(version: i16, transactional_id: Option<&str>, acks: i16, timeout_ms: i32, out: &mut Writer) {
+    if version >= TRANSACTIONAL_ID_FROM {
         out.nullable_string("ProduceRequest.transactional_id", transactional_id);
     }
     out.i16(acks);
@@ -124,42 +141,45 @@ pub fn frame_around(
     timeout_ms: i32,
     sets: &[(&TopicPartition, usize)],
 ) -> Result<Vec<BytesMut>, WireError> {
-    let (mut out, mut ends) = (Writer::default(), vec![0]);
-    out.i32(0);
+    let mut out = Writer::default();
+    out.i32(0); // size: set below
     header.encode(&mut out);
-    begin(header.version, transactional_id, -1, timeout_ms, &mut out);
-    let topics: Vec<_> = sets.chunk_by(|one, other| one.0.topic == other.0.topic).collect();
+    encode_head(header.version, transactional_id, ACKS_ALL, timeout_ms, &mut out);
+
+    // The frame is cut at its start and at each position where a record set belongs.
+    let mut cuts = vec![0];
+    let topics: Vec<_> = sets.chunk_by(|(one, _), (other, _)| one.topic == other.topic).collect();
     out.array("ProduceRequest.topic_data", &topics, |out, sets| {
-        out.string("ProduceRequest.topic_data.name", &sets[0].0.topic);
+        let (first, _) = sets[0];
+        out.string("ProduceRequest.topic_data.name", &first.topic);
         out.array("ProduceRequest.topic_data.partition_data", sets, |out, (key, size)| {
             out.i32(key.partition);
-            out.i32(*size as i32);
-            ends.push(out.position());
+            out.i32(*size as i32); // the length of the records
+            cuts.push(out.position());
         });
     });
-    let mut out = out.finish()?;
-    let size = out.len() - 4 + sets.iter().map(|(_, size)| size).sum::<usize>();
-    out[..4].copy_from_slice(&(size as u32).to_be_bytes());
-    Ok(ends.windows(2).map(|it| out.split_to(it[1] - it[0])).collect())
+    let mut frame = out.finish()?;
+
+    let records_size: usize = sets.iter().map(|(_, size)| size).sum();
+    let frame_size = frame.len() - SIZE_PREFIX + records_size;
+    frame[..SIZE_PREFIX].copy_from_slice(&(frame_size as u32).to_be_bytes());
+
+    let mut pieces = Vec::with_capacity(sets.len());
+    for bounds in cuts.windows(2) {
+        pieces.push(frame.split_to(bounds[1] - bounds[0]));
+    }
+    Ok(pieces)
 }
 
 impl Response for ProduceResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         ProduceRequest::VERSIONS.check("ProduceResponse", version)?;
-        let mut r = Reader::new(body);
-        let size = if version >= 2 { 22 } else { 14 };
-        let topics = r.array("ProduceResponse.responses", 6, |r| {
-            let topic = r.string("ProduceResponse.responses.name")?;
-            let what = "ProduceResponse.responses.partition_responses";
-            let mut messages = Vec::new();
-            let partitions = r.array(what, size, |r| {
-                let batch = produced(version, r)?;
-                messages.extend(message(version, r)?.map(|it| (batch.partition, it)));
-                Ok(batch)
-            })?;
-            Ok(ProducedTopic { topic, partitions, messages })
-        })?;
-        let throttle_ms = if version >= 1 { r.i32("ProduceResponse.throttle_time_ms")? } else { 0 };
+        let mut reader = Reader::new(body);
+
+        let what = "ProduceResponse.responses";
+        let topics = reader.array(what, MIN_TOPIC_BYTES, |reader| read_topic(version, reader))?;
+        let throttle_ms =
+            if version >= THROTTLE_TIME_FROM { reader.i32("ProduceResponse.throttle_time_ms")? } else { 0 };
         Ok(Self { topics, throttle_ms })
     }
 
@@ -168,30 +188,55 @@ impl Response for ProduceResponse {
     }
 }
 
-fn produced(version: i16, r: &mut Reader) -> Result<ProducedBatch, WireError> {
-    let known = |value: &i64| *value >= 0;
-    Ok(ProducedBatch {
-        partition: r.i32("ProduceResponse.responses.partition_responses.index")?,
-        error: r.i16("ProduceResponse.responses.partition_responses.error_code")?.into(),
-        base_offset: Some(r.i64("ProduceResponse.responses.partition_responses.base_offset")?).filter(known),
-        log_append_time: match version {
-            2.. => Some(r.i64("ProduceResponse.responses.partition_responses.log_append_time_ms")?),
-            _ => None,
+fn read_topic(version: i16, reader: &mut Reader) -> Result<ProducedTopic, WireError> {
+    let topic = reader.string("ProduceResponse.responses.name")?;
+
+    let least = if version >= LOG_APPEND_TIME_FROM { MIN_TIMED_PARTITION_BYTES } else { MIN_PARTITION_BYTES };
+    let mut messages = Vec::new();
+    let partitions = reader.array("ProduceResponse.responses.partition_responses", least, |reader| {
+        let batch = read_batch(version, reader)?;
+        if let Some(message) = read_error_message(version, reader)? {
+            messages.push((batch.partition, message));
         }
-        .filter(known),
-    })
+        Ok(batch)
+    })?;
+
+    Ok(ProducedTopic { topic, partitions, messages })
+}
+
+/// Reads a partition's response up to its error messages.
+fn read_batch(version: i16, reader: &mut Reader) -> Result<ProducedBatch, WireError> {
+    let batch = ProducedBatch {
+        partition: reader.i32("ProduceResponse.responses.partition_responses.index")?,
+        error: reader.i16("ProduceResponse.responses.partition_responses.error_code")?.into(),
+        base_offset: known(reader.i64("ProduceResponse.responses.partition_responses.base_offset")?),
+        log_append_time: match version {
+            LOG_APPEND_TIME_FROM.. => {
+                known(reader.i64("ProduceResponse.responses.partition_responses.log_append_time_ms")?)
+            }
+            _ => None,
+        },
+    };
+    if version >= LOG_START_OFFSET_FROM {
+        reader.i64("ProduceResponse.responses.partition_responses.log_start_offset")?;
+    }
+    Ok(batch)
 }
 
 /// Reads the rest of a partition's response. Returns the error message of its first rejected record, or of its batch.
-fn message(version: i16, r: &mut Reader) -> Result<Option<Arc<str>>, WireError> {
-    if version >= 5 {
-        r.i64("ProduceResponse.responses.partition_responses.log_start_offset")?;
-    }
-    if version < 8 {
+fn read_error_message(version: i16, reader: &mut Reader) -> Result<Option<Arc<str>>, WireError> {
+    if version < ERROR_MESSAGES_FROM {
         return Ok(None);
     }
+
     let what = "ProduceResponse.responses.partition_responses.record_errors";
-    let of_records = r.array(what, 6, |r| r.i32(what).and_then(|_| r.nullable_string(what)))?;
-    let of_batch = r.nullable_string("ProduceResponse.responses.partition_responses.error_message")?;
-    Ok(of_records.into_iter().flatten().next().or(of_batch))
+    let record_messages = reader.array(what, MIN_RECORD_ERROR_BYTES, |reader| {
+        reader.i32(what)?; // batch_index
+        reader.nullable_string(what) // batch_index_error_message
+    })?;
+    let batch_message =
+        reader.nullable_string("ProduceResponse.responses.partition_responses.error_message")?;
+
+    let first_record_message = record_messages.into_iter().flatten().next();
+    Ok(first_record_message.or(batch_message))
 }

@@ -10,6 +10,9 @@ use bytes::Bytes;
 use std::fmt;
 use std::sync::Arc;
 
+/// The first version of SaslAuthenticate with a session lifetime.
+const SESSION_LIFETIME_FROM: i16 = 1;
+
 /// Selects the SASL mechanism.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SaslHandshakeRequest {
@@ -78,10 +81,10 @@ impl Request for SaslHandshakeRequest {
 impl Response for SaslHandshakeResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         SaslHandshakeRequest::VERSIONS.check("SaslHandshakeResponse", version)?;
-        let mut r = Reader::new(body);
-        let error = r.i16("SaslHandshakeResponse.error_code")?.into();
-        let what = "SaslHandshakeResponse.mechanisms";
-        let mechanisms = r.array(what, 2, |r| r.string(what))?;
+        let mut reader = Reader::new(body);
+
+        let error = reader.i16("SaslHandshakeResponse.error_code")?.into();
+        let mechanisms = reader.string_array("SaslHandshakeResponse.mechanisms")?;
         Ok(Self { error, mechanisms })
     }
 }
@@ -100,16 +103,16 @@ impl Request for SaslAuthenticateRequest {
 impl Response for SaslAuthenticateResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         SaslAuthenticateRequest::VERSIONS.check("SaslAuthenticateResponse", version)?;
-        let mut r = Reader::new(body);
-        let response = Self {
-            error: r.i16("SaslAuthenticateResponse.error_code")?.into(),
-            error_message: r.nullable_string("SaslAuthenticateResponse.error_message")?,
-            auth_bytes: r.bytes("SaslAuthenticateResponse.auth_bytes")?,
+        let mut reader = Reader::new(body);
+
+        Ok(Self {
+            error: reader.i16("SaslAuthenticateResponse.error_code")?.into(),
+            error_message: reader.nullable_string("SaslAuthenticateResponse.error_message")?,
+            auth_bytes: reader.bytes("SaslAuthenticateResponse.auth_bytes")?,
             session_lifetime_ms: match version {
-                1.. => r.i64("SaslAuthenticateResponse.session_lifetime_ms")?,
+                SESSION_LIFETIME_FROM.. => reader.i64("SaslAuthenticateResponse.session_lifetime_ms")?,
                 _ => 0,
             },
-        };
-        Ok(response)
+        })
     }
 }

@@ -12,6 +12,11 @@ use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::metadata::TopicId;
 use super::wire::{Reader, WireError, Writer};
 
+// The fewest bytes of an element of each array.
+const MIN_TOPIC_BYTES: usize = 18;
+const MIN_PARTITION_BYTES: usize = 17;
+const MIN_ACQUIRED_BYTES: usize = 19;
+
 /// A topic's id and a partition's number.
 pub type PartitionId = (TopicId, i32);
 
@@ -129,7 +134,7 @@ pub struct SharePartition {
 
 /// A broker's error code with its message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{error}{}", message.as_ref().map(|it| format!(" ({it})")).unwrap_or_default())]
+#[error("{error}{}", message.as_ref().map(|message| format!(" ({message})")).unwrap_or_default())]
 pub struct Refusal {
     /// The error code.
     pub error: ErrorCode,
@@ -139,9 +144,9 @@ pub struct Refusal {
 
 impl Refusal {
     /// Reads an error code and its message.
-    pub(super) fn decode(r: &mut Reader, what: &'static str) -> Result<Result<(), Self>, WireError> {
-        let error = ErrorCode::from(r.i16(what)?);
-        let message = r.nullable_string(what)?.filter(|it| !it.is_empty());
+    pub(super) fn decode(reader: &mut Reader, what: &'static str) -> Result<Result<(), Self>, WireError> {
+        let error = ErrorCode::from(reader.i16(what)?);
+        let message = reader.nullable_string(what)?.filter(|message| !message.is_empty());
         Ok(error.ok().map_err(|error| Self { error, message }))
     }
 }
@@ -160,15 +165,9 @@ impl Request for ShareFetchRequest {
         out.i32(self.max_bytes);
         out.i32(self.max_records);
         out.i32(self.max_records); // batch_size
-        out.i8(self.is_exact.into());
+        out.i8(self.is_exact.into()); // share_acquire_mode
         encode_acknowledgements(&self.partitions, out);
-        let what = "ShareFetchRequest.forgotten_topics_data";
-        out.array(what, &Vec::from_iter(self.forgotten.chunk_by(|a, b| a.0 == b.0)), |out, partitions| {
-            let (topic, _) = partitions[0];
-            out.uuid(topic.0);
-            out.array(what, partitions, |out, (_, number)| out.i32(*number));
-            out.no_tagged_fields();
-        });
+        encode_forgotten(&self.forgotten, out);
         out.no_tagged_fields();
     }
 }
@@ -187,18 +186,35 @@ impl Request for ShareAcknowledgeRequest {
     }
 }
 
-fn encode_acknowledgements(all: &Acknowledgements, out: &mut Writer) {
-    out.bool(all.values().flatten().any(|(_, ack)| *ack == Ack::Renew));
+fn encode_forgotten(forgotten: &[PartitionId], out: &mut Writer) {
+    let what = "ShareFetchRequest.forgotten_topics_data";
+    let topics = Vec::from_iter(forgotten.chunk_by(|(topic, _), (next_topic, _)| topic == next_topic));
+    out.array(what, &topics, |out, partitions| {
+        let (topic, _) = partitions[0];
+        out.uuid(topic.0);
+        out.array(what, partitions, |out, (_, partition)| out.i32(*partition));
+        out.no_tagged_fields();
+    });
+}
+
+/// Writes the fields `is_renew_ack` and `topics`, which both requests have.
+fn encode_acknowledgements(acknowledgements: &Acknowledgements, out: &mut Writer) {
+    let has_renewal = acknowledgements.values().flatten().any(|(_, ack)| *ack == Ack::Renew);
+    out.bool(has_renewal);
+
     let what = "ShareRequest.topics";
-    let all = Vec::from_iter(all.iter().map(|((topic, number), acks)| (topic.0, *number, acks)));
-    out.array(what, &Vec::from_iter(all.chunk_by(|a, b| a.0 == b.0)), |out, partitions| {
-        out.uuid(partitions[0].0);
-        out.array(what, partitions, |out, (_, number, acks)| {
-            out.i32(*number);
-            out.array(what, acks, |out, (offsets, ack)| {
-                out.i64(offsets.start);
-                out.i64(offsets.end - 1);
-                out.array(what, &[*ack], |out, ack| out.i8(*ack as i8));
+    let partitions = Vec::from_iter(acknowledgements);
+    let topics =
+        Vec::from_iter(partitions.chunk_by(|((topic, _), _), ((next_topic, _), _)| topic == next_topic));
+    out.array(what, &topics, |out, partitions| {
+        let ((topic, _), _) = partitions[0];
+        out.uuid(topic.0);
+        out.array(what, partitions, |out, ((_, partition), batches)| {
+            out.i32(*partition);
+            out.array(what, batches, |out, (offsets, ack)| {
+                out.i64(offsets.start); // first_offset
+                out.i64(offsets.end - 1); // last_offset
+                out.array(what, &[*ack], |out, ack| out.i8(*ack as i8)); // one type for all offsets
                 out.no_tagged_fields();
             });
             out.no_tagged_fields();
@@ -209,7 +225,7 @@ fn encode_acknowledgements(all: &Acknowledgements, out: &mut Writer) {
 
 impl Response for ShareResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        decode(version, body, true)
+        decode(version, body, ResponseTo::Fetch)
     }
 
     fn throttle_ms(&self) -> i32 {
@@ -219,7 +235,7 @@ impl Response for ShareResponse {
 
 impl Response for ShareAcknowledgeResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        decode(version, body, false).map(Self)
+        decode(version, body, ResponseTo::Acknowledge).map(Self)
     }
 
     fn throttle_ms(&self) -> i32 {
@@ -227,41 +243,73 @@ impl Response for ShareAcknowledgeResponse {
     }
 }
 
-/// Ignores the leaders that a response suggests, because a member looks them up.
-fn decode(version: i16, body: Bytes, is_fetch: bool) -> Result<ShareResponse, WireError> {
+/// The request that a response belongs to. The response to a fetch has all fields of the other, and more.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ResponseTo {
+    Fetch,
+    Acknowledge,
+}
+
+/// Decodes either response. It ignores the leaders that a response suggests, because a member looks them up.
+fn decode(version: i16, body: Bytes, request: ResponseTo) -> Result<ShareResponse, WireError> {
     ShareFetchRequest::VERSIONS.check("ShareResponse", version)?;
-    let mut r = Reader::new(body).flexible(true);
-    r.tagged_fields("ShareResponse.header")?;
-    let (throttle_ms, result) =
-        (r.i32("ShareResponse.throttle_time_ms")?, Refusal::decode(&mut r, "ShareResponse.error")?);
-    let lock_ms = r.i32("ShareResponse.acquisition_lock_timeout_ms")?;
-    let (what, mut partitions) = ("ShareResponse.responses", Vec::new());
-    r.array(what, 18, |r| {
-        let topic = TopicId(r.uuid(what)?);
-        r.array(what, 17, |r| partition(r, topic, is_fetch).map(|it| partitions.push(it)))?;
-        r.tagged_fields(what)
+    let mut reader = Reader::new(body).flexible(true);
+    reader.tagged_fields("ShareResponse.header")?;
+
+    let throttle_ms = reader.i32("ShareResponse.throttle_time_ms")?;
+    let result = Refusal::decode(&mut reader, "ShareResponse.error")?;
+    let lock_ms = reader.i32("ShareResponse.acquisition_lock_timeout_ms")?;
+
+    let what = "ShareResponse.responses";
+    let mut partitions = Vec::new();
+    reader.array(what, MIN_TOPIC_BYTES, |reader| {
+        let topic = TopicId(reader.uuid(what)?);
+        reader.array(what, MIN_PARTITION_BYTES, |reader| {
+            partitions.push(read_partition(reader, topic, request)?);
+            Ok(())
+        })?;
+        reader.tagged_fields(what)
     })?;
+
     Ok(ShareResponse { throttle_ms, result, lock_ms, partitions })
 }
 
-fn partition(r: &mut Reader, topic: TopicId, is_fetch: bool) -> Result<SharePartition, WireError> {
+fn read_partition(
+    reader: &mut Reader,
+    topic: TopicId,
+    request: ResponseTo,
+) -> Result<SharePartition, WireError> {
     let what = "ShareResponse.responses.partitions";
-    let id = (topic, r.i32(what)?);
-    let fetched = if is_fetch { Refusal::decode(r, what)? } else { Ok(()) };
-    let acknowledged = Refusal::decode(r, what)?;
-    let mut partition =
-        SharePartition { id, fetched, acknowledged, records: Bytes::new(), acquired: Vec::new() };
-    r.i32("ShareResponse.responses.partitions.leader_id")?;
-    r.i32("ShareResponse.responses.partitions.leader_epoch")?;
-    r.tagged_fields(what)?;
-    if is_fetch {
-        partition.records =
-            r.nullable_bytes("ShareResponse.responses.partitions.records")?.unwrap_or_default();
-        let what = "ShareResponse.responses.partitions.acquired_records";
-        partition.acquired = r.array(what, 19, |r| {
-            let acquired = (r.i64(what)?..r.i64(what)?.saturating_add(1), r.i16(what)?);
-            r.tagged_fields(what).map(|()| acquired)
-        })?;
+    let index = reader.i32(what)?;
+    let fetched = match request {
+        ResponseTo::Fetch => Refusal::decode(reader, what)?,
+        ResponseTo::Acknowledge => Ok(()),
+    };
+    let acknowledged = Refusal::decode(reader, what)?;
+
+    // The struct `current_leader` has its own tagged fields.
+    reader.i32("ShareResponse.responses.partitions.leader_id")?;
+    reader.i32("ShareResponse.responses.partitions.leader_epoch")?;
+    reader.tagged_fields(what)?;
+
+    let mut records = Bytes::new();
+    let mut acquired = Vec::new();
+    if request == ResponseTo::Fetch {
+        records = reader.nullable_bytes("ShareResponse.responses.partitions.records")?.unwrap_or_default();
+        acquired = read_acquired(reader)?;
     }
-    r.tagged_fields(what).map(|()| partition)
+    reader.tagged_fields(what)?;
+
+    Ok(SharePartition { id: (topic, index), fetched, acknowledged, records, acquired })
+}
+
+fn read_acquired(reader: &mut Reader) -> Result<Vec<(Range<i64>, i16)>, WireError> {
+    let what = "ShareResponse.responses.partitions.acquired_records";
+    reader.array(what, MIN_ACQUIRED_BYTES, |reader| {
+        let first_offset = reader.i64(what)?;
+        let last_offset = reader.i64(what)?;
+        let delivery_count = reader.i16(what)?;
+        reader.tagged_fields(what)?;
+        Ok((first_offset..last_offset.saturating_add(1), delivery_count))
+    })
 }

@@ -4,9 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::consumer_group_describe::{DescribedConsumer, DescribedConsumerGroup, assignment};
+use super::consumer_group_describe::{DescribedConsumer, DescribedConsumerGroup, read_assignment};
 use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
+
+// The fewest bytes of an element of each array.
+const MIN_GROUP_BYTES: usize = 20;
+const MIN_MEMBER_BYTES: usize = 12;
 
 /// Requests the descriptions of share groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,11 +46,13 @@ impl Request for ShareGroupDescribeRequest {
 impl Response for ShareGroupDescribeResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         ShareGroupDescribeRequest::VERSIONS.check("ShareGroupDescribeResponse", version)?;
-        let mut r = Reader::new(body).flexible(true);
-        r.tagged_fields("ShareGroupDescribeResponse.header")?;
-        let throttle_ms = r.i32("ShareGroupDescribeResponse.throttle_time_ms")?;
-        let groups = r.array("ShareGroupDescribeResponse.groups", 20, group)?;
-        r.tagged_fields("ShareGroupDescribeResponse")?;
+        let mut reader = Reader::new(body).flexible(true);
+        reader.tagged_fields("ShareGroupDescribeResponse.header")?;
+
+        let throttle_ms = reader.i32("ShareGroupDescribeResponse.throttle_time_ms")?;
+        let groups = reader.array("ShareGroupDescribeResponse.groups", MIN_GROUP_BYTES, read_group)?;
+        reader.tagged_fields("ShareGroupDescribeResponse")?;
+
         Ok(Self { throttle_ms, groups })
     }
 
@@ -55,30 +61,31 @@ impl Response for ShareGroupDescribeResponse {
     }
 }
 
-fn group(r: &mut Reader) -> Result<DescribedConsumerGroup, WireError> {
-    let error = r.i16("ShareGroupDescribeResponse.groups.error_code")?.into();
-    let message = r.nullable_string("ShareGroupDescribeResponse.groups.error_message")?;
-    let group = r.string("ShareGroupDescribeResponse.groups.group_id")?;
-    let state = r.string("ShareGroupDescribeResponse.groups.group_state")?;
-    r.i32("ShareGroupDescribeResponse.groups.group_epoch")?;
-    r.i32("ShareGroupDescribeResponse.groups.assignment_epoch")?;
-    let assignor = r.string("ShareGroupDescribeResponse.groups.assignor_name")?;
-    let members = r.array("ShareGroupDescribeResponse.groups.members", 12, member)?;
-    r.i32("ShareGroupDescribeResponse.groups.authorized_operations")?;
-    r.tagged_fields("ShareGroupDescribeResponse.groups")?;
+fn read_group(reader: &mut Reader) -> Result<DescribedConsumerGroup, WireError> {
+    let error = reader.i16("ShareGroupDescribeResponse.groups.error_code")?.into();
+    let message = reader.nullable_string("ShareGroupDescribeResponse.groups.error_message")?;
+    let group = reader.string("ShareGroupDescribeResponse.groups.group_id")?;
+    let state = reader.string("ShareGroupDescribeResponse.groups.group_state")?;
+    reader.i32("ShareGroupDescribeResponse.groups.group_epoch")?;
+    reader.i32("ShareGroupDescribeResponse.groups.assignment_epoch")?;
+    let assignor = reader.string("ShareGroupDescribeResponse.groups.assignor_name")?;
+    let members = reader.array("ShareGroupDescribeResponse.groups.members", MIN_MEMBER_BYTES, read_member)?;
+    reader.i32("ShareGroupDescribeResponse.groups.authorized_operations")?;
+    reader.tagged_fields("ShareGroupDescribeResponse.groups")?;
+
     Ok(DescribedConsumerGroup { error, message, group, state, assignor, members })
 }
 
-fn member(r: &mut Reader) -> Result<DescribedConsumer, WireError> {
-    let member = r.string("ShareGroupDescribeResponse.groups.members.member_id")?;
-    r.nullable_string("ShareGroupDescribeResponse.groups.members.rack_id")?;
-    r.i32("ShareGroupDescribeResponse.groups.members.member_epoch")?;
-    let client_id = r.string("ShareGroupDescribeResponse.groups.members.client_id")?;
-    let client_host = r.string("ShareGroupDescribeResponse.groups.members.client_host")?;
-    let what = "ShareGroupDescribeResponse.groups.members.subscribed_topic_names";
-    let topics = r.array(what, 1, |r| r.string(what))?;
-    let partitions = assignment(r, "ShareGroupDescribeResponse.groups.members.assignment")?;
-    r.tagged_fields("ShareGroupDescribeResponse.groups.members")?;
+fn read_member(reader: &mut Reader) -> Result<DescribedConsumer, WireError> {
+    let member = reader.string("ShareGroupDescribeResponse.groups.members.member_id")?;
+    reader.nullable_string("ShareGroupDescribeResponse.groups.members.rack_id")?;
+    reader.i32("ShareGroupDescribeResponse.groups.members.member_epoch")?;
+    let client_id = reader.string("ShareGroupDescribeResponse.groups.members.client_id")?;
+    let client_host = reader.string("ShareGroupDescribeResponse.groups.members.client_host")?;
+    let topics = reader.string_array("ShareGroupDescribeResponse.groups.members.subscribed_topic_names")?;
+    let partitions = read_assignment(reader, "ShareGroupDescribeResponse.groups.members.assignment")?;
+    reader.tagged_fields("ShareGroupDescribeResponse.groups.members")?;
+
     Ok(DescribedConsumer {
         member,
         instance: None,

@@ -33,7 +33,7 @@ impl Request for ShareGroupHeartbeatRequest {
     const NAME: &'static str = "ShareGroupHeartbeatRequest";
     const VERSIONS: VersionRange = VersionRange::new(1, 1);
     const FLEXIBLE_FROM: i16 = 0;
-    // version 1 of both heartbeats has the same response
+    // Version 1 of both heartbeats has the same response.
     type Response = ConsumerGroupHeartbeatResponse;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
@@ -41,6 +41,7 @@ impl Request for ShareGroupHeartbeatRequest {
         out.string("ShareGroupHeartbeatRequest.member_id", &self.member);
         out.i32(self.epoch);
         out.nullable_string("ShareGroupHeartbeatRequest.rack_id", self.rack.as_deref());
+
         let what = "ShareGroupHeartbeatRequest.subscribed_topic_names";
         out.nullable_array(what, self.topics.as_deref(), |out, topic| out.string(what, topic));
         out.no_tagged_fields();

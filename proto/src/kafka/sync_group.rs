@@ -6,6 +6,10 @@ use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
 
+// The first version with each field.
+const THROTTLE_TIME_FROM: i16 = 1;
+const INSTANCE_FROM: i16 = 3;
+
 /// Requests this member's assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncGroupRequest {
@@ -42,9 +46,10 @@ impl Request for SyncGroupRequest {
         out.string("SyncGroupRequest.group_id", &self.group);
         out.i32(self.generation);
         out.string("SyncGroupRequest.member_id", &self.member);
-        if version >= 3 {
+        if version >= INSTANCE_FROM {
             out.nullable_string("SyncGroupRequest.group_instance_id", self.instance.as_deref());
         }
+
         out.array("SyncGroupRequest.assignments", &self.assignments, |out, (member, assignment)| {
             out.string("SyncGroupRequest.assignments.member_id", member);
             out.nullable_bytes("SyncGroupRequest.assignments.assignment", Some(assignment));
@@ -55,13 +60,17 @@ impl Request for SyncGroupRequest {
 impl Response for SyncGroupResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         SyncGroupRequest::VERSIONS.check("SyncGroupResponse", version)?;
-        let mut r = Reader::new(body);
-        let response = Self {
-            throttle_ms: if version >= 1 { r.i32("SyncGroupResponse.throttle_time_ms")? } else { 0 },
-            error: r.i16("SyncGroupResponse.error_code")?.into(),
-            assignment: r.nullable_bytes("SyncGroupResponse.assignment")?.unwrap_or_default(),
-        };
-        Ok(response)
+        let mut reader = Reader::new(body);
+
+        Ok(Self {
+            throttle_ms: if version >= THROTTLE_TIME_FROM {
+                reader.i32("SyncGroupResponse.throttle_time_ms")?
+            } else {
+                0
+            },
+            error: reader.i16("SyncGroupResponse.error_code")?.into(),
+            assignment: reader.nullable_bytes("SyncGroupResponse.assignment")?.unwrap_or_default(),
+        })
     }
 
     fn throttle_ms(&self) -> i32 {

@@ -10,6 +10,9 @@ use super::offset_commit::{MemberCommitRequest, OffsetCommitResponse};
 use super::wire::{Reader, WireError, Writer};
 use crate::TopicPartition;
 
+/// The version of OffsetCommit that TxnOffsetCommit 3 equals, in its response and from the generation on.
+const TXN_COMMIT_LAYOUT: i16 = 8;
+
 /// A transactional id, with the producer id and epoch that its coordinator has assigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnProducer {
@@ -19,9 +22,12 @@ pub struct TxnProducer {
 }
 
 impl TxnProducer {
+    /// Writes the fields that each request begins with. Only TxnOffsetCommit has a `group` among them.
     fn encode(&self, group: Option<&str>, out: &mut Writer) {
         out.string("transactional_id", &self.transactional_id);
-        group.into_iter().for_each(|group| out.string("group_id", group));
+        if let Some(group) = group {
+            out.string("group_id", group);
+        }
         out.i64(self.id);
         out.i16(self.epoch);
     }
@@ -46,8 +52,10 @@ impl Request for AddPartitionsToTxn<'_> {
     type Response = ByPartition<3>;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
-        self.0.encode(None, out);
-        let topics: Vec<_> = self.1.chunk_by(|one, other| one.topic == other.topic).collect();
+        let Self(producer, partitions) = self;
+        producer.encode(None, out);
+
+        let topics: Vec<_> = partitions.chunk_by(|one, other| one.topic == other.topic).collect();
         out.array("AddPartitionsToTxnRequest.topics", &topics, |out, keys| {
             out.string("AddPartitionsToTxnRequest.topics.name", &keys[0].topic);
             out.array("AddPartitionsToTxnRequest.topics.partitions", keys, |out, key| out.i32(key.partition));
@@ -62,8 +70,9 @@ impl Request for AddOffsetsToTxn<'_> {
     type Response = TxnResponse;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
-        self.0.encode(None, out);
-        out.string("AddOffsetsToTxnRequest.group_id", self.1);
+        let Self(producer, group) = self;
+        producer.encode(None, out);
+        out.string("AddOffsetsToTxnRequest.group_id", group);
     }
 }
 
@@ -75,9 +84,9 @@ impl Request for TxnOffsetCommit<'_> {
     type Response = ByPartition<8>;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
-        let MemberCommitRequest { commit, instance, epochs } = self.1;
-        self.0.encode(Some(&commit.group), out);
-        commit.encode_after_group(instance.as_deref(), epochs, 8, out);
+        let Self(producer, MemberCommitRequest { commit, instance, epochs }) = self;
+        producer.encode(Some(&commit.group), out);
+        commit.encode_after_group(instance.as_deref(), epochs, TXN_COMMIT_LAYOUT, out);
     }
 }
 
@@ -88,7 +97,8 @@ impl Request for EndTxn<'_> {
     type Response = TxnResponse;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
-        self.0.encode(None, out);
+        let Self(producer) = self;
+        producer.encode(None, out);
         out.i8(1); // committed
     }
 }
@@ -114,9 +124,10 @@ pub struct TxnResponse {
 
 impl Response for TxnResponse {
     fn decode(_version: i16, body: Bytes) -> Result<Self, WireError> {
-        let mut r = Reader::new(body);
-        let throttle_ms = r.i32("TxnResponse.throttle_time_ms")?;
-        let error = r.i16("TxnResponse.error_code")?.into();
+        let mut reader = Reader::new(body);
+
+        let throttle_ms = reader.i32("TxnResponse.throttle_time_ms")?;
+        let error = reader.i16("TxnResponse.error_code")?.into();
         Ok(Self { throttle_ms, error })
     }
 

@@ -18,28 +18,39 @@ pub(super) fn compress(input: &[u8]) -> Option<Vec<u8>> {
     (code == ReturnCode::Ok).then(|| output.to_vec())
 }
 
+/// Decompresses all gzip members of `input`.
 pub(super) fn decompress(mut input: &[u8], output: &mut Output) -> Result<(), CompressionError> {
-    let corrupt = |why| CompressionError::corrupt(Compression::Gzip, why);
-    let size = last_size(input).min(input.len().saturating_mul(MAX_EXPANSION));
-    let mut member = Inflate::new(true, WINDOW_BITS);
+    let corrupt = |reason| CompressionError::corrupt(Compression::Gzip, reason);
+    let expected_size = last_member_size(input).min(input.len().saturating_mul(MAX_EXPANSION));
+
+    let mut member = new_member();
     loop {
         // One extra byte detects the end without growing the buffer.
-        let room = output.growing_room(size + 1)?;
-        let (read, written) = (member.total_in(), member.total_out());
+        let room = output.growing_room(expected_size + 1)?;
+        let read_before = member.total_in();
+        let written_before = member.total_out();
+
         let status = member.decompress(input, room, InflateFlush::NoFlush);
         let status = status.map_err(|error| corrupt(member.error_message().unwrap_or(error.as_str())))?;
-        input = &input[(member.total_in() - read) as usize..];
-        output.fill((member.total_out() - written) as usize)?;
+
+        input = &input[(member.total_in() - read_before) as usize..];
+        output.fill((member.total_out() - written_before) as usize)?;
+
         match status {
             Status::Ok => {}
             Status::StreamEnd if input.is_empty() => return Ok(()),
-            Status::StreamEnd => member = Inflate::new(true, WINDOW_BITS),
+            Status::StreamEnd => member = new_member(),
             Status::BufError => return Err(corrupt("unexpected end of data")),
         }
     }
 }
 
+/// A decoder that expects the header of a gzip member.
+fn new_member() -> Inflate {
+    Inflate::new(true, WINDOW_BITS)
+}
+
 /// The uncompressed size in the last member's trailer. Kafka's clients write only one member.
-fn last_size(input: &[u8]) -> usize {
+fn last_member_size(input: &[u8]) -> usize {
     input.last_chunk().map_or(0, |size| u32::from_le_bytes(*size) as usize)
 }

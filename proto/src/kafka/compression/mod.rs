@@ -23,6 +23,9 @@ use std::fmt;
 /// Default bound of one batch's decompressed size: 64 MiB.
 pub const DEFAULT_LIMIT: usize = 64 << 20;
 
+/// The bits of the attributes of a batch or message that hold the number of its codec.
+pub(crate) const CODEC_MASK: i16 = 0x07;
+
 /// Compresses `input` as Kafka's Java client reads it. Returns `None` without a codec, or if its feature is disabled.
 #[doc(hidden)]
 #[allow(unused_variables, reason = "without codecs there is nothing to run")]
@@ -59,7 +62,7 @@ pub enum Compression {
 impl Compression {
     /// The codec in the low three bits of a batch's attributes.
     pub const fn from_attributes(attributes: i16) -> Result<Self, CompressionError> {
-        match attributes & 7 {
+        match attributes & CODEC_MASK {
             0 => Ok(Self::None),
             1 => Ok(Self::Gzip),
             2 => Ok(Self::Snappy),
@@ -180,14 +183,17 @@ impl Decompressor {
         if codec == Compression::None || input.is_empty() {
             return Ok(input.clone());
         }
+
         let mut output = Output::new(codec, self.pool.take(), self.limit);
-        let outcome = self.run(codec, input, lz4_header, &mut output);
+        let outcome = self.run_codec(codec, input, lz4_header, &mut output);
+
+        // The buffer returns to the pool even after an error.
         let decompressed = self.pool.keep(output);
         outcome.map(|()| decompressed)
     }
 
     #[allow(unused_variables, reason = "without codecs there is nothing to run")]
-    fn run(
+    fn run_codec(
         &mut self,
         codec: Compression,
         input: &[u8],

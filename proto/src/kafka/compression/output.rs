@@ -7,21 +7,24 @@ const KEPT_SIZE: usize = 1 << 20;
 const KEPT_BUFFERS: usize = 64;
 /// The limit on the total size of the pooled buffers.
 const KEPT_BYTES: usize = 5 << 20;
+/// The smallest buffer for a streaming codec.
 const FIRST_ROOM: usize = 16 << 10;
 
 /// Output buffers, each reused once no slice of it remains.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
+    /// The buffers in the order of their use, the latest last.
     kept: Vec<Bytes>,
+    /// The sum of the lengths of `kept`.
     kept_bytes: usize,
 }
 
 impl Pool {
+    /// Removes a buffer that has no slices left, or returns an empty one.
     pub(super) fn take(&mut self) -> BytesMut {
-        // the one used last is the warmest in the caches
-        let free = self.kept.iter().rposition(Bytes::is_unique);
-        let buffer = free.map(|index| self.remove(index).try_into_mut());
-        buffer.and_then(Result::ok).unwrap_or_default()
+        // The buffer that was used last is the most likely to be in the processor's caches.
+        let Some(index) = self.kept.iter().rposition(Bytes::is_unique) else { return BytesMut::new() };
+        self.remove(index).try_into_mut().unwrap_or_default()
     }
 
     #[cfg(test)]
@@ -39,6 +42,7 @@ impl Pool {
         let filled = output.filled;
         let whole = output.buffer.freeze();
         let slice = whole.slice(..filled);
+
         if whole.len() <= KEPT_SIZE {
             while self.kept.len() == KEPT_BUFFERS || self.kept_bytes + whole.len() > KEPT_BYTES {
                 self.remove(0);
@@ -75,9 +79,12 @@ impl Output {
         if end == self.filled && wanted > 0 {
             return Err(self.too_large());
         }
+
         if self.buffer.len() < end {
-            self.grow(end.max((2 * self.buffer.len()).min(self.limit)));
+            let doubled = (2 * self.buffer.len()).min(self.limit);
+            self.grow(end.max(doubled));
         }
+
         let (filled, room) = self.buffer.split_at_mut(self.filled);
         Ok((filled, &mut room[..end - self.filled]))
     }
@@ -89,10 +96,12 @@ impl Output {
         if self.filled > self.limit {
             return Err(self.too_large());
         }
+
         if self.filled == self.buffer.len() || self.buffer.len() < at_least {
             let doubled = (2 * self.filled).max(at_least).max(FIRST_ROOM);
             self.grow(doubled.min(self.limit + 1));
         }
+
         let end = self.buffer.len().min(self.limit + 1);
         Ok(&mut self.buffer[self.filled..end])
     }

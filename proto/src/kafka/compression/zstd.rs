@@ -4,6 +4,7 @@ use std::fmt;
 use zstd::zstd_safe::zstd_sys::ZSTD_ErrorCode;
 use zstd::zstd_safe::{DCtx, decompress_bound, get_error_name};
 
+/// The error for output that does not fit. The library returns its error codes negated.
 const TOO_SMALL: usize = (ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall as usize).wrapping_neg();
 
 /// A lazily created, reused decoder, which takes about 100 KiB outside Rust's allocator.
@@ -27,12 +28,15 @@ impl State {
         // For a frame without a content size, the bound comes from the block count.
         let bound = decompress_bound(input).map_err(corrupt)?;
         let bound = usize::try_from(bound).unwrap_or(usize::MAX);
+
         let too_large = output.too_large();
         let room = output.room(bound)?;
-        let capped = room.len() < bound;
-        match self.decoder.get_or_insert_default().decompress(room, input) {
+        let is_capped_by_limit = room.len() < bound;
+
+        let decoder = self.decoder.get_or_insert_default();
+        match decoder.decompress(room, input) {
             Ok(written) => output.fill(written),
-            Err(TOO_SMALL) if capped => Err(too_large),
+            Err(TOO_SMALL) if is_capped_by_limit => Err(too_large),
             Err(code) => Err(corrupt(code)),
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{FetchRequest, FetchResponse};
 use crate::collections::OrderedMap;
 use crate::kafka::frame::{ApiKey, Request, VersionRange};
-use crate::kafka::metadata::TopicId;
+use crate::kafka::metadata::{NO_TOPIC_ID, TopicId};
 use crate::kafka::wire::Writer;
 
 /// The first version of Fetch with topic ids (Kafka 3.1).
@@ -83,7 +83,7 @@ impl Request for FetchByIdRequest<'_> {
     fn encode(&self, version: i16, out: &mut Writer) {
         self.fetch.encode_with(version, out, &|out, _, name| {
             // `new` has checked that the topic has an id.
-            out.uuid(self.ids.id_of(name).map_or([0; 16], |id| id.0));
+            out.uuid(self.ids.id_of(name).map_or(NO_TOPIC_ID, |id| id.0));
         });
     }
 }

@@ -1,9 +1,9 @@
 use super::by_id::BY_ID;
-use super::response::{FetchHead, head, partition_head};
+use super::response::{FetchHead, read_head, read_partition_head};
 use super::{FetchRequest, FetchedPartition, TopicIds};
 use crate::kafka::frame::Request;
 use crate::kafka::metadata::TopicId;
-use crate::kafka::wire::{Reader, WireError, WireProblem};
+use crate::kafka::wire::{NULL_LENGTH, Reader, WireError, WireProblem, varint};
 use std::sync::Arc;
 
 /// Decodes a Fetch response while it arrives, so that each record set can be read from the socket straight into a
@@ -15,7 +15,9 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 pub struct FetchDecoder {
     version: i16,
+    /// The bytes of the body that are consumed, with the records of the partitions already returned.
     position: usize,
+    /// The bytes of the body after `position`.
     left: usize,
     expects: Expects,
     /// The names of the topics, if the response has their ids instead.
@@ -24,9 +26,6 @@ pub struct FetchDecoder {
 
 /// The most bytes that may follow the last partition. The caller has to buffer them.
 const MAX_SPARE_BYTES: usize = 4096;
-
-/// The most bytes of a variable-length integer.
-const MAX_VARINT_BYTES: usize = 10;
 
 /// The place in the response, with the numbers of topics and partitions that have not begun.
 #[derive(Debug, Clone, Copy)]
@@ -94,46 +93,51 @@ impl FetchDecoder {
     pub fn next(&mut self, available: &[u8]) -> Result<Option<(FetchPart, usize)>, WireError> {
         let available = &available[..available.len().min(self.left)];
         let mut reader = Reader::new(available).flexible(self.version == BY_ID);
-        match self.part(&mut reader) {
-            Ok((part, expects)) => {
-                self.expects = expects;
-                let consumed = reader.position();
-                self.account(consumed);
-                if let FetchPart::Partition { records_size, .. } = part {
-                    self.account(records_size);
-                }
-                Ok(Some((part, consumed)))
+
+        let (part, expects) = match self.read_part(&mut reader) {
+            Ok(read) => read,
+            Err(error) if available.len() < self.left && may_be_cut_off(&error, available) => {
+                return Ok(None);
             }
-            Err(error) if available.len() < self.left && may_be_cut_off(&error, available) => Ok(None),
-            Err(error) => Err(WireError { at: self.position + error.at, ..error }),
+            Err(error) => return Err(WireError { at: self.position + error.at, ..error }),
+        };
+
+        self.expects = expects;
+        let consumed = reader.position();
+        self.advance(consumed);
+        if let FetchPart::Partition { records_size, .. } = part {
+            self.advance(records_size);
         }
+        Ok(Some((part, consumed)))
     }
 
-    fn account(&mut self, bytes: usize) {
+    fn advance(&mut self, bytes: usize) {
         self.position += bytes;
         self.left -= bytes;
     }
 
-    fn part(&self, r: &mut Reader<&[u8]>) -> Result<(FetchPart, Expects), WireError> {
+    /// Reads the next part, and returns it with what follows it. The decoder does not change, so that a part
+    /// that has not arrived completely can be read again.
+    fn read_part(&self, reader: &mut Reader<&[u8]>) -> Result<(FetchPart, Expects), WireError> {
         match self.expects {
             Expects::Head => {
-                r.tagged_fields("FetchResponse.header")?;
-                let head = head(self.version, r)?;
-                let topics = r.array_len("FetchResponse.topics", 0)?.unwrap_or(0);
+                reader.tagged_fields("FetchResponse.header")?;
+                let head = read_head(self.version, reader)?;
+                let topics = read_count(reader, "FetchResponse.topics")?;
                 Ok((FetchPart::Head(head), Expects::Topic { topics }))
             }
-            Expects::Topic { topics } => self.topic_or_end(topics, r),
+            Expects::Topic { topics } => self.read_topic_or_end(topics, reader),
             Expects::Partition { topics, partitions, follows_records } => {
                 if follows_records {
-                    r.tagged_fields("FetchResponse.topics.partitions")?;
+                    reader.tagged_fields("FetchResponse.topics.partitions")?;
                 }
                 if partitions == 0 {
-                    r.tagged_fields("FetchResponse.topics")?;
-                    return self.topic_or_end(topics, r);
+                    reader.tagged_fields("FetchResponse.topics")?;
+                    return self.read_topic_or_end(topics, reader);
                 }
 
-                let partition = partition_head(self.version, r)?;
-                let records_size = self.records_size(r)?;
+                let partition = read_partition_head(self.version, reader)?;
+                let records_size = self.read_records_size(reader)?;
                 let expects =
                     Expects::Partition { topics, partitions: partitions - 1, follows_records: true };
                 Ok((FetchPart::Partition { partition, records_size }, expects))
@@ -143,45 +147,56 @@ impl FetchDecoder {
     }
 
     /// Begins the next of the `topics` that are left.
-    fn topic_or_end(&self, topics: usize, r: &mut Reader<&[u8]>) -> Result<(FetchPart, Expects), WireError> {
+    fn read_topic_or_end(
+        &self,
+        topics: usize,
+        reader: &mut Reader<&[u8]>,
+    ) -> Result<(FetchPart, Expects), WireError> {
         if topics == 0 {
-            self.end(r)?;
+            self.read_end(reader)?;
             return Ok((FetchPart::End, Expects::End));
         }
 
-        let topic = self.topic_name(r)?;
-        let partitions = r.array_len("FetchResponse.topics.partitions", 0)?.unwrap_or(0);
+        let topic = self.read_topic_name(reader)?;
+        let partitions = read_count(reader, "FetchResponse.topics.partitions")?;
         let expects = Expects::Partition { topics: topics - 1, partitions, follows_records: false };
         Ok((FetchPart::Topic(topic), expects))
     }
 
-    fn topic_name(&self, r: &mut Reader<&[u8]>) -> Result<Arc<str>, WireError> {
-        let Some(ids) = &self.ids else { return r.string("FetchResponse.topics.topic") };
+    fn read_topic_name(&self, reader: &mut Reader<&[u8]>) -> Result<Arc<str>, WireError> {
+        let Some(ids) = &self.ids else { return reader.string("FetchResponse.topics.topic") };
 
-        let (what, at) = ("FetchResponse.topics.topic_id", r.position());
-        let id = TopicId(r.uuid(what)?);
+        let what = "FetchResponse.topics.topic_id";
+        let at = reader.position();
+        let id = TopicId(reader.uuid(what)?);
         ids.name_of(id).cloned().ok_or(WireError { what, at, problem: WireProblem::UnrequestedTopicId })
     }
 
     /// Skips the last tagged fields and any spare bytes, so that the next response begins at its frame.
-    fn end(&self, r: &mut Reader<&[u8]>) -> Result<(), WireError> {
-        r.tagged_fields("FetchResponse")?;
+    fn read_end(&self, reader: &mut Reader<&[u8]>) -> Result<(), WireError> {
+        reader.tagged_fields("FetchResponse")?;
 
-        let spare = self.left - r.position();
+        let spare = self.left - reader.position();
         if spare > MAX_SPARE_BYTES {
             let problem = WireProblem::TrailingBytes(spare);
-            return Err(WireError { what: "FetchResponse", at: r.position(), problem });
+            return Err(WireError { what: "FetchResponse", at: reader.position(), problem });
         }
-        (0..spare).try_for_each(|_| r.i8("FetchResponse").map(drop))
+
+        for _ in 0..spare {
+            reader.i8("FetchResponse")?;
+        }
+        Ok(())
     }
 
-    fn records_size(&self, r: &mut Reader<&[u8]>) -> Result<usize, WireError> {
-        let (what, at) = ("FetchResponse.topics.partitions.records", r.position());
-        let size = r.bytes_len(what)?;
-        if size == -1 {
+    fn read_records_size(&self, reader: &mut Reader<&[u8]>) -> Result<usize, WireError> {
+        let what = "FetchResponse.topics.partitions.records";
+        let at = reader.position();
+        let size = reader.bytes_len(what)?;
+        if size == i64::from(NULL_LENGTH) {
             return Ok(0);
         }
-        let left = self.left - r.position();
+
+        let left = self.left - reader.position();
         match usize::try_from(size) {
             Ok(size) if size <= left => Ok(size),
             _ => Err(WireError { what, at, problem: WireProblem::Length(size) }),
@@ -189,11 +204,16 @@ impl FetchDecoder {
     }
 }
 
+/// Reads the count of an array, where null counts as empty. Only one byte per element needs to have arrived.
+fn read_count(reader: &mut Reader<&[u8]>, what: &'static str) -> Result<usize, WireError> {
+    Ok(reader.array_len(what, 0)?.unwrap_or(0))
+}
+
 /// Whether `error` may only mean that the bytes after `available` have not arrived.
 fn may_be_cut_off(error: &WireError, available: &[u8]) -> bool {
     match error.problem {
         WireProblem::Truncated { .. } | WireProblem::Count { .. } => true,
-        WireProblem::Varint => available.len() - error.at < MAX_VARINT_BYTES,
+        WireProblem::Varint => available.len() - error.at < varint::MAX_BYTES,
         _ => false,
     }
 }

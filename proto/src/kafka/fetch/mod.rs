@@ -24,5 +24,18 @@ pub use request::{
 };
 pub use response::{AbortedTransaction, FetchHead, FetchResponse, FetchedPartition, FetchedTopic};
 
+// The first version with each field.
+const THROTTLE_TIME_FROM: i16 = 1;
+const MAX_BYTES_FROM: i16 = 3;
+/// The isolation level, the last stable offset and the aborted transactions.
+const TRANSACTIONS_FROM: i16 = 4;
+const LOG_START_OFFSET_FROM: i16 = 5;
+/// The session id and epoch, the forgotten topics and the top-level error code.
+const SESSIONS_FROM: i16 = 7;
+const LEADER_EPOCH_FROM: i16 = 9;
+/// The client's rack and the preferred read replica.
+const RACKS_FROM: i16 = 11;
+const LAST_FETCHED_EPOCH_FROM: i16 = 12;
+
 #[cfg(test)]
 mod tests;

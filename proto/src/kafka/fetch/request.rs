@@ -1,4 +1,7 @@
-use super::FetchResponse;
+use super::{
+    FetchResponse, LAST_FETCHED_EPOCH_FROM, LEADER_EPOCH_FROM, LOG_START_OFFSET_FROM, MAX_BYTES_FROM,
+    RACKS_FROM, SESSIONS_FROM, TRANSACTIONS_FROM,
+};
 use crate::kafka::frame::{ApiKey, Request, VersionRange};
 use crate::kafka::wire::Writer;
 use std::sync::Arc;
@@ -83,22 +86,26 @@ impl FetchRequest {
         out.i32(-1); // replica_id: a consumer
         out.i32(self.max_wait_ms);
         out.i32(self.min_bytes);
-        if version >= 3 {
+        if version >= MAX_BYTES_FROM {
             out.i32(self.max_bytes);
         }
-        if version >= 4 {
-            out.i8(self.read_committed.into());
+        if version >= TRANSACTIONS_FROM {
+            out.i8(self.read_committed.into()); // isolation_level
         }
-        if version >= 7 {
+        if version >= SESSIONS_FROM {
             out.i32(self.session_id);
             out.i32(self.session_epoch);
         }
+
         out.array("FetchRequest.topics", &self.topics, |out, topic| {
             write_topic(out, "FetchRequest.topics.topic", &topic.topic);
-            out.array("FetchRequest.topics.partitions", &topic.partitions, |out, p| p.encode(version, out));
+            out.array("FetchRequest.topics.partitions", &topic.partitions, |out, partition| {
+                partition.encode(version, out);
+            });
             out.no_tagged_fields();
         });
-        if version >= 7 {
+
+        if version >= SESSIONS_FROM {
             out.array("FetchRequest.forgotten_topics_data", &self.forgotten, |out, forgotten| {
                 write_topic(out, "FetchRequest.forgotten_topics_data.topic", &forgotten.topic);
                 let what = "FetchRequest.forgotten_topics_data.partitions";
@@ -106,7 +113,8 @@ impl FetchRequest {
                 out.no_tagged_fields();
             });
         }
-        if version >= 11 {
+
+        if version >= RACKS_FROM {
             out.string("FetchRequest.rack_id", &self.rack);
         }
         out.no_tagged_fields();
@@ -116,14 +124,14 @@ impl FetchRequest {
 impl FetchPartition {
     fn encode(&self, version: i16, out: &mut Writer) {
         out.i32(self.partition);
-        if version >= 9 {
+        if version >= LEADER_EPOCH_FROM {
             out.i32(self.leader_epoch);
         }
         out.i64(self.offset);
-        if version >= 12 {
+        if version >= LAST_FETCHED_EPOCH_FROM {
             out.i32(-1); // last_fetched_epoch: OffsetForLeaderEpoch detects a truncation instead
         }
-        if version >= 5 {
+        if version >= LOG_START_OFFSET_FROM {
             out.i64(-1); // log_start_offset: followers only
         }
         out.i32(self.max_bytes);

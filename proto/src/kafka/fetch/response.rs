@@ -1,9 +1,16 @@
-use super::FetchRequest;
+use super::{
+    FetchRequest, LOG_START_OFFSET_FROM, RACKS_FROM, SESSIONS_FROM, THROTTLE_TIME_FROM, TRANSACTIONS_FROM,
+};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::frame::{Request, Response};
-use crate::kafka::wire::{Reader, WireError};
+use crate::kafka::wire::{Reader, WireError, known};
 use bytes::Bytes;
 use std::sync::Arc;
+
+// The fewest bytes of an element of each array.
+const MIN_TOPIC_BYTES: usize = 6;
+const MIN_PARTITION_BYTES: usize = 18;
+const MIN_TRANSACTION_BYTES: usize = 16;
 
 /// The fetched record sets.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,19 +86,12 @@ impl AbortedTransaction {
 impl Response for FetchResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
         FetchRequest::VERSIONS.check("FetchResponse", version)?;
-        let mut r = Reader::new(body);
-        let head = head(version, &mut r)?;
-        let topics = r.array("FetchResponse.topics", 6, |r| {
-            Ok(FetchedTopic {
-                topic: r.string("FetchResponse.topics.topic")?,
-                partitions: r.array("FetchResponse.topics.partitions", 18, |r| {
-                    let mut partition = partition_head(version, r)?;
-                    let records = r.nullable_bytes("FetchResponse.topics.partitions.records")?;
-                    partition.records = records.unwrap_or_default();
-                    Ok(partition)
-                })?,
-            })
-        })?;
+        let mut reader = Reader::new(body);
+
+        let head = read_head(version, &mut reader)?;
+        let topics =
+            reader.array("FetchResponse.topics", MIN_TOPIC_BYTES, |reader| read_topic(version, reader))?;
+
         Ok(Self { head, topics })
     }
 
@@ -100,57 +100,75 @@ impl Response for FetchResponse {
     }
 }
 
-pub(super) fn head<B: AsRef<[u8]>>(version: i16, r: &mut Reader<B>) -> Result<FetchHead, WireError> {
-    let sessions = version >= 7;
-    Ok(FetchHead {
-        throttle_ms: if version >= 1 { r.i32("FetchResponse.throttle_time_ms")? } else { 0 },
-        error: if sessions { r.i16("FetchResponse.error_code")? } else { 0 }.into(),
-        session_id: if sessions { r.i32("FetchResponse.session_id")? } else { 0 },
-    })
+/// Reads the top-level fields, which precede the topics.
+pub(super) fn read_head<B: AsRef<[u8]>>(
+    version: i16,
+    reader: &mut Reader<B>,
+) -> Result<FetchHead, WireError> {
+    let mut head = FetchHead { throttle_ms: 0, error: ErrorCode::None, session_id: 0 };
+    if version >= THROTTLE_TIME_FROM {
+        head.throttle_ms = reader.i32("FetchResponse.throttle_time_ms")?;
+    }
+    if version >= SESSIONS_FROM {
+        head.error = reader.i16("FetchResponse.error_code")?.into();
+        head.session_id = reader.i32("FetchResponse.session_id")?;
+    }
+    Ok(head)
+}
+
+fn read_topic(version: i16, reader: &mut Reader) -> Result<FetchedTopic, WireError> {
+    let topic = reader.string("FetchResponse.topics.topic")?;
+    let partitions = reader.array("FetchResponse.topics.partitions", MIN_PARTITION_BYTES, |reader| {
+        let mut partition = read_partition_head(version, reader)?;
+        let records = reader.nullable_bytes("FetchResponse.topics.partitions.records")?;
+        partition.records = records.unwrap_or_default();
+        Ok(partition)
+    })?;
+    Ok(FetchedTopic { topic, partitions })
 }
 
 /// Reads the partition's fields that precede the size of its records.
-pub(super) fn partition_head<B: AsRef<[u8]>>(
+pub(super) fn read_partition_head<B: AsRef<[u8]>>(
     version: i16,
-    r: &mut Reader<B>,
+    reader: &mut Reader<B>,
 ) -> Result<FetchedPartition, WireError> {
     let mut head = FetchedPartition {
-        partition: r.i32("FetchResponse.topics.partitions.partition_index")?,
-        error: r.i16("FetchResponse.topics.partitions.error_code")?.into(),
-        high_watermark: r.i64("FetchResponse.topics.partitions.high_watermark")?,
+        partition: reader.i32("FetchResponse.topics.partitions.partition_index")?,
+        error: reader.i16("FetchResponse.topics.partitions.error_code")?.into(),
+        high_watermark: reader.i64("FetchResponse.topics.partitions.high_watermark")?,
         last_stable_offset: None,
         log_start_offset: None,
         aborted: Vec::new(),
         preferred_read_replica: None,
         records: Bytes::new(),
     };
-    if version >= 4 {
-        head.last_stable_offset = known(r.i64("FetchResponse.topics.partitions.last_stable_offset")?);
+
+    if version >= TRANSACTIONS_FROM {
+        let offset = reader.i64("FetchResponse.topics.partitions.last_stable_offset")?;
+        head.last_stable_offset = known(offset);
     }
-    if version >= 5 {
-        head.log_start_offset = known(r.i64("FetchResponse.topics.partitions.log_start_offset")?);
+    if version >= LOG_START_OFFSET_FROM {
+        let offset = reader.i64("FetchResponse.topics.partitions.log_start_offset")?;
+        head.log_start_offset = known(offset);
     }
-    if version >= 4 {
-        let aborted =
-            r.nullable_array("FetchResponse.topics.partitions.aborted_transactions", 16, aborted)?;
+    if version >= TRANSACTIONS_FROM {
+        let what = "FetchResponse.topics.partitions.aborted_transactions";
+        let aborted = reader.nullable_array(what, MIN_TRANSACTION_BYTES, read_aborted_transaction)?;
         head.aborted = aborted.unwrap_or_default();
     }
-    if version >= 11 {
-        let replica = r.i32("FetchResponse.topics.partitions.preferred_read_replica")?;
-        head.preferred_read_replica = Some(replica).filter(|id| *id >= 0);
+    if version >= RACKS_FROM {
+        let replica = reader.i32("FetchResponse.topics.partitions.preferred_read_replica")?;
+        head.preferred_read_replica = known(replica);
     }
+
     Ok(head)
 }
 
-fn known(offset: i64) -> Option<i64> {
-    Some(offset).filter(|offset| *offset >= 0)
-}
-
-fn aborted<B: AsRef<[u8]>>(r: &mut Reader<B>) -> Result<AbortedTransaction, WireError> {
+fn read_aborted_transaction<B: AsRef<[u8]>>(reader: &mut Reader<B>) -> Result<AbortedTransaction, WireError> {
     let transaction = AbortedTransaction {
-        producer_id: r.i64("FetchResponse.topics.partitions.aborted_transactions.producer_id")?,
-        first_offset: r.i64("FetchResponse.topics.partitions.aborted_transactions.first_offset")?,
+        producer_id: reader.i64("FetchResponse.topics.partitions.aborted_transactions.producer_id")?,
+        first_offset: reader.i64("FetchResponse.topics.partitions.aborted_transactions.first_offset")?,
     };
-    r.tagged_fields("FetchResponse.topics.partitions.aborted_transactions")?;
+    reader.tagged_fields("FetchResponse.topics.partitions.aborted_transactions")?;
     Ok(transaction)
 }

@@ -27,10 +27,11 @@ impl ConsumerAssignment {
         if bytes.is_empty() {
             return Ok(Self::default());
         }
-        let mut r = Reader::new(bytes);
-        let version = read_version(&mut r, "ConsumerProtocolAssignment.version")?;
-        let partitions = read_partitions(&mut r, "ConsumerProtocolAssignment.assigned_partitions")?;
-        let user_data = r.nullable_bytes("ConsumerProtocolAssignment.user_data")?;
+
+        let mut reader = Reader::new(bytes);
+        let version = read_version(&mut reader, "ConsumerProtocolAssignment.version")?;
+        let partitions = read_partitions(&mut reader, "ConsumerProtocolAssignment.assigned_partitions")?;
+        let user_data = reader.nullable_bytes("ConsumerProtocolAssignment.user_data")?;
         Ok(Self { version, partitions, user_data })
     }
 }

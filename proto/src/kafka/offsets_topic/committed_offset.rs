@@ -1,5 +1,15 @@
+use crate::kafka::metadata::NO_TOPIC_ID;
 use crate::kafka::wire::{Reader, WireError, WireProblem};
 use std::sync::Arc;
+
+const LATEST_VERSION: i16 = 4;
+const FLEXIBLE_FROM: i16 = 4;
+const LEADER_EPOCH_FROM: i16 = 3;
+/// The only version with an expiry time.
+const EXPIRE_TIMESTAMP_VERSION: i16 = 1;
+
+/// The tag of the field with the topic id.
+const TOPIC_ID_TAG: usize = 0;
 
 /// A committed offset: value versions 0 (0.8.2), 1 (0.9 to 2.0, or with a time to expire), 2 (2.1-IV0), 3 (since 2.1)
 /// and 4 (read since 3.5; 4.4.0 writes it, with the topic's id).
@@ -25,16 +35,23 @@ pub struct CommittedOffset {
 
 impl CommittedOffset {
     /// Decodes the fields after the version. Returns `None` for an unknown version.
-    pub(super) fn decode(version: i16, r: Reader) -> Result<Option<Self>, WireError> {
-        if !(0..=4).contains(&version) {
+    pub(super) fn decode(version: i16, reader: Reader) -> Result<Option<Self>, WireError> {
+        if !(0..=LATEST_VERSION).contains(&version) {
             return Ok(None);
         }
-        let mut r = r.flexible(version >= 4);
-        let offset = r.i64("OffsetCommitValue.offset")?;
-        let leader_epoch = if version >= 3 { r.i32("OffsetCommitValue.leader_epoch")? } else { -1 };
-        let metadata = r.string("OffsetCommitValue.metadata")?;
-        let commit_timestamp = r.i64("OffsetCommitValue.commit_timestamp")?;
-        let expire_timestamp = if version == 1 { r.i64("OffsetCommitValue.expire_timestamp")? } else { -1 };
+        let mut reader = reader.flexible(version >= FLEXIBLE_FROM);
+
+        let offset = reader.i64("OffsetCommitValue.offset")?;
+        let leader_epoch =
+            if version >= LEADER_EPOCH_FROM { reader.i32("OffsetCommitValue.leader_epoch")? } else { -1 };
+        let metadata = reader.string("OffsetCommitValue.metadata")?;
+        let commit_timestamp = reader.i64("OffsetCommitValue.commit_timestamp")?;
+        let expire_timestamp = match version {
+            EXPIRE_TIMESTAMP_VERSION => reader.i64("OffsetCommitValue.expire_timestamp")?,
+            _ => -1,
+        };
+        let topic_id = read_topic_id(&mut reader)?;
+
         Ok(Some(Self {
             version,
             offset,
@@ -42,16 +59,19 @@ impl CommittedOffset {
             metadata,
             commit_timestamp: (commit_timestamp != -1).then_some(commit_timestamp),
             expire_timestamp: (expire_timestamp != -1).then_some(expire_timestamp),
-            topic_id: topic_id(&mut r)?,
+            topic_id,
         }))
     }
 }
 
-/// Reads tagged field 0. An all-zero id is `None`.
-fn topic_id(r: &mut Reader) -> Result<Option<[u8; 16]>, WireError> {
-    let (what, at) = ("OffsetCommitValue.topic_id", r.position());
-    let Some(field) = r.tagged_field(what, 0)? else { return Ok(None) };
-    let wrong_size = |_| WireError { what, at, problem: WireProblem::Length(field.len() as i64) };
-    let id = <[u8; 16]>::try_from(&field[..]).map_err(wrong_size)?;
-    Ok((id != [0; 16]).then_some(id))
+/// Reads the tagged fields, and returns the topic id among them. An all-zero id is `None`.
+fn read_topic_id(reader: &mut Reader) -> Result<Option<[u8; 16]>, WireError> {
+    let what = "OffsetCommitValue.topic_id";
+    let at = reader.position();
+    let Some(field) = reader.tagged_field(what, TOPIC_ID_TAG)? else { return Ok(None) };
+
+    let Ok(id) = <[u8; 16]>::try_from(&field[..]) else {
+        return Err(WireError { what, at, problem: WireProblem::Length(field.len() as i64) });
+    };
+    Ok((id != NO_TOPIC_ID).then_some(id))
 }

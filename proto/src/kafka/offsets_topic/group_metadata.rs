@@ -1,6 +1,17 @@
-use crate::kafka::wire::{Reader, WireError, WireProblem};
+use crate::kafka::wire::{Reader, WireError};
 use bytes::Bytes;
 use std::sync::Arc;
+
+// The first version with each field.
+const REBALANCE_TIMEOUT_FROM: i16 = 1;
+const STATE_TIMESTAMP_FROM: i16 = 2;
+const INSTANCE_FROM: i16 = 3;
+
+const LATEST_VERSION: i16 = 4;
+const FLEXIBLE_FROM: i16 = 4;
+
+/// The fewest bytes of a member, in any version.
+const MIN_MEMBER_BYTES: usize = 15;
 
 /// A group of Kafka's own protocol, written whenever all members have their assignment: value versions 0 (0.9), 1 (since
 /// 0.10.1), 2 (since 2.1), 3 (since 2.3) and 4 (read since 3.5; 4.4.0 still writes 3).
@@ -48,19 +59,24 @@ pub struct GroupMember {
 
 impl GroupMetadata {
     /// Decodes the fields after the version. Returns `None` for an unknown version.
-    pub(super) fn decode(version: i16, r: Reader) -> Result<Option<Self>, WireError> {
-        if !(0..=4).contains(&version) {
+    pub(super) fn decode(version: i16, reader: Reader) -> Result<Option<Self>, WireError> {
+        if !(0..=LATEST_VERSION).contains(&version) {
             return Ok(None);
         }
-        let mut r = r.flexible(version >= 4);
-        let protocol_type = r.string("GroupMetadataValue.protocol_type")?;
-        let generation = r.i32("GroupMetadataValue.generation")?;
-        let protocol = r.nullable_string("GroupMetadataValue.protocol")?;
-        let leader = r.nullable_string("GroupMetadataValue.leader")?;
-        let state_timestamp =
-            if version >= 2 { r.i64("GroupMetadataValue.current_state_timestamp")? } else { -1 };
-        let members = members(version, &mut r)?;
-        r.tagged_fields("GroupMetadataValue.tagged_fields")?;
+        let mut reader = reader.flexible(version >= FLEXIBLE_FROM);
+
+        let protocol_type = reader.string("GroupMetadataValue.protocol_type")?;
+        let generation = reader.i32("GroupMetadataValue.generation")?;
+        let protocol = reader.nullable_string("GroupMetadataValue.protocol")?;
+        let leader = reader.nullable_string("GroupMetadataValue.leader")?;
+        let state_timestamp = if version >= STATE_TIMESTAMP_FROM {
+            reader.i64("GroupMetadataValue.current_state_timestamp")?
+        } else {
+            -1
+        };
+        let members = read_members(version, &mut reader)?;
+        reader.tagged_fields("GroupMetadataValue.tagged_fields")?;
+
         let state_timestamp = (state_timestamp != -1).then_some(state_timestamp);
         Ok(Some(Self { version, protocol_type, generation, protocol, leader, state_timestamp, members }))
     }
@@ -68,39 +84,41 @@ impl GroupMetadata {
 
 /// Allocates the vector once, because growing it would hold two copies. A member takes at least 15 bytes on the wire,
 /// so this uses at most 10 bytes per input byte.
-fn members(version: i16, r: &mut Reader) -> Result<Vec<GroupMember>, WireError> {
-    let (what, at) = ("GroupMetadataValue.members", r.position());
-    let null = WireError { what, at, problem: WireProblem::Length(-1) };
-    let count = r.array_len(what, 15)?.ok_or(null)?;
+fn read_members(version: i16, reader: &mut Reader) -> Result<Vec<GroupMember>, WireError> {
+    let what = "GroupMetadataValue.members";
+    let at = reader.position();
+    let count = reader.array_len(what, MIN_MEMBER_BYTES)?.ok_or(WireError::null(what, at))?;
+
     let mut members = Vec::with_capacity(count);
     for _ in 0..count {
-        members.push(member(version, r)?);
+        members.push(read_member(version, reader)?);
     }
     Ok(members)
 }
 
-fn member(version: i16, r: &mut Reader) -> Result<GroupMember, WireError> {
-    let member_id = r.string("GroupMetadataValue.members.member_id")?;
+fn read_member(version: i16, reader: &mut Reader) -> Result<GroupMember, WireError> {
+    let member_id = reader.string("GroupMetadataValue.members.member_id")?;
     let instance_id = match version {
-        3.. => r.nullable_string("GroupMetadataValue.members.group_instance_id")?,
+        INSTANCE_FROM.. => reader.nullable_string("GroupMetadataValue.members.group_instance_id")?,
         _ => None,
     };
-    let client_id = r.string("GroupMetadataValue.members.client_id")?;
-    let client_host = r.string("GroupMetadataValue.members.client_host")?;
+    let client_id = reader.string("GroupMetadataValue.members.client_id")?;
+    let client_host = reader.string("GroupMetadataValue.members.client_host")?;
     let rebalance_timeout_ms = match version {
-        1.. => Some(r.i32("GroupMetadataValue.members.rebalance_timeout")?),
+        REBALANCE_TIMEOUT_FROM.. => Some(reader.i32("GroupMetadataValue.members.rebalance_timeout")?),
         _ => None,
     };
+
     let member = GroupMember {
         member_id,
         instance_id,
         client_id,
         client_host,
         rebalance_timeout_ms,
-        session_timeout_ms: r.i32("GroupMetadataValue.members.session_timeout")?,
-        subscription: r.bytes("GroupMetadataValue.members.subscription")?,
-        assignment: r.bytes("GroupMetadataValue.members.assignment")?,
+        session_timeout_ms: reader.i32("GroupMetadataValue.members.session_timeout")?,
+        subscription: reader.bytes("GroupMetadataValue.members.subscription")?,
+        assignment: reader.bytes("GroupMetadataValue.members.assignment")?,
     };
-    r.tagged_fields("GroupMetadataValue.members.tagged_fields")?;
+    reader.tagged_fields("GroupMetadataValue.members.tagged_fields")?;
     Ok(member)
 }

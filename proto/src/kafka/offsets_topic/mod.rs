@@ -36,7 +36,7 @@ pub use committed_offset::CommittedOffset;
 pub use group_metadata::{GroupMember, GroupMetadata};
 pub use text::OffsetsFormatter;
 
-use super::wire::{Reader, WireError, WireProblem};
+use super::wire::{Reader, WireError};
 use crate::TopicPartition;
 use crate::java::{java_hash, java_index};
 use bytes::Bytes;
@@ -45,6 +45,11 @@ use std::sync::Arc;
 
 /// The name of the offsets topic.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+// The versions of a key, which identify the type of its record.
+const OLD_OFFSET_KEY: i16 = 0;
+const OFFSET_KEY: i16 = 1;
+const GROUP_KEY: i16 = 2;
 
 /// A decoded record of the offsets topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,18 +136,18 @@ pub fn decode(key: Option<&[u8]>, value: Option<Bytes>) -> OffsetsRecord {
 
 /// Decodes a record. Fails only if the key is missing or malformed.
 fn read_record(key: Option<&[u8]>, value: Option<Bytes>) -> Result<OffsetsRecord, WireError> {
-    let what = "OffsetsRecord.key";
-    let key = key.ok_or(WireError { what, at: 0, problem: WireProblem::Length(-1) })?;
-    let mut r = Reader::new(key);
-    Ok(match r.i16("OffsetsRecord.key.version")? {
-        0 | 1 => {
-            let group = r.string("OffsetCommitKey.group")?;
-            let topic = r.string("OffsetCommitKey.topic")?;
-            let partition = TopicPartition::new(topic, r.i32("OffsetCommitKey.partition")?);
+    let key = key.ok_or(WireError::null("OffsetsRecord.key", 0))?;
+    let mut reader = Reader::new(key);
+
+    Ok(match reader.i16("OffsetsRecord.key.version")? {
+        OLD_OFFSET_KEY | OFFSET_KEY => {
+            let group = reader.string("OffsetCommitKey.group")?;
+            let topic = reader.string("OffsetCommitKey.topic")?;
+            let partition = TopicPartition::new(topic, reader.i32("OffsetCommitKey.partition")?);
             OffsetsRecord::Offset { group, partition, value: read_value(value, CommittedOffset::decode) }
         }
-        2 => {
-            let group = r.string("GroupMetadataKey.group")?;
+        GROUP_KEY => {
+            let group = reader.string("GroupMetadataKey.group")?;
             OffsetsRecord::Group { group, value: read_value(value, GroupMetadata::decode) }
         }
         version => OffsetsRecord::Unknown { version, key: Bytes::copy_from_slice(key), value },
@@ -155,12 +160,14 @@ fn read_value<T>(
     read: impl Fn(i16, Reader) -> Result<Option<T>, WireError>,
 ) -> RecordValue<T> {
     let Some(bytes) = value else { return RecordValue::Tombstone };
-    let mut r = Reader::new(bytes.clone());
-    let version = match r.i16("OffsetsRecord.value.version") {
+
+    let mut reader = Reader::new(bytes.clone());
+    let version = match reader.i16("OffsetsRecord.value.version") {
         Ok(version) => version,
         Err(error) => return RecordValue::Damaged { bytes, error },
     };
-    match read(version, r) {
+
+    match read(version, reader) {
         Ok(Some(value)) => RecordValue::Read(value),
         Ok(None) => RecordValue::Unknown { version, bytes },
         Err(error) => RecordValue::Damaged { bytes, error },

@@ -8,10 +8,16 @@
 //!   where Java's formatters fail.
 
 use super::{CommittedOffset, GroupMember, GroupMetadata, OffsetsRecord, RecordValue};
+use crate::TopicPartition;
 use std::fmt::Display;
 
-const OFFSETS: &str = "GroupMetadataManager$OffsetsMessageFormatter";
-const GROUPS: &str = "GroupMetadataManager$GroupMetadataMessageFormatter";
+const OFFSETS_CLASS: &str = "GroupMetadataManager$OffsetsMessageFormatter";
+const GROUPS_CLASS: &str = "GroupMetadataManager$GroupMetadataMessageFormatter";
+
+/// The first version of an offset's value that is printed in the format of Kafka 2.1.
+const NEW_OFFSET_FORMAT_FROM: i16 = 2;
+/// The first version of a group's value that has static members, and is printed in the format of Kafka 3.9.
+const NEW_GROUP_FORMAT_FROM: i16 = 3;
 
 /// A formatter of Kafka's console consumer (its option `--formatter`) for records of the offsets topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,11 +40,12 @@ impl OffsetsFormatter {
         // A shell keeps the backslash of `\$` inside single quotes.
         let name = name.trim().replace("\\$", "$");
         let (package, class) = name.split_at(name.rfind('.')? + 1);
+
         match (package, class) {
             ("kafka.server.", "OffsetManager$OffsetsMessageFormatter") => Some(Self::OffsetManager),
-            ("kafka.coordinator." | "kafka.coordinator.group.", OFFSETS) => Some(Self::Offsets),
-            ("kafka.coordinator.", GROUPS) => Some(Self::OldGroups),
-            ("kafka.coordinator.group.", GROUPS) => Some(Self::Groups),
+            ("kafka.coordinator." | "kafka.coordinator.group.", OFFSETS_CLASS) => Some(Self::Offsets),
+            ("kafka.coordinator.", GROUPS_CLASS) => Some(Self::OldGroups),
+            ("kafka.coordinator.group.", GROUPS_CLASS) => Some(Self::Groups),
             _ => None,
         }
     }
@@ -47,12 +54,12 @@ impl OffsetsFormatter {
     pub fn line(self, record: &OffsetsRecord) -> Option<String> {
         match (self, record) {
             (Self::OffsetManager | Self::Offsets, OffsetsRecord::Offset { group, partition, value }) => {
-                let (topic, partition) = (&partition.topic, partition.partition);
-                let value = value_text(value, |value| self.offset(value));
+                let TopicPartition { topic, partition } = partition;
+                let value = value_text(value, |value| self.offset_text(value));
                 Some(format!("[{group},{topic},{partition}]::{value}"))
             }
             (Self::OldGroups, OffsetsRecord::Group { group, value }) => {
-                Some(format!("{group}::{}", value_text(value, |value| old_group(group, value))))
+                Some(format!("{group}::{}", value_text(value, |value| old_group_text(group, value))))
             }
             (Self::Groups, OffsetsRecord::Group { group, value }) => {
                 Some(format!("{group}::{}", value_text(value, |value| group_text(group, value))))
@@ -65,24 +72,28 @@ impl OffsetsFormatter {
         }
     }
 
-    fn offset(self, value: &CommittedOffset) -> String {
+    fn offset_text(self, value: &CommittedOffset) -> String {
         let CommittedOffset { offset, metadata, .. } = value;
-        let or_none = if metadata.is_empty() { "NO_METADATA" } else { metadata };
-        let committed = or_minus_1(value.commit_timestamp);
+        let shown_metadata = if metadata.is_empty() { "NO_METADATA" } else { metadata };
+        let committed = value.commit_timestamp.unwrap_or(-1);
+
         if self == Self::OffsetManager {
             let time = value.commit_timestamp.map_or(String::new(), |time| format!(",{time}"));
-            return format!("OffsetAndMetadata[{offset},{or_none}{time}]");
+            return format!("OffsetAndMetadata[{offset},{shown_metadata}{time}]");
         }
-        if value.version <= 1 {
-            let expires = or_minus_1(value.expire_timestamp);
-            let offset = format!("OffsetMetadata[{offset},{or_none}]");
+
+        if value.version < NEW_OFFSET_FORMAT_FROM {
+            let expires = value.expire_timestamp.unwrap_or(-1);
+            let offset = format!("OffsetMetadata[{offset},{shown_metadata}]");
             return format!("[{offset},CommitTime {committed},ExpirationTime {expires}]");
         }
-        let epoch = value.leader_epoch.map_or("Optional.empty".to_owned(), |it| format!("Optional[{it}]"));
+
+        let epoch =
+            value.leader_epoch.map_or("Optional.empty".to_owned(), |epoch| format!("Optional[{epoch}]"));
         format!(
             "OffsetAndMetadata(offset={offset}, leaderEpoch={epoch}, metadata={metadata}, \
              commitTimestamp={committed}, expireTimestamp={})",
-            option(value.expire_timestamp),
+            scala_option(value.expire_timestamp),
         )
     }
 }
@@ -98,59 +109,58 @@ fn value_text<T>(value: &RecordValue<T>, text: impl Fn(&T) -> String) -> String 
     }
 }
 
-fn or_minus_1(time: Option<i64>) -> i64 {
-    time.unwrap_or(-1)
-}
-
 /// Formats an option as Scala does.
-fn option(value: Option<impl Display>) -> String {
+fn scala_option(value: Option<impl Display>) -> String {
     value.map_or("None".to_owned(), |value| format!("Some({value})"))
 }
 
-fn state(group: &GroupMetadata) -> &'static str {
+fn state_name(group: &GroupMetadata) -> &'static str {
     if group.members.is_empty() { "Empty" } else { "Stable" }
 }
 
-fn members(group: &GroupMetadata, text: impl Fn(&GroupMember) -> String) -> String {
+fn members_text(group: &GroupMetadata, text: impl Fn(&GroupMember) -> String) -> String {
     let members = group.members.iter().map(|member| format!("{} -> {}", member.member_id, text(member)));
     members.collect::<Vec<_>>().join(", ")
 }
 
 /// The format of Kafka 0.9 (value version 0) or 0.10.
-fn old_group(name: &str, group: &GroupMetadata) -> String {
-    let kind = match group.version {
+fn old_group_text(name: &str, group: &GroupMetadata) -> String {
+    let protocol_type = match group.version {
         0 => group.protocol_type.to_string(),
         // Kafka ignores the protocol type of an empty group.
-        _ => option((!group.members.is_empty()).then_some(&group.protocol_type)),
+        _ => scala_option((!group.members.is_empty()).then_some(&group.protocol_type)),
     };
-    let members = members(group, |member| {
+
+    let members = members_text(group, |member| {
         let GroupMember { member_id, client_id, client_host, session_timeout_ms, .. } = member;
         format!("[{member_id},{client_id},{client_host},{session_timeout_ms}]")
     });
-    format!("[{name},{kind},{},Map({members})]", state(group))
+    format!("[{name},{protocol_type},{},Map({members})]", state_name(group))
 }
 
 /// The format of Kafka 1.x, or of 3.9 for versions with static members.
 fn group_text(name: &str, group: &GroupMetadata) -> String {
     let GroupMetadata { protocol_type, generation, .. } = group;
-    let map = if group.version >= 3 { "HashMap" } else { "Map" };
+    let map = if group.version >= NEW_GROUP_FORMAT_FROM { "HashMap" } else { "Map" };
     format!(
         "GroupMetadata(groupId={name}, generation={generation}, protocolType=Some({protocol_type}), \
          currentState={}, members={map}({}))",
-        state(group),
-        members(group, |member| member_text(group, member)),
+        state_name(group),
+        members_text(group, |member| member_text(group, member)),
     )
 }
 
 fn member_text(group: &GroupMetadata, member: &GroupMember) -> String {
     let GroupMember { member_id, client_id, client_host, session_timeout_ms, .. } = member;
-    let (instance, end) = match group.version {
-        ..=2 => (String::new(), ", "),
-        _ => (format!("groupInstanceId={}, ", option(member.instance_id.as_ref())), ""),
+    let (instance, trailing_comma) = match group.version {
+        ..NEW_GROUP_FORMAT_FROM => (String::new(), ", "),
+        _ => (format!("groupInstanceId={}, ", scala_option(member.instance_id.as_ref())), ""),
     };
+
     format!(
         "MemberMetadata(memberId={member_id}, {instance}clientId={client_id}, clientHost={client_host}, \
-         sessionTimeoutMs={session_timeout_ms}, rebalanceTimeoutMs={}, supportedProtocols=List({}){end})",
+         sessionTimeoutMs={session_timeout_ms}, rebalanceTimeoutMs={}, \
+         supportedProtocols=List({}){trailing_comma})",
         // Kafka 0.9 uses the session timeout as the rebalance timeout.
         member.rebalance_timeout_ms.unwrap_or(*session_timeout_ms),
         group.protocol.as_deref().unwrap_or_default(),

@@ -2,19 +2,17 @@
 
 use super::cursor::{Form, RecordCursor};
 use super::entry::{Entry, int16, int32, int64};
+use super::layout::{BATCH_HEADER, CONTROL, LOG_APPEND, TRANSACTIONAL, batch_at};
 use super::{DecodeOptions, RecordsError, RecordsProblem};
 use crate::kafka::compression::{Compression, Decompressor, Lz4Header};
 use bytes::Bytes;
 
-/// Bytes of a batch's header, with the entry head.
-pub(super) const BATCH_HEADER: usize = 61;
-/// The position of the first byte that the batch checksum covers.
-pub(super) const CHECKED_FROM: usize = 21;
-pub(super) const LOG_APPEND: i16 = 0x08;
-pub(crate) const TRANSACTIONAL: i16 = 0x10;
-pub(super) const CONTROL: i16 = 0x20;
-/// Length, attributes, two deltas, key and value length, header count: one byte each.
+/// The fewest bytes of a record: one each for its length, attributes, timestamp delta, offset delta,
+/// key length, value length and header count.
 const MIN_RECORD: usize = 7;
+
+/// The position of the type in the key of a control record, after the key's version.
+const CONTROL_TYPE_AT: usize = 2;
 
 /// What a record's timestamp means (Kafka property `message.timestamp.type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -72,6 +70,7 @@ pub struct RecordBatch {
     pub record_count: u32,
     /// The uncompressed bytes of the records, into which [`super::RawRecord`] points.
     pub payload: Bytes,
+    /// The requested offset, below which records are skipped.
     pub(super) from: i64,
     pub(super) form: Form,
 }
@@ -80,21 +79,26 @@ impl RecordBatch {
     /// Returns a cursor over the records from the requested offset. The cursor is empty for a control batch.
     pub fn records(&self) -> RecordCursor {
         let count = if self.is_control { 0 } else { self.record_count };
-        self.walk(count)
+        self.cursor(count)
     }
 
     /// The marker type of a control batch; `None` for other batches or a malformed marker.
     pub fn control_type(&self) -> Option<ControlType> {
-        let marker = self.is_control.then(|| self.walk(self.record_count).from(i64::MIN).next())??;
-        let key = marker.ok()?.key(&self.payload)?;
-        Some(match int16(key, 2)? {
+        if !self.is_control {
+            return None;
+        }
+
+        // The marker counts even if it lies before the requested offset.
+        let marker = self.cursor(self.record_count).from(i64::MIN).next()?.ok()?;
+        let key = marker.key(&self.payload)?;
+        Some(match int16(key, CONTROL_TYPE_AT)? {
             0 => ControlType::Abort,
             1 => ControlType::Commit,
             other => ControlType::Other(other),
         })
     }
 
-    fn walk(&self, count: u32) -> RecordCursor {
+    fn cursor(&self, count: u32) -> RecordCursor {
         let payload = if count == 0 { Bytes::new() } else { self.payload.clone() };
         RecordCursor::new(payload, count, self.form, self.base_offset, self.next_offset).from(self.from)
     }
@@ -108,46 +112,51 @@ pub(super) fn decode(
     options: &DecodeOptions,
     decompressor: &mut Decompressor,
 ) -> Result<RecordBatch, RecordsError> {
-    let bad = |problem| RecordsError::new(entry.base_offset.max(from), entry.next_offset, problem);
+    let corrupt = |problem| RecordsError::new(entry.base_offset.max(from), entry.next_offset, problem);
+    let truncated = || corrupt(RecordsProblem::Record("the batch header is truncated"));
+
     if options.check_crcs {
-        check(bytes).map_err(bad)?;
+        verify_checksum(bytes).map_err(corrupt)?;
     }
-    let cut = || bad(RecordsProblem::Record("the batch header is truncated"));
-    let attributes = int16(bytes, 21).ok_or_else(cut)?;
-    let base_timestamp = int64(bytes, 27).ok_or_else(cut)?;
-    let max_timestamp = int64(bytes, 35).ok_or_else(cut)?;
-    let count = int32(bytes, 57).ok_or_else(cut)?;
-    let compression = Compression::from_attributes(attributes).map_err(|e| bad(e.into()))?;
+
+    let attributes = int16(bytes, batch_at::ATTRIBUTES).ok_or_else(truncated)?;
+    let base_timestamp = int64(bytes, batch_at::BASE_TIMESTAMP).ok_or_else(truncated)?;
+    let max_timestamp = int64(bytes, batch_at::MAX_TIMESTAMP).ok_or_else(truncated)?;
+    let declared_count = int32(bytes, batch_at::RECORD_COUNT).ok_or_else(truncated)?;
+
+    let compression = Compression::from_attributes(attributes).map_err(|error| corrupt(error.into()))?;
     let payload = decompressor
         .decompress(compression, &bytes.slice(BATCH_HEADER..), Lz4Header::Standard)
-        .map_err(|e| bad(e.into()))?;
-    let record_count = u32::try_from(count)
-        .ok()
-        .filter(|count| *count as usize <= payload.len() / MIN_RECORD)
-        .ok_or_else(|| bad(RecordsProblem::Count { count, bytes: payload.len() }))?;
-    let log_append = attributes & LOG_APPEND != 0;
+        .map_err(|error| corrupt(error.into()))?;
+
+    let record_count = match u32::try_from(declared_count) {
+        Ok(count) if count as usize <= payload.len() / MIN_RECORD => count,
+        _ => return Err(corrupt(RecordsProblem::Count { count: declared_count, bytes: payload.len() })),
+    };
+
+    let is_log_append = attributes & LOG_APPEND != 0;
     Ok(RecordBatch {
         magic: 2,
         base_offset: entry.base_offset,
         next_offset: entry.next_offset,
-        leader_epoch: int32(bytes, 12).ok_or_else(cut)?,
+        leader_epoch: int32(bytes, batch_at::LEADER_EPOCH).ok_or_else(truncated)?,
         compression,
-        timestamp_type: if log_append { TimestampType::LogAppend } else { TimestampType::Create },
+        timestamp_type: if is_log_append { TimestampType::LogAppend } else { TimestampType::Create },
         is_transactional: attributes & TRANSACTIONAL != 0,
         is_control: attributes & CONTROL != 0,
         max_timestamp,
-        producer_id: int64(bytes, 43).ok_or_else(cut)?,
-        producer_epoch: int16(bytes, 51).ok_or_else(cut)?,
-        base_sequence: int32(bytes, 53).ok_or_else(cut)?,
+        producer_id: int64(bytes, batch_at::PRODUCER_ID).ok_or_else(truncated)?,
+        producer_epoch: int16(bytes, batch_at::PRODUCER_EPOCH).ok_or_else(truncated)?,
+        base_sequence: int32(bytes, batch_at::BASE_SEQUENCE).ok_or_else(truncated)?,
         record_count,
         payload,
         from,
-        form: Form::Batch { base_timestamp, log_append_time: log_append.then_some(max_timestamp) },
+        form: Form::Batch { base_timestamp, log_append_time: is_log_append.then_some(max_timestamp) },
     })
 }
 
-fn check(bytes: &[u8]) -> Result<(), RecordsProblem> {
-    let stored = int32(bytes, 17).unwrap_or_default() as u32;
-    let computed = crc32c::crc32c(&bytes[CHECKED_FROM..]);
+fn verify_checksum(batch: &[u8]) -> Result<(), RecordsProblem> {
+    let stored = int32(batch, batch_at::CHECKSUM).unwrap_or_default() as u32;
+    let computed = crc32c::crc32c(&batch[batch_at::ATTRIBUTES..]);
     if stored == computed { Ok(()) } else { Err(RecordsProblem::Checksum { stored, computed }) }
 }

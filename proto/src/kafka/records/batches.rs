@@ -1,10 +1,8 @@
-use super::entry::{Entry, Shallow, int16, shallow};
+use super::entry::{Entry, Scanned, int16, scan_entry};
+use super::layout::{CONTROL, batch_at};
 use super::{PartialBatch, RecordBatch, RecordsError, batch, legacy};
 use crate::kafka::compression::Decompressor;
 use bytes::Bytes;
-
-/// The position of the attributes in a batch of magic 2.
-const ATTRIBUTES_AT: usize = 21;
 
 /// How a record set is decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +29,9 @@ impl DecodeOptions {
 #[derive(Debug, Clone)]
 pub struct RecordBatches {
     records: Bytes,
+    /// The position of the next entry in `records`.
     at: usize,
+    /// The requested offset.
     from: i64,
     options: DecodeOptions,
     ended: bool,
@@ -53,7 +53,7 @@ impl RecordBatches {
         decompressor: &mut Decompressor,
     ) -> Option<Result<RecordBatch, RecordsError>> {
         while !self.ended {
-            match self.step(decompressor) {
+            match self.decode_entry(decompressor) {
                 Ok(Some(batch)) => return Some(Ok(batch)),
                 Ok(None) => {}
                 Err(error) => {
@@ -75,32 +75,38 @@ impl RecordBatches {
         self.records.len() - self.at
     }
 
-    fn step(&mut self, decompressor: &mut Decompressor) -> Result<Option<RecordBatch>, RecordsError> {
-        let entry = match shallow(&self.records[self.at..])? {
-            Shallow::Entry(entry) => entry,
-            Shallow::Partial(partial) => {
-                (self.partial, self.ended) = (Some(partial), true);
+    /// Consumes the next entry, or the next run of uncompressed messages. Returns `None` at the end of the
+    /// set, and for an entry that is skipped.
+    fn decode_entry(&mut self, decompressor: &mut Decompressor) -> Result<Option<RecordBatch>, RecordsError> {
+        let entry = match scan_entry(&self.records[self.at..])? {
+            Scanned::Entry(entry) => entry,
+            Scanned::Partial(partial) => {
+                self.partial = Some(partial);
+                self.ended = true;
                 return Ok(None);
             }
-            Shallow::End => {
+            Scanned::End => {
                 self.ended = true;
                 return Ok(None);
             }
         };
+
         let start = self.at;
         self.at += entry.size;
         let whole = self.records.slice(start..self.at);
+
         if entry.next_offset <= self.from {
             return Ok(self.earlier_control_batch(&whole, &entry, decompressor));
         }
         if entry.magic == 2 {
             return batch::decode(&whole, &entry, self.from, &self.options, decompressor).map(Some);
         }
-        if let Some(row) =
+
+        if let Some(run) =
             legacy::uncompressed_run(&self.records.slice(start..), &entry, self.from, &self.options)
         {
-            self.at = start + row.payload.len();
-            return Ok(Some(row));
+            self.at = start + run.payload.len();
+            return Ok(Some(run));
         }
         legacy::decode_wrapper(&whole, &entry, self.from, &self.options, decompressor)
     }
@@ -112,8 +118,12 @@ impl RecordBatches {
         entry: &Entry,
         decompressor: &mut Decompressor,
     ) -> Option<RecordBatch> {
-        let attributes = int16(bytes, ATTRIBUTES_AT).filter(|_| entry.magic == 2)?;
-        let control = attributes & batch::CONTROL != 0;
-        control.then(|| batch::decode(bytes, entry, self.from, &self.options, decompressor).ok())?
+        let attributes = int16(bytes, batch_at::ATTRIBUTES)?;
+        let is_control_batch = entry.magic == 2 && attributes & CONTROL != 0;
+        if !is_control_batch {
+            return None;
+        }
+
+        batch::decode(bytes, entry, self.from, &self.options, decompressor).ok()
     }
 }

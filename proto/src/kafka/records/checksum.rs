@@ -1,8 +1,8 @@
 //! The checksum that Kafka's old tools use to compare records.
 
 use super::TimestampType;
-
-const LOG_APPEND: u8 = 8;
+use super::layout::LOG_APPEND;
+use crate::kafka::wire::NULL_LENGTH;
 
 /// The CRC-32 of a record encoded as an uncompressed message of magic 0, or of magic 1 if it has a timestamp. Kafka's
 /// `ChecksumMessageFormatter` prints this value for any stored format. Headers are not included.
@@ -14,17 +14,19 @@ pub fn message_checksum(
     key: Option<&[u8]>,
     value: Option<&[u8]>,
 ) -> u32 {
+    let magic_and_attributes = match timestamp_type {
+        TimestampType::None => [0, 0],
+        TimestampType::Create => [1, 0],
+        TimestampType::LogAppend => [1, LOG_APPEND as u8],
+    };
+
     let mut crc = crc32fast::Hasher::new();
-    match timestamp_type {
-        TimestampType::None => crc.update(&[0, 0]),
-        TimestampType::Create => crc.update(&[1, 0]),
-        TimestampType::LogAppend => crc.update(&[1, LOG_APPEND]),
-    }
+    crc.update(&magic_and_attributes);
     if timestamp_type != TimestampType::None {
         crc.update(&timestamp.to_be_bytes());
     }
     for bytes in [key, value] {
-        let length = bytes.map_or(-1, |bytes| i32::try_from(bytes.len()).unwrap_or(i32::MAX));
+        let length = bytes.map_or(NULL_LENGTH, |bytes| i32::try_from(bytes.len()).unwrap_or(i32::MAX));
         crc.update(&length.to_be_bytes());
         crc.update(bytes.unwrap_or_default());
     }

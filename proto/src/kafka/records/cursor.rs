@@ -1,6 +1,19 @@
-use super::raw_record::{Range32, RawRecord, header};
+//! Decodes the records of one batch. In magic 2, a record has these fields:
+//!
+//! | field | encoding |
+//! |---|---|
+//! | length of the other fields | varint |
+//! | attributes, which no version uses | one byte |
+//! | timestamp delta, from the batch's base timestamp | varlong |
+//! | offset delta, from the batch's base offset | varint |
+//! | key, and then value | a varint length, which is -1 for null, and the bytes |
+//! | headers | a varint count, and a key and a value for each |
+
+use super::raw_record::{Range32, RawRecord, read_header};
 use super::{RecordsError, RecordsProblem, legacy};
-use crate::kafka::wire::varint::{small, varint, varlong, zigzag64};
+use crate::kafka::compression::CODEC_MASK;
+use crate::kafka::wire::NULL_LENGTH;
+use crate::kafka::wire::varint::{from_zigzag64, small, varint, varlong};
 use bytes::Bytes;
 
 /// The layout of the records in the payload.
@@ -16,9 +29,13 @@ pub(super) enum Form {
 #[derive(Debug, Clone)]
 pub struct RecordCursor {
     payload: Bytes,
+    /// The position of the next record in `payload`.
     at: usize,
+    /// The number of records that are neither decoded nor skipped yet.
     left: u32,
+    /// The offset below which records are skipped.
     from: i64,
+    /// The offset after the last record returned, and at least `from`. An error reports this offset.
     position: i64,
     base_offset: i64,
     next_offset: i64,
@@ -29,23 +46,41 @@ pub struct RecordCursor {
 /// What the fast path needs of the batch, prepared once. The default admits no record.
 #[derive(Debug, Clone, Copy, Default)]
 struct Usual {
-    /// The first offset delta that is not skipped, and how many follow from there.
+    /// The first offset delta that is not skipped.
     first_delta: u32,
+    /// The number of offsets from `first_delta` to the end of the batch.
     deltas: u32,
+    /// What the timestamp deltas are added to, after `time_mask` is applied to them.
     base_timestamp: i64,
-    /// Zero if the broker has set one time for all records, and otherwise all ones.
+    /// Zero if the broker has set one time for all records, and otherwise all ones. It saves a branch.
     time_mask: i64,
 }
 
 /// The most bytes before a usual record's key: the attributes, and four numbers of three bytes.
 const USUAL_HEAD: usize = 13;
 
-type Walked = Result<RawRecord, RecordsError>;
+/// The length -1 of a null key or value, in zigzag encoding.
+const ZIGZAG_NULL: usize = 1;
+
+type Decoded = Result<RawRecord, RecordsError>;
 
 impl RecordCursor {
     pub(super) fn new(payload: Bytes, count: u32, form: Form, base_offset: i64, next_offset: i64) -> Self {
-        let (at, from, position, usual) = (0, i64::MIN, base_offset, Usual::default());
-        Self { payload, at, left: count, from, position, base_offset, next_offset, form, usual }.from(from)
+        let from = i64::MIN;
+        let cursor = Self {
+            payload,
+            at: 0,
+            left: count,
+            from,
+            position: base_offset,
+            base_offset,
+            next_offset,
+            form,
+            usual: Usual::default(),
+        };
+
+        // This prepares the fast path.
+        cursor.from(from)
     }
 
     /// Skips the records below `offset`, which is much cheaper than decoding them.
@@ -58,14 +93,16 @@ impl RecordCursor {
     pub fn skip_below(&mut self, offset: i64) {
         self.from = offset;
         self.position = self.position.max(offset);
+
+        // The fast path keeps positions in 32 bits without a check, so it needs a payload below 2 GiB.
         if let Form::Batch { base_timestamp, log_append_time } = self.form
             && i32::try_from(self.payload.len()).is_ok()
         {
-            let delta =
+            let delta_of =
                 |offset: i64| offset.saturating_sub(self.base_offset).clamp(0, i32::MAX.into()) as u32;
             self.usual = Usual {
-                first_delta: delta(offset),
-                deltas: delta(self.next_offset).saturating_sub(delta(offset)),
+                first_delta: delta_of(offset),
+                deltas: delta_of(self.next_offset).saturating_sub(delta_of(offset)),
                 base_timestamp: log_append_time.unwrap_or(base_timestamp),
                 time_mask: if log_append_time.is_some() { 0 } else { -1 },
             };
@@ -92,7 +129,7 @@ impl RecordCursor {
     /// Not an [`Iterator`], since a caller needs the payload beside the records.
     #[expect(clippy::should_implement_trait, reason = "see above")]
     #[inline]
-    pub fn next(&mut self) -> Option<Walked> {
+    pub fn next(&mut self) -> Option<Decoded> {
         // Each layout builds its result in place: merging the two paths costs about 50% more.
         match self.form {
             Form::Batch { base_timestamp, log_append_time } => {
@@ -111,108 +148,147 @@ impl RecordCursor {
     /// Without an error case, the record stays in registers until the caller stores it.
     #[inline(always)]
     pub fn next_usual(&mut self) -> Option<RawRecord> {
-        let (bytes, usual, left) = (&*self.payload, &self.usual, self.left.checked_sub(1)?);
-        // an array needs no bounds check for each byte
+        let bytes = &*self.payload;
+        let usual = &self.usual;
+        let left = self.left.checked_sub(1)?;
+
+        // An array needs no bounds check for each byte. Up to the key, `at` is a position in this array.
         let head: &[u8; USUAL_HEAD] = bytes.get(self.at..)?.first_chunk()?;
-        let (length, at) = small(head, 0)?;
-        let end = (self.at + at).wrapping_add(unsigned(length) as usize);
-        let (time, at) = small(head, at + 1)?;
-        let timestamp = usual.base_timestamp.wrapping_add(zigzag64(time as u64) & usual.time_mask);
-        let (delta, at) = small(head, at)?;
-        if unsigned(delta).wrapping_sub(usual.first_delta) >= usual.deltas {
+        let (record_length, at) = small(head, 0)?;
+        let end = (self.at + at).wrapping_add(non_negative(record_length) as usize);
+
+        let after_attributes = at + 1;
+        let (timestamp_delta, at) = small(head, after_attributes)?;
+        let timestamp_delta = from_zigzag64(timestamp_delta as u64) & usual.time_mask;
+        let timestamp = usual.base_timestamp.wrapping_add(timestamp_delta);
+
+        // One comparison checks both ends, because a delta below the first wraps around to a large number.
+        let (offset_delta, at) = small(head, at)?;
+        let offset_delta = non_negative(offset_delta);
+        if offset_delta.wrapping_sub(usual.first_delta) >= usual.deltas {
             return None;
         }
-        let offset = self.base_offset + i64::from(unsigned(delta));
-        let (length, at) = small(head, at)?;
-        let (key, at) = usual_field(length, self.at + at)?;
-        let (length, at) = small(bytes, at)?;
-        let (value, at) = usual_field(length, at)?;
-        // either check also shows that the earlier fields lie within the record
-        let (headers, header_count) = if bytes.get(at) == Some(&0) && at + 1 == end {
-            (None, 0)
-        } else {
-            headers_apart(bytes.get(..end)?, at)?
-        };
-        (self.left, self.at, self.position) = (left, end, offset + 1);
+        let offset = self.base_offset + i64::from(offset_delta);
+
+        let (key_length, at) = small(head, at)?;
+        let (key, at) = usual_field(key_length, self.at + at)?;
+        let (value_length, at) = small(bytes, at)?;
+        let (value, at) = usual_field(value_length, at)?;
+
+        // Either branch also shows that the earlier fields lie within the record.
+        let ends_without_headers = bytes.get(at) == Some(&0) && at + 1 == end;
+        let (headers, header_count) =
+            if ends_without_headers { (None, 0) } else { check_headers_out_of_line(bytes.get(..end)?, at)? };
+
+        self.left = left;
+        self.at = end;
+        self.position = offset + 1;
         Some(RawRecord { offset, timestamp, key, value, headers, header_count })
     }
 
     #[inline(always)]
-    fn next_in_batch(&mut self, base_timestamp: i64, log_append_time: Option<i64>) -> Option<Walked> {
+    fn next_in_batch(&mut self, base_timestamp: i64, log_append_time: Option<i64>) -> Option<Decoded> {
         while self.left > 0 {
             self.left -= 1;
             let bytes: &[u8] = &self.payload;
-            let Some((start, end)) = bounds(bytes, self.at) else { return self.bad("it is truncated") };
+            let Some((start, end)) = record_bounds(bytes, self.at) else {
+                return self.fail_malformed("it is truncated");
+            };
             let bytes = &bytes[..end];
-            // past the attributes, which no version uses
-            let Some((timestamp_delta, at)) = varlong(bytes, start + 1) else {
-                return self.bad("its timestamp is truncated");
+
+            let after_attributes = start + 1;
+            let Some((timestamp_delta, at)) = varlong(bytes, after_attributes) else {
+                return self.fail_malformed("its timestamp is truncated");
             };
             let Some((offset_delta, at)) = varint(bytes, at) else {
-                return self.bad("its offset is truncated");
+                return self.fail_malformed("its offset is truncated");
             };
+
             let offset = self.base_offset.wrapping_add(offset_delta.into());
             if offset < self.base_offset || offset >= self.next_offset {
-                return self.bad("its offset is outside its batch");
+                return self.fail_malformed("its offset is outside its batch");
             }
             if offset < self.from {
                 self.at = end;
                 continue;
             }
-            let Some((key, at)) = field(bytes, at) else { return self.bad("its key is truncated") };
-            let Some((value, at)) = field(bytes, at) else { return self.bad("its value is truncated") };
-            let Some((headers, header_count)) = headers(bytes, at) else {
-                return self.bad("its headers do not match its length");
+
+            let Some((key, at)) = read_field(bytes, at) else {
+                return self.fail_malformed("its key is truncated");
             };
+            let Some((value, at)) = read_field(bytes, at) else {
+                return self.fail_malformed("its value is truncated");
+            };
+            let Some((headers, header_count)) = check_headers(bytes, at) else {
+                return self.fail_malformed("its headers do not match its length");
+            };
+
             self.at = end;
             self.position = offset.wrapping_add(1);
             let timestamp = log_append_time.unwrap_or(base_timestamp.wrapping_add(timestamp_delta));
             return Some(Ok(RawRecord { offset, timestamp, key, value, headers, header_count }));
         }
-        self.end()
+
+        self.check_end()
     }
 
-    fn next_message(&mut self, shift: i64, log_append_time: Option<i64>, check_crcs: bool) -> Option<Walked> {
+    fn next_message(
+        &mut self,
+        shift: i64,
+        log_append_time: Option<i64>,
+        check_crcs: bool,
+    ) -> Option<Decoded> {
         while self.left > 0 {
             self.left -= 1;
             let at = self.at;
-            let message = match legacy::message(&self.payload, at) {
+            let message = match legacy::read_message(&self.payload, at) {
                 Ok(message) => message,
-                Err(what) => return self.bad(what),
+                Err(what) => return self.fail_malformed(what),
             };
             self.at = message.end;
+
             let offset = message.offset.wrapping_add(shift);
             if offset < self.from {
                 continue;
             }
+
             self.position = offset;
             if offset >= self.next_offset {
-                return self.bad("its offset is outside its set");
+                return self.fail_malformed("its offset is outside its set");
             }
-            if check_crcs && let Err(problem) = legacy::check(&self.payload, at, message.end) {
+            if check_crcs && let Err(problem) = legacy::verify_checksum(&self.payload, at, message.end) {
                 return self.fail(problem);
             }
-            if message.attributes & 7 != 0 {
-                return self.bad("nested compressed messages");
+            if message.attributes & CODEC_MASK != 0 {
+                return self.fail_malformed("nested compressed messages");
             }
+
             self.position = offset.wrapping_add(1);
             return Some(Ok(message.record(offset, log_append_time)));
         }
-        self.end()
+
+        self.check_end()
     }
 
-    fn end(&mut self) -> Option<Walked> {
-        if self.at < self.payload.len() { self.bad("unexpected bytes after the last record") } else { None }
+    fn check_end(&mut self) -> Option<Decoded> {
+        if self.at < self.payload.len() {
+            self.fail_malformed("unexpected bytes after the last record")
+        } else {
+            None
+        }
     }
 
     #[cold]
-    fn bad(&mut self, what: &'static str) -> Option<Walked> {
+    fn fail_malformed(&mut self, what: &'static str) -> Option<Decoded> {
         self.fail(RecordsProblem::Record(what))
     }
 
+    /// Ends the cursor, and returns the error.
     #[cold]
-    fn fail(&mut self, problem: RecordsProblem) -> Option<Walked> {
-        (self.left, self.at) = (0, self.payload.len());
+    fn fail(&mut self, problem: RecordsProblem) -> Option<Decoded> {
+        self.left = 0;
+        self.at = self.payload.len();
+
         // A single message can be skipped, but in a batch the next record's position depends on this one.
         let resume_at = match self.form {
             Form::Batch { .. } => self.next_offset,
@@ -224,7 +300,7 @@ impl RecordCursor {
 
 /// Reads a record's length and returns its start and end.
 #[inline(always)]
-fn bounds(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
+fn record_bounds(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
     let (length, start) = varint(bytes, at)?;
     let end = start.checked_add(usize::try_from(length).ok()?)?;
     (end <= bytes.len()).then_some((start, end))
@@ -232,11 +308,12 @@ fn bounds(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
 
 /// Reads a length-prefixed field (-1 for null). Returns its range and the position after it.
 #[inline(always)]
-fn field(bytes: &[u8], at: usize) -> Option<(Option<Range32>, usize)> {
+fn read_field(bytes: &[u8], at: usize) -> Option<(Option<Range32>, usize)> {
     let (length, start) = varint(bytes, at)?;
-    if length == -1 {
+    if length == NULL_LENGTH {
         return Some((None, start));
     }
+
     let end = start.checked_add(usize::try_from(length).ok()?)?;
     if end > bytes.len() {
         return None;
@@ -246,37 +323,42 @@ fn field(bytes: &[u8], at: usize) -> Option<(Option<Range32>, usize)> {
 
 /// Decodes a small zigzag number. A negative one becomes 2^31 or more, which no usual length or delta is.
 #[inline(always)]
-fn unsigned(zigzag: usize) -> u32 {
+fn non_negative(zigzag: usize) -> u32 {
     (zigzag as u32).rotate_right(1)
 }
 
-/// Like [`field`], given the zigzag `length` of a field in a payload below 2 GiB. The caller must check the end.
+/// Like [`read_field`], given the zigzag `length` of a field in a payload below 2 GiB. The caller must
+/// check the end.
 #[inline(always)]
 fn usual_field(length: usize, start: usize) -> Option<(Option<Range32>, usize)> {
-    if length & 1 != 0 {
-        return (length == 1).then_some((None, start));
+    let is_negative = length & 1 != 0;
+    if is_negative {
+        return (length == ZIGZAG_NULL).then_some((None, start));
     }
+
+    // The casts to `u32` lose nothing, and let the compiler drop the range checks of `Range32::new`.
     let end = start + length / 2;
     Some((Some(Range32::new(start as u32 as usize, end as u32 as usize)?), end))
 }
 
-/// Keeps the loop of [`headers`] from taking the fast path's registers.
+/// Keeps the loop of [`check_headers`] from taking the fast path's registers.
 #[inline(never)]
-fn headers_apart(bytes: &[u8], at: usize) -> Option<(Option<Range32>, u32)> {
-    headers(bytes, at)
+fn check_headers_out_of_line(bytes: &[u8], at: usize) -> Option<(Option<Range32>, u32)> {
+    check_headers(bytes, at)
 }
 
 /// Checks that the headers end exactly where the record does. Returns their range and count.
 #[inline(always)]
-fn headers(bytes: &[u8], at: usize) -> Option<(Option<Range32>, u32)> {
+fn check_headers(bytes: &[u8], at: usize) -> Option<(Option<Range32>, u32)> {
     let (count, at) = varint(bytes, at)?;
     if count == 0 {
         return (at == bytes.len()).then_some((None, 0));
     }
+
     let count = u32::try_from(count).ok()?;
     let mut end = at;
     for _ in 0..count {
-        (_, end) = header(bytes, end)?;
+        (_, end) = read_header(bytes, end)?;
     }
     (end == bytes.len()).then(|| (Range32::new(at, end), count))
 }

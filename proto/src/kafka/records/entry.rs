@@ -1,21 +1,19 @@
 //! Scans the entries of a record set without decoding their contents.
 
+use super::layout::{ENTRY_HEAD, batch_at, entry_at};
 use super::{RecordsError, RecordsProblem};
 
-/// Offset and size, which every entry begins with.
-pub(super) const ENTRY_HEAD: usize = 12;
-/// The position of the magic, which is the same in all formats.
-const MAGIC_AT: usize = 16;
 /// Size of a batch without records, after the entry head.
 const MIN_BATCH: i32 = 49;
 /// Size of a message of magic 0 without key and value, after the entry head.
 const MIN_MESSAGE: i32 = 14;
-/// Magic 1 adds a timestamp.
+/// The same size in magic 1, which adds a timestamp.
 const MIN_TIMED_MESSAGE: i32 = 22;
 
 /// One whole entry.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry {
+    /// The offset field. A wrapper of magic 0 or 1 stores the offset of its last message here.
     pub(super) base_offset: i64,
     pub(super) next_offset: i64,
     pub(super) magic: i8,
@@ -62,7 +60,8 @@ impl RecordSetExtent {
     }
 }
 
-pub(super) enum Shallow {
+/// What the rest of a record set begins with.
+pub(super) enum Scanned {
     End,
     Partial(PartialBatch),
     Entry(Entry),
@@ -78,19 +77,20 @@ pub fn extent(records: &[u8]) -> RecordSetExtent {
         partial: None,
         error: None,
     };
+
     loop {
-        match shallow(&records[extent.complete_bytes..]) {
-            Ok(Shallow::Entry(entry)) => {
+        match scan_entry(&records[extent.complete_bytes..]) {
+            Ok(Scanned::Entry(entry)) => {
                 extent.next_offset = Some(entry.next_offset);
                 extent.leader_epoch = entry.leader_epoch;
                 extent.complete_bytes += entry.size;
                 extent.entries += 1;
             }
-            Ok(Shallow::Partial(partial)) => {
+            Ok(Scanned::Partial(partial)) => {
                 extent.partial = Some(partial);
                 return extent;
             }
-            Ok(Shallow::End) => return extent,
+            Ok(Scanned::End) => return extent,
             Err(error) => {
                 extent.error = Some(error);
                 return extent;
@@ -99,43 +99,54 @@ pub fn extent(records: &[u8]) -> RecordSetExtent {
     }
 }
 
-pub(super) fn shallow(bytes: &[u8]) -> Result<Shallow, RecordsError> {
+/// Reads the header of the first entry in `bytes`.
+///
+/// The offset and the size are checked as soon as they are present, so that a corrupt entry is not mistaken
+/// for a truncated one.
+pub(super) fn scan_entry(bytes: &[u8]) -> Result<Scanned, RecordsError> {
     if bytes.is_empty() {
-        return Ok(Shallow::End);
+        return Ok(Scanned::End);
     }
     let mut partial = PartialBatch { present: bytes.len(), base_offset: None, size: None };
-    let Some(base_offset) = int64(bytes, 0) else { return Ok(Shallow::Partial(partial)) };
+
+    let Some(base_offset) = int64(bytes, entry_at::OFFSET) else { return Ok(Scanned::Partial(partial)) };
     partial.base_offset = Some(base_offset);
-    let bad = |problem| RecordsError::new(base_offset, base_offset, problem);
+    let corrupt = |problem| RecordsError::new(base_offset, base_offset, problem);
     if base_offset < 0 {
-        return Err(bad(RecordsProblem::Offset(base_offset)));
+        return Err(corrupt(RecordsProblem::Offset(base_offset)));
     }
-    let Some(size) = int32(bytes, 8) else { return Ok(Shallow::Partial(partial)) };
+
+    let Some(size) = int32(bytes, entry_at::SIZE) else { return Ok(Scanned::Partial(partial)) };
     if size < MIN_MESSAGE {
-        return Err(bad(RecordsProblem::Size { size, least: MIN_MESSAGE }));
+        return Err(corrupt(RecordsProblem::Size { size, least: MIN_MESSAGE }));
     }
-    let whole = ENTRY_HEAD + size as usize;
-    partial.size = Some(whole);
-    if bytes.len() < whole {
-        return Ok(Shallow::Partial(partial));
+    let whole_size = ENTRY_HEAD + size as usize;
+    partial.size = Some(whole_size);
+    if bytes.len() < whole_size {
+        return Ok(Scanned::Partial(partial));
     }
-    let magic = bytes[MAGIC_AT] as i8;
+
+    let magic = bytes[entry_at::MAGIC] as i8;
     let least = match magic {
         0 => MIN_MESSAGE,
         1 => MIN_TIMED_MESSAGE,
         2 => MIN_BATCH,
-        _ => return Err(bad(RecordsProblem::Magic(magic))),
+        _ => return Err(corrupt(RecordsProblem::Magic(magic))),
     };
     if size < least {
-        return Err(bad(RecordsProblem::Size { size, least }));
+        return Err(corrupt(RecordsProblem::Size { size, least }));
     }
-    let last_offset_delta = if magic == 2 { int32(bytes, 23).unwrap_or(-1) } else { 0 };
+
+    let is_batch = magic == 2;
+    let last_offset_delta =
+        if is_batch { int32(bytes, batch_at::LAST_OFFSET_DELTA).unwrap_or(-1) } else { 0 };
     let next_offset = u32::try_from(last_offset_delta)
         .ok()
         .and_then(|delta| base_offset.checked_add(i64::from(delta) + 1))
-        .ok_or_else(|| bad(RecordsProblem::Offset(last_offset_delta.into())))?;
-    let leader_epoch = if magic == 2 { int32(bytes, 12).unwrap_or(-1) } else { -1 };
-    Ok(Shallow::Entry(Entry { base_offset, next_offset, magic, leader_epoch, size: whole }))
+        .ok_or_else(|| corrupt(RecordsProblem::Offset(last_offset_delta.into())))?;
+    let leader_epoch = if is_batch { int32(bytes, batch_at::LEADER_EPOCH).unwrap_or(-1) } else { -1 };
+
+    Ok(Scanned::Entry(Entry { base_offset, next_offset, magic, leader_epoch, size: whole_size }))
 }
 
 pub(super) fn int16(bytes: &[u8], at: usize) -> Option<i16> {

@@ -1,9 +1,9 @@
 //! Which leader wrote which offsets, so that a commit can name the epoch of its last record (KIP-320).
 
-use super::entry::{Shallow, shallow};
+use super::entry::{Scanned, scan_entry};
 
 /// The number of epochs to keep. Offsets before them are committed without an epoch.
-const KEPT: usize = 64;
+const KEPT_EPOCHS: usize = 64;
 
 /// The leader epochs of the offsets that one reader has fetched.
 #[doc(hidden)]
@@ -28,7 +28,7 @@ impl LeaderEpochs {
 
     /// The epoch of the record before `offset`, if it is known.
     pub fn before(&self, offset: i64) -> Option<i32> {
-        self.of(offset - 1).filter(|epoch| *epoch >= 0 && offset <= self.end)
+        self.epoch_of(offset - 1).filter(|epoch| *epoch >= 0 && offset <= self.end)
     }
 
     /// Until the first fetch, the offset up to which the epoch of the start is known to reach.
@@ -36,40 +36,62 @@ impl LeaderEpochs {
         (!self.has_fetched && !self.starts.is_empty()).then_some(self.end)
     }
 
-    fn of(&self, offset: i64) -> Option<i32> {
+    fn epoch_of(&self, offset: i64) -> Option<i32> {
         self.starts.iter().rfind(|(start, _)| *start <= offset).map(|(_, epoch)| *epoch)
     }
 
     /// Learns the epochs of `records`, which were fetched at `from`, end before `to` and end in the epoch `last`.
-    pub fn fetched(&mut self, mut records: &[u8], from: i64, to: i64, last: i32) {
-        if from > self.end {
+    pub fn fetched(&mut self, records: &[u8], from: i64, to: i64, last: i32) {
+        let leaves_gap = from > self.end;
+        if leaves_gap {
             self.starts.clear();
         }
-        // Epochs never decrease within a log, so an unchanged epoch needs no scan. The epoch of a start is only an upper
-        // bound, so the first records are always scanned.
-        let is_unchanged = self.of(from) == Some(last) && self.of(to - 1) == Some(last);
-        if !std::mem::replace(&mut self.has_fetched, true) || !is_unchanged {
-            // A start without an epoch takes that of the first batch as its upper bound. The start is committed for as
-            // long as the handler fails, and without an epoch the next owner would miss a truncation.
-            let mut unknown = (from > 0 && self.of(from - 1).is_none()).then(|| from - 1);
-            while let Ok(Shallow::Entry(entry)) = shallow(records) {
-                let first = unknown.take().map_or(entry.base_offset, |it| it.min(entry.base_offset));
-                self.note(first, entry.next_offset, entry.leader_epoch);
-                records = &records[entry.size..];
-            }
+
+        // Epochs never decrease within a log, so an unchanged epoch needs no scan. The epoch of a start is
+        // only an upper bound, so the first records are always scanned.
+        if !self.has_fetched || !self.has_epoch_throughout(from, to, last) {
+            self.scan(records, from);
         }
+
+        self.has_fetched = true;
         self.end = self.end.max(to);
     }
 
+    /// Notes the epoch of each entry in `records`, which were fetched at `from`.
+    fn scan(&mut self, mut records: &[u8], from: i64) {
+        // A start without an epoch takes that of the first batch as its upper bound. The start is committed
+        // for as long as the handler fails, and without an epoch the next owner would miss a truncation.
+        let lacks_epoch = from > 0 && self.epoch_of(from - 1).is_none();
+        let mut unknown_predecessor = lacks_epoch.then(|| from - 1);
+
+        while let Ok(Scanned::Entry(entry)) = scan_entry(records) {
+            let first = match unknown_predecessor.take() {
+                Some(predecessor) => predecessor.min(entry.base_offset),
+                None => entry.base_offset,
+            };
+            self.note(first, entry.next_offset, entry.leader_epoch);
+            records = &records[entry.size..];
+        }
+    }
+
+    /// Notes that the offsets `from..to` have `epoch`.
     fn note(&mut self, from: i64, to: i64, epoch: i32) {
-        if self.of(from) == Some(epoch) && self.of(to - 1) == Some(epoch) {
+        if self.has_epoch_throughout(from, to, epoch) {
             return;
         }
-        // later entries describe records that a truncation has removed
+
+        // Later starts describe records that a truncation has removed.
         self.starts.retain(|(start, _)| *start < from);
-        self.starts.drain(..self.starts.len().saturating_sub(KEPT - 1));
+
+        let surplus = self.starts.len().saturating_sub(KEPT_EPOCHS - 1);
+        self.starts.drain(..surplus);
         self.starts.push((from, epoch));
         self.end = to;
+    }
+
+    /// Whether the first and the last of the offsets `from..to` are already noted with `epoch`.
+    fn has_epoch_throughout(&self, from: i64, to: i64, epoch: i32) -> bool {
+        self.epoch_of(from) == Some(epoch) && self.epoch_of(to - 1) == Some(epoch)
     }
 }
 

@@ -31,13 +31,13 @@ mod cursor;
 mod entry;
 mod epochs;
 mod error;
+mod layout;
 mod legacy;
 mod raw_record;
 mod times;
 mod transactions;
 mod writer;
 
-pub(crate) use batch::TRANSACTIONAL;
 pub use batch::{ControlType, RecordBatch, TimestampType};
 pub use batches::{DecodeOptions, RecordBatches};
 pub use checksum::message_checksum;
@@ -46,6 +46,7 @@ pub use entry::{PartialBatch, RecordSetExtent, extent};
 #[doc(hidden)]
 pub use epochs::LeaderEpochs;
 pub use error::{RecordsError, RecordsProblem};
+pub(crate) use layout::TRANSACTIONAL;
 pub use raw_record::{Header, Headers, Range32, RawRecord};
 #[doc(hidden)]
 pub use times::{LaterBatch, RecordTimes, first_later};

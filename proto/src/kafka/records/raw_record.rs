@@ -1,3 +1,4 @@
+use crate::kafka::wire::NULL_LENGTH;
 use crate::kafka::wire::varint::varint;
 use std::borrow::Cow;
 use std::num::NonZeroU32;
@@ -13,7 +14,9 @@ impl Range32 {
     /// `start..end`; `None` if `end` is 0 or a bound exceeds 32 bits.
     #[inline]
     pub(super) fn new(start: usize, end: usize) -> Option<Self> {
-        Some(Self { start: u32::try_from(start).ok()?, end: NonZeroU32::new(u32::try_from(end).ok()?)? })
+        let start = u32::try_from(start).ok()?;
+        let end = u32::try_from(end).ok()?;
+        Some(Self { start, end: NonZeroU32::new(end)? })
     }
 
     /// Returns the bytes of `payload` in the range. Panics if `payload` is too short, as another batch's may be.
@@ -87,17 +90,25 @@ impl RawRecord {
     /// Like [`cut_from`](Self::cut_from), for records in the order of their batch.
     #[doc(hidden)]
     pub fn cut_all<'p>(records: &mut [Self], payload: &'p [u8]) -> &'p [u8] {
-        let mut ranges = records.iter().flat_map(|it| [it.key, it.value, it.headers]).flatten();
+        let mut ranges =
+            records.iter().flat_map(|record| [record.key, record.value, record.headers]).flatten();
         let Some(first) = ranges.next() else { return &[] };
-        // one byte more in front, because no range may end at 0
-        let (start, end) = (first.start.saturating_sub(1), ranges.next_back().unwrap_or(first).end.get());
-        let moved = |it: Option<Range32>| {
-            Some(Range32 { start: it?.start - start, end: NonZeroU32::new(it?.end.get() - start)? })
+        let last = ranges.next_back().unwrap_or(first);
+
+        // The part begins one byte early, because an empty first field would otherwise end at 0.
+        let start = first.start.saturating_sub(1);
+        let end = last.end.get();
+
+        let within_part = |range: Option<Range32>| {
+            let range = range?;
+            Some(Range32 { start: range.start - start, end: NonZeroU32::new(range.end.get() - start)? })
         };
         for record in records {
-            (record.key, record.value, record.headers) =
-                (moved(record.key), moved(record.value), moved(record.headers));
+            record.key = within_part(record.key);
+            record.value = within_part(record.value);
+            record.headers = within_part(record.headers);
         }
+
         &payload[start as usize..end as usize]
     }
 
@@ -138,8 +149,9 @@ impl<'a> Iterator for Headers<'a> {
     #[inline]
     fn next(&mut self) -> Option<Header<'a>> {
         self.left = self.left.checked_sub(1)?;
-        // the cursor has checked the framing, so this ends early only with another batch's payload
-        let (header, after) = header(self.bytes, 0)?;
+
+        // The cursor has checked the framing, so this ends early only with another batch's payload.
+        let (header, after) = read_header(self.bytes, 0)?;
         self.bytes = &self.bytes[after..];
         Some(header)
     }
@@ -150,12 +162,13 @@ impl<'a> Iterator for Headers<'a> {
 }
 
 /// Returns the header at `at` and the position after it.
-pub(super) fn header(bytes: &[u8], at: usize) -> Option<(Header<'_>, usize)> {
+pub(super) fn read_header(bytes: &[u8], at: usize) -> Option<(Header<'_>, usize)> {
     let (key_length, at) = varint(bytes, at)?;
     let after_key = at.checked_add(usize::try_from(key_length).ok()?)?;
     let key = bytes.get(at..after_key)?;
+
     let (value_length, at) = varint(bytes, after_key)?;
-    if value_length == -1 {
+    if value_length == NULL_LENGTH {
         return Some((Header { key, value: None }, at));
     }
     let after = at.checked_add(usize::try_from(value_length).ok()?)?;

@@ -2,17 +2,22 @@
 
 use std::collections::VecDeque;
 
-use super::batch::LOG_APPEND;
-use super::entry::{Shallow, int16, int64, shallow};
+use super::entry::{Scanned, int16, int64, scan_entry};
+use super::layout::{DELETE_HORIZON, LOG_APPEND, batch_at, message_at};
 
-/// The attribute of a compacted batch whose base timestamp is the time at which its tombstones may be removed.
-const DELETE_HORIZON: i16 = 0x40;
+/// The timestamp of a mark whose records have none.
+const NO_TIMESTAMP: i64 = -1;
 /// Consecutive batches share a mark while their timestamps differ by at most this, or by 2% of their age.
 const RESOLUTION_MS: u64 = 100;
+/// The age of a record divided by this is the 2% by which the timestamps of a mark may differ.
+const AGE_PER_RESOLUTION: u64 = 50;
 /// The limit of 16 KiB per partition. Beyond it, neighbouring marks are merged.
 const MOST_MARKS: usize = 1_024;
 
 /// The timestamps of one partition's unacknowledged batches, from their headers. All times are epoch milliseconds.
+///
+/// A *mark* gives a run of offsets the timestamp of its first batch. The marks `(10, t)` and `(25, u)` say
+/// that the offsets before 10 were written at about `t`, and 10 to 24 at about `u`.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct RecordTimes {
@@ -26,75 +31,110 @@ impl RecordTimes {
     /// Learns the timestamps of `records`, which were fetched at `from` while the log ended at `end`. The longer before `now` a
     /// record was written, the less precisely its timestamp is kept.
     pub fn fetched(&mut self, mut records: &[u8], from: i64, end: i64, acked: i64, now: i64) {
-        // the offsets from `from` on are fetched again, and may hold other records now
-        let kept = self.marks.partition_point(|(end, _)| *end < from);
-        self.marks.truncate(kept + 1);
-        self.marks.iter_mut().skip(kept).for_each(|(end, _)| *end = from);
-        self.marks.drain(..self.marks.partition_point(|(end, _)| *end <= acked));
-        while let Ok(Shallow::Entry(entry)) = shallow(records) {
+        self.forget_from(from);
+
+        let acked_marks = self.marks.partition_point(|(mark_end, _)| *mark_end <= acked);
+        self.marks.drain(..acked_marks);
+
+        while let Ok(Scanned::Entry(entry)) = scan_entry(records) {
             if entry.next_offset > from {
-                self.mark(entry.next_offset, timestamp(records, entry.magic).unwrap_or(-1), now);
+                let time = header_timestamp(records, entry.magic).unwrap_or(NO_TIMESTAMP);
+                self.mark(entry.next_offset, time, now);
             }
             records = &records[entry.size..];
         }
-        // a backlog continues from its last record, but a record after an idle period has nothing to do with that one
-        self.unfetched = self.marks.back().copied().filter(|(next, _)| *next < end);
+
+        // A backlog is estimated to continue from the time of its last fetched record. At the end of the log
+        // there is no estimate, because the next record may follow an idle period.
+        self.unfetched = self.marks.back().copied().filter(|(mark_end, _)| *mark_end < end);
     }
 
-    fn mark(&mut self, next: i64, time: i64, now: i64) {
+    /// Forgets the offsets from `from` on, which are fetched again and may hold other records now.
+    fn forget_from(&mut self, from: i64) {
+        let earlier_marks = self.marks.partition_point(|(mark_end, _)| *mark_end < from);
+        self.marks.truncate(earlier_marks + 1);
+        if let Some((mark_end, _)) = self.marks.get_mut(earlier_marks) {
+            *mark_end = from;
+        }
+    }
+
+    /// Adds a batch that ends before `next_offset`, by extending the last mark if its time is close.
+    fn mark(&mut self, next_offset: i64, time: i64, now: i64) {
         if self.marks.len() >= MOST_MARKS {
             self.thin_out(now);
         }
+
         match self.marks.back_mut() {
-            Some((end, last)) if are_close(*last, time, now, 1) => *end = next,
-            _ => self.marks.push_back((next, time)),
+            Some((mark_end, mark_time)) if are_close(*mark_time, time, now, 1) => *mark_end = next_offset,
+            _ => self.marks.push_back((next_offset, time)),
         }
     }
 
     /// Merges marks at the resolution of their present age, or at a coarser one, until a quarter of them are gone.
     fn thin_out(&mut self, now: i64) {
-        let (mut marks, mut coarseness) = (Vec::from(std::mem::take(&mut self.marks)), 1_u64);
+        let mut marks = Vec::from(std::mem::take(&mut self.marks));
+        let mut coarseness = 1_u64;
+
         while marks.len() > MOST_MARKS * 3 / 4 {
-            marks.dedup_by(|(next, time), (end, earlier)| {
-                // in the end, even a mark without a timestamp joins its neighbour
-                let is_merged = coarseness == u64::MAX || are_close(*earlier, *time, now, coarseness);
-                *end = if is_merged { *next } else { *end };
+            marks.dedup_by(|(later_end, later_time), (earlier_end, earlier_time)| {
+                // In the last round, even a mark without a timestamp joins its neighbour.
+                let is_merged =
+                    coarseness == u64::MAX || are_close(*earlier_time, *later_time, now, coarseness);
+                if is_merged {
+                    *earlier_end = *later_end;
+                }
                 is_merged
             });
             coarseness = coarseness.saturating_mul(2);
         }
+
         self.marks = marks.into();
     }
 
     /// The age of the record at `acked` in a log that ends at `end`; `None` if the records have no timestamps. A record
     /// that was written after the last fetch counts from the first call that finds it.
     pub fn age(&mut self, acked: i64, end: i64, now: i64) -> Option<u64> {
-        let time = match self.marks.iter().find(|(next, _)| *next > acked) {
+        let time = match self.marks.iter().find(|(mark_end, _)| *mark_end > acked) {
             Some((_, time)) => *time,
-            None if self.marks.back().is_some_and(|(_, time)| *time < 0) => -1,
+            None if self.marks.back().is_some_and(|(_, time)| *time < 0) => NO_TIMESTAMP,
             None if acked >= end => now,
-            None => {
-                self.unfetched.take_if(|(offset, _)| *offset != acked);
-                self.unfetched.get_or_insert((acked, now)).1
-            }
+            None => self.estimate_unfetched(acked, now),
         };
         (time >= 0).then(|| u64::try_from(now.saturating_sub(time)).unwrap_or(0))
     }
+
+    /// The estimated timestamp of an offset that is not fetched. Without an estimate, `now` becomes it.
+    fn estimate_unfetched(&mut self, offset: i64, now: i64) -> i64 {
+        match self.unfetched {
+            Some((estimated_offset, time)) if estimated_offset == offset => time,
+            _ => {
+                self.unfetched = Some((offset, now));
+                now
+            }
+        }
+    }
 }
 
+/// Whether two timestamps may share a mark, at `coarseness` times the usual resolution.
 fn are_close(earlier: i64, time: i64, now: i64, coarseness: u64) -> bool {
     let age = now.saturating_sub(time).max(0).unsigned_abs();
-    let resolution = RESOLUTION_MS.max(age / 50).saturating_mul(coarseness);
+    let resolution = RESOLUTION_MS.max(age / AGE_PER_RESOLUTION).saturating_mul(coarseness);
     (earlier < 0) == (time < 0) && earlier.abs_diff(time) <= resolution
 }
 
 /// The timestamp of an entry's first record if its header has that, and otherwise its highest timestamp.
-fn timestamp(entry: &[u8], magic: i8) -> Option<i64> {
+fn header_timestamp(entry: &[u8], magic: i8) -> Option<i64> {
     match magic {
         0 => None,
-        1 => int64(entry, 18),
-        _ if int16(entry, 21)? & (LOG_APPEND | DELETE_HORIZON) != 0 => int64(entry, 35),
-        _ => int64(entry, 27),
+        1 => int64(entry, message_at::TIMESTAMP),
+        _ => {
+            let attributes = int16(entry, batch_at::ATTRIBUTES)?;
+            let base_is_first_record = attributes & (LOG_APPEND | DELETE_HORIZON) == 0;
+            int64(
+                entry,
+                if base_is_first_record { batch_at::BASE_TIMESTAMP } else { batch_at::MAX_TIMESTAMP },
+            )
+        }
     }
 }
 
@@ -114,16 +154,19 @@ pub struct LaterBatch {
 /// or message without a timestamp.
 #[doc(hidden)]
 pub fn first_later(records: &[u8], from: i64, time: i64) -> Option<LaterBatch> {
-    const MAX_TIMESTAMP_AT: usize = 35;
     let mut position = 0;
     let mut earlier_end = 0;
 
-    while let Ok(Shallow::Entry(entry)) = shallow(&records[position..]) {
+    while let Ok(Scanned::Entry(entry)) = scan_entry(&records[position..]) {
         let is_batch = entry.magic == 2;
         let bytes = &records[position..];
 
         // The broker gives a compressed message of Kafka 0.10 the highest timestamp of its records.
-        let stated = if is_batch { int64(bytes, MAX_TIMESTAMP_AT) } else { timestamp(bytes, entry.magic) };
+        let stated = if is_batch {
+            int64(bytes, batch_at::MAX_TIMESTAMP)
+        } else {
+            header_timestamp(bytes, entry.magic)
+        };
         let timestamp = stated.filter(|stated| *stated >= 0).unwrap_or(i64::MAX);
 
         if timestamp > time && entry.next_offset > from {

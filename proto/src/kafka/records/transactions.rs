@@ -12,8 +12,9 @@ use std::collections::BTreeSet;
 /// read position. Otherwise it would drop the producer's later committed records.
 #[derive(Debug, Clone, Default)]
 pub struct TransactionFilter {
-    /// Latest first, so that the next to begin is at the end.
+    /// The aborted transactions that have not begun. The next to begin is at the end.
     to_begin: Vec<AbortedTransaction>,
+    /// The ids of the producers whose aborted transaction has begun, and whose marker is still to come.
     aborting: BTreeSet<i64>,
 }
 
@@ -29,12 +30,15 @@ impl TransactionFilter {
         while let Some(next) = self.to_begin.pop_if(|next| next.first_offset < batch.next_offset) {
             self.aborting.insert(next.producer_id);
         }
+
         if batch.is_control {
             if batch.control_type() == Some(ControlType::Abort) {
                 self.aborting.remove(&batch.producer_id);
             }
             return false;
         }
-        !(batch.is_transactional && self.aborting.contains(&batch.producer_id))
+
+        let is_aborted = batch.is_transactional && self.aborting.contains(&batch.producer_id);
+        !is_aborted
     }
 }

@@ -1,6 +1,6 @@
-use super::batch::{BATCH_HEADER, CHECKED_FROM, CONTROL, TRANSACTIONAL};
+use super::layout::{BATCH_HEADER, CONTROL, ENTRY_HEAD, TRANSACTIONAL, batch_at};
 use crate::kafka::compression::{Compression, compress};
-use crate::kafka::wire::{WireError, WireProblem, varint};
+use crate::kafka::wire::{NULL_LENGTH, WireError, WireProblem, varint};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// A record to write.
@@ -24,9 +24,11 @@ pub struct RecordBatchWriter {
     attributes: i16,
     producer_id: i64,
     producer_epoch: i16,
+    /// The first and the highest timestamp; `None` until there is a record.
     timestamps: Option<(i64, i64)>,
     count: i32,
     payload: BytesMut,
+    /// A reused buffer for one record, whose length must be known before it is appended to `payload`.
     record: BytesMut,
 }
 
@@ -49,7 +51,8 @@ impl RecordBatchWriter {
     /// Marks the batch as part of a transaction of this producer.
     pub fn transactional(mut self, producer_id: i64, producer_epoch: i16) -> Self {
         self.attributes |= TRANSACTIONAL;
-        (self.producer_id, self.producer_epoch) = (producer_id, producer_epoch);
+        self.producer_id = producer_id;
+        self.producer_epoch = producer_epoch;
         self
     }
 
@@ -68,9 +71,10 @@ impl RecordBatchWriter {
     pub fn push_at(&mut self, offset: i64, record: &NewRecord<'_>) {
         let (base_timestamp, max_timestamp) = self.timestamps.unwrap_or((record.timestamp, record.timestamp));
         self.timestamps = Some((base_timestamp, max_timestamp.max(record.timestamp)));
+
         let out = &mut self.record;
         out.clear();
-        out.put_i8(0);
+        out.put_i8(0); // attributes
         varint::put(out, record.timestamp.wrapping_sub(base_timestamp));
         varint::put(out, offset - self.base_offset);
         put_field(out, record.key);
@@ -80,6 +84,7 @@ impl RecordBatchWriter {
             put_field(out, Some(key.as_bytes()));
             put_field(out, *value);
         }
+
         varint::put(&mut self.payload, self.record.len() as i64);
         self.payload.put_slice(&self.record);
         self.count += 1;
@@ -117,7 +122,9 @@ impl RecordBatchWriter {
             },
             count: self.count,
         };
-        Ok([&header.encode(compressed)?[..], compressed].concat().into())
+
+        let header_bytes = header.encode(compressed)?;
+        Ok([&header_bytes[..], compressed].concat().into())
     }
 }
 
@@ -154,22 +161,26 @@ pub(crate) struct BatchHeader {
 impl BatchHeader {
     /// The bytes that precede `records`. Fails above 2 GiB.
     pub(crate) fn encode(&self, records: &[u8]) -> Result<Vec<u8>, WireError> {
+        let (base_timestamp, max_timestamp) = self.timestamps;
+
         let mut out = Vec::with_capacity(BATCH_HEADER);
         out.put_i64(self.base_offset);
-        out.put_i32(checked("RecordBatch.length", BATCH_HEADER - 12 + records.len())?);
+        out.put_i32(checked_length("RecordBatch.length", BATCH_HEADER - ENTRY_HEAD + records.len())?);
         out.put_i32(-1); // partition leader epoch: set by the broker
-        out.put_i8(2);
-        out.put_u32(0);
+        out.put_i8(2); // magic
+        out.put_u32(0); // checksum: set below
         out.put_i16(self.attributes);
         out.put_i32(self.last_offset_delta);
-        out.put_i64(self.timestamps.0);
-        out.put_i64(self.timestamps.1);
+        out.put_i64(base_timestamp);
+        out.put_i64(max_timestamp);
         out.put_i64(self.sequence.producer_id);
         out.put_i16(self.sequence.epoch);
         out.put_i32(self.sequence.base);
         out.put_i32(self.count);
-        let checksum = crc32c::crc32c_append(crc32c::crc32c(&out[CHECKED_FROM..]), records);
-        out[CHECKED_FROM - 4..CHECKED_FROM].copy_from_slice(&checksum.to_be_bytes());
+
+        let header_checksum = crc32c::crc32c(&out[batch_at::ATTRIBUTES..]);
+        let checksum = crc32c::crc32c_append(header_checksum, records);
+        out[batch_at::CHECKSUM..batch_at::ATTRIBUTES].copy_from_slice(&checksum.to_be_bytes());
         Ok(out)
     }
 }
@@ -186,17 +197,18 @@ pub fn write_messages(magic: i8, records: &[NewRecord<'_>]) -> Result<Bytes, Wir
 /// feature `gzip` is enabled.
 pub fn write_record(magic: i8, record: &NewRecord<'_>, compress: bool) -> Result<Bytes, WireError> {
     let codec = if compress { Compression::Gzip } else { Compression::None };
-    if magic >= 2 {
-        let mut batch = RecordBatchWriter::new(0);
-        batch.push(record);
-        return match self::compress(codec, batch.payload())
-            .filter(|packed| packed.len() < batch.payload().len())
-        {
-            Some(packed) => batch.finish_compressed(Compression::Gzip, &packed),
-            None => batch.finish(),
-        };
+    if magic < 2 {
+        return legacy_set(magic, codec, &[*record]);
     }
-    legacy_set(magic, codec, &[*record])
+
+    let mut batch = RecordBatchWriter::new(0);
+    batch.push(record);
+    match self::compress(codec, batch.payload()) {
+        Some(compressed) if compressed.len() < batch.payload().len() => {
+            batch.finish_compressed(codec, &compressed)
+        }
+        _ => batch.finish(),
+    }
 }
 
 /// Encodes messages of magic 0 or 1, in a compressed wrapper if that is smaller.
@@ -206,45 +218,55 @@ pub(crate) fn legacy_set(
     records: &[NewRecord<'_>],
 ) -> Result<Bytes, WireError> {
     let plain = write_messages(magic, records)?;
-    let Some(packed) = compress(codec, &plain) else { return Ok(plain) };
-    let timestamp = records.iter().map(|it| it.timestamp).max().unwrap_or(-1);
-    let wrapper =
-        message_set(magic, codec, &[NewRecord { timestamp, value: Some(&packed), ..NewRecord::default() }])?;
+    let Some(compressed) = compress(codec, &plain) else { return Ok(plain) };
+
+    let timestamp = records.iter().map(|record| record.timestamp).max().unwrap_or(-1);
+    let wrapper_record = NewRecord { timestamp, value: Some(&compressed), ..NewRecord::default() };
+    let wrapper = message_set(magic, codec, &[wrapper_record])?;
+
     Ok(if wrapper.len() < plain.len() { wrapper } else { plain })
 }
 
 fn message_set(magic: i8, codec: Compression, records: &[NewRecord<'_>]) -> Result<Bytes, WireError> {
     let mut out = BytesMut::new();
     for (offset, record) in records.iter().enumerate() {
-        let message = message(magic, codec, record)?;
+        let message = message_body(magic, codec, record)?;
         out.put_i64(offset as i64);
-        out.put_i32(checked("Message.size", message.len() + 4)?);
+        out.put_i32(checked_length("Message.size", size_of::<u32>() + message.len())?);
         out.put_u32(crc32fast::hash(&message));
         out.put_slice(&message);
     }
-    checked("MessageSet", out.len())?;
+
+    checked_length("MessageSet", out.len())?;
     Ok(out.freeze())
 }
 
-fn message(magic: i8, codec: Compression, record: &NewRecord<'_>) -> Result<BytesMut, WireError> {
+/// Encodes the part of a message that its checksum covers, from the magic to the value.
+fn message_body(magic: i8, codec: Compression, record: &NewRecord<'_>) -> Result<BytesMut, WireError> {
     let mut message = BytesMut::new();
     message.put_i8(magic);
-    message.put_i8(codec.attribute() as i8); // attributes: the codec, the producer's time
+    message.put_i8(codec.attribute() as i8); // attributes: the codec, and timestamp type CreateTime
     if magic > 0 {
         message.put_i64(record.timestamp);
     }
+
     for (what, field) in [("Message.key", record.key), ("Message.value", record.value)] {
-        message.put_i32(field.map_or(Ok(-1), |bytes| checked(what, bytes.len()))?);
+        let length = match field {
+            Some(bytes) => checked_length(what, bytes.len())?,
+            None => NULL_LENGTH,
+        };
+        message.put_i32(length);
         message.put_slice(field.unwrap_or_default());
     }
     Ok(message)
 }
 
-fn checked(what: &'static str, length: usize) -> Result<i32, WireError> {
+fn checked_length(what: &'static str, length: usize) -> Result<i32, WireError> {
     i32::try_from(length).map_err(|_| WireError { what, at: 0, problem: WireProblem::TooLong(length) })
 }
 
+/// Writes a key or a value of magic 2, after its length.
 fn put_field(out: &mut BytesMut, field: Option<&[u8]>) {
-    varint::put(out, field.map_or(-1, |bytes| bytes.len() as i64));
+    varint::put(out, field.map_or(NULL_LENGTH.into(), |bytes| bytes.len() as i64));
     out.put_slice(field.unwrap_or_default());
 }

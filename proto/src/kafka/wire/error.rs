@@ -1,3 +1,5 @@
+use super::NULL_LENGTH;
+
 /// A message that could not be read or written: which field, where, and why.
 ///
 /// After a read error, close the connection: the peer is not a Kafka broker, or the stream is out of sync.
@@ -11,6 +13,13 @@ pub struct WireError {
     pub at: usize,
     /// Why the field is invalid.
     pub problem: WireProblem,
+}
+
+impl WireError {
+    /// The error for a field at `at` that is null although it needs a value.
+    pub(crate) fn null(what: &'static str, at: usize) -> Self {
+        Self { what, at, problem: WireProblem::Length(NULL_LENGTH.into()) }
+    }
 }
 
 /// What is wrong with a field.

@@ -9,5 +9,13 @@ pub use error::{WireError, WireProblem};
 pub use reader::Reader;
 pub use writer::Writer;
 
+/// The length or count that stands for null.
+pub(crate) const NULL_LENGTH: i32 = -1;
+
+/// Returns `None` for a negative offset, timestamp, epoch or broker id, which means that there is none.
+pub(crate) fn known<N: Copy + Into<i64>>(number: N) -> Option<N> {
+    (number.into() >= 0).then_some(number)
+}
+
 #[cfg(test)]
 mod tests;

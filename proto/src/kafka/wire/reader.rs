@@ -1,7 +1,10 @@
-use super::{WireError, WireProblem, varint};
+use super::{NULL_LENGTH, WireError, WireProblem, varint};
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
+
+/// The fewest bytes of a tagged field: one for its tag and one for its size.
+const MIN_TAGGED_FIELD_BYTES: usize = 2;
 
 /// Reads a message from its frame, field by field.
 ///
@@ -12,6 +15,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 pub struct Reader<B = Bytes> {
     frame: B,
+    /// The position of the next field, which is never beyond the end of the frame.
     at: usize,
     flexible: bool,
 }
@@ -22,7 +26,7 @@ macro_rules! fixed {
     ($($name:ident -> $type:ident, $doc:literal;)*) => {$(
         #[doc = $doc]
         pub fn $name(&mut self, what: &'static str) -> Read<$type> {
-            self.array_of(what).map($type::from_be_bytes)
+            self.fixed_bytes(what).map($type::from_be_bytes)
         }
     )*};
 }
@@ -63,16 +67,18 @@ impl<B: AsRef<[u8]>> Reader<B> {
     /// Reads a string of at most 32,767 bytes; null is an error.
     pub fn string(&mut self, what: &'static str) -> Read<Arc<str>> {
         let at = self.at;
-        self.nullable_string(what)?.ok_or(WireError { what, at, problem: WireProblem::Length(-1) })
+        self.nullable_string(what)?.ok_or(WireError::null(what, at))
     }
 
     /// Reads a string or null.
     pub fn nullable_string(&mut self, what: &'static str) -> Read<Option<Arc<str>>> {
         let at = self.at;
-        let length = self.length(what, |r| r.i16(what).map(i64::from))?;
-        let Some(range) = self.sized(what, at, length)? else { return Ok(None) };
+        let length = self.length(what, |reader| reader.i16(what).map(i64::from))?;
+        let Some(range) = self.content_range(what, at, length)? else { return Ok(None) };
+
         match std::str::from_utf8(&self.frame.as_ref()[range]) {
-            Ok("") => Ok(Some(Arc::default())), // takes no memory
+            // The default is shared, so an empty string allocates nothing.
+            Ok("") => Ok(Some(Arc::default())),
             Ok(text) => Ok(Some(Arc::from(text))),
             Err(_) => Err(WireError { what, at, problem: WireProblem::Utf8 }),
         }
@@ -87,7 +93,7 @@ impl<B: AsRef<[u8]>> Reader<B> {
     ) -> Read<Vec<T>> {
         let at = self.at;
         let array = self.nullable_array(what, least, element)?;
-        array.ok_or(WireError { what, at, problem: WireProblem::Length(-1) })
+        array.ok_or(WireError::null(what, at))
     }
 
     /// Reads an array, or null, whose elements take at least `least` bytes each on the wire.
@@ -101,23 +107,38 @@ impl<B: AsRef<[u8]>> Reader<B> {
         mut element: impl FnMut(&mut Self) -> Read<T>,
     ) -> Read<Option<Vec<T>>> {
         let Some(count) = self.array_len(what, least)? else { return Ok(None) };
-        let mut all = Vec::with_capacity(count.min(self.remaining() / size_of::<T>().max(1)));
+
+        let max_capacity = self.remaining() / size_of::<T>().max(1);
+        let mut elements = Vec::with_capacity(count.min(max_capacity));
         for _ in 0..count {
-            all.push(element(self)?);
+            elements.push(element(self)?);
         }
-        Ok(Some(all))
+
+        Ok(Some(elements))
+    }
+
+    /// Reads an array of int32, such as partition indexes or broker ids; null is an error.
+    pub(crate) fn i32_array(&mut self, what: &'static str) -> Read<Vec<i32>> {
+        self.array(what, size_of::<i32>(), |reader| reader.i32(what))
+    }
+
+    /// Reads an array of strings; null is an error.
+    pub(crate) fn string_array(&mut self, what: &'static str) -> Read<Vec<Arc<str>>> {
+        let length_bytes = if self.flexible { 1 } else { size_of::<i16>() };
+        self.array(what, length_bytes, |reader| reader.string(what))
     }
 
     /// Reads an element count, `None` for null, that fits in the rest of the frame at `least` bytes each.
     pub fn array_len(&mut self, what: &'static str, least: usize) -> Read<Option<usize>> {
         let at = self.at;
-        let count = self.length(what, |r| r.i32(what).map(i64::from))?;
-        if count == -1 {
+        let count = self.length(what, |reader| reader.i32(what).map(i64::from))?;
+        if count == i64::from(NULL_LENGTH) {
             return Ok(None);
         }
         let Ok(count) = usize::try_from(count) else {
             return Err(WireError { what, at, problem: WireProblem::Length(count) });
         };
+
         let left = self.remaining();
         if count.saturating_mul(least.max(1)) > left {
             return Err(WireError { what, at, problem: WireProblem::Count { count, left } });
@@ -127,7 +148,7 @@ impl<B: AsRef<[u8]>> Reader<B> {
 
     /// Reads only the length of a byte string, which is -1 for null. The bytes need not be in the frame.
     pub(crate) fn bytes_len(&mut self, what: &'static str) -> Read<i64> {
-        self.length(what, |r| r.i32(what).map(i64::from))
+        self.length(what, |reader| reader.i32(what).map(i64::from))
     }
 
     /// Skips the tagged fields that end each struct of a flexible message. Does nothing in other messages.
@@ -144,14 +165,17 @@ impl<B: AsRef<[u8]>> Reader<B> {
         if !self.flexible {
             return Ok(());
         }
+
         let at = self.at;
-        let (count, left) = (self.unsigned(what)?, self.remaining());
-        if count.saturating_mul(2) > left {
+        let count = self.unsigned_varint(what)?;
+        let left = self.remaining();
+        if count.saturating_mul(MIN_TAGGED_FIELD_BYTES) > left {
             return Err(WireError { what, at, problem: WireProblem::Count { count, left } });
         }
+
         for _ in 0..count {
-            let tag = self.unsigned(what)?;
-            let size = self.unsigned(what)?;
+            let tag = self.unsigned_varint(what)?;
+            let size = self.unsigned_varint(what)?;
             let start = self.advance(what, size)?;
             visit(tag, start..start + size);
         }
@@ -160,17 +184,17 @@ impl<B: AsRef<[u8]>> Reader<B> {
 
     /// Reads a UUID.
     pub fn uuid(&mut self, what: &'static str) -> Read<[u8; 16]> {
-        self.array_of(what)
+        self.fixed_bytes(what)
     }
 
     /// Reads a zigzag varint of 32 bits.
     pub fn varint(&mut self, what: &'static str) -> Read<i32> {
-        self.variable(what, varint::varint)
+        self.variable_length(what, varint::varint)
     }
 
     /// Reads a zigzag varint of 64 bits.
     pub fn varlong(&mut self, what: &'static str) -> Read<i64> {
-        self.variable(what, varint::varlong)
+        self.variable_length(what, varint::varlong)
     }
 
     /// Ends the message. Unread bytes are an error, because they indicate a different layout. Responses are not
@@ -184,50 +208,56 @@ impl<B: AsRef<[u8]>> Reader<B> {
 
     /// Reads a compact length (stored plus one, 0 for null) in a flexible message, and otherwise calls `fixed`.
     fn length(&mut self, what: &'static str, fixed: impl Fn(&mut Self) -> Read<i64>) -> Read<i64> {
-        if self.flexible { Ok(self.unsigned(what)? as i64 - 1) } else { fixed(self) }
+        if self.flexible { Ok(self.unsigned_varint(what)? as i64 - 1) } else { fixed(self) }
     }
 
-    fn unsigned(&mut self, what: &'static str) -> Read<usize> {
-        self.variable(what, varint::unsigned).map(|value| value as usize)
+    fn unsigned_varint(&mut self, what: &'static str) -> Read<usize> {
+        self.variable_length(what, varint::unsigned).map(|value| value as usize)
     }
 
-    fn variable<T>(
+    /// Reads a variable-length integer with `read`, which returns it and the position after it.
+    fn variable_length<T>(
         &mut self,
         what: &'static str,
         read: impl Fn(&[u8], usize) -> Option<(T, usize)>,
     ) -> Read<T> {
-        let (value, after) = read(self.frame.as_ref(), self.at).ok_or(WireError {
-            what,
-            at: self.at,
-            problem: WireProblem::Varint,
-        })?;
+        let Some((value, after)) = read(self.frame.as_ref(), self.at) else {
+            return Err(WireError { what, at: self.at, problem: WireProblem::Varint });
+        };
+
         self.at = after;
         Ok(value)
     }
 
-    fn sized(&mut self, what: &'static str, at: usize, length: i64) -> Read<Option<Range<usize>>> {
-        if length == -1 {
+    /// Consumes the `length` bytes of the string or byte string whose length field began at `at`.
+    /// Returns their range, or `None` for null.
+    fn content_range(&mut self, what: &'static str, at: usize, length: i64) -> Read<Option<Range<usize>>> {
+        if length == i64::from(NULL_LENGTH) {
             return Ok(None);
         }
         let Ok(length) = usize::try_from(length) else {
             return Err(WireError { what, at, problem: WireProblem::Length(length) });
         };
+
         let start = self.advance(what, length)?;
         Ok(Some(start..start + length))
     }
 
-    fn array_of<const N: usize>(&mut self, what: &'static str) -> Read<[u8; N]> {
+    fn fixed_bytes<const N: usize>(&mut self, what: &'static str) -> Read<[u8; N]> {
         let start = self.advance(what, N)?;
         let mut array = [0; N];
         array.copy_from_slice(&self.frame.as_ref()[start..start + N]);
         Ok(array)
     }
 
+    /// Consumes `needed` bytes, and returns the position of the first.
     fn advance(&mut self, what: &'static str, needed: usize) -> Read<usize> {
-        let (at, left) = (self.at, self.remaining());
+        let at = self.at;
+        let left = self.remaining();
         if needed > left {
             return Err(WireError { what, at, problem: WireProblem::Truncated { needed, left } });
         }
+
         self.at += needed;
         Ok(at)
     }
@@ -242,21 +272,22 @@ impl Reader<Bytes> {
     /// Reads a byte string as a slice of the frame; null is an error.
     pub fn bytes(&mut self, what: &'static str) -> Read<Bytes> {
         let at = self.at;
-        self.nullable_bytes(what)?.ok_or(WireError { what, at, problem: WireProblem::Length(-1) })
+        self.nullable_bytes(what)?.ok_or(WireError::null(what, at))
     }
 
     /// Reads a byte string, as a slice of the frame, or null.
     pub fn nullable_bytes(&mut self, what: &'static str) -> Read<Option<Bytes>> {
         let at = self.at;
         let length = self.bytes_len(what)?;
-        Ok(self.sized(what, at, length)?.map(|range| self.frame.slice(range)))
+        let range = self.content_range(what, at, length)?;
+        Ok(range.map(|range| self.frame.slice(range)))
     }
 
     /// Consumes the tagged fields, and returns the one with `tag` as a slice of the frame.
     pub fn tagged_field(&mut self, what: &'static str, tag: usize) -> Read<Option<Bytes>> {
         let mut found = None;
-        self.each_tagged_field(what, |its, range| {
-            if its == tag {
+        self.each_tagged_field(what, |field_tag, range| {
+            if field_tag == tag {
                 found = Some(range);
             }
         })?;

@@ -1,5 +1,8 @@
-use super::{WireError, WireProblem, varint};
+use super::{NULL_LENGTH, WireError, WireProblem, varint};
 use bytes::{BufMut, BytesMut};
+
+/// Null in a flexible message, where every other length is stored plus one.
+const COMPACT_NULL: u8 = 0;
 
 /// Writes a message into a growing buffer.
 ///
@@ -9,6 +12,7 @@ use bytes::{BufMut, BytesMut};
 #[derive(Debug, Default)]
 pub struct Writer {
     out: BytesMut,
+    /// The error for the first value that was too long.
     failed: Option<WireError>,
     flexible: bool,
 }
@@ -27,7 +31,7 @@ impl Writer {
     /// Writes an empty set of tagged fields in a flexible message. Does nothing in other messages.
     pub fn no_tagged_fields(&mut self) {
         if self.flexible {
-            self.out.put_u8(0);
+            self.out.put_u8(0); // the number of tagged fields
         }
     }
 
@@ -90,8 +94,8 @@ impl Writer {
     pub fn nullable_string(&mut self, what: &'static str, text: Option<&str>) {
         match text {
             Some(text) => self.string(what, text),
-            None if self.flexible => self.out.put_u8(0),
-            None => self.out.put_i16(-1),
+            None if self.flexible => self.out.put_u8(COMPACT_NULL),
+            None => self.out.put_i16(NULL_LENGTH as i16),
         }
     }
 
@@ -105,8 +109,8 @@ impl Writer {
     /// Writes an array.
     pub fn array<T>(&mut self, what: &'static str, all: &[T], mut element: impl FnMut(&mut Self, &T)) {
         self.length(what, all.len());
-        for one in all {
-            element(self, one);
+        for value in all {
+            element(self, value);
         }
     }
 
@@ -125,13 +129,15 @@ impl Writer {
 
     /// Overwrites the int32 at `at` with the count of bytes that follow it.
     pub(crate) fn close_size(&mut self, what: &'static str, at: usize) {
-        let length = self.out.len() - at - 4;
+        let after_size = at + size_of::<i32>();
+        let length = self.out.len() - after_size;
         match i32::try_from(length) {
-            Ok(size) => self.out[at..at + 4].copy_from_slice(&size.to_be_bytes()),
+            Ok(size) => self.out[at..after_size].copy_from_slice(&size.to_be_bytes()),
             Err(_) => self.fail(what, length),
         }
     }
 
+    /// Writes the length of a byte string, or the count of an array.
     fn length(&mut self, what: &'static str, length: usize) {
         match i32::try_from(length) {
             Err(_) => self.fail(what, length),
@@ -145,7 +151,7 @@ impl Writer {
     }
 
     fn null_length(&mut self) {
-        if self.flexible { self.out.put_u8(0) } else { self.out.put_i32(-1) }
+        if self.flexible { self.out.put_u8(COMPACT_NULL) } else { self.out.put_i32(NULL_LENGTH) }
     }
 
     fn fail(&mut self, what: &'static str, length: usize) {
