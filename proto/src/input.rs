@@ -72,21 +72,31 @@ impl FileKind {
     /// The file is too large, is an archive or a workbook, or is invalid in its encoding.
     pub fn decode(self, bytes: &[u8]) -> Result<String, InputError> {
         self.check_size(bytes.len() as u64)?;
-        let other =
+
+        let refuse =
             |what| Err(InputError::Format(format!("the file is {what}: save its content as UTF-8 text")));
         match bytes {
-            [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => other("a workbook or an archive"),
-            [0x1f, 0x8b, ..] => other("compressed with gzip"),
-            [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => other("in UTF-32"),
-            [0xff, 0xfe, rest @ ..] | rest @ [1..=0x7f, 0, _, 0, ..] => utf16(rest, u16::from_le_bytes),
-            [0xfe, 0xff, rest @ ..] | rest @ [0, 1..=0x7f, 0, ..] => utf16(rest, u16::from_be_bytes),
-            [0xef, 0xbb, 0xbf, rest @ ..] | rest => match str::from_utf8(rest) {
-                Ok(text) => Ok(text.to_owned()),
-                Err(error) if self == Self::ExportedOffsets => {
-                    Err(invalid_after(&String::from_utf8_lossy(&rest[..error.valid_up_to()]), "UTF-8"))
-                }
-                Err(_) => Ok(rest.iter().copied().map(char::from).collect()),
-            },
+            // These are the signatures of ZIP and of Microsoft's compound files, such as `.xls`.
+            [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => refuse("a workbook or an archive"),
+            [0x1f, 0x8b, ..] => refuse("compressed with gzip"),
+            [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => refuse("in UTF-32"),
+            // Without a byte order mark, UTF-16 shows in the zero bytes of its first characters.
+            [0xff, 0xfe, rest @ ..] | rest @ [1..=0x7f, 0, _, 0, ..] => {
+                decode_utf16(rest, u16::from_le_bytes)
+            }
+            [0xfe, 0xff, rest @ ..] | rest @ [0, 1..=0x7f, 0, ..] => decode_utf16(rest, u16::from_be_bytes),
+            [0xef, 0xbb, 0xbf, rest @ ..] | rest => self.decode_utf8_or_latin1(rest),
+        }
+    }
+
+    fn decode_utf8_or_latin1(self, bytes: &[u8]) -> Result<String, InputError> {
+        match str::from_utf8(bytes) {
+            Ok(text) => Ok(text.to_owned()),
+            Err(error) if self == Self::ExportedOffsets => {
+                let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
+                Err(invalid_after(&valid, "UTF-8"))
+            }
+            Err(_) => Ok(bytes.iter().copied().map(char::from).collect()),
         }
     }
 }
@@ -102,18 +112,28 @@ impl fmt::Display for FileKind {
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, InputError> {
-    let (pairs, odd) = bytes.as_chunks::<2>();
+fn decode_utf16(bytes: &[u8], to_unit: fn([u8; 2]) -> u16) -> Result<String, InputError> {
+    let (pairs, odd_byte) = bytes.as_chunks::<2>();
+
     let mut text = String::with_capacity(pairs.len());
-    for decoded in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        text.push(decoded.map_err(|_| invalid_after(&text, "UTF-16"))?);
+    for decoded in char::decode_utf16(pairs.iter().copied().map(to_unit)) {
+        let Ok(character) = decoded else { return Err(invalid_after(&text, "UTF-16")) };
+        text.push(character);
     }
-    // An 8-bit line appended to the file decodes without an error, but as other characters.
-    let appended =
-        bytes.last_chunk::<6>().is_some_and(|end| end[5] == b'\n' && end.is_ascii() && !end.contains(&0));
-    if appended || !odd.is_empty() { Err(invalid_after(&text, "UTF-16")) } else { Ok(text) }
+
+    if ends_with_8_bit_line(bytes) || !odd_byte.is_empty() {
+        return Err(invalid_after(&text, "UTF-16"));
+    }
+    Ok(text)
 }
 
+/// Whether an 8-bit line was appended to UTF-16. It decodes without an error, but as other characters.
+fn ends_with_8_bit_line(bytes: &[u8]) -> bool {
+    let Some(end) = bytes.last_chunk::<6>() else { return false };
+    end.ends_with(b"\n") && end.is_ascii() && !end.contains(&0)
+}
+
+/// The error for a file whose encoding is invalid right after the text `valid`.
 fn invalid_after(valid: &str, encoding: &'static str) -> InputError {
     let starts_a_line = valid.is_empty() || valid.ends_with(['\n', '\r']);
     InputError::Encoding { line: lines(valid).count() + usize::from(starts_a_line), encoding }
@@ -132,9 +152,12 @@ pub fn excerpt(text: &str, max: usize) -> Cow<'_, str> {
     if text.len() <= max {
         return Cow::Borrowed(text);
     }
-    let boundary =
+
+    let next_boundary =
         |from: usize| (from..text.len()).find(|at| text.is_char_boundary(*at)).unwrap_or(text.len());
-    Cow::Owned(format!("{}…{}", &text[..boundary(max / 2)], &text[boundary(text.len() - max / 2)..]))
+    let head = &text[..next_boundary(max / 2)];
+    let tail = &text[next_boundary(text.len() - max / 2)..];
+    Cow::Owned(format!("{head}…{tail}"))
 }
 
 #[cfg(test)]

@@ -29,14 +29,16 @@ fn standardize_under(schema: &mut Value, base_has_path: bool) {
     match schema {
         Value::Object(keywords) => standardize_keywords(keywords, base_has_path),
         Value::Array(schemas) => {
-            schemas.iter_mut().for_each(|schema| standardize_under(schema, base_has_path));
+            for schema in schemas {
+                standardize_under(schema, base_has_path);
+            }
         }
         _ => {}
     }
 }
 
 fn standardize_keywords(keywords: &mut Map<String, Value>, mut base_has_path: bool) {
-    // draft 4 calls it `id`
+    // In draft 4, the keyword is `id`.
     let id_keyword = if keywords.contains_key("$id") { "$id" } else { "id" };
     if let Some(Value::String(id)) = keywords.get_mut(id_keyword) {
         *id = standard_uri(id, base_has_path);
@@ -56,7 +58,9 @@ fn standardize_keywords(keywords: &mut Map<String, Value>, mut base_has_path: bo
             ("pattern", Value::String(pattern)) => *pattern = standard_pattern(pattern),
             (keyword, _) if DATA.contains(&keyword) => {}
             (keyword, Value::Object(by_name)) if BY_NAME.contains(&keyword) => {
-                by_name.values_mut().for_each(|schema| standardize_under(schema, base_has_path));
+                for schema in by_name.values_mut() {
+                    standardize_under(schema, base_has_path);
+                }
             }
             (_, value) => standardize_under(value, base_has_path),
         }
@@ -118,7 +122,7 @@ fn standard_pattern(pattern: &str) -> String {
             _ => {}
         }
 
-        // as numbers, they cannot turn `(?\<` into the start of a name
+        // These become numbers, because a plain `<` would turn `(?\<` into the start of a group's name.
         standard.push_str(match atom {
             r"\<" => r"\x3C",
             r"\>" => r"\x3E",

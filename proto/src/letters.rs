@@ -77,14 +77,13 @@ pub fn read<'a>(
     headers: impl Iterator<Item = Header<'a>>,
 ) -> Option<StoredLetter> {
     let headers: Vec<_> = headers.collect();
-    let retry_topic = last(&headers, RETRY_TOPIC).map(text);
+    let retry_topic = last_value(&headers, RETRY_TOPIC).map(text);
+
     let Some(failure) = failure_in(&headers) else {
-        // Protobuf decodes many unrelated values without an error
-        let is_plausible =
-            |it: &DeadLetter| is_topic_name(&it.topic) && !it.group.is_empty() && it.given_up_ms > 0;
-        let letter = DeadLetter::decode(value?).ok().filter(is_plausible)?;
+        let letter = decode_envelope(value?)?;
         return Some(StoredLetter { format: LetterFormat::Envelope, letter, retry_topic });
     };
+
     let letter = DeadLetter {
         key: key.map(Bytes::copy_from_slice),
         value: value.map(Bytes::copy_from_slice),
@@ -95,42 +94,62 @@ pub fn read<'a>(
     Some(StoredLetter { format: LetterFormat::Spring, letter, retry_topic })
 }
 
-/// Spring Kafka appends some headers with each failure, so the last of a name applies. Its retry topics use `kafka_`
-/// instead of `kafka_dlt-`.
+/// Decodes a value in the format [`LetterFormat::Envelope`].
+fn decode_envelope(value: &[u8]) -> Option<DeadLetter> {
+    let letter = DeadLetter::decode(value).ok()?;
+
+    // Protobuf decodes many unrelated values without an error.
+    let is_plausible = is_topic_name(&letter.topic) && !letter.group.is_empty() && letter.given_up_ms > 0;
+    is_plausible.then_some(letter)
+}
+
+/// The origin and the failure that the headers of Spring Kafka describe, as a letter without its record.
+///
+/// Spring Kafka appends some headers with each failure, so the last of a name applies. Its retry topics use
+/// `kafka_` instead of `kafka_dlt-`.
 fn failure_in(headers: &[Header<'_>]) -> Option<DeadLetter> {
-    let prefix = headers.iter().rev().find_map(|it| match it.key {
+    let prefix = headers.iter().rev().find_map(|header| match header.key {
         b"kafka_dlt-original-topic" => Some("kafka_dlt-"),
         b"kafka_original-topic" => Some("kafka_"),
         _ => None,
     })?;
-    let get = |name: &str| last(headers, &format!("{prefix}{name}"));
-    let long = |name| get(name)?.try_into().ok().map(i64::from_be_bytes);
+    let bytes_of = |name: &str| last_value(headers, &format!("{prefix}{name}"));
+    let int32_of = |name| bytes_of(name)?.try_into().ok().map(i32::from_be_bytes);
+    let int64_of = |name| bytes_of(name)?.try_into().ok().map(i64::from_be_bytes);
+
     let reasons = ["exception-message", "key-exception-message", "exception-fqcn", "key-exception-fqcn"];
-    // old releases wrote one byte
-    let next =
-        last(headers, ATTEMPTS).unwrap_or_default().iter().fold(0, |all, it| all << 8 | u32::from(*it));
     Some(DeadLetter {
-        topic: text(get("original-topic")?),
-        partition: i32::from_be_bytes(get("original-partition")?.try_into().ok()?),
-        offset: long("original-offset")?,
-        timestamp: long("original-timestamp").filter(|it| *it >= 0),
-        log_append_time: get("original-timestamp-type") == Some(b"LogAppendTime"),
-        reason: reasons.into_iter().find_map(get).map(text).unwrap_or_default(),
-        attempts: next.saturating_sub(1),
-        group: last(headers, GROUP).map(text).unwrap_or_default(),
+        topic: text(bytes_of("original-topic")?),
+        partition: int32_of("original-partition")?,
+        offset: int64_of("original-offset")?,
+        timestamp: int64_of("original-timestamp").filter(|timestamp| *timestamp >= 0),
+        log_append_time: bytes_of("original-timestamp-type") == Some(b"LogAppendTime"),
+        reason: reasons.into_iter().find_map(bytes_of).map(text).unwrap_or_default(),
+        attempts: failed_attempts(headers),
+        group: last_value(headers, GROUP).map(text).unwrap_or_default(),
         ..DeadLetter::default()
     })
 }
 
-fn last<'a>(headers: &[Header<'a>], name: &str) -> Option<&'a [u8]> {
-    headers.iter().rfind(|it| it.key == name.as_bytes())?.value
+/// The failed attempts according to the header [`ATTEMPTS`], or 0 without it.
+fn failed_attempts(headers: &[Header<'_>]) -> u32 {
+    // The number is big-endian and may have any length, because old releases of Spring Kafka write one byte.
+    let bytes = last_value(headers, ATTEMPTS).unwrap_or_default();
+    let next_delivery = bytes.iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
+    next_delivery.saturating_sub(1)
+}
+
+/// The value of the last header with this name; `None` if it is missing or null.
+fn last_value<'a>(headers: &[Header<'a>], name: &str) -> Option<&'a [u8]> {
+    headers.iter().rfind(|header| header.key == name.as_bytes())?.value
 }
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// The headers of an earlier failure are replaced, so that a record does not grow with each.
+/// Whether a header belongs to the record itself. The headers of an earlier failure are replaced, so that a
+/// record does not grow with each.
 fn is_own(header: &Header<'_>) -> bool {
     !is_of_failure(header.key)
 }
@@ -156,9 +175,16 @@ pub fn group_other_than<'a>(headers: impl Iterator<Item = Header<'a>>, own_names
 
 /// Copies a header for an envelope.
 pub fn owned(header: Header<'_>) -> v1::Header {
-    let raw = str::from_utf8(header.key).is_err().then(|| Bytes::copy_from_slice(header.key));
+    let is_utf8 = str::from_utf8(header.key).is_ok();
+    let raw_key = if is_utf8 { Bytes::new() } else { Bytes::copy_from_slice(header.key) };
     let value = header.value.map(Bytes::copy_from_slice);
-    v1::Header { key: header.name().into_owned(), value, raw_key: raw.unwrap_or_default() }
+    v1::Header { key: header.name().into_owned(), value, raw_key }
+}
+
+/// The reverse of [`owned`].
+fn borrowed(header: &v1::Header) -> Header<'_> {
+    let key = if header.raw_key.is_empty() { header.key.as_bytes() } else { &header.raw_key[..] };
+    Header { key, value: header.value.as_deref() }
 }
 
 /// Borrows a header for [`read`].
@@ -168,9 +194,8 @@ pub fn header<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Header<'a> {
 
 /// The letter's record as it was first produced, addressed to `topic`.
 pub fn original<'a>(letter: &'a DeadLetter, topic: &'a str) -> Outgoing<'a> {
-    let key = |it: &'a v1::Header| if it.raw_key.is_empty() { it.key.as_bytes() } else { &it.raw_key[..] };
-    let headers = letter.headers.iter().map(|it| header(key(it), it.value.as_deref()));
-    Outgoing::to(topic).key(letter.key.as_ref()).value(letter.value.as_ref()).headers(headers.filter(is_own))
+    let headers = letter.headers.iter().map(borrowed).filter(is_own);
+    Outgoing::to(topic).key(letter.key.as_ref()).value(letter.value.as_ref()).headers(headers)
 }
 
 /// The letter in the format [`LetterFormat::Spring`], addressed to `topic`.
@@ -180,6 +205,7 @@ pub fn with_origin<'a>(letter: &'a DeadLetter, topic: &'a str) -> Outgoing<'a> {
         Some(_) if letter.log_append_time => "LogAppendTime",
         Some(_) => "CreateTime",
     };
+
     original(letter, topic)
         .partition_modulo(letter.partition)
         .header("kafka_dlt-original-topic", &letter.topic)
@@ -189,7 +215,7 @@ pub fn with_origin<'a>(letter: &'a DeadLetter, topic: &'a str) -> Outgoing<'a> {
         .header("kafka_dlt-original-timestamp-type", timestamp_type)
         .header(GROUP, &letter.group)
         .header(MESSAGE, &letter.reason)
-        // a Spring listener fails if a header that it names is missing
+        // A Spring listener fails if a header that it names is missing.
         .header(CLASS_HEADER, CLASS_NAME)
         .header("kafka_dlt-exception-stacktrace", "")
         .header(ATTEMPTS, letter.attempts.saturating_add(1).to_be_bytes())

@@ -36,6 +36,10 @@ pub struct OffsetRows<R> {
 
 /// The maximum bytes of an invalid line that an error quotes.
 const MAX_QUOTED: usize = 160;
+/// The same for a line with control characters. They are printed as escapes, which are several times as long.
+const MAX_QUOTED_BINARY: usize = MAX_QUOTED / 4;
+/// The maximum bytes of the reason in an error, which may quote a part of the line.
+const MAX_REASON: usize = 2 * MAX_QUOTED;
 const MAX_ERRORS: usize = 20;
 /// Twice the longest string that Kafka's protocol allows for a name.
 const MAX_LINE: usize = 64 << 10;
@@ -70,6 +74,12 @@ pub(crate) enum Line<K> {
     Header,
 }
 
+/// The first line of a file that gives a partition its offset.
+struct FirstRow {
+    offset: i64,
+    line_number: usize,
+}
+
 /// Reads a file line by line with `parse`, and builds the result with `row`.
 ///
 /// Invalid lines at the top are titles if a header follows them, or if a row follows and `may_be_title` agrees.
@@ -82,51 +92,72 @@ pub(crate) fn read<K: Ord, R>(
     may_be_title: impl Fn(&str) -> bool,
     row: impl Fn(K, i64) -> R,
 ) -> Result<OffsetRows<R>, LineErrors> {
-    let mut known = BTreeMap::<K, (i64, usize)>::new();
-    let (mut errors, mut titles) = (Vec::<LineError>::new(), None::<Vec<_>>);
-    for (number, line) in input::lines(text).filter(|(_, line)| !line.chars().all(is_filler)) {
-        let parsed = match line.len() > MAX_LINE {
-            true => Err(format!("is longer than {} KiB", MAX_LINE >> 10)),
-            false => parse(line),
+    let mut first_rows = BTreeMap::<K, FirstRow>::new();
+    let mut errors = Vec::<LineError>::new();
+    // This is `None` until the first valid line, which decides which of the errors above it are titles.
+    let mut titles: Option<Vec<LineError>> = None;
+
+    for (number, line) in input::lines(text) {
+        if line.chars().all(is_filler) {
+            continue;
+        }
+
+        let parsed = if line.len() > MAX_LINE {
+            Err(format!("is longer than {} KiB", MAX_LINE >> 10))
+        } else {
+            parse(line)
         };
-        if let (Ok(first), None) = (&parsed, &titles) {
-            let is_header = matches!(first, Line::Header);
+        if titles.is_none()
+            && let Ok(first_valid) = &parsed
+        {
+            let is_header = matches!(first_valid, Line::Header);
             titles = Some(errors.extract_if(.., |error| is_header || may_be_title(&error.text)).collect());
         }
+
         let why = match parsed {
             Ok(Line::Header) => continue,
-            Ok(Line::Row(key, offset)) => match *known.entry(key).or_insert((offset, number)) {
-                (earlier, _) if earlier == offset => continue,
-                (_, earlier) => format!("conflicts with line {earlier}"),
-            },
+            Ok(Line::Row(key, offset)) => {
+                let first = first_rows.entry(key).or_insert(FirstRow { offset, line_number: number });
+                if first.offset == offset {
+                    continue;
+                }
+                format!("conflicts with line {}", first.line_number)
+            }
             Err(_) if line.contains('\0') => HAS_NUL.to_owned(),
             Err(_) if is_comment(line.trim()) => continue,
-            Err(why) => excerpt(&why, 2 * MAX_QUOTED).into_owned(),
+            Err(why) => excerpt(&why, MAX_REASON).into_owned(),
         };
-        // control characters are printed as escapes, which are several times as long
-        let is_binary = line.contains(|c: char| c.is_control() && c != '\t');
-        let text = excerpt(line, if is_binary { MAX_QUOTED / 4 } else { MAX_QUOTED }).into_owned();
-        errors.push(LineError { number, text, why });
+
+        errors.push(LineError { number, text: quoted_part(line), why });
         if errors.len() == MAX_ERRORS {
             break;
         }
     }
+
     if !errors.is_empty() {
         return Err(LineErrors(errors));
     }
-    let skipped = |title| LineError { why: "is skipped as a title".to_owned(), ..title };
+
+    let as_skipped = |title| LineError { why: "is skipped as a title".to_owned(), ..title };
     Ok(OffsetRows {
-        rows: known.into_iter().map(|(key, (offset, _))| row(key, offset)).collect(),
-        skipped: titles.into_iter().flatten().map(skipped).collect(),
+        rows: first_rows.into_iter().map(|(key, first)| row(key, first.offset)).collect(),
+        skipped: titles.into_iter().flatten().map(as_skipped).collect(),
     })
 }
 
-/// Whether a character can be part of a spreadsheet's empty cells.
-pub(crate) fn is_filler(c: char) -> bool {
-    c.is_whitespace() || matches!(c, ',' | ';' | '|' | '"')
+/// Shortens an invalid line for its error.
+fn quoted_part(line: &str) -> String {
+    let is_binary = line.contains(|character: char| character.is_control() && character != '\t');
+    let max_bytes = if is_binary { MAX_QUOTED_BINARY } else { MAX_QUOTED };
+    excerpt(line, max_bytes).into_owned()
 }
 
-/// A comment, a Markdown fence or Excel's `sep=` line. A spreadsheet's `#REF!` is not a comment.
+/// Whether a character can be part of a spreadsheet's empty cells.
+pub(crate) fn is_filler(character: char) -> bool {
+    character.is_whitespace() || matches!(character, ',' | ';' | '|' | '"')
+}
+
+/// Whether a line is a comment, a Markdown fence or Excel's `sep=` line. A spreadsheet's `#REF!` is not.
 fn is_comment(line: &str) -> bool {
     line == "#" || ["# ", "#/", "```", "sep="].iter().any(|start| line.starts_with(start))
 }

@@ -28,6 +28,7 @@ impl Partitioner {
     /// Returns the partition of `key` in a topic that has this many `partitions`.
     pub fn partition_of(self, key: &[u8], partitions: NonZeroU32) -> i32 {
         let hash = match self {
+            // Java clears the sign bit.
             Self::Murmur2 => murmur2(key) & 0x7fff_ffff,
             Self::Crc32 => crc32fast::hash(key),
         };
@@ -37,21 +38,30 @@ impl Partitioner {
 
 /// Kafka's `Utils.murmur2`.
 fn murmur2(bytes: &[u8]) -> u32 {
-    const M: u32 = 0x5bd1_e995;
-    let mut hash = 0x9747_b28c ^ bytes.len() as u32;
+    const SEED: u32 = 0x9747_b28c;
+    const MULTIPLIER: u32 = 0x5bd1_e995;
+
+    let mut hash = SEED ^ bytes.len() as u32;
     let mut words = bytes.chunks_exact(4);
     for word in &mut words {
-        let word = word.iter().rev().fold(0, |word, byte| word << 8 | u32::from(*byte));
-        let mixed = word.wrapping_mul(M);
-        hash = hash.wrapping_mul(M) ^ (mixed ^ mixed >> 24).wrapping_mul(M);
+        let mixed = little_endian(word).wrapping_mul(MULTIPLIER);
+        let mixed = (mixed ^ mixed >> 24).wrapping_mul(MULTIPLIER);
+        hash = hash.wrapping_mul(MULTIPLIER) ^ mixed;
     }
+
     let rest = words.remainder();
     if !rest.is_empty() {
-        let rest = rest.iter().rev().fold(0, |rest, byte| rest << 8 | u32::from(*byte));
-        hash = (hash ^ rest).wrapping_mul(M);
+        hash = (hash ^ little_endian(rest)).wrapping_mul(MULTIPLIER);
     }
-    hash = (hash ^ hash >> 13).wrapping_mul(M);
+
+    hash = (hash ^ hash >> 13).wrapping_mul(MULTIPLIER);
     hash ^ hash >> 15
+}
+
+/// Reads up to four bytes as a little-endian number.
+#[inline(always)]
+fn little_endian(bytes: &[u8]) -> u32 {
+    bytes.iter().rev().fold(0, |number, byte| number << 8 | u32::from(*byte))
 }
 
 #[cfg(test)]

@@ -27,31 +27,43 @@ pub(crate) fn is_secret(key: &str) -> bool {
     ];
     let ends =
         ["keystore.key", "private.key", "api.key", "apikey", "api_key", "access.key", "accesskey", ".auth"];
+
     words.iter().any(|word| key.contains(word)) || ends.iter().any(|end| key.ends_with(end))
 }
 
 /// Whether `text` assigns a secret, like the `password="p"` left over when a JAAS configuration lacks a line
 /// continuation. A `:` counts only next to a quote or a space, because it also occurs in `host:port`.
 pub(crate) fn sets_a_secret(text: &str) -> bool {
-    let is_quote = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\\');
-    text.contains(PRIVATE_KEY)
-        || text.match_indices(['=', ':']).any(|(at, sign)| {
-            let (before, after) = (&text[..at], &text[at + 1..]);
-            let sets = sign == "=" || before.ends_with(is_quote) || after.starts_with(is_quote);
-            let before = before.trim_end_matches(is_quote);
-            let of_a_name = |c: char| c.is_alphanumeric() || matches!(c, '.' | '_' | '-');
-            let name = before.rsplit(|c: char| !of_a_name(c)).next().unwrap_or_default();
-            // Kafka's PlainLoginModule takes alice's password as `user_alice="..."`.
-            sets && (is_secret(name) || name.starts_with("user_"))
-        })
+    text.contains(PRIVATE_KEY) || text.match_indices(['=', ':']).any(|(at, _)| sets_a_secret_at(text, at))
+}
+
+/// Whether the `=` or `:` at `at` assigns a value to the name of a secret.
+fn sets_a_secret_at(text: &str, at: usize) -> bool {
+    let (before, sign_and_value) = text.split_at(at);
+    let after = &sign_and_value[1..];
+    let is_assignment = sign_and_value.starts_with('=')
+        || before.ends_with(is_quote_or_space)
+        || after.starts_with(is_quote_or_space);
+
+    let is_in_name = |character: char| character.is_alphanumeric() || matches!(character, '.' | '_' | '-');
+    let up_to_name = before.trim_end_matches(is_quote_or_space);
+    let name = up_to_name.rsplit(|character| !is_in_name(character)).next().unwrap_or_default();
+
+    // Kafka's PlainLoginModule takes alice's password as `user_alice="..."`.
+    is_assignment && (is_secret(name) || name.starts_with("user_"))
+}
+
+/// Whether a character is white space, a quote, or the backslash that may escape one.
+fn is_quote_or_space(character: char) -> bool {
+    character.is_whitespace() || matches!(character, '"' | '\'' | '\\')
 }
 
 /// Returns the error `why`, or a redacted error if `value` [assigns a secret](sets_a_secret).
 pub(crate) fn unless_secret(value: &str, why: String) -> String {
-    match sets_a_secret(value) {
-        true => format!("{HIDDEN}: the invalid value contains a secret, possibly from a JAAS configuration"),
-        false => why,
+    if sets_a_secret(value) {
+        return format!("{HIDDEN}: the invalid value contains a secret, possibly from a JAAS configuration");
     }
+    why
 }
 
 /// Redacts the credentials in `user:password@host`, or the whole value if it [assigns a secret](sets_a_secret).
@@ -62,6 +74,7 @@ pub(crate) fn without_credentials(value: &str) -> Cow<'_, str> {
     if !value.contains('@') {
         return Cow::Borrowed(value);
     }
+
     let shown = value.split(',').map(|entry| match entry.rsplit_once('@') {
         Some((_, host)) => format!("{HIDDEN}@{host}"),
         None => entry.to_owned(),

@@ -82,9 +82,10 @@ impl FromStr for ServerAddress {
             Some(_) => return Err(ServerError::Listener(shown)),
             None => entry,
         };
+
         let (host, port) = split_host_port(entry).ok_or_else(|| ServerError::Address(shown.clone()))?;
         let Some(port) = port else {
-            // in `kafka,9092`, the number was meant as a port
+            // In `kafka,9092`, the number was meant as a port.
             if host.chars().all(|character| character.is_ascii_digit()) {
                 return Err(ServerError::NoPort(shown));
             }
@@ -104,11 +105,22 @@ pub(crate) fn split_host_port(entry: &str) -> Option<(&str, Option<&str>)> {
             (address, "") => (address, None),
             (address, rest) => (address, Some(rest.strip_prefix(':')?)),
         },
-        None => entry.split_once(':').map_or((entry, None), |(host, port)| (host, Some(port))),
+        None => match entry.split_once(':') {
+            Some((host, port)) => (host, Some(port)),
+            None => (entry, None),
+        },
     };
-    let is_host = !host.is_empty() && host.chars().all(|c| c.is_alphanumeric() || "-._%:".contains(c));
+
+    let is_in_host = |character: char| character.is_alphanumeric() || "-._%:".contains(character);
+    if host.is_empty() || !host.chars().all(is_in_host) {
+        return None;
+    }
+
     // A `:` in the port means IPv6 without brackets. An `@` means credentials, which a port error would print.
-    (is_host && !port.is_some_and(|port| port.contains([':', '@']))).then_some((host, port))
+    if port.is_some_and(|port| port.contains([':', '@'])) {
+        return None;
+    }
+    Some((host, port))
 }
 
 impl TryFrom<&str> for BootstrapServers {
@@ -144,10 +156,9 @@ impl fmt::Display for BootstrapServers {
 
 impl fmt::Display for ServerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
-        }
+        let Self { host, port } = self;
+        let is_ipv6 = host.contains(':');
+        if is_ipv6 { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
     }
 }
 

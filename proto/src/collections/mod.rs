@@ -51,6 +51,7 @@ impl<T> SharedSort<T> for [T] {
     }
 }
 
+/// The indices `0..length` in the order of their items. It is not generic, so its sort is compiled once.
 fn sorted_indices(length: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize> {
     let mut indices: Vec<_> = (0..length).collect();
     indices.sort_by(|one, other| compare(*one, *other));
@@ -61,9 +62,14 @@ fn sorted_indices(length: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> 
 fn permute(mut order: Vec<usize>, swap: &mut dyn FnMut(usize, usize)) {
     for start in 0..order.len() {
         let mut at = start;
-        while let source = std::mem::replace(&mut order[at], at)
-            && source != start
-        {
+        loop {
+            // A position that names itself is done, so a later start inside this cycle ends at once.
+            let source = order[at];
+            order[at] = at;
+            if source == start {
+                break;
+            }
+
             swap(at, source);
             at = source;
         }

@@ -15,6 +15,7 @@ const IDLE_CAPACITY: usize = 1024;
 /// The tree holds only the places of the values, so all maps with one type of key share its 10 to 15 KB of code.
 #[derive(Clone)]
 pub struct OrderedMap<K, V> {
+    /// The index in `values` for each key. Each value has exactly one key.
     places: BTreeMap<K, usize>,
     values: Slab<V>,
 }
@@ -60,6 +61,7 @@ impl<K, V> OrderedMap<K, V> {
         for (place, value) in &mut self.values {
             values[place] = Some(value);
         }
+
         self.places
             .iter()
             .map(move |(key, place)| (key, values[*place].take().expect("each key has its own place")))
@@ -97,13 +99,16 @@ impl<K: Ord, V> OrderedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let value = self.values.try_remove(self.places.remove(key)?);
+        let place = self.places.remove(key)?;
+        let value = self.values.try_remove(place);
         self.free_if_empty();
         value
     }
 
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        self.places.insert(key, self.values.insert(value)).and_then(|place| self.values.try_remove(place))
+        let place = self.values.insert(value);
+        let replaced_place = self.places.insert(key, place)?;
+        self.values.try_remove(replaced_place)
     }
 
     pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
@@ -129,6 +134,7 @@ impl<K: Ord, V> OrderedMap<K, V> {
     }
 }
 
+/// Takes `keep` as a trait object, so that `BTreeMap::retain` is compiled once for each type of key.
 fn retain_places<K: Ord>(places: &mut BTreeMap<K, usize>, keep: &mut dyn FnMut(&K, &mut usize) -> bool) {
     places.retain(keep);
 }
@@ -143,11 +149,12 @@ impl<'a, K: Ord, V> Entry<'a, K, V> {
     /// Returns the key's value, after inserting a new one if it has none.
     pub fn or_insert_with(self, new: impl FnOnce() -> V) -> &'a mut V {
         let OrderedMap { places, values } = self.map;
-        let place = places.get(&self.key).copied().unwrap_or_else(|| {
-            let place = values.insert(new());
-            places.insert(self.key, place);
-            place
-        });
+        if let Some(&place) = places.get(&self.key) {
+            return &mut values[place];
+        }
+
+        let place = values.insert(new());
+        places.insert(self.key, place);
         &mut values[place]
     }
 

@@ -4,6 +4,11 @@ use std::fmt;
 
 use super::group::v1::{GroupMember, GroupPartition};
 
+/// The length of the random end of a generated consumer id.
+const ID_HEX_DIGITS: usize = 8;
+/// The fewest digits of the time in a generated consumer id, which any time since September 2001 has.
+const MIN_MILLIS_DIGITS: usize = 13;
+
 /// A problem of a partition in a group view. `Display` gives a short message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -42,8 +47,14 @@ impl GroupMember {
     /// The `client.id` of a member that the group coordinator reports.
     #[doc(hidden)]
     pub fn client_id(&self) -> Option<&str> {
-        let client = self.subscription.split_once("(client ").filter(|_| !self.is_registered())?.1;
-        Some(client.rsplit_once(" at ")?.0)
+        if self.is_registered() {
+            return None;
+        }
+
+        // The subscription of such a member ends with `(client <id> at <host>)`.
+        let (_, client) = self.subscription.split_once("(client ")?;
+        let (client_id, _) = client.rsplit_once(" at ")?;
+        Some(client_id)
     }
 
     /// The `pattern` of a member that the group coordinator reports.
@@ -61,17 +72,22 @@ impl GroupMember {
         if self.is_registered() {
             return Self::host_in_id(group, &self.id);
         }
-        Some(self.subscription.strip_suffix(')')?.rsplit_once(" at ")?.1).filter(|host| !host.is_empty())
+
+        let (_, host) = self.subscription.strip_suffix(')')?.rsplit_once(" at ")?;
+        (!host.is_empty()).then_some(host)
     }
 
     /// The host in a generated consumer id, `<group>_<host>-<millis>-<hex8>`. An id from `consumer.id` has none.
     #[doc(hidden)]
     pub fn host_in_id<'a>(group: &str, id: &'a str) -> Option<&'a str> {
         let mut parts = id.strip_prefix(group)?.strip_prefix('_')?.rsplitn(3, '-');
-        let (hex, millis, host) = (parts.next()?, parts.next()?, parts.next()?);
-        let is_generated = hex.len() == 8
+        let hex = parts.next()?;
+        let millis = parts.next()?;
+        let host = parts.next()?;
+
+        let is_generated = hex.len() == ID_HEX_DIGITS
             && hex.bytes().all(|digit| digit.is_ascii_hexdigit())
-            && millis.len() >= 13
+            && millis.len() >= MIN_MILLIS_DIGITS
             && millis.bytes().all(|digit| digit.is_ascii_digit());
         (is_generated && !host.is_empty()).then_some(host)
     }
@@ -105,7 +121,8 @@ impl GroupPartition {
 
     /// The partition's problems, the most important first.
     pub fn problems(&self) -> impl Iterator<Item = PartitionProblem<'_>> {
-        let is_beyond = self.committed().zip(self.log_end).is_some_and(|(committed, end)| committed > end);
+        let is_beyond_end =
+            self.committed().zip(self.log_end).is_some_and(|(committed, end)| committed > end);
         let checks = [
             (self.exists == Some(false), PartitionProblem::Missing),
             (!self.error.is_empty(), PartitionProblem::Unreadable(&self.error)),
@@ -113,7 +130,7 @@ impl GroupPartition {
             (self.owner_is_missing && self.session_id != 0, PartitionProblem::UnregisteredOwner),
             (self.owner_is_missing && self.session_id == 0, PartitionProblem::PersistentOwner),
             (self.session_differs, PartitionProblem::EarlierSession),
-            (is_beyond, PartitionProblem::BeyondEnd),
+            (is_beyond_end, PartitionProblem::BeyondEnd),
         ];
         checks.into_iter().filter_map(|(applies, problem)| applies.then_some(problem))
     }
