@@ -66,6 +66,7 @@ impl Dashboard {
                 invalid(format!("allowed host {host:?}: expected name, name:port or [IPv6 address]"))
             })
         });
+
         self.access.hosts = Some(parsed.collect::<Result<_, _>>()?);
         Ok(self)
     }
@@ -77,11 +78,13 @@ fn checked(token: &Secret, other: Option<&Secret>) -> io::Result<Secret> {
     if token.is_empty() || !token.chars().all(|c| matches!(c, ' '..='~')) {
         return Err(invalid("the dashboard token must be printable ASCII and not empty".into()));
     }
+
     if other.is_some_and(|other| other.expose() == token) {
         return Err(invalid(
             "with_actions needs another token than with_token, or every reader could act".into(),
         ));
     }
+
     Ok(token.into())
 }
 
@@ -91,9 +94,13 @@ pub(super) fn invalid(why: String) -> io::Error {
 
 /// Parses a host with an optional port.
 fn authority(text: &[u8]) -> Option<Authority> {
-    let parsed = Authority::try_from(text).ok().filter(|it| !it.host().is_empty())?;
+    let parsed = Authority::try_from(text).ok()?;
+
+    let has_host = !parsed.host().is_empty();
     let has_valid_port = parsed.port().is_some() || parsed.as_str() == parsed.host();
-    (has_valid_port && !parsed.as_str().contains(['@', '*', ','])).then_some(parsed)
+    let is_one_plain_name = !parsed.as_str().contains(['@', '*', ',']);
+
+    (has_host && has_valid_port && is_one_plain_name).then_some(parsed)
 }
 
 impl Access {
@@ -112,11 +119,12 @@ impl Access {
     }
 
     fn refusal_of_host(&self, request: &Request) -> Option<Response> {
-        let why = "the Host header is not one of the dashboard's allowed hosts";
-        self.hosts
-            .as_ref()
-            .filter(|it| !is_for_one_of(it, request))
-            .map(|_| error(StatusCode::FORBIDDEN, why))
+        let hosts = self.hosts.as_ref()?;
+        if is_for_one_of(hosts, request) {
+            return None;
+        }
+
+        Some(error(StatusCode::FORBIDDEN, "the Host header is not one of the dashboard's allowed hosts"))
     }
 
     /// Returns the response for an action or a preview that is not admitted.
@@ -124,24 +132,28 @@ impl Access {
         if let Some(refusal) = self.refusal_of_host(request) {
             return Some(refusal);
         }
+
         if is_from_another_origin(request) {
             let why = "the request comes from another origin; use the dashboard's own page, and let a proxy keep the \
                        Host header";
             return Some(error(StatusCode::FORBIDDEN, why));
         }
-        let presented = authorization(request).filter(|(scheme, _)| scheme == "bearer");
-        let tokens = presented.zip(self.action_token.as_ref());
-        if let Some(((_, it), token)) = tokens {
-            // after a 401, a browser would forget the reader's login and ask for it again
-            let is_right = bool::from(it.as_bytes().ct_eq(token.expose().as_bytes()));
-            let why = "the token is not that of Dashboard::with_actions";
-            return (!is_right).then(|| error(StatusCode::FORBIDDEN, why));
+
+        if let Some(Credentials::Bearer(presented)) = Credentials::of(request)
+            && let Some(token) = &self.action_token
+        {
+            if is_token(presented.as_bytes(), token) {
+                return None;
+            }
+
+            // After a 401, a browser would forget the reader's login and ask for it again.
+            return Some(error(StatusCode::FORBIDDEN, "the token is not that of Dashboard::with_actions"));
         }
+
         let why = "send the token of Dashboard::with_actions as `Authorization: Bearer`";
         let mut response = error(StatusCode::UNAUTHORIZED, why);
-        response
-            .headers_mut()
-            .insert(WWW_AUTHENTICATE, HeaderValue::from_static(r#"Bearer realm="Troupe actions""#));
+        let challenge = HeaderValue::from_static(r#"Bearer realm="Troupe actions""#);
+        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
         Some(response)
     }
 
@@ -151,10 +163,13 @@ impl Access {
         if let Some(refusal) = self.refusal_of_host(request) {
             return Some(refusal);
         }
-        let token = self.token.as_ref()?.expose().as_bytes();
-        if presented_token(request).is_some_and(|presented| presented.ct_eq(token).into()) {
+
+        let token = self.token.as_ref()?;
+        let presented = Credentials::of(request).and_then(Credentials::token);
+        if presented.is_some_and(|presented| is_token(&presented, token)) {
             return None;
         }
+
         let why = "send the dashboard's token as `Authorization: Bearer`, or as the password of any user";
         let mut response = error(StatusCode::UNAUTHORIZED, why);
         for scheme in [r#"Basic realm="Troupe""#, r#"Bearer realm="Troupe""#] {
@@ -164,7 +179,7 @@ impl Access {
     }
 }
 
-/// Ignores `Forwarded` and `X-Forwarded-Host`, which a script can set.
+/// The host that a request names. This ignores `Forwarded` and `X-Forwarded-Host`, which a script can set.
 fn host(request: &Request) -> Option<Authority> {
     // HTTP/2 has the host in the URI
     request.uri().authority().cloned().or_else(|| authority(request.headers().get(HOST)?.as_bytes()))
@@ -188,24 +203,52 @@ fn is_from_another_origin(request: &Request) -> bool {
 
 fn is_for_one_of(hosts: &[Authority], request: &Request) -> bool {
     let Some(host) = host(request) else { return false };
+
     hosts.iter().any(|allowed| {
-        allowed.host().eq_ignore_ascii_case(host.host())
-            // clients omit a default port
-            && allowed.port_u16().is_none_or(|port| host.port_u16().map_or(matches!(port, 80 | 443), |it| it == port))
+        let is_allowed_port = match (allowed.port_u16(), host.port_u16()) {
+            (None, _) => true,
+            (Some(allowed_port), Some(port)) => port == allowed_port,
+            // Clients omit a default port.
+            (Some(allowed_port), None) => matches!(allowed_port, 80 | 443),
+        };
+        is_allowed_port && allowed.host().eq_ignore_ascii_case(host.host())
     })
 }
 
-/// The scheme in lower case, and the credentials.
-fn authorization(request: &Request) -> Option<(String, &str)> {
-    let (scheme, value) = request.headers().get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    Some((scheme.to_ascii_lowercase(), value.trim()))
+/// Compares in constant time.
+fn is_token(presented: &[u8], token: &Secret) -> bool {
+    presented.ct_eq(token.expose().as_bytes()).into()
 }
 
-fn presented_token(request: &Request) -> Option<Vec<u8>> {
-    let (scheme, value) = authorization(request)?;
-    match scheme.as_str() {
-        "bearer" => Some(value.into()),
-        "basic" => BASE64_STANDARD.decode(value).ok()?.splitn(2, |byte| *byte == b':').nth(1).map(Vec::from),
-        _ => None,
+/// The header `Authorization`.
+enum Credentials<'a> {
+    Bearer(&'a str),
+    /// `user:password` in Base64.
+    Basic(&'a str),
+}
+
+impl<'a> Credentials<'a> {
+    /// `None` if the header is missing or has another scheme.
+    fn of(request: &'a Request) -> Option<Self> {
+        let header = request.headers().get(AUTHORIZATION)?.to_str().ok()?;
+        let (scheme, value) = header.split_once(' ')?;
+
+        match scheme.to_ascii_lowercase().as_str() {
+            "bearer" => Some(Self::Bearer(value.trim())),
+            "basic" => Some(Self::Basic(value.trim())),
+            _ => None,
+        }
+    }
+
+    /// The bearer token, or the password of any user.
+    fn token(self) -> Option<Vec<u8>> {
+        match self {
+            Self::Bearer(token) => Some(token.into()),
+            Self::Basic(encoded) => {
+                let login = BASE64_STANDARD.decode(encoded).ok()?;
+                let colon = login.iter().position(|byte| *byte == b':')?;
+                Some(login[colon + 1..].to_vec())
+            }
+        }
     }
 }

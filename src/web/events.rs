@@ -16,55 +16,68 @@ use super::response::{Body, Response, response};
 const RETRY: &str = "retry: 2000\n\n";
 
 pub(super) fn events(dashboard: &Dashboard) -> Response {
-    let mut events =
-        response(StatusCode::OK, "text/event-stream", Body::Stream(Box::pin(stream_of(dashboard.clone()))));
-    // nginx would buffer the events
+    let body = Body::Stream(Box::pin(stream_of(dashboard.clone())));
+    let mut events = response(StatusCode::OK, "text/event-stream", body);
+
+    // Otherwise nginx would buffer the events.
     events.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     events
 }
 
+/// What a page gets next.
 enum Next {
     Picture,
     Changes(broadcast::Receiver<Bytes>),
     End,
 }
 
+/// An event for a page, and what follows it.
+struct Step {
+    event: Bytes,
+    next: Next,
+}
+
 /// Sends the full state, then changes. A page that falls behind gets the full state again.
 fn stream_of(dashboard: Dashboard) -> impl Stream<Item = Result<Bytes, Infallible>> {
-    // an open stream would delay the server's graceful stop
-    let ended = Box::pin(async { Signals::already_handled().next().await });
-    stream::unfold((dashboard, ended, Next::Picture), |(dashboard, mut ended, next)| async move {
-        let (event, next) = tokio::select! {
-            _ = &mut ended => (None, Next::End),
-            it = step(&dashboard, next) => it,
+    // A signal ends the stream, which would delay the server's graceful stop.
+    let signal = Box::pin(async { Signals::already_handled().next().await });
+
+    stream::unfold((dashboard, signal, Next::Picture), |(dashboard, mut signal, next)| async move {
+        let Step { event, next } = tokio::select! {
+            _ = &mut signal => return None,
+            step = take_step(&dashboard, next) => step?,
         };
-        event.map(|event| (Ok(event), (dashboard, ended, next)))
+        Some((Ok(event), (dashboard, signal, next)))
     })
 }
 
-async fn step(dashboard: &Dashboard, next: Next) -> (Option<Bytes>, Next) {
+/// `None` ends the stream.
+async fn take_step(dashboard: &Dashboard, next: Next) -> Option<Step> {
     match next {
         Next::Picture => picture(dashboard).await,
         Next::Changes(mut changes) => match changes.recv().await {
-            Ok(change) => (Some(change), Next::Changes(changes)),
+            Ok(event) => Some(Step { event, next: Next::Changes(changes) }),
             Err(RecvError::Lagged(_)) => picture(dashboard).await,
-            Err(RecvError::Closed) => (None, Next::End),
+            Err(RecvError::Closed) => None,
         },
-        Next::End => (None, Next::End),
+        Next::End => None,
     }
 }
 
-async fn picture(dashboard: &Dashboard) -> (Option<Bytes>, Next) {
+/// The full state. `None` if the history's arbiter has stopped.
+async fn picture(dashboard: &Dashboard) -> Option<Step> {
     let follow = Follow { peers: dashboard.peer_client() };
-    // sending fails if the actor's arbiter has stopped
-    let Ok(following) = dashboard.history.send(follow).await else { return (None, Next::End) };
-    let mut event = Bytes::from_static(RETRY.as_bytes()).to_vec();
+    let following = dashboard.history.send(follow).await.ok()?;
+
+    let mut event = RETRY.as_bytes().to_vec();
     event.extend_from_slice(&following.picture);
-    match following.changes {
-        Some(changes) => (Some(event.into()), Next::Changes(changes)),
+
+    let next = match following.changes {
+        Some(changes) => Next::Changes(changes),
         None => {
             event.extend_from_slice(b"event: ended\ndata: {}\n\n");
-            (Some(event.into()), Next::End)
+            Next::End
         }
-    }
+    };
+    Some(Step { event: event.into(), next })
 }

@@ -12,12 +12,12 @@ use super::Dashboard;
 use super::access::SEC_FETCH_SITE;
 use super::peers::PASSED_ON;
 use super::response::{Body, HEADERS, Response};
-use super::routes::{self, Request, Route};
+use super::routes::{self, Mounted, Request};
 
 /// Builds the routes for actix-web under `path`, such as `/troupe`, or `""` for the server's root.
 pub fn scope(path: &str, dashboard: &Dashboard) -> Scope {
+    // Other paths in the scope reach the app's default service, behind the same access control.
     let access = dashboard.access.clone();
-    // other paths in the scope reach the app's default service, behind the same access control
     let admit = move |request: ServiceRequest, next: Next<BoxBody>| {
         let refusal = access.refusal(&from_actix(request.request()));
         async move {
@@ -27,10 +27,14 @@ pub fn scope(path: &str, dashboard: &Dashboard) -> Scope {
             }
         }
     };
-    let headers =
-        HEADERS.iter().fold(DefaultHeaders::new(), |all, (name, value)| all.add((name.as_str(), *value)));
-    mount(path, routes::all(path, dashboard), dashboard)
-        .service(web::scope("").wrap(from_fn(admit)).wrap(headers))
+
+    let mut headers = DefaultHeaders::new();
+    for (name, value) in HEADERS {
+        headers = headers.add((name.as_str(), value));
+    }
+
+    let other_paths = web::scope("").wrap(from_fn(admit)).wrap(headers);
+    mount(path, routes::all(path, dashboard), dashboard).service(other_paths)
 }
 
 /// Builds only `/livez`, `/readyz` and `/healthz` for actix-web under `path`. They need no token and report no names
@@ -39,40 +43,53 @@ pub fn probe_scope(path: &str, dashboard: &Dashboard) -> Scope {
     mount(path, routes::probes(), &dashboard.without_details())
 }
 
-fn mount(path: &str, routes: Vec<(String, Route)>, dashboard: &Dashboard) -> Scope {
-    routes.into_iter().fold(web::scope(path.trim_end_matches('/')), |scope, (below, route)| {
-        let (dashboard, is_post) = (dashboard.clone(), route.is_post());
+fn mount(path: &str, routes: Vec<Mounted>, dashboard: &Dashboard) -> Scope {
+    let mut scope = web::scope(path.trim_end_matches('/'));
+
+    for Mounted { subpath, route } in routes {
+        // Some probes use HEAD.
+        let methods = if route.is_post() {
+            guard::Any(guard::Post())
+        } else {
+            guard::Any(guard::Get()).or(guard::Head())
+        };
+
+        let dashboard = dashboard.clone();
         let respond = move |request: HttpRequest| {
             let response = route.clone().respond(dashboard.clone(), from_actix(&request));
             async { to_actix(response.await) }
         };
-        // some probes use HEAD
-        let methods =
-            if is_post { guard::Any(guard::Post()) } else { guard::Any(guard::Get()).or(guard::Head()) };
-        scope.route(&below, web::route().guard(methods).to(respond))
-    })
+
+        scope = scope.route(&subpath, web::route().guard(methods).to(respond));
+    }
+
+    scope
 }
 
 /// Copies what the routes read. actix-web has the types of an older `http` crate.
 pub(super) fn from_actix(request: &HttpRequest) -> Request {
     let mut copy = Request::default();
     *copy.uri_mut() = request.uri().to_string().parse().unwrap_or_default();
+
     for name in [ACCEPT, AUTHORIZATION, HOST, ORIGIN, SEC_FETCH_SITE, PASSED_ON] {
         let values = request.headers().get_all(name.as_str());
         for value in values.filter_map(|value| HeaderValue::from_bytes(value.as_bytes()).ok()) {
             copy.headers_mut().append(&name, value);
         }
     }
+
     copy
 }
 
 pub(super) fn to_actix(response: Response) -> HttpResponse {
     let (head, body) = response.into_parts();
     let status = StatusCode::from_u16(head.status.as_u16()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+
     let mut response = HttpResponse::build(status);
     for (name, value) in &head.headers {
         response.append_header((name.as_str(), value.as_bytes()));
     }
+
     match body {
         Body::Whole(bytes) => response.body(bytes),
         Body::Stream(stream) => response.streaming(stream),

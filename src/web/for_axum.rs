@@ -7,7 +7,7 @@ use http::HeaderMap;
 
 use super::Dashboard;
 use super::response::Body;
-use super::routes::{self, Request, Route};
+use super::routes::{self, Mounted, Request};
 
 /// Builds the routes for axum under `path`, such as `/troupe`, or `""` for the server's root. Add them to your own
 /// router with [`Router::merge`].
@@ -24,24 +24,36 @@ pub fn probe_router<S: Clone + Send + Sync + 'static>(path: &str, dashboard: &Da
     mount(path, routes::probes(), &dashboard.without_details())
 }
 
-fn mount<S>(path: &str, routes: Vec<(String, Route)>, dashboard: &Dashboard) -> Router<S>
+fn mount<S>(path: &str, routes: Vec<Mounted>, dashboard: &Dashboard) -> Router<S>
 where
     S: Clone + Send + Sync + 'static,
 {
-    let path = format!("/{}", path.trim_start_matches('/'));
-    routes.into_iter().fold(Router::new(), |router, (below, route)| {
-        let (dashboard, is_post) = (dashboard.clone(), route.is_post());
+    let absolute_path = format!("/{}", path.trim_start_matches('/'));
+    let prefix = absolute_path.trim_end_matches('/');
+    let mut router = Router::new();
+
+    for Mounted { subpath, route } in routes {
+        let is_post = route.is_post();
+        let dashboard = dashboard.clone();
+
         let respond = move |OriginalUri(uri): OriginalUri, headers: HeaderMap| async move {
             let mut request = Request::default();
-            (*request.uri_mut(), *request.headers_mut()) = (uri, headers);
-            route.respond(dashboard, request).await.map(|body| match body {
-                Body::Whole(bytes) => body::Body::from(bytes),
-                Body::Stream(stream) => body::Body::from_stream(stream),
-            })
+            *request.uri_mut() = uri;
+            *request.headers_mut() = headers;
+
+            route.respond(dashboard, request).await.map(to_axum)
         };
-        router.route(
-            &format!("{}{below}", path.trim_end_matches('/')),
-            if is_post { post(respond) } else { get(respond) },
-        )
-    })
+
+        let handler = if is_post { post(respond) } else { get(respond) };
+        router = router.route(&format!("{prefix}{subpath}"), handler);
+    }
+
+    router
+}
+
+fn to_axum(body: Body) -> body::Body {
+    match body {
+        Body::Whole(bytes) => body::Body::from(bytes),
+        Body::Stream(stream) => body::Body::from_stream(stream),
+    }
 }

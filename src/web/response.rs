@@ -35,6 +35,7 @@ pub(super) enum Body {
 pub(super) fn response(status: StatusCode, kind: &'static str, body: Body) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = status;
+
     let headers = [(CONTENT_TYPE, kind)].into_iter().chain(HEADERS);
     response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response
@@ -52,5 +53,6 @@ pub(super) fn json(status: StatusCode, value: &impl Serialize) -> Response {
 }
 
 pub(super) fn error(status: StatusCode, why: &str) -> Response {
-    response(status, JSON, Body::Whole(serde_json::json!({ "error": why }).to_string().into()))
+    let body = serde_json::json!({ "error": why }).to_string();
+    response(status, JSON, Body::Whole(body.into()))
 }

@@ -8,7 +8,7 @@ use http::{HeaderValue, StatusCode};
 use kafka_troupe_proto::health::Health;
 use prost::Message;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Dashboard;
 use super::actions::{OPERATIONS, Operation};
@@ -16,18 +16,20 @@ use super::events::events;
 use super::history::{GetReport, Samples};
 use super::peers::REPORT_ROUTE;
 use super::response::{Body, JSON, Response, error, json, ok, response};
-use super::source::{Observation, Source};
+use super::source::{Observation, Source, Wanted};
 use crate::StatusSnapshot;
 use crate::metrics::{CONTENT_TYPE, render_with};
 
 const PAGE: &str = "index.html";
+/// The place of the page in [`FILES`].
+const PAGE_INDEX: usize = 0;
 
 /// A system that does not respond within this time counts as ended.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 const PROTOBUF: &str = "application/x-protobuf";
 
-/// The files of the page, by name and type.
+/// The name, the content type and the text of each file of the page.
 pub(super) const FILES: [(&str, &str, &str); 17] = [
     (PAGE, "text/html; charset=utf-8", include_str!("page/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
@@ -70,58 +72,89 @@ pub(super) enum Route {
     Operation(Operation),
 }
 
-/// All routes that are mounted at `path`, each with its path below that.
-pub(super) fn all(path: &str, dashboard: &Dashboard) -> Vec<(String, Route)> {
-    let fixed = [
-        ("", Route::Root),
-        ("metrics", Route::Metrics),
-        ("status", Route::Status),
-        ("group", Route::Group),
-        ("history", Route::History),
-        ("events", Route::Events),
-        (REPORT_ROUTE, Route::Report),
-    ];
-    let files = FILES.iter().enumerate().map(|(index, (name, ..))| (*name, Route::File(index)));
-    let below = fixed.into_iter().chain(files).map(|(name, route)| (format!("/{name}"), route));
-    let last = path.rsplit('/').find(|segment| !segment.is_empty());
-    let redirect = last.map(|last| (String::new(), Route::Redirect(format!("{last}/"))));
-    let operations = OPERATIONS.into_iter().filter(|_| dashboard.access.has_actions());
-    let operations = operations.map(|(name, it)| (format!("/actions/{name}"), Route::Operation(it)));
-    below.chain(probes()).chain(redirect).chain(operations).collect()
+/// A route at its place.
+pub(super) struct Mounted {
+    /// What follows the dashboard's path, such as `/metrics`.
+    pub(super) subpath: String,
+    pub(super) route: Route,
 }
 
-pub(super) fn probes() -> Vec<(String, Route)> {
-    let (ready, live) = (Route::Probe(Health::is_ready), Route::Probe(Health::is_live));
-    vec![("/healthz".into(), ready.clone()), ("/readyz".into(), ready), ("/livez".into(), live)]
+impl Mounted {
+    fn at(name: &str, route: Route) -> Self {
+        Self { subpath: format!("/{name}"), route }
+    }
+}
+
+/// All routes of a dashboard that is mounted at `path`.
+pub(super) fn all(path: &str, dashboard: &Dashboard) -> Vec<Mounted> {
+    let mut routes = vec![
+        Mounted::at("", Route::Root),
+        Mounted::at("metrics", Route::Metrics),
+        Mounted::at("status", Route::Status),
+        Mounted::at("group", Route::Group),
+        Mounted::at("history", Route::History),
+        Mounted::at("events", Route::Events),
+        Mounted::at(REPORT_ROUTE, Route::Report),
+    ];
+    for (index, (name, ..)) in FILES.iter().enumerate() {
+        routes.push(Mounted::at(name, Route::File(index)));
+    }
+    routes.extend(probes());
+
+    // `/ops/troupe` redirects to `troupe/`.
+    if let Some(last_segment) = path.rsplit('/').find(|segment| !segment.is_empty()) {
+        routes.push(Mounted { subpath: String::new(), route: Route::Redirect(format!("{last_segment}/")) });
+    }
+
+    if dashboard.access.has_actions() {
+        for (name, operation) in OPERATIONS {
+            routes.push(Mounted::at(&format!("actions/{name}"), Route::Operation(operation)));
+        }
+    }
+
+    routes
+}
+
+pub(super) fn probes() -> Vec<Mounted> {
+    vec![
+        Mounted::at("healthz", Route::Probe(Health::is_ready)),
+        Mounted::at("readyz", Route::Probe(Health::is_ready)),
+        Mounted::at("livez", Route::Probe(Health::is_live)),
+    ]
 }
 
 impl Route {
     /// Whether the route answers POST. All others answer GET and HEAD.
     pub(super) fn is_post(&self) -> bool {
-        matches!(self, Self::Operation(it) if it.is_action())
+        matches!(self, Self::Operation(operation) if operation.is_action())
     }
 
     pub(super) async fn respond(self, dashboard: Dashboard, request: Request) -> Response {
-        let (sources, path) = (&*dashboard.sources, request.uri().path());
-        match (self, dashboard.access.refusal(&request)) {
-            // probes respond to everyone, because an orchestrator sends no token and uses an IP address as the host
-            (Self::Probe(well), refusal) => health(&dashboard, well, refusal.is_none()).await,
+        let path = request.uri().path();
+        let refusal = dashboard.access.refusal(&request);
+        let has_only_producers = dashboard.sources.is_empty() && !dashboard.producers.is_empty();
+
+        match (self, refusal) {
+            // Probes respond to everyone, because an orchestrator sends no token and uses an IP address as
+            // the host.
+            (Self::Probe(is_well), refusal) => health(&dashboard, is_well, refusal.is_none()).await,
             (Self::Redirect(to), _) => redirect(&to),
-            // these have a token of their own
+            // Operations have a token of their own.
             (Self::Operation(operation), _) => operation.respond(&dashboard, &request).await,
-            // axum's `nest` serves the root without its slash, where the page's relative links would break
+            // axum's `nest` serves the root without its slash, where the page's relative links would break.
             (Self::Root, _) if !path.ends_with('/') => {
-                redirect(&format!("./{}/{PAGE}", path.rsplit('/').next().unwrap_or_default()))
+                let last_segment = path.rsplit('/').next().unwrap_or_default();
+                redirect(&format!("./{last_segment}/{PAGE}"))
             }
+
             (_, Some(refusal)) => refusal,
-            (Self::Root | Self::File(0), None) if sources.is_empty() && !dashboard.producers.is_empty() => {
-                redirect("healthz")
-            }
-            (Self::Root | Self::File(0), None) => page(&dashboard),
+
+            (Self::Root | Self::File(PAGE_INDEX), None) if has_only_producers => redirect("healthz"),
+            (Self::Root | Self::File(PAGE_INDEX), None) => page(&dashboard),
             (Self::File(index), None) => file(index),
             (Self::Metrics, None) => metrics(&dashboard).await,
-            (Self::Status, None) => system(sources, &request, false).await,
-            (Self::Group, None) => system(sources, &request, true).await,
+            (Self::Status, None) => system(&dashboard.sources, &request, Wanted::Status).await,
+            (Self::Group, None) => system(&dashboard.sources, &request, Wanted::Group).await,
             (Self::History, None) => samples(&dashboard, &request).await,
             (Self::Events, None) => events(&dashboard),
             (Self::Report, None) => report(&dashboard).await,
@@ -131,16 +164,19 @@ impl Route {
 
 fn redirect(to: &str) -> Response {
     let mut moved = response(StatusCode::TEMPORARY_REDIRECT, "text/plain", Body::Whole("".into()));
-    moved.headers_mut().extend(HeaderValue::try_from(to).ok().map(|to| (LOCATION, to)));
+    if let Ok(location) = HeaderValue::try_from(to) {
+        moved.headers_mut().insert(LOCATION, location);
+    }
     moved
 }
 
 fn page(dashboard: &Dashboard) -> Response {
-    let (_, kind, text) = FILES[0];
+    let (_, kind, text) = FILES[PAGE_INDEX];
+
     if dashboard.access.has_actions() {
         ok(kind, text.replace("<body>", "<body data-actions>"))
     } else {
-        file(0)
+        ok(kind, text)
     }
 }
 
@@ -149,36 +185,50 @@ fn file(index: usize) -> Response {
     ok(kind, text)
 }
 
-/// 200 when all systems and producers are `well`. The details include handlers' errors, which may quote records.
-async fn health(dashboard: &Dashboard, well: impl Fn(&Health) -> bool, with_details: bool) -> Response {
-    let systems = observe_all(&dashboard.sources).await;
-    let of_ended = StatusSnapshot::default();
-    let all: Vec<_> = systems
-        .iter()
-        .map(|system| match system {
-            Some(system) => (system.health(), &system.status),
-            None => (Health::Ended, &of_ended),
-        })
-        .collect();
-    let producers: Vec<_> =
-        dashboard.producers.iter().map(|it| (it.health(), it.status().client_id)).collect();
-    let mut states = all.iter().map(|it| &it.0).chain(producers.iter().map(|it| &it.0)).peekable();
-    let is_well = states.peek().is_some() && states.all(well);
-    let systems = all.iter().map(|(health, status)| {
-        let why = health.clone().explained_by(status).why;
-        json!({ "group": status.group, "consumer_id": status.consumer_id, "health": health.as_str(), "why": why })
-    });
-    let mut body = json!({ "well": is_well });
+/// Responds with 200 if there is a system or a producer, and all are well.
+///
+/// The details include handlers' errors, which may quote records.
+async fn health(dashboard: &Dashboard, is_well: fn(&Health) -> bool, with_details: bool) -> Response {
+    let mut states = Vec::new();
+
+    let mut systems = Vec::new();
+    for observation in observe_all(&dashboard.sources).await {
+        let health = observation.as_ref().map_or(Health::Ended, Observation::health);
+        let status = observation.map(|observation| observation.status).unwrap_or_default();
+
+        systems.push(describe_system(&health, &status));
+        states.push(health);
+    }
+
+    let mut producers = Vec::new();
+    for producer in dashboard.producers.iter() {
+        let health = producer.health();
+        let client_id = producer.status().client_id;
+
+        producers.push(json!({ "client_id": client_id, "health": health.as_str(), "why": faults(&health) }));
+        states.push(health);
+    }
+
+    let are_all_well = !states.is_empty() && states.iter().all(is_well);
+    let mut body = json!({ "well": are_all_well });
     if with_details {
-        body["systems"] = systems.collect();
+        body["systems"] = systems.into();
     }
     if with_details && !producers.is_empty() {
-        let producers = producers.iter().map(|(health, client_id)| {
-            json!({ "client_id": client_id, "health": health.as_str(), "why": faults(health) })
-        });
-        body["producers"] = producers.collect();
+        body["producers"] = producers.into();
     }
-    json(if is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, &body)
+
+    let status = if are_all_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    json(status, &body)
+}
+
+fn describe_system(health: &Health, status: &StatusSnapshot) -> Value {
+    json!({
+        "group": status.group,
+        "consumer_id": status.consumer_id,
+        "health": health.as_str(),
+        "why": health.clone().explained_by(status).why,
+    })
 }
 
 fn faults(health: &Health) -> &[String] {
@@ -193,9 +243,14 @@ async fn metrics(dashboard: &Dashboard) -> Response {
     let members = unobserved.filter_map(|(source, _)| source.member.clone());
     let silent = Vec::from_iter(members.filter(|member| member.address().connected()));
 
-    let systems = observed.into_iter().flatten();
-    let (snapshots, details): (Vec<_>, Vec<_>) = systems.map(|it| (it.status, it.details)).unzip();
-    ok(CONTENT_TYPE, render_with(&snapshots, &details.concat(), &dashboard.producers, &silent))
+    let mut snapshots = Vec::new();
+    let mut details = Vec::new();
+    for observation in observed.into_iter().flatten() {
+        snapshots.push(observation.status);
+        details.extend(observation.details);
+    }
+
+    ok(CONTENT_TYPE, render_with(&snapshots, &details, &dashboard.producers, &silent))
 }
 
 /// The query of `/status` and `/group`.
@@ -217,16 +272,16 @@ struct HistoryQuery {
 }
 
 /// Asks from the server's worker, so that a probe depends on no other thread than the system's.
-async fn observe(source: &Source, group: bool) -> Option<Observation> {
-    tokio::time::timeout(TIMEOUT, source.observe(group)).await.ok().flatten()
+async fn observe(source: &Source, wanted: Wanted) -> Option<Observation> {
+    tokio::time::timeout(TIMEOUT, source.observe(wanted)).await.ok().flatten()
 }
 
 async fn observe_all(sources: &[Source]) -> Vec<Option<Observation>> {
-    join_all(sources.iter().map(|source| observe(source, false))).await
+    join_all(sources.iter().map(|source| observe(source, Wanted::Status))).await
 }
 
 /// Responds with the status of one system, or with its group.
-async fn system(sources: &[Source], request: &Request, group: bool) -> Response {
+async fn system(sources: &[Source], request: &Request, wanted: Wanted) -> Response {
     let index = match serde_urlencoded::from_str(request.uri().query().unwrap_or_default()) {
         Ok(SystemQuery { system }) => system,
         Err(why) => return invalid_query(&why),
@@ -234,11 +289,17 @@ async fn system(sources: &[Source], request: &Request, group: bool) -> Response 
     let Some(source) = sources.get(index) else {
         return error(StatusCode::NOT_FOUND, &format!("there is no system {index}"));
     };
-    let system = observe(source, group).await;
-    if group {
-        message(request, system.and_then(|it| it.group), "the group cannot be read")
-    } else {
-        message(request, system.map(|it| it.status), "the system has shut down or is not responding")
+
+    let observation = observe(source, wanted).await;
+    match wanted {
+        Wanted::Status => {
+            let status = observation.map(|observation| observation.status);
+            message(request, status, "the system has shut down or is not responding")
+        }
+        Wanted::Group => {
+            let group = observation.and_then(|observation| observation.group);
+            message(request, group, "the group cannot be read")
+        }
     }
 }
 
@@ -258,31 +319,41 @@ fn message(request: &Request, message: Option<impl Message + Serialize>, missing
 /// Whether `Accept` gives Protobuf a higher quality than JSON, or the same quality and an earlier place.
 fn prefers_protobuf(request: &Request) -> bool {
     let lists = request.headers().get_all(ACCEPT).iter().filter_map(|list| list.to_str().ok());
-    let mut best = (0.0, false);
-    for range in lists.flat_map(|list| list.split(',')).map(str::to_ascii_lowercase) {
+    let ranges = lists.flat_map(|list| list.split(',')).map(str::to_ascii_lowercase);
+
+    let mut best_quality = 0.0;
+    let mut is_protobuf_best = false;
+    for range in ranges {
         let mut parts = range.split(';').map(str::trim);
         let kind = parts.next().unwrap_or_default();
-        let quality = parts.find_map(|it| it.strip_prefix("q=")).map_or(1.0, |it| it.parse().unwrap_or(0.0));
-        if [JSON, PROTOBUF].contains(&kind) && quality > best.0 {
-            best = (quality, kind == PROTOBUF);
+        let quality = match parts.find_map(|parameter| parameter.strip_prefix("q=")) {
+            Some(number) => number.parse().unwrap_or(0.0),
+            None => 1.0,
+        };
+
+        if [JSON, PROTOBUF].contains(&kind) && quality > best_quality {
+            best_quality = quality;
+            is_protobuf_best = kind == PROTOBUF;
         }
     }
-    best.1
+
+    is_protobuf_best
 }
 
 async fn samples(dashboard: &Dashboard, request: &Request) -> Response {
-    let of: HistoryQuery = match serde_urlencoded::from_str(request.uri().query().unwrap_or_default()) {
-        Ok(of) => of,
+    let query: HistoryQuery = match serde_urlencoded::from_str(request.uri().query().unwrap_or_default()) {
+        Ok(query) => query,
         Err(why) => return invalid_query(&why),
     };
-    let asked = Samples { key: of.group.to_string(), partition: of.topic.zip(of.partition) };
+
+    let asked = Samples { key: query.group.to_string(), partition: query.topic.zip(query.partition) };
     match dashboard.history.send(asked).await {
         Ok(Some(mut samples)) => {
             // behind a load balancer, the page's events may come from another process
             samples["process"] = (*dashboard.process).into();
             json(StatusCode::OK, &samples)
         }
-        Ok(None) => error(StatusCode::NOT_FOUND, &format!("there is no group {}", of.group)),
+        Ok(None) => error(StatusCode::NOT_FOUND, &format!("there is no group {}", query.group)),
         Err(_) => error(StatusCode::SERVICE_UNAVAILABLE, "the dashboard has ended"),
     }
 }

@@ -19,6 +19,14 @@ const PROMPT: Duration = Duration::from_secs(1);
 
 type Answer = Pin<Box<dyn Future<Output = Option<Observation>> + Send>>;
 
+/// What a system is asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted {
+    Status,
+    /// The status and the group view, which costs requests to the servers.
+    Group,
+}
+
 /// One sample of a system's state. Create it from a [`Status`], or from a snapshot that another process has sent.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -47,10 +55,11 @@ impl Observation {
     /// The faults of one of the system's members, the minor ones first. Their kinds are approximate if the source supplies
     /// only the snapshot.
     pub(super) fn faults_of(&self, member: &StatusSnapshot) -> Vec<Fault> {
-        let details = self.details_of(member).into_iter();
-        let mut faults = Vec::from_iter(
-            details.flat_map(|status| [&status.minor_faults, &status.faults]).flatten().cloned(),
-        );
+        let mut faults = Vec::new();
+        if let Some(details) = self.details_of(member) {
+            faults.extend_from_slice(&details.minor_faults);
+            faults.extend_from_slice(&details.faults);
+        }
 
         if faults.is_empty() {
             faults = faults_in(member);
@@ -72,7 +81,9 @@ impl Observation {
 impl From<Status> for Observation {
     fn from(mut status: Status) -> Self {
         let snapshot = std::mem::take(&mut status.snapshot);
-        Self { status: snapshot, group: None, details: status.members().into_iter().cloned().collect() }
+        let details = status.members().into_iter().cloned().collect();
+
+        Self { status: snapshot, group: None, details }
     }
 }
 
@@ -103,11 +114,16 @@ impl Source {
     }
 
     /// Asks the system, unless it is known to have shut down.
-    pub(super) fn observe(&self, group: bool) -> Answer {
+    pub(super) fn observe(&self, wanted: Wanted) -> Answer {
+        if self.has_ended.load(Ordering::Acquire) {
+            return Box::pin(std::future::ready(None));
+        }
+
+        let answer = (self.observe)(wanted == Wanted::Group);
         let has_ended = Arc::clone(&self.has_ended);
-        let answer = (!has_ended.load(Ordering::Acquire)).then(|| (self.observe)(group));
+
         Box::pin(async move {
-            let observation = answer?.await;
+            let observation = answer.await;
             has_ended.fetch_or(observation.is_none(), Ordering::AcqRel);
             observation
         })
@@ -128,11 +144,16 @@ impl From<ConsumerHandle> for Source {
         } else {
             config.bootstrap_servers.to_string()
         };
-        let (view, member) = (Arc::new(LastView::default()), Some(system.clone()));
-        let source = Self::from_fn(&cluster, move |group| {
-            let (system, view) = (system.clone(), Arc::clone(&view));
+
+        let member = Some(system.clone());
+        let view = Arc::new(LastView::default());
+
+        let source = Self::from_fn(&cluster, move |wants_group| {
+            let system = system.clone();
+            let view = Arc::clone(&view);
+
             async move {
-                let read = async { if group { view.read(&system).await } else { None } };
+                let read = async { if wants_group { view.read(&system).await } else { None } };
                 let (status, group) = tokio::join!(system.status(), read);
                 Some(Observation { group, ..status.ok()?.into() })
             }
@@ -151,15 +172,18 @@ struct LastView {
 impl LastView {
     async fn read(self: &Arc<Self>, system: &ConsumerHandle) -> Option<GroupView> {
         if !self.is_reading.swap(true, Ordering::AcqRel) {
-            let (this, system) = (Arc::clone(self), system.clone());
+            let last = Arc::clone(self);
+            let system = system.clone();
             let read = tokio::spawn(async move {
                 let view = system.group().await.ok();
-                *this.view.lock().unwrap_or_else(PoisonError::into_inner) = view;
-                this.is_reading.store(false, Ordering::Release);
+                *last.view.lock().unwrap_or_else(PoisonError::into_inner) = view;
+                last.is_reading.store(false, Ordering::Release);
             });
-            // after a timeout the read continues, and a later sample uses its result
+
+            // After a timeout the read continues, and a later sample uses its result.
             let _ = timeout(PROMPT, read).await;
         }
+
         self.view.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

@@ -187,51 +187,69 @@ async fn member_for(
     query: &Query,
     partition: &TopicPartition,
 ) -> Result<ConsumerHandle, Refusal> {
-    let sources =
-        dashboard.sources.iter().filter(|it| query.cluster.as_ref().is_none_or(|name| **name == *it.cluster));
-    let members = sources.filter_map(|it| it.member.as_ref()).filter(|it| it.address().connected());
-    let members: Vec<_> =
-        members.filter(|it| query.group.as_ref().is_none_or(|group| group == it.progress_name())).collect();
+    let members = running_members(dashboard, query);
+
     let mut owners = Vec::new();
     for member in &members {
         owners.extend(member.local_owner(partition).await);
     }
-    // the dashboard may have both an added member and the one that it was added to
+    // The dashboard may have both an added member and the one that it was added to.
     owners.dedup_by(|one, other| one.address() == other.address());
-    if let Some(id) = query.member.as_ref().filter(|_| !owners.is_empty()) {
+
+    if let Some(id) = &query.member
+        && !owners.is_empty()
+    {
         for owner in owners {
-            if owner.status().await.is_ok_and(|it| it.consumer_id == *id) {
+            if owner.status().await.is_ok_and(|status| status.consumer_id == *id) {
                 return Ok(owner);
             }
         }
-        return Err(Refusal::NotHere(
-            StatusCode::NOT_FOUND,
-            format!("no member {id} reads {partition} in this process; check `member`"),
-        ));
+
+        let why = format!("no member {id} reads {partition} in this process; check `member`");
+        return Err(Refusal::NotHere(StatusCode::NOT_FOUND, why));
     }
+
     if owners.len() > 1 {
         let why = format!(
             "several systems of this process own {partition}; add `group`, or `group` and `cluster`, or in a share group `member` with a consumer id"
         );
         return Err(Refusal::Final(StatusCode::BAD_REQUEST, why));
     }
+
     let why = "no running member of this process matches; check `group` and `cluster`, or use the owner's dashboard";
     let member = owners.pop().or_else(|| members.first().copied().cloned());
     member.ok_or_else(|| Refusal::NotHere(StatusCode::NOT_FOUND, why.to_owned()))
 }
 
+/// The running members of this process that match the query's cluster and group.
+fn running_members<'a>(dashboard: &'a Dashboard, query: &Query) -> Vec<&'a ConsumerHandle> {
+    let mut members = Vec::new();
+
+    for source in dashboard.sources.iter() {
+        let Some(member) = &source.member else { continue };
+
+        let is_in_cluster = query.cluster.as_ref().is_none_or(|cluster| **cluster == *source.cluster);
+        let is_in_group = query.group.as_ref().is_none_or(|group| group == member.progress_name());
+        if is_in_cluster && is_in_group && member.address().connected() {
+            members.push(member);
+        }
+    }
+
+    members
+}
+
 /// Names the owner of a partition that `member` does not own.
 async fn elsewhere(dashboard: &Dashboard, member: &ConsumerHandle, partition: &TopicPartition) -> String {
-    let view = tokio::time::timeout(OWNER_LOOKUP, member.group()).await.ok().and_then(Result::ok);
-    let Some(view) = view else {
+    let Ok(Ok(view)) = tokio::time::timeout(OWNER_LOOKUP, member.group()).await else {
         return format!(
             "this process does not own {partition}, and cannot read the group; use the owner's dashboard"
         );
     };
+
     let shown = view
         .partitions
         .iter()
-        .find(|it| *it.topic == *partition.topic && it.partition == partition.partition);
+        .find(|shown| *shown.topic == *partition.topic && shown.partition == partition.partition);
     let Some(shown) = shown else {
         return format!(
             "group {} does not read {partition}; check the topic, the partition and `group`",
@@ -251,7 +269,8 @@ async fn elsewhere(dashboard: &Dashboard, member: &ConsumerHandle, partition: &T
             readers.join(", ")
         );
     }
-    match view.members.iter().find(|it| it.id == shown.owner_member && !it.is_own) {
+
+    match view.members.iter().find(|listed| listed.id == shown.owner_member && !listed.is_own) {
         Some(owner) => {
             let host = owner.host(&view.group).map(|host| format!(" on {host}")).unwrap_or_default();
             format!("{partition} is owned by {}{host}; use the dashboard of that member; {remedy}", owner.id)

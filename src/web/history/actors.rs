@@ -84,13 +84,16 @@ impl Recent {
 
     /// `None` until there are two samples.
     fn load(&self) -> Option<Load> {
-        let (first, last) = (self.samples.front()?, self.samples.back()?);
+        let first = self.samples.front()?;
+        let last = self.samples.back()?;
         if last.at <= first.at {
             return None;
         }
 
         let seconds = (last.at - first.at) as f64 / 1e3;
-        let (then, now) = (&first.totals, &last.totals);
+        let then = &first.totals;
+        let now = &last.totals;
+
         let messages = now.messages.saturating_sub(then.messages);
         let requests = now.server_requests.saturating_sub(then.server_requests);
         let busy = (now.busy_time.saturating_sub(then.busy_time).as_secs_f64() / seconds).min(1.0);

@@ -14,9 +14,12 @@ pub(super) const TREND_MS: i64 = 60_000;
 pub(super) const TREND_LEAST_MS: i64 = 8_000;
 /// Reads that are further apart do not date a commit well enough for a rate.
 const MAX_READ_GAP_MS: i64 = 10_000;
-/// An owner that has lag counts as stopped once it has not committed for twice its usual interval, within these bounds. The
-/// upper one, 1.5 times the longest default of `auto.commit.interval.ms`, also applies until an interval is known.
-const OVERDUE_MS: (i64, i64) = (10_000, 90_000);
+/// An owner that has lag counts as stopped once it has not committed for twice its usual interval, but no
+/// sooner than this.
+const MIN_PATIENCE_MS: i64 = 10_000;
+/// The upper bound of that time, which also applies until an interval is known. It is 1.5 times the longest
+/// default of `auto.commit.interval.ms`.
+const MAX_PATIENCE_MS: i64 = 90_000;
 
 /// The commits seen of each partition that another process owns.
 #[derive(Default)]
@@ -30,16 +33,48 @@ struct Reading {
     lag: i64,
 }
 
+/// The period over which a trend is measured. Each of its readings directly followed a commit.
+#[derive(Clone, Copy)]
+struct Span {
+    start: Reading,
+    /// Becomes the start once it is half of [`TREND_MS`] old.
+    next_start: Reading,
+    end: Reading,
+}
+
+impl Span {
+    fn at(now: Reading) -> Self {
+        Self { start: now, next_start: now, end: now }
+    }
+
+    fn extended_to(self, now: Reading) -> Self {
+        if now.at - self.next_start.at >= TREND_MS / 2 {
+            Self { start: self.next_start, next_start: now, end: now }
+        } else {
+            Self { end: now, ..self }
+        }
+    }
+
+    /// By how much a figure has grown each second. `None` while the span is too short.
+    fn growth(self, figure: fn(Reading) -> i64) -> Option<f64> {
+        let duration_ms = self.end.at - self.start.at;
+        if duration_ms < TREND_LEAST_MS {
+            return None;
+        }
+
+        per_second(figure(self.end) - figure(self.start), duration_ms)
+    }
+}
+
 struct Followed {
     first_read: i64,
     last: Reading,
     /// The committed offset was the owner's position at this time or later; `None` until a commit is seen.
     as_of: Option<i64>,
-    /// Readings that directly followed a commit: the start of the measured span, its next start, and its end.
-    span: Option<[Reading; 3]>,
+    span: Option<Span>,
     /// When the last commit was seen.
     committed_at: Option<i64>,
-    /// The last two intervals between commits.
+    /// The last two intervals between commits, the later one first.
     intervals: [Option<i64>; 2],
 }
 
@@ -92,27 +127,35 @@ impl Followed {
         Self { first_read: last.at, last, as_of: None, span: None, committed_at: None, intervals: [None; 2] }
     }
 
+    /// How long the owner may have lag without a commit.
     fn patience(&self) -> i64 {
-        let (least, most) = OVERDUE_MS;
-        self.intervals[0].max(self.intervals[1]).map_or(most, |usual| (2 * usual).clamp(least, most))
+        match self.intervals[0].max(self.intervals[1]) {
+            Some(usual) => (2 * usual).clamp(MIN_PATIENCE_MS, MAX_PATIENCE_MS),
+            None => MAX_PATIENCE_MS,
+        }
     }
 
     fn read(&mut self, now: Reading) {
         let before = std::mem::replace(&mut self.last, now);
-        let is_current = now.committed != before.committed || now.lag == 0;
-        if now.committed != before.committed {
-            self.intervals = [self.committed_at.replace(now.at).map(|at| now.at - at), self.intervals[0]];
+
+        let has_committed = now.committed != before.committed;
+        if has_committed {
+            let interval = self.committed_at.map(|committed_at| now.at - committed_at);
+            self.intervals = [interval, self.intervals[0]];
+            self.committed_at = Some(now.at);
         }
+
+        let is_current = has_committed || now.lag == 0;
         if is_current {
             self.as_of = Some(if now.lag == 0 { now.at } else { before.at });
         }
-        self.span = match self.span {
-            _ if now.at - before.at > MAX_READ_GAP_MS || now.committed < before.committed => None,
-            span if !is_current => span,
-            None => Some([now; 3]),
-            Some([_, next, _]) if now.at - next.at >= TREND_MS / 2 => Some([next, now, now]),
-            Some([start, next, _]) => Some([start, next, now]),
-        };
+
+        let is_interrupted = now.at - before.at > MAX_READ_GAP_MS || now.committed < before.committed;
+        if is_interrupted {
+            self.span = None;
+        } else if is_current {
+            self.span = Some(self.span.map_or(Span::at(now), |span| span.extended_to(now)));
+        }
     }
 
     /// Since when the partition has had lag and the same commit, once that exceeds its owner's patience plus `delay`.
@@ -125,16 +168,15 @@ impl Followed {
 
     fn describe(&self, partition: &mut Partition, now: i64) {
         partition.age = self.as_of.map(|at| (now - at).max(0) / 1000);
+
         if self.still_since(0).is_some() {
             // the trend of the plain samples is right for an owner that has stopped
             partition.rate = Some(0.0);
             return;
         }
-        let span = self.span.filter(|[start, _, end]| end.at - start.at >= TREND_LEAST_MS);
-        let rate = |of: fn(Reading) -> i64| {
-            span.and_then(|[start, _, end]| per_second(of(end) - of(start), end.at - start.at))
-        };
-        (partition.trend, partition.rate) = (rate(|it| it.lag).map(round), rate(|it| it.committed));
+
+        partition.trend = self.span.and_then(|span| span.growth(|reading| reading.lag)).map(round);
+        partition.rate = self.span.and_then(|span| span.growth(|reading| reading.committed));
     }
 }
 

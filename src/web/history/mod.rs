@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use super::patch::diff;
 use super::peers::{PeerClient, Reached};
 use super::picture::{Keys, Observed, Picture, Report, picture, problems, with_other_processes};
-use super::source::{Observation, Source};
+use super::source::{Observation, Source, Wanted};
 use memory::Memory;
 use peers::PeerWatch;
 
@@ -120,6 +120,7 @@ pub(super) struct History {
     /// The number of rebalances so far. A change triggers a read of the group.
     rebalances: u64,
     has_rebalanced: bool,
+    /// The number of samples so far.
     turn: u64,
 }
 
@@ -173,12 +174,12 @@ impl History {
     }
 
     /// Samples all running systems.
-    fn ask(&self, group: bool) -> impl Future<Output = Vec<Answer>> + use<> {
+    fn ask(&self, wanted: Wanted) -> impl Future<Output = Vec<Answer>> + use<> {
         join_all(self.systems.iter().map(|system| {
-            let answer = system.source.observe(group);
+            let answer = system.source.observe(wanted);
             async move {
                 match actix::clock::timeout(PATIENCE, answer).await {
-                    Ok(Some(told)) => Answer::Observed(Box::new(told)),
+                    Ok(Some(observation)) => Answer::Observed(Box::new(observation)),
                     Ok(None) => Answer::Ended,
                     Err(_) => Answer::Silent,
                 }
@@ -191,10 +192,12 @@ impl History {
             return;
         }
         self.asking = true;
-        let group = self.is_seen() || self.has_rebalanced || self.turn.is_multiple_of(UNSEEN);
-        let answers = self.ask(group);
+
+        let needs_group = self.is_seen() || self.has_rebalanced || self.turn.is_multiple_of(UNSEEN);
+        let answers = self.ask(if needs_group { Wanted::Group } else { Wanted::Status });
         self.turn += 1;
-        answers.into_actor(self).map(|answers, this, _| this.note(answers)).spawn(ctx);
+
+        answers.into_actor(self).map(|answers, history, _| history.note(answers)).spawn(ctx);
     }
 
     /// Takes in one sample's answer from each system.
@@ -202,29 +205,33 @@ impl History {
         self.asking = false;
         self.sampled = Some(Instant::now());
         let now = now_ms();
+
         for (system, answer) in self.systems.iter_mut().zip(answers) {
             system.silent = matches!(answer, Answer::Silent);
             match answer {
-                Answer::Observed(told) => system.keep(*told),
+                Answer::Observed(observation) => system.keep(*observation),
                 Answer::Ended => system.ended = system.ended.or(Some(now)),
                 Answer::Silent => {}
             }
         }
-        let observed: Vec<_> = self.systems.iter().map(Watched::observed).collect();
-        let mut new = picture(now, &observed, &mut self.keys);
+
+        let observed = Vec::from_iter(self.systems.iter().map(Watched::observed));
         let unheard = self.systems.iter().filter(|system| system.silent && system.last.is_none()).count();
-        for (key, group) in &mut new {
+
+        self.picture = picture(now, &observed, &mut self.keys);
+        for (key, group) in &mut self.picture {
             group.unheard = unheard;
-            let its =
+
+            let running =
                 observed.iter().flatten().filter(|system| system.is_in(group) && system.ended.is_none());
-            let problems = its.flat_map(|system| problems(system.observation)).collect();
+            let problems = running.flat_map(|system| problems(system.observation)).collect();
             self.memory.entry(key.clone()).or_default().note(group, problems);
         }
-        let before = std::mem::replace(&mut self.rebalances, count(&observed));
-        self.has_rebalanced = self.rebalances != before;
-        drop(observed);
 
-        self.picture = new;
+        let rebalances = count_rebalances(&observed);
+        self.has_rebalanced = rebalances != self.rebalances;
+        self.rebalances = rebalances;
+
         self.report = None;
         self.publish();
 
@@ -376,15 +383,15 @@ impl Handler<Close> for History {
 
 impl Watched {
     /// Stores an observation, keeping the previous group view if it has none.
-    fn keep(&mut self, mut told: Observation) {
-        let before = self.last.take().and_then(|last| last.group);
-        told.group = told.group.or(before);
-        self.last = Some(told);
+    fn keep(&mut self, mut observation: Observation) {
+        let previous_view = self.last.take().and_then(|last| last.group);
+        observation.group = observation.group.or(previous_view);
+        self.last = Some(observation);
     }
 
     fn observed(&self) -> Option<Observed<'_>> {
-        let (cluster, ended, silent) = (&*self.source.cluster, self.ended, self.silent);
-        self.last.as_ref().map(|observation| Observed { cluster, observation, ended, silent })
+        let observation = self.last.as_ref()?;
+        Some(Observed { cluster: &self.source.cluster, observation, ended: self.ended, silent: self.silent })
     }
 }
 
@@ -400,8 +407,7 @@ fn is_clock_paused() -> bool {
     Instant::now() == before
 }
 
-/// Rebalances of all systems.
-fn count(systems: &[Option<Observed<'_>>]) -> u64 {
+fn count_rebalances(systems: &[Option<Observed<'_>>]) -> u64 {
     let statuses = systems.iter().flatten().map(|system| &system.observation.status);
     statuses.flat_map(|status| &status.rebalances).map(|rebalances| rebalances.count).sum()
 }

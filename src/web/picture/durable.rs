@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::partition::Topics;
+use super::partition::{Topics, find};
 use super::shown;
 use crate::Status;
 use crate::status::{DueTimer, StateStatus};
@@ -72,9 +72,7 @@ pub(super) fn add_states(topics: &mut Topics, details: &[Status]) {
             let member_bytes = of_topic.iter().map(|(_, state)| state.bytes).sum();
 
             for (key, state) in of_topic {
-                if let Some(partition) =
-                    topics.get_mut(&*key.topic).and_then(|all| all.get_mut(&key.partition))
-                {
+                if let Some(partition) = find(topics, key) {
                     partition.durable = Some(Durable::of(state, member_bytes));
                 }
             }

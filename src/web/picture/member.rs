@@ -114,25 +114,22 @@ struct Transactions {
 
 impl From<OutputStatus> for Writer {
     fn from(output: OutputStatus) -> Self {
-        let OutputStatus {
-            records, bytes, retry_records, failures, unstored_records, unstored_bytes, ..
-        } = output;
-        let (idempotent, error) = (output.is_idempotent, output.last_error);
-        let transactions = output.transactions.map(|it| Transactions {
-            id: it.id,
-            committed: it.committed,
-            aborted: it.aborted,
-            last_abort: it.last_abort.unwrap_or_default(),
+        let transactions = output.transactions.map(|status| Transactions {
+            id: status.id,
+            committed: status.committed,
+            aborted: status.aborted,
+            last_abort: status.last_abort.unwrap_or_default(),
         });
+
         Self {
-            records,
-            bytes,
-            retry_records,
-            failures,
-            unstored_records,
-            unstored_bytes,
-            idempotent,
-            error,
+            records: output.records,
+            bytes: output.bytes,
+            retry_records: output.retry_records,
+            failures: output.failures,
+            unstored_records: output.unstored_records,
+            unstored_bytes: output.unstored_bytes,
+            idempotent: output.is_idempotent,
+            error: output.last_error,
             transactions,
         }
     }
@@ -234,16 +231,20 @@ impl Member {
     }
 
     pub(in crate::web) fn counts(&self) -> Counts {
-        let (streams, handlers) = (self.streams.values(), self.streams.values().flat_map(|it| &it.handler));
-        Counts {
-            records: self.records,
-            bytes: self.bytes,
-            calls: handlers.clone().map(|it| it.calls).sum(),
-            took: handlers.clone().map(|it| it.took).sum(),
-            errors: handlers.map(|it| it.errors).sum(),
-            dead_letters: streams.clone().map(|it| it.dead_letters).sum(),
-            skipped: streams.map(|it| it.skipped).sum(),
+        let mut counts = Counts { records: self.records, bytes: self.bytes, ..Counts::default() };
+
+        for stream in self.streams.values() {
+            counts.dead_letters += stream.dead_letters;
+            counts.skipped += stream.skipped;
+
+            if let Some(handler) = &stream.handler {
+                counts.calls += handler.calls;
+                counts.took += handler.took;
+                counts.errors += handler.errors;
+            }
         }
+
+        counts
     }
 
     /// Lists and counts those of the `faults` that make the member fail.
@@ -265,6 +266,18 @@ impl Member {
         let handlers = details.map_or(&[][..], |details| &details.handlers);
         let actor_metrics = details.map_or(&[][..], |details| &details.actor_metrics);
         let commits = status.commits.clone().unwrap_or_default();
+
+        let mut streams = BTreeMap::new();
+        for stream in &status.streams {
+            streams.insert(stream.name.clone(), Stream::of(stream, handlers));
+        }
+
+        let mut brokers = BTreeMap::new();
+        for connection in &status.brokers {
+            let key = format!("{}-{}", connection.id, connection.fetcher);
+            brokers.insert(key, Broker::of(connection, details));
+        }
+
         Self {
             here: true,
             ids: details.into_iter().flat_map(member_ids).map(str::to_owned).collect(),
@@ -273,58 +286,71 @@ impl Member {
             writer: details.and_then(|details| details.output.clone()).map(Into::into),
             phase: status.phase.clone(),
             generation: status.generation,
-            session: status.session.as_ref().map(|it| session(it, status.needs_lease())),
+            session: Session::of(status),
             records: status.records,
             bytes: status.bytes,
             commits: commits.written,
             failed_commits: commits.failures,
             actors: actor::by_name(&status.actors, actor_metrics),
-            streams: status.streams.iter().map(|it| stream(it, handlers)).collect(),
-            brokers: status.brokers.iter().map(|connection| broker(connection, details)).collect(),
+            streams,
+            brokers,
             ..Self::default()
         }
     }
 }
 
-fn session(session: &status::Session, needs_lease: bool) -> Session {
-    let (timeout, lease) = (session.negotiated_timeout_ms, needs_lease.then_some(session.lease_remaining_ms));
-    Session { state: session.state().word().into(), id: format!("{:#x}", session.id), timeout, lease }
+impl Session {
+    /// `None` for a member without a ZooKeeper session.
+    fn of(member: &StatusSnapshot) -> Option<Self> {
+        let session = member.session.as_ref()?;
+
+        Some(Self {
+            state: session.state().word().into(),
+            id: format!("{:#x}", session.id),
+            timeout: session.negotiated_timeout_ms,
+            lease: member.needs_lease().then_some(session.lease_remaining_ms),
+        })
+    }
 }
 
-fn stream(stream: &status::Stream, handlers: &[HandlerStatus]) -> (String, Stream) {
-    let handler = handlers.iter().find(|it| it.stream == stream.name).map(|it| Handler {
-        calls: it.calls,
-        took: it.duration.as_secs_f64(),
-        errors: it.errors,
-        retries: it.retries,
-    });
-    let it = Stream {
-        chunks: stream.queued_chunks,
-        bytes: stream.queued_bytes,
-        restarts: stream.handler_restarts,
-        skipped: stream.skipped,
-        dead_letters: stream.dead_letters,
-        stopped: !stream.stopped.is_empty(),
-        handler,
-    };
-    (stream.name.clone(), it)
+impl Stream {
+    fn of(stream: &status::Stream, handlers: &[HandlerStatus]) -> Self {
+        let handler = handlers.iter().find(|handler| handler.stream == stream.name);
+        let handler = handler.map(|handler| Handler {
+            calls: handler.calls,
+            took: handler.duration.as_secs_f64(),
+            errors: handler.errors,
+            retries: handler.retries,
+        });
+
+        Self {
+            chunks: stream.queued_chunks,
+            bytes: stream.queued_bytes,
+            restarts: stream.handler_restarts,
+            skipped: stream.skipped,
+            dead_letters: stream.dead_letters,
+            stopped: !stream.stopped.is_empty(),
+            handler,
+        }
+    }
 }
 
-fn broker(broker: &status::Broker, details: Option<&Status>) -> (String, Broker) {
-    let it = Broker {
-        address: broker.address.clone(),
-        connected: broker.connected,
-        partitions: broker.partitions,
-        requests: broker.requests,
-        bytes: broker.bytes,
-        throttles: details.is_some_and(|details| details.throttling_brokers.contains(&broker.id)),
-    };
-    (format!("{}-{}", broker.id, broker.fetcher), it)
+impl Broker {
+    fn of(connection: &status::Broker, details: Option<&Status>) -> Self {
+        Self {
+            address: connection.address.clone(),
+            connected: connection.connected,
+            partitions: connection.partitions,
+            requests: connection.requests,
+            bytes: connection.bytes,
+            throttles: details.is_some_and(|details| details.throttling_brokers.contains(&connection.id)),
+        }
+    }
 }
 
 /// Adds the members of the group view.
 pub(super) fn add_foreign(members: &mut BTreeMap<String, Member>, view: &GroupView, local: &LocalIds<'_>) {
-    for member in view.members.iter().filter(|it| !local.contains_key(&*it.id)) {
+    for member in view.members.iter().filter(|member| !local.contains_key(&*member.id)) {
         let foreign = || Member {
             since: member.is_registered().then_some(member.since_ms),
             host: member.host(&view.group).map(str::to_owned),
@@ -336,17 +362,27 @@ pub(super) fn add_foreign(members: &mut BTreeMap<String, Member>, view: &GroupVi
     }
 }
 
-/// The health state of one of a system's members, and its reasons.
-pub(super) fn health(system: &Observed<'_>, status: &StatusSnapshot) -> (&'static str, Vec<String>) {
+/// The health of a member, as the page shows it.
+pub(super) struct ShownHealth {
+    /// A `Health` state, or `silent`.
+    pub(super) word: &'static str,
+    pub(super) why: Vec<String>,
+}
+
+/// The health of one of a system's members.
+pub(super) fn health(system: &Observed<'_>, status: &StatusSnapshot) -> ShownHealth {
     if system.ended.is_some() {
-        return ("ended", Vec::new());
+        return ShownHealth { word: "ended", why: Vec::new() };
     }
     if system.silent {
-        return ("silent", vec![format!("{} is not responding", status.consumer_id)]);
+        return ShownHealth {
+            word: "silent",
+            why: vec![format!("{} is not responding", status.consumer_id)],
+        };
     }
+
     let health = system.observation.health_of(status);
-    let word = health.as_str();
-    (word, health.explained_by(status).why)
+    ShownHealth { word: health.as_str(), why: health.explained_by(status).why }
 }
 
 /// One rebalance of a member.
@@ -355,6 +391,7 @@ pub(super) fn rebalance(member: &str, trace: &RebalanceTrace) -> Rebalance {
         let partition = waited.partition.clone().unwrap_or_default();
         format!("{} {}, held by {}", partition.topic, partition.partition, waited.holder)
     });
+
     Rebalance {
         at: trace.started_ms,
         member: member.to_owned(),

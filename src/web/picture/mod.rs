@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_troupe_proto::letters::shortened;
 use kafka_troupe_proto::schemas::group::total_lag;
+use kafka_troupe_proto::schemas::group::v1::GroupView;
 use serde::{Deserialize, Serialize};
 
 use super::source::Observation;
@@ -35,6 +36,10 @@ pub(super) const MOST_PARTITIONS: usize = 5_000;
 
 const MAX_ERROR_BYTES: usize = 2_000;
 
+/// The health states of a group, from the best to the worst. A group without a system has the first.
+const HEALTH_ORDER: [&str; 8] =
+    ["", "ended", "healthy", "rebalancing", "leaving", "suspended", "silent", "failing"];
+
 /// A system and its latest observation.
 pub(super) struct Observed<'a> {
     pub(super) cluster: &'a str,
@@ -45,22 +50,34 @@ pub(super) struct Observed<'a> {
     pub(super) silent: bool,
 }
 
+/// What tells groups apart on the page.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct GroupName {
+    cluster: String,
+    group: String,
+}
+
 impl Observed<'_> {
-    /// A member without a group shares no partitions, so it is shown by itself.
-    fn named(&self) -> (&str, &str) {
+    /// The name under which the system is shown. A member without a group shares no partitions, so it is
+    /// shown by itself.
+    fn group(&self) -> &str {
         let status = &self.observation.status;
-        (self.cluster, if status.has_group() { &status.group } else { &status.consumer_id })
+        if status.has_group() { &status.group } else { &status.consumer_id }
+    }
+
+    fn group_name(&self) -> GroupName {
+        GroupName { cluster: self.cluster.to_owned(), group: self.group().to_owned() }
     }
 
     pub(super) fn is_in(&self, group: &Group) -> bool {
-        self.named() == (&*group.cluster, &*group.group)
+        self.cluster == group.cluster && self.group() == group.group
     }
 }
 
 /// Groups by key.
 pub(super) type Picture = BTreeMap<String, Group>;
-/// The stable key of each (cluster, group): the index of the first system that reported it.
-pub(super) type Keys = BTreeMap<(String, String), String>;
+/// The stable key of each group: the index of the first system that reported it.
+pub(super) type Keys = BTreeMap<GroupName, String>;
 
 /// The consumer ids of this process's members, by their ids at the group coordinator.
 type LocalIds<'a> = BTreeMap<&'a str, &'a str>;
@@ -137,14 +154,14 @@ pub(super) struct Table {
 }
 
 impl From<TableStatus> for Table {
-    fn from(TableStatus { topic, keys, bytes, max_bytes, staleness, waiting_for, .. }: TableStatus) -> Self {
+    fn from(table: TableStatus) -> Self {
         Self {
-            topic,
-            keys,
-            bytes,
-            max_bytes,
-            staleness: staleness.map(|it| it.as_millis() as u64),
-            waiting_for,
+            topic: table.topic,
+            keys: table.keys,
+            bytes: table.bytes,
+            max_bytes: table.max_bytes,
+            staleness: table.staleness.map(|staleness| staleness.as_millis() as u64),
+            waiting_for: table.waiting_for,
         }
     }
 }
@@ -243,70 +260,98 @@ pub(super) struct Problem {
 
 /// Builds the groups of `systems`. The history adds rates, trends and errors later.
 pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys) -> Picture {
+    let running = systems.iter().flatten().filter(|system| system.ended.is_none());
+    let running_groups = BTreeSet::from_iter(running.map(Observed::group_name));
+    // While other systems of the group run, the partitions of a stopped one have new owners.
+    let is_shown =
+        |system: &Observed<'_>| system.ended.is_none() || !running_groups.contains(&system.group_name());
+
+    let mut local = LocalIds::new();
+    for system in systems.iter().flatten().filter(|system| is_shown(system)) {
+        for member in &system.observation.details {
+            local.extend(member_ids(member).map(|id| (id, &*member.consumer_id)));
+        }
+    }
+
     let mut picture = Picture::new();
-    let known = || systems.iter().enumerate().filter_map(|(number, system)| Some((number, system.as_ref()?)));
-    let runs: BTreeSet<_> = known().filter(|(_, it)| it.ended.is_none()).map(|(_, it)| it.named()).collect();
-    let details = known()
-        .filter(|(_, it)| it.ended.is_none() || !runs.contains(&it.named()))
-        .flat_map(|(_, it)| &it.observation.details);
-    let local: LocalIds<'_> =
-        details.flat_map(|it| member_ids(it).map(|id| (id, &*it.consumer_id))).collect();
-    for (number, system) in known() {
-        let (cluster, group) = system.named();
-        let named = (cluster.to_owned(), group.to_owned());
-        let key = keys.entry(named).or_insert_with(|| number.to_string());
+    for (number, system) in systems.iter().enumerate() {
+        let Some(system) = system else { continue };
+
+        let key = keys.entry(system.group_name()).or_insert_with(|| number.to_string());
         let group = picture.entry(key.clone()).or_default();
-        // while other systems of the group run, the partitions of a stopped one have new owners
-        if system.ended.is_none() || !runs.contains(&system.named()) {
+        if is_shown(system) {
             group.add(at, system, &local);
         }
     }
+
     for group in picture.values_mut() {
         group.cut();
         group.mark_members();
-        group.totals.lag = total_lag(group.partitions().map(|it| it.lag)).unwrap_or(0);
-        group.totals.lag_here = total_lag(group.partitions().map(|it| it.acked.and(it.lag))).unwrap_or(0);
+        group.sum_lags();
     }
+
     picture
 }
 
 /// A member's ids at the group coordinator.
 fn member_ids(status: &Status) -> impl Iterator<Item = &str> {
-    let shared = status.share.iter().flat_map(|it| &it.member_ids);
-    status.membership.iter().flat_map(|it| &it.member_id).chain(shared).map(String::as_str)
+    let own_id = status.membership.iter().flat_map(|membership| &membership.member_id);
+    let ids_in_share_group = status.share.iter().flat_map(|share| &share.member_ids);
+
+    own_id.chain(ids_in_share_group).map(String::as_str)
 }
 
 impl Group {
+    /// Adds a system of this process, with its view of the group.
     fn add(&mut self, at: i64, system: &Observed<'_>, local: &LocalIds<'_>) {
         let Observation { status, group, details } = system.observation;
-        let first = self.members.is_empty();
+
         self.at = at;
-        (self.group, self.cluster) = (system.named().1.to_owned(), system.cluster.to_owned());
+        self.group = system.group().to_owned();
+        self.cluster = system.cluster.to_owned();
         self.groupless = !status.has_group();
-        self.table = details.iter().find_map(|it| it.table.clone()).map(Into::into);
+        self.table = details.iter().find_map(|member| member.table.clone()).map(Into::into);
+
         if is_share_member(status) {
             let settings = self.share.get_or_insert_default();
-            details.iter().flat_map(|it| &it.share).for_each(|share| settings.add(share));
-        }
-        // a group has ended once all its systems have
-        self.ended = if first { system.ended } else { self.ended.zip(system.ended).map(|(a, b)| a.max(b)) };
-        if let Some(view) = group {
-            self.read = self.read.max(Some(view.taken_ms));
-            add_new(&mut self.unread, &view.errors);
-            self.listed.extend(view.members.iter().map(|member| member.id.clone()));
-            member::add_foreign(&mut self.members, view, local);
-            match self.share {
-                Some(_) => share::add_view(&mut self.topics, view, local),
-                None => partition::add_foreign(&mut self.topics, view, local),
+            for share in details.iter().flat_map(|member| &member.share) {
+                settings.add(share);
             }
+        }
+
+        // A group has ended once all its systems have.
+        let is_first_system = self.members.is_empty();
+        self.ended = match (self.ended, system.ended) {
+            _ if is_first_system => system.ended,
+            (Some(others_ended), Some(ended)) => Some(others_ended.max(ended)),
+            _ => None,
+        };
+
+        if let Some(view) = group {
+            self.add_view(view, local);
         }
         self.merge_health(system);
         for status in std::iter::once(status).chain(&status.added) {
             self.add_member(system, status);
         }
+
         partition::add_delays(&mut self.topics, details, status.taken_ms);
         durable::add_states(&mut self.topics, details);
         partition::add_ages(&mut self.topics, details, at - status.taken_ms);
+    }
+
+    /// Adds the members and the partitions that the group view lists.
+    fn add_view(&mut self, view: &GroupView, local: &LocalIds<'_>) {
+        self.read = self.read.max(Some(view.taken_ms));
+        add_new(&mut self.unread, &view.errors);
+
+        self.listed.extend(view.members.iter().map(|member| member.id.clone()));
+        member::add_foreign(&mut self.members, view, local);
+
+        match self.share {
+            Some(_) => share::add_view(&mut self.topics, view, local),
+            None => partition::add_foreign(&mut self.topics, view, local),
+        }
     }
 
     /// Adds a member of this process, and its partitions.
@@ -316,10 +361,11 @@ impl Group {
 
         let mut member = Member::of(status, details);
         member.since = self.members.get(&status.consumer_id).and_then(|member| member.since);
-        member.health = member::health(system, status).0.into();
+        member.health = member::health(system, status).word.into();
         member.set_faults(&faults);
-        self.given_up =
-            [self.given_up.take(), member.given_up.clone()].into_iter().flatten().max_by_key(|last| last.at);
+
+        let given_up = self.given_up.iter().chain(&member.given_up);
+        self.given_up = given_up.max_by_key(|last| last.at).cloned();
         self.members.insert(status.consumer_id.clone(), member);
 
         if let Some(share) = details.and_then(|details| details.share.as_ref()) {
@@ -359,20 +405,26 @@ impl Group {
 
     /// Merges a system's health into the group's: the worst state, and all reasons.
     fn merge_health(&mut self, system: &Observed<'_>) {
-        let (word, why) = member::health(system, &system.observation.status);
-        let rank = |word: &str| {
-            ["", "ended", "healthy", "rebalancing", "leaving", "suspended", "silent", "failing"]
-                .iter()
-                .position(|known| *known == word)
-        };
-        if rank(word) > rank(self.health) {
-            self.health = word;
+        let health = member::health(system, &system.observation.status);
+
+        let rank = |word: &str| HEALTH_ORDER.iter().position(|known| *known == word);
+        if rank(health.word) > rank(self.health) {
+            self.health = health.word;
         }
-        add_new(&mut self.why, &why);
+        add_new(&mut self.why, &health.why);
     }
 
     fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.topics.values().flat_map(BTreeMap::values)
+    }
+
+    fn sum_lags(&mut self) {
+        let lags = self.partitions().map(|partition| partition.lag);
+        self.totals.lag = total_lag(lags).unwrap_or(0);
+
+        // Only an owner in this process has an acknowledged position so far.
+        let lags_here = self.partitions().map(|partition| partition.acked.and(partition.lag));
+        self.totals.lag_here = total_lag(lags_here).unwrap_or(0);
     }
 
     /// Drops the partitions beyond [`MOST_PARTITIONS`].
@@ -385,6 +437,7 @@ impl Group {
             }
             room -= partitions.len();
         }
+
         self.topics.retain(|_, partitions| !partitions.is_empty());
     }
 

@@ -196,15 +196,27 @@ impl Partition {
     }
 }
 
+/// Finds a partition that the page shows.
+pub(super) fn find<'a>(topics: &'a mut Topics, key: &TopicPartition) -> Option<&'a mut Partition> {
+    topics.get_mut(&*key.topic)?.get_mut(&key.partition)
+}
+
+/// Finds a partition, or adds it.
+pub(super) fn entry<'a>(topics: &'a mut Topics, topic: &str, number: i32) -> &'a mut Partition {
+    topics.entry(topic.to_owned()).or_default().entry(number).or_default()
+}
+
 /// Adds the age of each lag and of its first record, from details that were taken `elapsed_ms` ago.
 pub(super) fn add_ages(topics: &mut Topics, details: &[Status], elapsed_ms: i64) {
     for (key, age) in details.iter().flat_map(|member| &member.lag_ages) {
-        if let Some(partition) = topics.get_mut(&*key.topic).and_then(|all| all.get_mut(&key.partition)) {
-            partition.age = i64::try_from(age.as_millis()).ok().map(|ms| (ms + elapsed_ms.max(0)) / 1000);
+        if let Some(partition) = find(topics, key) {
+            let age_ms = i64::try_from(age.as_millis()).ok();
+            partition.age = age_ms.map(|age_ms| (age_ms + elapsed_ms.max(0)) / 1000);
         }
     }
+
     for (key, lag) in details.iter().flat_map(|member| &member.time_lags) {
-        if let Some(partition) = topics.get_mut(&*key.topic).and_then(|all| all.get_mut(&key.partition)) {
+        if let Some(partition) = find(topics, key) {
             partition.behind = Some(lag.as_secs());
         }
     }
@@ -216,7 +228,7 @@ pub(super) fn add_deliveries(topics: &mut Topics, status: &StatusSnapshot, detai
         let key = TopicPartition::new(&*owned.topic, owned.partition);
         let Some(stream) = details.partition_streams.get(&key).cloned() else { continue };
 
-        if let Some(partition) = topics.get_mut(&owned.topic).and_then(|all| all.get_mut(&owned.partition)) {
+        if let Some(partition) = find(topics, &key) {
             partition.delivery =
                 Some(Delivery { stream, fetched: owned.fetched, delivered: owned.delivered });
         }
@@ -225,11 +237,13 @@ pub(super) fn add_deliveries(topics: &mut Topics, status: &StatusSnapshot, detai
 
 /// Marks the partitions whose next record is not due, unless they have another state.
 pub(super) fn add_delays(topics: &mut Topics, details: &[Status], taken_ms: i64) {
-    for (key, left) in details.iter().flat_map(|member| &member.delayed) {
-        let partition = topics.get_mut(&*key.topic).and_then(|all| all.get_mut(&key.partition));
-        if let Some(partition) = partition.filter(|it| it.state.is_active()) {
+    for (key, remaining) in details.iter().flat_map(|member| &member.delayed) {
+        if let Some(partition) = find(topics, key)
+            && partition.state.is_active()
+        {
+            let remaining_ms = i64::try_from(remaining.as_millis()).ok();
             partition.state = State::Delayed;
-            partition.due = i64::try_from(left.as_millis()).ok().and_then(|ms| taken_ms.checked_add(ms));
+            partition.due = remaining_ms.and_then(|remaining_ms| taken_ms.checked_add(remaining_ms));
         }
     }
 }
@@ -242,35 +256,39 @@ pub(super) fn add_foreign(topics: &mut Topics, view: &GroupView, local: &LocalId
     }
 }
 
-fn foreign(partition: &GroupPartition, local: &LocalIds<'_>) -> Partition {
-    let state = partition.problems().find_map(|problem| match problem {
-        Missing => Some((State::Failed, problem.to_string())),
-        Unowned if partition.error == GroupPartition::REBALANCING => {
-            Some((State::Rebalancing, partition.error.clone()))
-        }
-        Unowned => Some((State::Unowned, partition.error.clone())),
-        UnregisteredOwner | PersistentOwner => Some((State::Unowned, problem.to_string())),
-        _ => None,
-    });
-    let (state, why) = state.unwrap_or_else(|| (State::Active, partition.error.clone()));
-    let owner = partition.owner_member.as_str();
-    Partition {
+/// A partition of which only the group view is known.
+fn foreign(listed: &GroupPartition, local: &LocalIds<'_>) -> Partition {
+    let owner = listed.owner_member.as_str();
+    let mut partition = Partition {
         member: local.get(owner).copied().unwrap_or(owner).to_owned(),
-        thread: partition.owner_thread.clone().filter(|thread| thread != owner).unwrap_or_default(),
-        since: partition.since_ms,
-        committed: partition.committed(),
-        end: partition.log_end,
-        lag: partition.lag,
-        state,
-        why,
+        thread: listed.owner_thread.clone().filter(|thread| thread != owner).unwrap_or_default(),
+        since: listed.since_ms,
+        committed: listed.committed(),
+        end: listed.log_end,
+        lag: listed.lag,
+        why: listed.error.clone(),
         ..Partition::default()
+    };
+
+    // The first problem that stops delivery decides the state.
+    for problem in listed.problems() {
+        match problem {
+            Missing => partition.set_state(State::Failed, problem.to_string()),
+            Unowned if listed.error == GroupPartition::REBALANCING => partition.state = State::Rebalancing,
+            Unowned => partition.state = State::Unowned,
+            UnregisteredOwner | PersistentOwner => partition.set_state(State::Unowned, problem.to_string()),
+            _ => continue,
+        }
+        break;
     }
+
+    partition
 }
 
 /// Overlays the partitions that a member of this process owns. Of two states, the one that is applied later stays.
 pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot, faults: &[Fault]) {
     for owned in &status.partitions {
-        let known = topics.entry(owned.topic.clone()).or_default().entry(owned.partition).or_default();
+        let known = entry(topics, &owned.topic, owned.partition);
         *known = own(status, owned, known);
     }
 
@@ -287,9 +305,15 @@ pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot, faults: &[Fa
 
     // a pause explains any wait, but does not end a stop
     let is_stop = |fault: &&Fault| matches!(fault::state_of(fault), Some(State::Failed | State::Unreadable));
-    faults.iter().filter(|fault| !is_stop(fault)).for_each(|fault| reporter.report_fault(fault));
-    status.halted.iter().for_each(|halt| reporter.report_pause(halt));
-    faults.iter().filter(is_stop).for_each(|fault| reporter.report_fault(fault));
+    for fault in faults.iter().filter(|fault| !is_stop(fault)) {
+        reporter.report_fault(fault);
+    }
+    for halt in &status.halted {
+        reporter.report_pause(halt);
+    }
+    for fault in faults.iter().filter(is_stop) {
+        reporter.report_fault(fault);
+    }
 }
 
 /// Applies the states that one member of this process reports.

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 
 use super::shown;
-use crate::FaultKind;
 use crate::web::Observation;
+use crate::{Fault, FaultKind, Status};
 
 /// Errors by member id and location.
 pub(in crate::web) type Problems = BTreeMap<(String, String), Reported>;
@@ -21,121 +21,183 @@ pub(in crate::web) struct Reported {
 
 /// The current and last errors of a member and its added members.
 pub(in crate::web) fn problems(observation: &Observation) -> Problems {
-    let mut all = Problems::new();
+    let mut problems = Problems::new();
 
     for status in std::iter::once(&observation.status).chain(&observation.status.added) {
         let faults = observation.faults_of(status);
+        let details = observation.details_of(status);
+
         let failing = faults.iter().filter(|fault| fault.is_failing());
-        let causes = BTreeSet::from_iter(failing.map(|fault| fault.cause.as_str()));
-
-        let mut insert = |place: String, text: &str, lasts, is_listed| {
-            if !text.is_empty() {
-                all.insert(
-                    (status.consumer_id.clone(), place),
-                    Reported { text: shown(text), lasts, is_listed },
-                );
-            }
+        let mut collector = Collector {
+            problems: &mut problems,
+            status,
+            listed_causes: failing.map(|fault| fault.cause.as_str()).collect(),
         };
-        shown_elsewhere(status, &mut |place, text| insert(place, text, true, true));
 
-        let mut note = |place: String, text: &str, lasts| insert(place, text, lasts, causes.contains(text));
-        last_errors(status, &mut note);
-        let its = observation.details_of(status);
-        if let Some(output) = its.and_then(|it| it.output.as_ref()) {
-            note(
-                "writer".into(),
-                output.last_error.as_deref().unwrap_or_default(),
-                output.unstored_records > 0,
-            );
+        collector.add_listed_errors();
+        collector.add_last_errors();
+        if let Some(details) = details {
+            collector.add_details(details);
         }
-        for (key, warning) in its.iter().flat_map(|details| &details.ended_pauses) {
-            note(format!("{} {}, pause", key.topic, key.partition), warning, false);
-        }
-        for fault in faults.iter().filter(|fault| fault.kind == FaultKind::ChangelogLost) {
-            let Some(key) = &fault.partition else { continue };
-            note(format!("{} {}, changelog", key.topic, key.partition), &fault.cause, true);
-        }
-        for fault in faults.iter().filter(|fault| fault.kind == FaultKind::SourceStalled) {
-            note("timers".into(), &fault.cause, true);
-        }
-        for actor in its.iter().flat_map(|details| &details.actor_metrics) {
-            let panic = actor.last_panic.as_ref().map(|panic| format!("panicked: {}", panic.message));
-            note(format!("actor {}", actor.name), &panic.unwrap_or_default(), false);
-        }
-        others(status, &mut |place, text| note(place, text, true));
+        collector.add_faults(&faults);
+        collector.add_other_current_errors();
     }
-    all
+
+    problems
 }
 
-/// The `last_error` fields, which stay set after a recovery.
-fn last_errors(status: &StatusSnapshot, note: &mut impl FnMut(String, &str, bool)) {
-    for broker in &status.brokers {
-        let place = format!("broker {} ({}), connection {}", broker.id, broker.address, broker.fetcher);
-        note(place, &broker.last_error, !broker.connected);
-    }
-    for stream in &status.streams {
-        note(format!("stream {}", stream.name), &stream.last_error, !stream.unreadable.is_empty());
-        for (what, last) in [("skipped", &stream.last_skipped), ("dead-lettered", &stream.last_dead_letter)] {
-            let why = last.as_ref().map_or("", |it| &it.why);
-            note(format!("stream {}, {what} records", stream.name), why, false);
-        }
-    }
-    if let Some(commits) = &status.commits {
-        note("commits".into(), &commits.last_error, !commits.failing.is_empty());
-    }
-    if let Some(listener) = &status.listener {
-        note("listener".into(), &listener.last_error, !listener.failing.is_empty());
-    }
+/// Collects the errors of one member. An empty text is no error, and a later error replaces an earlier one
+/// in the same place.
+struct Collector<'a> {
+    problems: &'a mut Problems,
+    status: &'a StatusSnapshot,
+    /// The causes of the faults that the page lists.
+    listed_causes: BTreeSet<&'a str>,
 }
 
-/// The current errors that are always a fault or the state of a partition.
-fn shown_elsewhere(status: &StatusSnapshot, note: &mut impl FnMut(String, &str)) {
-    note("group".into(), &status.failing);
-    for it in &status.waiting {
-        note(format!("{} {}", it.topic, it.partition), &it.why);
-    }
-    for it in status.halted.iter().filter(|it| it.reason == "unreadable") {
-        // the message already contains the offset
-        note(format!("{} {}", it.topic, it.partition), &it.why);
-    }
-    for it in status.halted.iter().filter(|it| it.reason == "failed") {
-        let text = format!("stopped at offset {}: {}", it.offset, it.why);
-        note(format!("{} {}, handler", it.topic, it.partition), &text);
-    }
-    for it in &status.retried {
-        let verb = if it.attempts == 0 { "waiting at" } else { "retrying" };
-        let text = format!("{verb} offset {}: {}", it.offset, it.why);
-        note(format!("{} {}, handler", it.topic, it.partition), &text);
-    }
-    for it in &status.stuck {
-        let text = format!("the handler is stuck at offset {}", it.offset);
-        note(format!("{} {}, handler", it.topic, it.partition), &text);
-    }
-    for it in &status.partitions {
-        note(format!("{} {}, fetching", it.topic, it.partition), &it.unfetched);
-    }
-    for it in status.dead_letters.iter().flat_map(|letters| &letters.unwritten) {
-        note(format!("{} {}, dead letter", it.topic, it.partition), &it.why);
-    }
-}
+impl Collector<'_> {
+    /// Adds the current errors that are always a fault or the state of a partition.
+    fn add_listed_errors(&mut self) {
+        let status = self.status;
 
-fn others(status: &StatusSnapshot, note: &mut impl FnMut(String, &str)) {
-    for it in status.commits.iter().flat_map(|commits| &commits.failing) {
-        note(format!("{} {}, commits", it.topic, it.partition), &it.why);
-    }
-    for stream in &status.streams {
-        note(format!("stream {}, stopped", stream.name), &stream.stopped);
-        if let Some(ending) = &stream.handler_ending {
-            note(
-                format!("stream {}, handler", stream.name),
-                &format!("the handler fails to start: {}", ending.why),
-            );
+        self.listed("group".into(), &status.failing);
+        for waiting in &status.waiting {
+            self.listed(format!("{} {}", waiting.topic, waiting.partition), &waiting.why);
+        }
+
+        // The message of an unreadable batch already contains the offset.
+        for halt in status.halted.iter().filter(|halt| halt.reason == "unreadable") {
+            self.listed(format!("{} {}", halt.topic, halt.partition), &halt.why);
+        }
+        for halt in status.halted.iter().filter(|halt| halt.reason == "failed") {
+            let text = format!("stopped at offset {}: {}", halt.offset, halt.why);
+            self.listed(format!("{} {}, handler", halt.topic, halt.partition), &text);
+        }
+
+        for record in &status.retried {
+            let verb = if record.attempts == 0 { "waiting at" } else { "retrying" };
+            let text = format!("{verb} offset {}: {}", record.offset, record.why);
+            self.listed(format!("{} {}, handler", record.topic, record.partition), &text);
+        }
+        for record in &status.stuck {
+            let text = format!("the handler is stuck at offset {}", record.offset);
+            self.listed(format!("{} {}, handler", record.topic, record.partition), &text);
+        }
+
+        for owned in &status.partitions {
+            self.listed(format!("{} {}, fetching", owned.topic, owned.partition), &owned.unfetched);
+        }
+        for letter in status.dead_letters.iter().flat_map(|letters| &letters.unwritten) {
+            self.listed(format!("{} {}, dead letter", letter.topic, letter.partition), &letter.why);
         }
     }
-    for peer in &status.peers {
-        note(format!("member {}", peer.member), &peer.why);
+
+    /// Adds the `last_error` fields, which stay set after a recovery.
+    fn add_last_errors(&mut self) {
+        let status = self.status;
+
+        for broker in &status.brokers {
+            let place = format!("broker {} ({}), connection {}", broker.id, broker.address, broker.fetcher);
+            self.last(place, &broker.last_error, !broker.connected);
+        }
+
+        for stream in &status.streams {
+            self.last(format!("stream {}", stream.name), &stream.last_error, !stream.unreadable.is_empty());
+
+            if let Some(skipped) = &stream.last_skipped {
+                self.past(format!("stream {}, skipped records", stream.name), &skipped.why);
+            }
+            if let Some(letter) = &stream.last_dead_letter {
+                self.past(format!("stream {}, dead-lettered records", stream.name), &letter.why);
+            }
+        }
+
+        if let Some(commits) = &status.commits {
+            self.last("commits".into(), &commits.last_error, !commits.failing.is_empty());
+        }
+        if let Some(listener) = &status.listener {
+            self.last("listener".into(), &listener.last_error, !listener.failing.is_empty());
+        }
     }
-    if let Some(topics) = &status.topic_metadata {
-        note("topic metadata".into(), &topics.last_error);
+
+    /// Adds the errors that a snapshot lacks.
+    fn add_details(&mut self, details: &Status) {
+        if let Some(output) = &details.output
+            && let Some(error) = &output.last_error
+        {
+            self.last("writer".into(), error, output.unstored_records > 0);
+        }
+
+        for (key, warning) in &details.ended_pauses {
+            self.past(format!("{} {}, pause", key.topic, key.partition), warning);
+        }
+
+        for actor in &details.actor_metrics {
+            if let Some(panic) = &actor.last_panic {
+                self.past(format!("actor {}", actor.name), &format!("panicked: {}", panic.message));
+            }
+        }
+    }
+
+    /// Adds the faults of durable state that have no field in the status.
+    fn add_faults(&mut self, faults: &[Fault]) {
+        for fault in faults {
+            match (fault.kind, &fault.partition) {
+                (FaultKind::ChangelogLost, Some(key)) => {
+                    self.current(format!("{} {}, changelog", key.topic, key.partition), &fault.cause);
+                }
+                (FaultKind::SourceStalled, _) => self.current("timers".into(), &fault.cause),
+                _ => {}
+            }
+        }
+    }
+
+    fn add_other_current_errors(&mut self) {
+        let status = self.status;
+
+        for failing in status.commits.iter().flat_map(|commits| &commits.failing) {
+            self.current(format!("{} {}, commits", failing.topic, failing.partition), &failing.why);
+        }
+
+        for stream in &status.streams {
+            self.current(format!("stream {}, stopped", stream.name), &stream.stopped);
+
+            if let Some(ending) = &stream.handler_ending {
+                let text = format!("the handler fails to start: {}", ending.why);
+                self.current(format!("stream {}, handler", stream.name), &text);
+            }
+        }
+
+        for peer in &status.peers {
+            self.current(format!("member {}", peer.member), &peer.why);
+        }
+        if let Some(topics) = &status.topic_metadata {
+            self.current("topic metadata".into(), &topics.last_error);
+        }
+    }
+
+    /// Adds a current error that the page shows elsewhere too.
+    fn listed(&mut self, place: String, text: &str) {
+        self.insert(place, Reported { text: shown(text), lasts: true, is_listed: true });
+    }
+
+    fn current(&mut self, place: String, text: &str) {
+        self.last(place, text, true);
+    }
+
+    fn past(&mut self, place: String, text: &str) {
+        self.last(place, text, false);
+    }
+
+    /// Adds the last error of a place, which may have cleared.
+    fn last(&mut self, place: String, text: &str, lasts: bool) {
+        let is_listed = self.listed_causes.contains(text);
+        self.insert(place, Reported { text: shown(text), lasts, is_listed });
+    }
+
+    fn insert(&mut self, place: String, error: Reported) {
+        if !error.text.is_empty() {
+            self.problems.insert((self.status.consumer_id.clone(), place), error);
+        }
     }
 }

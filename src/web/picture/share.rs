@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 use serde::{Deserialize, Serialize};
 
-use super::partition::{State, Topics};
+use super::partition::{State, Topics, entry};
 use super::{LocalIds, Partition};
 use crate::{SharePartitionStatus, ShareStatus, StatusSnapshot};
 
@@ -24,7 +24,7 @@ pub(in crate::web) struct Settings {
 
 impl Settings {
     pub(super) fn add(&mut self, share: &ShareStatus) {
-        self.lock = share.lock_duration.map(|it| it.as_millis() as u64).or(self.lock);
+        self.lock = share.lock_duration.map(|lock| lock.as_millis() as u64).or(self.lock);
         self.delivery_limit = share.delivery_limit.or(self.delivery_limit);
         self.dead_letter_topic = share.dead_letter_topic.clone().or(self.dead_letter_topic.take());
     }
@@ -98,6 +98,7 @@ pub(super) fn add_view(topics: &mut Topics, view: &GroupView, local: &LocalIds<'
         let partition = entry(topics, &seen.topic, seen.partition);
         partition.lag = seen.lag.or(partition.lag);
         partition.end = seen.log_end.max(partition.end);
+
         let sharing = partition.share.get_or_insert_default();
         sharing.start = seen.committed_kafka.max(sharing.start);
         sharing.members.extend(seen.shared_by().map(|id| local.get(id).copied().unwrap_or(id).to_owned()));
@@ -110,6 +111,7 @@ pub(super) fn add_own(topics: &mut Topics, member: &StatusSnapshot, share: &Shar
         let partition = entry(topics, &key.topic, key.partition);
         let sharing = partition.share.get_or_insert_default();
         sharing.records.get_or_insert_default().add(status.into());
+
         if status.is_assigned {
             partition.lag = partition.lag.or(status.lag.and_then(|lag| lag.try_into().ok()));
             sharing.members.insert(member.consumer_id.clone());
@@ -156,10 +158,7 @@ pub(super) fn take_report(partition: &mut Partition, member: &str, state: State)
     if sharing.reporter.as_deref() != Some(member) && rank(state) <= rank(partition.state) {
         return false;
     }
+
     sharing.reporter = Some(member.to_owned());
     true
-}
-
-fn entry<'a>(topics: &'a mut Topics, topic: &str, number: i32) -> &'a mut Partition {
-    topics.entry(topic.to_owned()).or_default().entry(number).or_default()
 }

@@ -7,23 +7,44 @@ use serde_json::{Value, json};
 use super::actors::ActorLoads;
 use super::commits::{Commits, TREND_LEAST_MS, TREND_MS, round};
 use super::lags::LastingLags;
-use crate::web::picture::{Change, Counts, Group, Partition, Problem, Problems, Rebalance, Reported, Totals};
+use crate::web::picture::{Change, Counts, Group, Problem, Problems, Rebalance, Reported, Totals};
 
-/// Half an hour of totals.
+/// The most samples of the totals, which last half an hour.
 const TOTALS: usize = 900;
-/// Ten minutes of the lag of each partition.
+/// The most samples of each partition's lag, which last ten minutes.
 const LAGS: usize = 300;
-/// Partitions whose lag is remembered.
+/// The most partitions whose lag is remembered.
 const PARTITIONS: usize = 2_000;
+/// The most rebalances, and the most joins and departures.
 const REBALANCES: usize = 300;
+/// The most entries in the list of recent errors.
 const ERRORS: usize = 200;
 /// Errors that one sample may add, so that a burst after a broker failure does not evict its cause.
 const ERRORS_AT_ONCE: usize = 100;
+/// The lag of a partition in a sample that lacks it. An `Option` would double the memory of the lags.
 const UNKNOWN: i64 = -1;
+
+struct TotalsSample {
+    at: i64,
+    totals: Totals,
+}
+
+#[derive(Clone, Copy)]
+struct LagSample {
+    at: i64,
+    lag: i64,
+}
+
+/// The error that the previous sample had in one place.
+struct LastError {
+    text: String,
+    /// Its key in the list of recent errors. `None` if it was part of a burst that had no room.
+    key: Option<String>,
+}
 
 #[derive(Default)]
 pub(super) struct Memory {
-    totals: VecDeque<(i64, Totals)>,
+    totals: VecDeque<TotalsSample>,
     /// The times of the lag samples.
     times: VecDeque<i64>,
     /// Aligned with the end of `times`; shorter for a partition that appeared later.
@@ -40,8 +61,9 @@ pub(super) struct Memory {
     read: Option<i64>,
     changes: BTreeMap<String, Change>,
     errors: BTreeMap<String, Problem>,
-    /// The last error by member and location, with its key in `errors` if it was recorded there.
-    reported: BTreeMap<(String, String), (String, Option<String>)>,
+    /// The last error by member and location.
+    reported: BTreeMap<(String, String), LastError>,
+    /// The number of errors that have been recorded, which gives each its key.
     noted: u64,
 }
 
@@ -59,8 +81,10 @@ impl Memory {
         } else {
             self.note_errors(group.at, Problems::new());
         }
+
         self.rebalances.append(&mut group.rebalances);
         forget_first(&mut self.rebalances, REBALANCES);
+
         group.rebalances = self.rebalances.clone();
         group.changes = self.changes.clone();
         group.errors = self.errors.clone();
@@ -68,10 +92,10 @@ impl Memory {
 
     /// Replaces the last sample's figures of other processes with those that their reports have given `group`.
     pub(super) fn amend_last(&mut self, group: &Group) {
-        if let Some((at, totals)) = self.totals.back_mut()
-            && *at == group.at
+        if let Some(last) = self.totals.back_mut()
+            && last.at == group.at
         {
-            *totals = group.totals;
+            last.totals = group.totals;
         }
     }
 
@@ -80,141 +104,185 @@ impl Memory {
         if group.read.is_none() || group.read == self.read {
             return;
         }
-        let members = BTreeMap::from_iter(group.members.iter().map(|(id, member)| (id.clone(), member.mark)));
 
         if self.read.is_some() {
-            let joined =
-                group.members.iter().filter(|(id, _)| !self.members.contains_key(*id)).map(|(id, member)| {
-                    Change {
-                        at: member.since.unwrap_or(group.at),
-                        member: id.clone(),
-                        mark: member.mark,
-                        came: true,
-                    }
-                });
-
-            // the group view can list a member of this process before that knows its own id
-            let is_renamed = |id: &String| group.members.values().any(|member| member.ids.contains(id));
-            let left = self.members.iter().filter(|(id, _)| !members.contains_key(*id) && !is_renamed(id));
-            let left =
-                left.map(|(id, mark)| Change { at: group.at, member: id.clone(), mark: *mark, came: false });
-
-            for change in joined.chain(left) {
+            for change in self.changes_in(group) {
                 self.changes.insert(format!("{:013} {} {}", change.at, change.member, change.came), change);
             }
             forget_first(&mut self.changes, REBALANCES);
         }
-        (self.members, self.read) = (members, group.read);
+
+        self.members = group.members.iter().map(|(id, member)| (id.clone(), member.mark)).collect();
+        self.read = group.read;
     }
 
-    /// The first sample has no rates, so it is not stored.
+    fn changes_in(&self, group: &Group) -> Vec<Change> {
+        let mut changes = Vec::new();
+
+        for (id, member) in &group.members {
+            if !self.members.contains_key(id) {
+                let at = member.since.unwrap_or(group.at);
+                changes.push(Change { at, member: id.clone(), mark: member.mark, came: true });
+            }
+        }
+
+        // The group view can list a member of this process before that knows its own id.
+        let is_renamed = |id: &String| group.members.values().any(|member| member.ids.contains(id));
+        for (id, mark) in &self.members {
+            if !group.members.contains_key(id) && !is_renamed(id) {
+                changes.push(Change { at: group.at, member: id.clone(), mark: *mark, came: false });
+            }
+        }
+
+        changes
+    }
+
+    /// Fills in the group's rates, and stores its totals. The first sample has no rates, so it is not stored.
     fn note_totals(&mut self, group: &mut Group) {
         let is_first = self.counted_at.is_none();
+
         self.note_rates(group);
-        // a share group has no commits from which to estimate them
+        // A share group has no commits from which to estimate the rates of other processes.
         if group.share.is_none() {
             note_rates_elsewhere(group);
         }
+
         if !is_first {
-            self.totals.push_back((group.at, group.totals));
-            self.totals.drain(..self.totals.len().saturating_sub(TOTALS));
+            push_bounded(&mut self.totals, TotalsSample { at: group.at, totals: group.totals }, TOTALS);
         }
     }
 
+    /// Fills in the rates of this process's members since the previous sample.
     fn note_rates(&mut self, group: &mut Group) {
-        let before = self.counted_at.replace(group.at);
-        let seconds = before.map_or(0.0, |before| (group.at - before) as f64 / 1e3);
-        let (mut counted, mut calls, mut took, totals) = (BTreeMap::new(), 0, 0.0, &mut group.totals);
+        let previous_counts = std::mem::take(&mut self.counted);
+        let previous_at = self.counted_at.replace(group.at);
+        let seconds = previous_at.map_or(0.0, |previous_at| (group.at - previous_at) as f64 / 1e3);
+
+        // A restarted member counts from 0.
+        let rate = |now: u64, before: u64| round(now.saturating_sub(before) as f64 / seconds);
+
+        let totals = &mut group.totals;
+        let mut calls = 0;
+        let mut call_seconds = 0.0;
+
         for (id, member) in group.members.iter_mut().filter(|(_, member)| member.here) {
             let now = member.counts();
-            counted.insert(id.clone(), now);
-            let Some(before) = self.counted.get(id).filter(|_| seconds > 0.0) else { continue };
-            // a restarted member counts from 0
-            let each = |of: fn(&Counts) -> u64| round(of(&now).saturating_sub(of(before)) as f64 / seconds);
-            member.rate = each(|it| it.records);
+            self.counted.insert(id.clone(), now);
+
+            let Some(before) = previous_counts.get(id).filter(|_| seconds > 0.0) else { continue };
+            member.rate = rate(now.records, before.records);
+
             totals.records += member.rate;
-            totals.bytes += each(|it| it.bytes);
-            totals.errors += each(|it| it.errors);
-            totals.dead_letters += each(|it| it.dead_letters);
-            totals.skipped += each(|it| it.skipped);
+            totals.bytes += rate(now.bytes, before.bytes);
+            totals.errors += rate(now.errors, before.errors);
+            totals.dead_letters += rate(now.dead_letters, before.dead_letters);
+            totals.skipped += rate(now.skipped, before.skipped);
+
             calls += now.calls.saturating_sub(before.calls);
-            took += (now.took - before.took).max(0.0);
+            call_seconds += (now.took - before.took).max(0.0);
         }
-        totals.call = (calls > 0).then(|| round(took * 1e3 / calls as f64));
-        self.counted = counted;
+
+        totals.call = (calls > 0).then(|| round(call_seconds * 1e3 / calls as f64));
     }
 
+    /// Stores the lag of each partition, and fills in its trend.
     fn note_lags(&mut self, group: &mut Group) {
-        self.times.push_back(group.at);
-        self.times.drain(..self.times.len().saturating_sub(LAGS));
+        push_bounded(&mut self.times, group.at, LAGS);
         for lags in self.lags.values_mut() {
-            lags.push_back(UNKNOWN);
-            lags.drain(..lags.len().saturating_sub(LAGS));
+            push_bounded(lags, UNKNOWN, LAGS);
         }
+
         for (topic, partitions) in &mut group.topics {
             for (number, partition) in partitions {
                 let Some(lag) = partition.lag else { continue };
                 let key = (topic.clone(), *number);
+
                 if let Some(last) = self.lags.get_mut(&key).and_then(|lags| lags.back_mut()) {
                     *last = lag;
                 } else if self.lags.len() < PARTITIONS {
                     self.lags.insert(key.clone(), [lag].into());
                 }
+
                 partition.trend = self.trend(&key, partition.since.unwrap_or_default());
             }
         }
+
         self.lags.retain(|_, lags| lags.iter().any(|lag| *lag != UNKNOWN));
     }
 
-    /// Times and lags of a partition, the latest first.
-    fn lag_series(&self, partition: &(String, i32)) -> impl Iterator<Item = (i64, i64)> {
+    /// The known lags of a partition, the latest first.
+    fn lag_series(&self, partition: &(String, i32)) -> impl Iterator<Item = LagSample> {
+        let times = self.times.iter().rev().copied();
         let lags = self.lags.get(partition).into_iter().flat_map(|lags| lags.iter().rev().copied());
-        self.times.iter().rev().copied().zip(lags).filter(|(_, lag)| *lag != UNKNOWN)
+
+        times.zip(lags).map(|(at, lag)| LagSample { at, lag }).filter(|sample| sample.lag != UNKNOWN)
     }
 
     /// The growth of the lag per second. Compares the means of the two halves of the last minute to smooth out noise.
     /// Samples from before `owned_since` are ignored, because they may have been measured from commits.
     fn trend(&self, partition: &(String, i32), owned_since: i64) -> Option<f64> {
         let now = *self.times.back()?;
-        let last: Vec<_> =
-            self.lag_series(partition).take_while(|(at, _)| *at >= owned_since.max(now - TREND_MS)).collect();
-        let (later, earlier) = last.split_at(last.len() / 2);
-        let ((at, lag), (before_at, before)) = (mean(later)?, mean(earlier)?);
-        (now - last.last()?.0 >= TREND_LEAST_MS).then(|| round((lag - before) / (at - before_at) * 1e3))
+        let start = owned_since.max(now - TREND_MS);
+        let samples = Vec::from_iter(self.lag_series(partition).take_while(|sample| sample.at >= start));
+
+        let oldest = samples.last()?;
+        if samples.len() < 2 || now - oldest.at < TREND_LEAST_MS {
+            return None;
+        }
+
+        let (later, earlier) = samples.split_at(samples.len() / 2);
+        let growth_of = |figure: fn(&LagSample) -> i64| mean(later, figure) - mean(earlier, figure);
+
+        let lag_per_ms = growth_of(|sample| sample.lag) / growth_of(|sample| sample.at);
+        Some(round(lag_per_ms * 1e3))
     }
 
     /// Records new errors, and closes those that are no longer current.
     fn note_errors(&mut self, at: i64, problems: Problems) {
-        let (mut reported, mut room) = (BTreeMap::new(), ERRORS_AT_ONCE);
+        let mut previous = std::mem::take(&mut self.reported);
+        let mut room = ERRORS_AT_ONCE;
+
         for (place, Reported { text, lasts, is_listed }) in problems {
-            let is_known = self.reported.get(&place).is_some_and(|(before, _)| *before == text);
+            let is_known = previous.get(&place).is_some_and(|error| error.text == text);
             let key = if is_known {
-                self.reported.remove(&place).and_then(|(_, key)| key)
+                previous.remove(&place).and_then(|error| error.key)
             } else if room > 0 {
                 room -= 1;
                 Some(self.note_error(at, &place, &text))
             } else {
                 None
             };
+
             if let Some(error) = key.as_ref().and_then(|key| self.errors.get_mut(key)) {
                 error.listed = is_listed;
             }
             if !lasts {
                 self.end_error(at, key.as_ref());
             }
-            reported.insert(place, (text, key));
+            self.reported.insert(place, LastError { text, key });
         }
-        for (_, key) in std::mem::replace(&mut self.reported, reported).into_values() {
-            self.end_error(at, key.as_ref());
+
+        // The remaining errors have gone, or have been replaced by another text.
+        for error in previous.into_values() {
+            self.end_error(at, error.key.as_ref());
         }
         forget_first(&mut self.errors, ERRORS);
     }
 
+    /// Adds an entry to the list of recent errors, and returns its key.
     fn note_error(&mut self, at: i64, (member, place): &(String, String), text: &str) -> String {
         self.noted += 1;
         let key = format!("{:010}", self.noted);
-        let (member, place, text) = (member.clone(), place.clone(), text.to_owned());
-        self.errors.insert(key.clone(), Problem { at, until: None, member, place, text, listed: false });
+
+        let error = Problem {
+            at,
+            until: None,
+            member: member.clone(),
+            place: place.clone(),
+            text: text.to_owned(),
+            listed: false,
+        };
+        self.errors.insert(key.clone(), error);
         key
     }
 
@@ -226,57 +294,83 @@ impl Memory {
 
     /// The last sample, as in [`totals`](Self::totals).
     pub(super) fn last(&self) -> Option<Value> {
-        self.totals.back().map(|(at, totals)| row(*at, totals))
+        self.totals.back().map(TotalsSample::row)
     }
 
-    /// `totals`: rows of time, the group's lag, and this process's records and bytes a second. `shares`: for each row,
-    /// this process's lag and the other processes' records a second. `handlers`: for each row, the mean call in
-    /// milliseconds, and the errors, dead letters and skipped records a second.
+    /// The history of the totals, as three lists with a row for each sample.
+    ///
+    /// | List | Row |
+    /// |---|---|
+    /// | `totals` | The time, the group's lag, and this process's records and bytes a second |
+    /// | `shares` | This process's lag, and the other processes' records a second |
+    /// | `handlers` | The mean call in milliseconds; the errors, dead letters and skipped records a second |
     pub(super) fn totals(&self) -> Value {
-        let rows = self.totals.iter().map(|(at, it)| (row(*at, it), (it.lag_here, it.records_elsewhere)));
-        let (totals, shares): (Vec<_>, Vec<_>) = rows.unzip();
-        let handlers = self.totals.iter().map(|(_, it)| (it.call, it.errors, it.dead_letters, it.skipped));
-        json!({ "totals": totals, "shares": shares, "handlers": Vec::from_iter(handlers) })
+        let mut rows = Vec::new();
+        let mut shares = Vec::new();
+        let mut handlers = Vec::new();
+
+        for sample in &self.totals {
+            let totals = &sample.totals;
+            rows.push(sample.row());
+            shares.push(json!([totals.lag_here, totals.records_elsewhere]));
+            handlers.push(json!([totals.call, totals.errors, totals.dead_letters, totals.skipped]));
+        }
+
+        json!({ "totals": rows, "shares": shares, "handlers": handlers })
     }
 
-    /// Rows of time and lag.
+    /// Rows of time and lag, the oldest first.
     pub(super) fn lag_of(&self, partition: &(String, i32)) -> Value {
-        let mut rows: Vec<_> = self.lag_series(partition).collect();
+        let mut rows = Vec::from_iter(self.lag_series(partition).map(|sample| [sample.at, sample.lag]));
         rows.reverse();
+
         json!({ "lag": rows })
     }
 }
 
-/// Sums the rates of the partitions that other processes own. A sum with an unknown part is unknown.
+impl TotalsSample {
+    fn row(&self) -> Value {
+        json!([self.at, self.totals.lag, self.totals.records, self.totals.bytes])
+    }
+}
+
+/// Sums the rates of the partitions that other processes own, for each member and for the group.
 fn note_rates_elsewhere(group: &mut Group) {
-    let partitions = group.topics.values().flat_map(BTreeMap::values);
-    let mut rates = BTreeMap::new();
-    // an empty partition may never get a commit
-    for Partition { member, rate, .. } in partitions.filter(|it| it.is_elsewhere() && it.end != Some(0)) {
-        let sum = rates.entry(member).or_insert(Some(0.0));
-        *sum = sum.zip(*rate).map(|(sum, rate)| sum + rate);
+    let mut member_rates = BTreeMap::new();
+    for partition in group.topics.values().flat_map(BTreeMap::values) {
+        // An empty partition may never get a commit.
+        if partition.is_elsewhere() && partition.end != Some(0) {
+            let sum = member_rates.entry(&partition.member).or_insert(Some(0.0));
+            *sum = add_rates(*sum, partition.rate);
+        }
     }
-    let others = group.members.iter_mut().filter(|(_, member)| !member.here);
+
     let mut total = group.read.map(|_| 0.0);
-    for (id, member) in others {
-        member.committed_rate = rates.get(id).map_or(Some(0.0), |rate| rate.map(round));
-        total = total.zip(member.committed_rate).map(|(total, rate)| total + rate);
+    for (id, member) in group.members.iter_mut().filter(|(_, member)| !member.here) {
+        member.committed_rate = member_rates.get(id).map_or(Some(0.0), |rate| rate.map(round));
+        total = add_rates(total, member.committed_rate);
     }
+
     group.totals.records_elsewhere = total;
 }
 
-fn row(at: i64, totals: &Totals) -> Value {
-    json!([at, totals.lag, totals.records, totals.bytes])
+/// A sum with an unknown part is unknown.
+fn add_rates(one: Option<f64>, other: Option<f64>) -> Option<f64> {
+    Some(one? + other?)
 }
 
-/// The mean time and lag.
-fn mean(rows: &[(i64, i64)]) -> Option<(f64, f64)> {
-    let sum = |of: fn(&(i64, i64)) -> i64| rows.iter().map(|row| of(row) as f64).sum::<f64>();
-    let count = rows.len() as f64;
-    (!rows.is_empty()).then(|| (sum(|row| row.0) / count, sum(|row| row.1) / count))
+fn mean(samples: &[LagSample], figure: fn(&LagSample) -> i64) -> f64 {
+    let sum: f64 = samples.iter().map(|sample| figure(sample) as f64).sum();
+    sum / samples.len() as f64
 }
 
-/// Keys ascend with time.
+/// Appends a sample, and forgets the oldest ones beyond `most`.
+fn push_bounded<T>(samples: &mut VecDeque<T>, sample: T, most: usize) {
+    samples.push_back(sample);
+    samples.drain(..samples.len().saturating_sub(most));
+}
+
+/// Forgets the oldest entries beyond `most`, of a map whose keys ascend with time.
 fn forget_first<T>(all: &mut BTreeMap<String, T>, most: usize) {
     while all.len() > most {
         all.pop_first();
