@@ -261,10 +261,18 @@ impl FailurePolicy {
 
     /// Decides on a record after `failures` consecutive failures, including the current one.
     pub fn decide(&self, failures: u32, undecodable: bool) -> Decision {
-        if undecodable {
-            return self.undecodable.as_ref().unwrap_or(&self.then).into();
-        }
+        if undecodable { self.decide_undecodable() } else { self.decide_failed(failures) }
+    }
 
+    /// Decides on a record that cannot be decoded, which is never retried.
+    #[doc(hidden)]
+    pub fn decide_undecodable(&self) -> Decision {
+        self.undecodable.as_ref().unwrap_or(&self.then).into()
+    }
+
+    /// Decides on a record whose handler has failed `failures` times in a row.
+    #[doc(hidden)]
+    pub fn decide_failed(&self, failures: u32) -> Decision {
         match self.retries {
             Some(times) if failures > times => self.give_up(),
             _ => Decision::RetryAfter(self.pause_after(failures)),

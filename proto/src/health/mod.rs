@@ -161,8 +161,10 @@ impl From<Health> for HealthStatus {
 impl StatusSnapshot {
     /// Whether the member has a ZooKeeper session. If not, `session` describes its session with the group coordinator.
     pub fn uses_zookeeper(&self) -> bool {
-        let is_with_brokers =
-            self.actors.iter().any(|it| it.name == GROUP_SESSION || it.name.starts_with(SHARE_SESSION));
+        let is_with_brokers = self
+            .actors
+            .iter()
+            .any(|actor| actor.name == GROUP_SESSION || actor.name.starts_with(SHARE_SESSION));
         self.has_actor(ZK_SESSION) || (self.has_group() && !is_with_brokers)
     }
 

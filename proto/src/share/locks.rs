@@ -84,6 +84,13 @@ struct Lock {
     is_doubtful: bool,
 }
 
+/// What a request is sent for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Renewal,
+    Acknowledgement,
+}
+
 /// The locks that the request in flight names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Request {
@@ -153,8 +160,7 @@ impl Locks {
         // A doubtful lock would displace the others of its partition, so it joins only when it is due itself.
         let soon = now + self.duration / 6;
         let is_ready = |lock: &Lock| is_due(lock, if lock.is_doubtful { now } else { soon });
-        let is_renewal = true;
-        Some(self.begin(now, is_renewal, is_ready))
+        Some(self.begin(now, Purpose::Renewal, is_ready))
     }
 
     /// Whether [`acknowledge`](Self::acknowledge) would name any offset.
@@ -164,15 +170,14 @@ impl Locks {
 
     /// Begins a fetch or an acknowledgement, with the finished offsets of the partitions that it `admits`.
     pub fn acknowledge(&mut self, now: Duration, admits: impl Fn(&PartitionId) -> bool) -> Acknowledgements {
-        let is_renewal = false;
-        self.begin(now, is_renewal, |lock| lock.can_acknowledge(now) && admits(&lock.partition))
+        self.begin(now, Purpose::Acknowledgement, |lock| lock.can_acknowledge(now) && admits(&lock.partition))
     }
 
     /// Makes the request in flight from the locks that are ready, and returns what it names.
     fn begin(
         &mut self,
         now: Duration,
-        is_renewal: bool,
+        purpose: Purpose,
         is_ready: impl Fn(&Lock) -> bool,
     ) -> Acknowledgements {
         let mut ready = BTreeMap::<_, Vec<_>>::new();
@@ -180,6 +185,7 @@ impl Locks {
             ready.entry(lock.partition).or_default().push((*id, lock));
         }
 
+        let is_renewal = purpose == Purpose::Renewal;
         self.request = Request { locks: BTreeMap::new(), sent: now, is_renewal };
         let mut all = Acknowledgements::new();
         for (partition, mut locks) in ready {

@@ -364,13 +364,17 @@ impl BrokerFetcher {
         if slot != MAIN {
             self.may_use_second = false;
         }
-        let backoff_override = None;
-        self.give_back(failed, backoff_override);
+        self.give_back(failed);
         self.resume_after(slot, Duration::ZERO, ctx);
     }
 
+    /// Returns failed partitions to the manager, which retries them after its usual backoff.
+    fn give_back(&self, partitions: Vec<FailedPartition>) {
+        self.give_back_for(partitions, None);
+    }
+
     /// Returns failed partitions to the manager. `rest` replaces its usual backoff before they are retried.
-    fn give_back(&self, partitions: Vec<FailedPartition>, rest: Option<Duration>) {
+    fn give_back_for(&self, partitions: Vec<FailedPartition>, rest: Option<Duration>) {
         if !partitions.is_empty() {
             self.manager.failed.do_send(PartitionsFailed { broker: self.broker.id, partitions, rest });
         }

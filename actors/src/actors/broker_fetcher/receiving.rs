@@ -108,9 +108,8 @@ impl BrokerFetcher {
             stream.do_send(chunk);
         }
 
-        let backoff_override = None;
-        self.give_back(outcome.failed, backoff_override);
-        self.give_back(outcome.oversize, Some(OVERSIZE_REST));
+        self.give_back(outcome.failed);
+        self.give_back_for(outcome.oversize, Some(OVERSIZE_REST));
         if !outcome.moved.is_empty() {
             let preferred = ReplicaPreferred { broker: self.broker.id, partitions: outcome.moved };
             self.manager.moved.do_send(preferred);

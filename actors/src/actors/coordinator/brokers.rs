@@ -14,7 +14,7 @@ use kafka_troupe_proto::group::{Effect, Generation, Grant, Input, Phase, Session
 use tokio::time::{Instant, sleep};
 
 use super::snapshot::{GroupRead, own_member};
-use super::starting::PartitionStart;
+use super::starting::{BridgeGrant, PartitionStart};
 use super::topics::{TopicIdStore, TopicReader};
 use super::{
     Backend, CoordinatorParts, Core, Ctx, TopicSource, Topics, replace_task, requirements, security,
@@ -173,9 +173,8 @@ impl Backend for BrokerGroup {
                 Effect::ReadGroup { generation } => Self::read_topics(core, generation, ctx),
                 Effect::Start { generation, session, partition, thread, appeared } => {
                     let start = PartitionStart { generation, session, partition, thread, appeared };
-                    let is_bridge_under_grant = false;
                     let unchanged_survey = async |survey, _| Ok(survey);
-                    core.start(start, is_bridge_under_grant, unchanged_survey, ctx);
+                    core.start(start, BridgeGrant::Absent, unchanged_survey, ctx);
                 }
                 Effect::Release { partition, .. } => self.released(core, partition),
                 Effect::Revoked { grant } => {

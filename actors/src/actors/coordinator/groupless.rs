@@ -11,7 +11,7 @@ use kafka_troupe_proto::group::start::{Evidence, InKafka, Survey};
 use kafka_troupe_proto::group::{Effect, Generation, Grant, Input, SessionNumber};
 
 use super::brokers::{first_read, read};
-use super::starting::PartitionStart;
+use super::starting::{BridgeGrant, PartitionStart};
 use super::{Backend, Core, Ctx, Topics};
 use crate::data::lease::{BootInstant, SessionEpoch};
 
@@ -194,7 +194,6 @@ impl NoGroup {
         // An application with offsets has read before, so a reset that skips records is a warning.
         let has_history = !selection.offsets.is_empty();
         let complete_survey = async move |survey, _| Ok(Survey { has_history, ..survey });
-        let is_bridge_under_grant = false;
-        core.start(start, is_bridge_under_grant, complete_survey, ctx);
+        core.start(start, BridgeGrant::Absent, complete_survey, ctx);
     }
 }

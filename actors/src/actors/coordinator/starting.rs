@@ -26,6 +26,13 @@ use crate::services::rebalance_listener::{
 };
 use crate::services::topic_metadata::PollNow;
 
+/// Whether a bridge claims a partition under a grant of the broker group. No other member has one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum BridgeGrant {
+    Held,
+    Absent,
+}
+
 /// A partition, and the rebalance and claim under which it starts.
 pub(super) struct PartitionStart {
     pub(super) generation: Generation,
@@ -89,7 +96,7 @@ impl Core {
     pub(super) fn start(
         &mut self,
         start: PartitionStart,
-        is_bridge_under_grant: bool,
+        grant: BridgeGrant,
         complete_survey: impl AsyncFnOnce(Survey, Option<i64>) -> Result<Survey, String> + Send + 'static,
         ctx: &mut Ctx,
     ) {
@@ -104,7 +111,7 @@ impl Core {
 
         self.position_reads.spawn(move || {
             let read = ReadPosition { partition: start.partition.clone(), topics: topic_nodes };
-            let reply = parts.committer.send(ReadStores { read, is_granted: is_bridge_under_grant });
+            let reply = parts.committer.send(ReadStores { read, is_granted: grant == BridgeGrant::Held });
 
             let partition = start.partition.clone();
             let read_stores = async move {

@@ -20,6 +20,13 @@ const LEADER_CACHE_TTL: Duration = Duration::from_secs(10);
 /// The shortest backoff after an error that needs an operator, such as a missing ACL.
 const REPAIR_BACKOFF: Duration = Duration::from_secs(3);
 
+/// Which replica of a partition a broker has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Replica {
+    Leader,
+    Follower,
+}
+
 impl FetcherManager {
     /// Starts all work that is due, and sets the timer for the rest. Called after every state change.
     pub(super) fn drive(&mut self, ctx: &mut Context<Self>) {
@@ -139,20 +146,19 @@ impl FetcherManager {
         }
 
         for (broker, partitions) in work.fetch {
-            let follows = false;
-            self.assign(broker, partitions, follows, ctx);
+            self.assign(broker, partitions, Replica::Leader, ctx);
         }
         for (broker, in_doubt) in work.resolve {
             self.resolve_positions(broker, in_doubt, ctx);
         }
     }
 
-    /// Distributes partitions among a broker's fetchers. `follows` means that the broker is not their leader.
+    /// Distributes partitions among a broker's fetchers.
     pub(super) fn assign(
         &mut self,
         broker: i32,
         partitions: Vec<Assigned>,
-        follows: bool,
+        replica: Replica,
         ctx: &mut Context<Self>,
     ) {
         let mapping = self.fetchers.mapping();
@@ -163,7 +169,7 @@ impl FetcherManager {
         }
 
         for (fetcher, partitions) in by_fetcher {
-            self.give(fetcher, partitions, follows, ctx);
+            self.give(fetcher, partitions, replica, ctx);
         }
     }
 
@@ -172,7 +178,7 @@ impl FetcherManager {
         &mut self,
         fetcher: FetcherId,
         partitions: Vec<Assigned>,
-        follows: bool,
+        replica: Replica,
         ctx: &mut Context<Self>,
     ) {
         if let Some(address) = self.brokers.get(&fetcher.broker) {
@@ -186,14 +192,14 @@ impl FetcherManager {
         // the fetcher therefore must not name its rack.
         let leader_only_until =
             |assigned: &Assigned| self.placements.leader_only_until(&assigned.partition.topic_partition);
-        if !follows
+        if replica == Replica::Leader
             && let Some(until) = partitions.iter().filter_map(leader_only_until).max()
             && until > Instant::now()
         {
             self.fetchers.send(fetcher, NameNoReplica { until });
         }
 
-        self.fetchers.send(fetcher, AddPartitions { partitions, follows });
+        self.fetchers.send(fetcher, AddPartitions { partitions, follows: replica == Replica::Follower });
     }
 
     /// Schedules a leader lookup at `retry_at` for the partitions of a fetcher that is not running.
@@ -240,8 +246,7 @@ impl FetcherManager {
                     tracing::info!(partition = %claim.topic_partition, broker, "the leader's log contains the offset that was reported as out of range; it is kept");
                 }
                 if let Some(assigned) = self.placements.resolved(broker, &claim, Instant::now()) {
-                    let follows = false;
-                    self.assign(broker, vec![assigned], follows, ctx);
+                    self.assign(broker, vec![assigned], Replica::Leader, ctx);
                 }
             }
             Err(ResolveError { disposition, why }) => {

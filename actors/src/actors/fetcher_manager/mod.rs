@@ -341,8 +341,7 @@ impl Handler<ReplicaPreferred> for FetcherManager {
             if moved.is_new {
                 tracing::info!(partition = %claim.topic_partition, replica, why = "client.rack", "fetching from a replica");
             }
-            let follows = true;
-            self.assign(replica, vec![moved.assigned], follows, ctx);
+            self.assign(replica, vec![moved.assigned], driving::Replica::Follower, ctx);
         }
 
         self.drive(ctx);

@@ -211,6 +211,11 @@ impl Member {
         }
     }
 
+    /// Adds a partition to the status if it is new.
+    pub(super) fn add_partition(&self, partition: &TopicPartition) {
+        self.state().partitions.entry(partition.clone()).or_default();
+    }
+
     /// Changes the counts and other figures of a partition, and adds it to the status if it is new.
     pub(super) fn count(&self, partition: &TopicPartition, count: impl FnOnce(&mut SharePartitionStatus)) {
         count(self.state().partitions.entry(partition.clone()).or_default());

@@ -276,7 +276,7 @@ impl StreamQueue {
         if let Some(message) = &panic {
             self.report.meter.actor().count_panic(message.clone());
         }
-        self.report.lock().endings.made(delivered, panic);
+        self.report.lock().endings.note_creation(delivered, panic);
     }
 
     /// The number of records handled from the stream's current partitions.

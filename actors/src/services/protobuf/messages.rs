@@ -206,7 +206,8 @@ impl Messages {
             }
 
             if let Some(name) = &other_name {
-                let (name, setting) = (excerpt(name, MAX_QUOTED_BYTES), audience.counting(counting));
+                let name = excerpt(name, MAX_QUOTED_BYTES);
+                let setting = audience.counting(counting);
                 advice +=
                     &format!("; if {} has written it, it is {name}, so use {setting}", counting.client());
             }

@@ -17,6 +17,9 @@ use crate::clients::brokers::Topics;
 /// Topics by name, or `None` for all topics of the cluster.
 pub(crate) type Scope = Option<Topics>;
 
+/// The scope of all topics of the cluster.
+pub(crate) const ALL_TOPICS: Scope = None;
+
 /// Like [`ReadTopics`], for a snapshot that covers at least these topics. If the polls do not cover them, they are
 /// requested once.
 #[derive(Message)]

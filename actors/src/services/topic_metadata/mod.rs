@@ -120,8 +120,7 @@ impl TopicMetadata {
     /// Creates the actor without starting it.
     pub fn new(parts: TopicMetadataParts) -> Self {
         let cluster = Cluster::with_seeds(BrokerAddress::seeds(&parts.servers));
-        let all_topics = None;
-        Self::with(parts, &cluster, all_topics)
+        Self::with(parts, &cluster, ALL_TOPICS)
     }
 
     /// Creates an actor that polls the topics of `scope` through a member's cluster client.
@@ -165,8 +164,7 @@ impl TopicMetadata {
         if !is_regular || self.scope.is_some() {
             return None;
         }
-        let all_topics = None;
-        let listing = &self.covering(&all_topics)?.snapshot;
+        let listing = &self.covering(&ALL_TOPICS)?.snapshot;
 
         let others = listing.topics.iter().filter(|(name, _)| !self.watched.contains(*name));
         let interval: Duration = others.map(|(_, topic)| LISTING_COST * topic.partitions.len() as u32).sum();
@@ -410,8 +408,7 @@ impl Handler<ReadTopics> for TopicMetadata {
     type Result = Read;
 
     fn handle(&mut self, _: ReadTopics, ctx: &mut Self::Context) -> Read {
-        let all_topics = None;
-        self.handle(ReadScope(all_topics), ctx)
+        self.handle(ReadScope(ALL_TOPICS), ctx)
     }
 }
 

@@ -42,7 +42,7 @@ use tokio::time::Instant;
 
 #[cfg(feature = "testkit")]
 pub use buffer::HeldRecord;
-pub(crate) use buffer::{Buffer, Limits};
+pub(crate) use buffer::{Awaited, Buffer, Limits};
 pub use buffer::{Delivery, Written};
 pub(crate) use collector::{Collector, REVIEW_INTERVAL};
 use error::Failed;

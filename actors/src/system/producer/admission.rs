@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::base::tasks::with_runtime;
 use crate::data::traces::SendSpan;
-use crate::services::writer::{Buffer, Delivery};
+use crate::services::writer::{Awaited, Buffer, Delivery};
 
 /// The queue of callers in front of a producer's buffer.
 pub(super) struct Admission {
@@ -39,16 +39,15 @@ impl Admission {
         Self { buffer, limit, waiters: AtomicUsize::new(0), front_of_queue: Mutex::new(()) }
     }
 
-    /// Puts a record into the buffer, and waits up to `max.block.ms` for room. `is_awaited` says that the caller awaits
-    /// the [`Delivery`] at once, which spares the writer a message.
+    /// Puts a record into the buffer, and waits up to `max.block.ms` for room.
     #[inline]
     pub(super) async fn enqueue(
         &self,
         record: &Outgoing<'_>,
         span: &SendSpan,
-        is_awaited: bool,
+        awaited: Awaited,
     ) -> Result<Delivery, OutputProblem> {
-        match self.try_enqueue(record, span, is_awaited) {
+        match self.try_enqueue(record, span, awaited) {
             Some(result) => result,
             None => Box::pin(with_runtime(self.wait(record, span))).await,
         }
@@ -60,12 +59,12 @@ impl Admission {
         &self,
         record: &Outgoing<'_>,
         span: &SendSpan,
-        is_awaited: bool,
+        awaited: Awaited,
     ) -> Option<Result<Delivery, OutputProblem>> {
         if self.waiters.load(SeqCst) > 0 {
             return None;
         }
-        self.buffer.try_enqueue(record, span, is_awaited)
+        self.buffer.try_enqueue(record, span, awaited)
     }
 
     async fn wait(&self, record: &Outgoing<'_>, span: &SendSpan) -> Result<Delivery, OutputProblem> {
@@ -76,8 +75,7 @@ impl Admission {
             // If the task had used up tokio's cooperative budget, the lock would yield without queueing the caller, and a
             // later caller could take its place.
             let _front = unconstrained(self.front_of_queue.lock()).await;
-            let is_awaited = false;
-            self.buffer.until(|| self.buffer.try_enqueue(record, span, is_awaited)).await
+            self.buffer.until(|| self.buffer.try_enqueue(record, span, Awaited::WhenPolled)).await
         };
 
         timeout(self.limit, admitted).await.unwrap_or(Err(OutputProblem::buffer_full(self.limit)))

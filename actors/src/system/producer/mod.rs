@@ -28,8 +28,8 @@ use crate::clients::zookeeper::ZooKeeperAsync;
 use crate::data::traces::SendSpan;
 use crate::services::admin::cluster_of;
 use crate::services::writer::{
-    Buffer, Delivery, Limits, OutputError, OutputStatus, Settings, Undelivered, WriterSetup, Written,
-    trace_context,
+    Awaited, Buffer, Delivery, Limits, OutputError, OutputStatus, Settings, Undelivered, WriterSetup,
+    Written, trace_context,
 };
 use crate::system::consumer_system::StartError;
 use crate::system::threads::{PRODUCER, Thread};
@@ -248,8 +248,7 @@ impl Producer {
     /// is. Other problems are retried for `delivery.timeout.ms`. [`OutputError::may_be_stored`] says whether sending the
     /// record again can duplicate it.
     pub async fn send(&self, mut record: Outgoing<'_>) -> Result<Written, OutputError> {
-        let is_awaited = true;
-        let delivery = self.admit(&mut record, is_awaited).await?;
+        let delivery = self.admit(&mut record, Awaited::AtOnce).await?;
         drop(record);
         delivery.await
     }
@@ -267,8 +266,7 @@ impl Producer {
     /// the producer is closed. The record is then not stored.
     #[inline]
     pub async fn enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
-        let is_awaited = false;
-        self.admit(&mut record, is_awaited).await
+        self.admit(&mut record, Awaited::WhenPolled).await
     }
 
     /// Like [`enqueue`](Self::enqueue), but never waits, so that synchronous code can call it from any thread.
@@ -282,33 +280,33 @@ impl Producer {
     pub fn try_enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
         let span = self.prepare_record(&mut record)?;
 
-        let is_awaited = false;
-        let admitted = match self.running.admission.try_enqueue(&record, &span, is_awaited) {
+        let admitted = match self.running.admission.try_enqueue(&record, &span, Awaited::WhenPolled) {
             Some(admitted) => admitted,
             None => Err(OutputProblem::buffer_full(Duration::ZERO)),
         };
 
         #[cfg(feature = "testkit")]
-        self.report(&record, &admitted, is_awaited);
+        self.report(&record, &admitted, Awaited::WhenPolled);
         admitted.map_err(|problem| OutputError::in_span(record.topic(), problem, &span))
     }
 
     #[inline]
-    async fn admit(&self, record: &mut Outgoing<'_>, is_awaited: bool) -> Result<Delivery, OutputError> {
+    async fn admit(&self, record: &mut Outgoing<'_>, awaited: Awaited) -> Result<Delivery, OutputError> {
         let span = self.prepare_record(record)?;
 
-        let admitted = self.running.admission.enqueue(record, &span, is_awaited).await;
+        let admitted = self.running.admission.enqueue(record, &span, awaited).await;
 
         #[cfg(feature = "testkit")]
-        self.report(record, &admitted, is_awaited);
+        self.report(record, &admitted, awaited);
         admitted.map_err(|problem| OutputError::in_span(record.topic(), problem, &span))
     }
 
     /// Tells a simulation of a record, if the buffer has admitted it.
     #[cfg(feature = "testkit")]
     #[inline]
-    fn report(&self, record: &Outgoing<'_>, admitted: &Result<Delivery, OutputProblem>, is_awaited: bool) {
+    fn report(&self, record: &Outgoing<'_>, admitted: &Result<Delivery, OutputProblem>, awaited: Awaited) {
         if let Ok(delivery) = admitted {
+            let is_awaited = awaited == Awaited::AtOnce;
             observing::Enqueued { topic: record.topic(), is_awaited, producer: &self.running, delivery }
                 .report();
         }

@@ -108,8 +108,7 @@ impl Judge {
             return Ok(call);
         }
 
-        let is_undecodable = false;
-        if matches!(self.policy.decide(suspicion.ends_alone, is_undecodable), Decision::RetryAfter(_)) {
+        if matches!(self.policy.decide_failed(suspicion.ends_alone), Decision::RetryAfter(_)) {
             return Ok(call);
         }
 

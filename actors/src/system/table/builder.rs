@@ -28,6 +28,12 @@ const LONGEST_FETCH_WAIT: Duration = Duration::from_secs(1);
 /// Completes the subscription, once the state that its handler needs exists. It hides the types of the decoders.
 type Subscribe<K, V> = Box<dyn FnOnce(Arc<Shared<K, V>>) -> Subscribed + Send>;
 
+/// What the start of a table's member waits for.
+enum Waits {
+    ForBroker,
+    ForNothing,
+}
+
 /// Configures and starts a [`Table`]. Created by [`Table::builder`].
 #[must_use = "call `start` or `spawn`"]
 pub struct TableBuilder<K, V> {
@@ -120,8 +126,7 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
     /// # Errors
     /// The errors of [`Table::caught_up`], and [`TableProblem::Ended`] for those of [`Builder::start`].
     pub async fn start(self) -> Result<Table<K, V>, TableError> {
-        let needs_broker = true;
-        let table = Box::pin(self.begin(needs_broker)).await?;
+        let table = Box::pin(self.begin(Waits::ForBroker)).await?;
         table.until(|served| served.loaded.is_some()).await?;
         Ok(table)
     }
@@ -132,12 +137,11 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
     /// # Errors
     /// [`TableProblem::Ended`] for the errors of [`Builder::spawn`], and if `bootstrap.servers` is not set.
     pub async fn spawn(self) -> Result<Table<K, V>, TableError> {
-        let needs_broker = false;
-        Box::pin(self.begin(needs_broker)).await
+        Box::pin(self.begin(Waits::ForNothing)).await
     }
 
-    /// Starts the table's member, without waiting for the load. Unless it `needs_broker`, it waits for no broker either.
-    async fn begin(self, needs_broker: bool) -> Result<Table<K, V>, TableError> {
+    /// Starts the table's member, without waiting for the load.
+    async fn begin(self, waits: Waits) -> Result<Table<K, V>, TableError> {
         let Self { config, settings, subscribe, member_builder } = self;
         if let Some(limit) = settings.max_staleness
             && limit < LEAST_STALENESS
@@ -162,7 +166,10 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         };
 
         let builder = member_builder(config).subscription(subscribe(Arc::new(shared)));
-        let started = if needs_broker { builder.start().await } else { builder.spawn().await };
+        let started = match waits {
+            Waits::ForBroker => builder.start().await,
+            Waits::ForNothing => builder.spawn().await,
+        };
         let member = started.map_err(|error| settings.error(TableProblem::Ended, error))?;
         member_sender.send_replace(Some(member.clone()));
 

@@ -293,10 +293,9 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
             Wait::Failed(error) => error.to_string(),
             // one slow load may have met an outage
             _ if self.slow_loads > 1 => {
-                let is_served = false;
                 format!(
                     "each load takes longer than {:?}, so it could miss tombstones; raise the topic's delete.retention.ms",
-                    self.retention.limit(is_served)
+                    self.retention.limit_of_load()
                 )
             }
             _ => return None,

@@ -23,6 +23,11 @@ impl Retention {
         longest_lag(self.0.unwrap_or(DEFAULT_RETENTION), is_served)
     }
 
+    /// How long a load may take before it could miss a tombstone.
+    pub(super) fn limit_of_load(&self) -> Duration {
+        self.limit(false)
+    }
+
     /// Reads the topic's settings. The first read warns of those under which a table can differ from its topic.
     pub(super) async fn read(&mut self, member: &ConsumerHandle, settings: &Settings) {
         let topic = &settings.topic;

@@ -13,7 +13,7 @@ use std::mem;
 use std::sync::Arc;
 
 use super::common::{AT_ONCE, Common};
-use super::{Effect, Partitions, Request, Response, Round, TopicInfo, Topics, Track};
+use super::{Effect, Partitions, Request, Response, Round, TopicInfo, Topics, Track, URGENT};
 use crate::TopicPartition;
 use crate::collections::CollectTree;
 use crate::config::Assignor;
@@ -237,8 +237,7 @@ impl Classic {
         if self.assignor.is_none() {
             let why =
                 format!("the group selected {:?}, which partition.assignment.strategy lacks", round.assignor);
-            let is_urgent = true;
-            return common.back_off(Track::Main, why, is_urgent);
+            return common.back_off(Track::Main, why, URGENT);
         }
 
         if !round.is_leader && !is_inherited {

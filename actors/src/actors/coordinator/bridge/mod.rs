@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::brokers::BrokerGroup;
 use super::snapshot::GroupRead;
-use super::starting::PartitionStart;
+use super::starting::{BridgeGrant, PartitionStart};
 use super::zookeeper::{MarkerPolicy, ZooKeeperGroup, ZooKeeperRead};
 use super::{Backend, CoordinatorParts, Core, Ctx, replace_task};
 use crate::actors::group_session::{Holding, Join, Leave, MembershipEvent, Revoked};
@@ -139,7 +139,9 @@ impl BridgeGroup {
                 Action::Machine(Effect::ReadGroup { generation }) => self.read_mode(core, generation, ctx),
                 Action::Machine(Effect::Start { generation, session, partition, thread, appeared }) => {
                     let start = PartitionStart { generation, session, partition, thread, appeared };
-                    self.zookeeper.start(core, start, self.bridge.is_granted(), ctx);
+                    let grant =
+                        if self.bridge.is_granted() { BridgeGrant::Held } else { BridgeGrant::Absent };
+                    self.zookeeper.start(core, start, grant, ctx);
                 }
                 Action::Machine(effect) => self.zookeeper.run(core, effect, ctx),
                 Action::Holding(partitions) => group_session.do_send(Holding(partitions)),

@@ -18,6 +18,7 @@ use crate::actors::coordinator::{Core, Ctx, requirements, security, spawn};
 use crate::actors::zk_session::Registered;
 use crate::base::clock;
 use crate::clients::zookeeper::ZkError;
+use crate::services::topic_metadata::ALL_TOPICS;
 
 /// One read of a group's znodes.
 pub(in crate::actors::coordinator) struct ZooKeeperRead {
@@ -122,8 +123,7 @@ impl ZooKeeperGroup {
             let needs_all_topics =
                 parts.subscription.topic_filter().is_some() || (has_topic_filter && !is_range);
             if needs_all_topics {
-                let all_topics = None;
-                reader.follow(all_topics).await?;
+                reader.follow(ALL_TOPICS).await?;
             }
 
             let names = if has_topic_filter { reader.names(&parts.config).await? } else { Vec::new() };

@@ -23,7 +23,7 @@ use tokio::sync::Mutex;
 pub(super) use self::members::ZooKeeperRead;
 pub(super) use self::topics::IdRecord;
 pub(super) use self::znodes::Znodes;
-use super::starting::PartitionStart;
+use super::starting::{BridgeGrant, PartitionStart};
 use super::topics::TopicIdStore;
 use super::{Backend, CoordinatorParts, Core, Ctx, TopicSource};
 use crate::actors::zk_session::SubscribeOutlet;
@@ -120,8 +120,7 @@ impl ZooKeeperGroup {
             Effect::ReadOwner { partition, .. } => self.read_owner(core, partition, ctx),
             Effect::Start { generation, session, partition, thread, appeared } => {
                 let start = PartitionStart { generation, session, partition, thread, appeared };
-                let is_bridge_under_grant = false;
-                self.start(core, start, is_bridge_under_grant, ctx);
+                self.start(core, start, BridgeGrant::Absent, ctx);
             }
             Effect::Report(Progress::Planned { .. }) => {
                 // A release removes its node's watch. Those of nodes that were lost, or only waited for, end here.

@@ -12,6 +12,7 @@ use kafka_troupe_proto::zk::paths;
 use tokio::time::timeout;
 
 use super::{PartitionStart, Znodes, ZooKeeperGroup};
+use crate::actors::coordinator::starting::BridgeGrant;
 use crate::actors::coordinator::{CoordinatorParts, Core, Ctx, SharedReads};
 use crate::actors::zk_session::NO_WATCH;
 use crate::clients::zookeeper::ZkError;
@@ -45,13 +46,7 @@ struct GroupTopicNodes {
 impl ZooKeeperGroup {
     /// Starts a claimed partition. The survey reads znodes only if the partition has no offset, except that a topic's node
     /// gets its stamp at the first claim.
-    pub fn start(
-        &mut self,
-        core: &mut Core,
-        start: PartitionStart,
-        is_bridge_under_grant: bool,
-        ctx: &mut Ctx,
-    ) {
+    pub fn start(&mut self, core: &mut Core, start: PartitionStart, grant: BridgeGrant, ctx: &mut Ctx) {
         let parts = Arc::clone(&core.parts);
         let config = Arc::clone(&parts.config);
         let znodes = self.znodes.in_session(core.session);
@@ -96,7 +91,7 @@ impl ZooKeeperGroup {
             }
             Ok(survey)
         };
-        core.start(start, is_bridge_under_grant, complete_survey, ctx);
+        core.start(start, grant, complete_survey, ctx);
     }
 }
 

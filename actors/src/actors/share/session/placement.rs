@@ -92,9 +92,8 @@ fn why_left_out(leaders: &Leaders) -> String {
 
 /// Shows the assignment in the status, which also keeps the partitions that the member had earlier.
 fn mark_assigned(member: &Member, assigned: &BTreeSet<TopicPartition>) {
-    // Counting nothing adds a partition that is new.
     for key in assigned {
-        member.count(key, |_| {});
+        member.add_partition(key);
     }
 
     for (key, figures) in &mut member.state().partitions {

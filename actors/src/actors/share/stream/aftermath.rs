@@ -197,8 +197,8 @@ impl FollowUp {
     /// No policy applies, unless the record ends the handler again while it runs alone.
     pub(super) fn interrupted(mut self) {
         let why = "the handler ended while it had this and other records".to_owned();
-        let no_stop = None;
-        self.report(why, self.attempts(), no_stop);
+        let stalled = self.as_stalled(why, self.attempts());
+        self.report_stalled(stalled);
     }
 
     /// Retries a record as after a transient error, because its actor keeps ending outside its call.
@@ -256,7 +256,7 @@ impl FollowUp {
         log_failure!(handling.log, error, "the stream is stopped", ACTOR_ENDED, stream, why = ACTOR_ENDED);
 
         let attempts = 0;
-        self.report(ACTOR_ENDED.to_owned(), attempts, Some(Stop::ActorEnded));
+        self.report_stop(ACTOR_ENDED.to_owned(), attempts, Stop::ActorEnded);
 
         // The replacement may have overtaken this record: the call fails, `ActorReplaced` finds no stop to lift, and only
         // then is the stop reported. Without a second look, the record would wait for an actor that it already has.
@@ -278,7 +278,7 @@ impl FollowUp {
             Stop::Reported | Stop::ActorEnded | Stop::Unreadable { .. } => {}
         }
 
-        self.report(self.why.clone(), self.attempts(), Some(stop));
+        self.report_stop(self.why.clone(), self.attempts(), stop);
         Step::Wait(until_retry)
     }
 
@@ -286,10 +286,10 @@ impl FollowUp {
         Judged { record: self.job.record.id(), verdict, attempts: self.attempts(), why: self.why.clone() }
     }
 
-    /// Lists the record as stalled in the backlog, from which the status reads it.
-    fn report(&mut self, why: String, attempts: u32, stop: Option<Stop>) {
+    /// Lists the record as stopped in the backlog, from which the status reads it.
+    fn report_stop(&mut self, why: String, attempts: u32, stop: Stop) {
         let stalled = self.as_stalled(why, attempts);
-        self.report_stalled(StalledRecord { stop, ..stalled });
+        self.report_stalled(StalledRecord { stop: Some(stop), ..stalled });
     }
 
     /// Reports a wait for the decoder or for a write, which has no attempts.

@@ -193,7 +193,7 @@ impl ShareStream {
         }
 
         let mut reported = stream.report.lock();
-        reported.endings.made(handled, panic);
+        reported.endings.note_creation(handled, panic);
         match launched {
             Ok(()) => {
                 reported.status.stopped = None;

@@ -287,8 +287,7 @@ impl Marks {
                 MarkedDecision::plain(Decision::RetryAfter(policy.pause_after(attempts)))
             }
             Some(MarkedAttempt::Undecodable(attempt)) if attempt == attempts => {
-                let is_undecodable = true;
-                MarkedDecision::plain(policy.decide(counted, is_undecodable))
+                MarkedDecision::plain(policy.decide_undecodable())
             }
             _ if self.is_permanent => MarkedDecision::plain(policy.give_up()),
             _ => decide_by_count(handling, counted),
@@ -300,8 +299,7 @@ impl Marks {
     pub(crate) fn limits_retries(&self, handling: &Handling, attempts: u32) -> bool {
         let is_transient =
             matches!(self.last, Some(MarkedAttempt::Transient(attempt)) if attempt == attempts);
-        let is_undecodable = false;
-        let final_decision = handling.on_failure.decide(u32::MAX, is_undecodable);
+        let final_decision = handling.on_failure.decide_failed(u32::MAX);
         let retries_forever = matches!(final_decision, Decision::RetryAfter(_));
 
         !is_transient && !retries_forever
@@ -311,8 +309,7 @@ impl Marks {
 /// Decides on a record without a mark: the retries in place come first, then the next retry topic, then the policy's end.
 fn decide_by_count(handling: &Handling, counted_attempts: u32) -> MarkedDecision {
     let policy = &handling.on_failure;
-    let is_undecodable = false;
-    let decision = policy.decide(counted_attempts, is_undecodable);
+    let decision = policy.decide_failed(counted_attempts);
     if matches!(decision, Decision::RetryAfter(_)) {
         return MarkedDecision::plain(decision);
     }

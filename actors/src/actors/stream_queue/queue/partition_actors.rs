@@ -248,8 +248,7 @@ impl Handler<Loaded> for StreamQueue {
         entry.loading = None;
 
         let delivered = self.delivered();
-        let factory_panic = None;
-        self.report.lock().endings.made(delivered, factory_panic);
+        self.report.lock().endings.note_created(delivered);
 
         match offset.zip(start) {
             Some((offset, Start::Move)) => return self.seek_to_start(claim, offset),

@@ -52,10 +52,15 @@ pub(crate) struct Endings {
 
 impl Endings {
     /// Notes that a handler was created, or that its factory panicked with this text.
-    pub(crate) fn made(&mut self, delivered: u64, panic: Option<String>) {
+    pub(crate) fn note_creation(&mut self, delivered: u64, panic: Option<String>) {
         self.current = Some(Creation { at: Instant::now(), delivered });
         self.cause = panic.map(|panic| format!("the handler factory panicked: {panic}"));
         self.has_lost_actor = false;
+    }
+
+    /// Notes that a handler was created without a panic.
+    pub(crate) fn note_created(&mut self, delivered: u64) {
+        self.note_creation(delivered, None);
     }
 
     /// Notes that the handler that was just created will end, because the application's actor has.

@@ -55,6 +55,15 @@ const EXPECTED_PER_CALLER: usize = 4;
 /// How long a record waits for a new topic or partition to appear in the metadata.
 const METADATA_PROPAGATION: Duration = Duration::from_secs(1);
 
+/// From when the caller that queues a record counts as waiting for it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Awaited {
+    /// This spares the writer a message.
+    AtOnce,
+    /// When it first polls the [`Delivery`], if it ever does.
+    WhenPolled,
+}
+
 /// The limits of a [`Buffer`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
@@ -170,14 +179,13 @@ impl Buffer {
         &self.writer
     }
 
-    /// Queues a record that has passed its check, or returns `None` if the buffer is full. With `is_awaited`, the caller
-    /// counts as waiting at once, instead of when it first polls the [`Delivery`].
+    /// Queues a record that has passed its check, or returns `None` if the buffer is full.
     #[inline]
     pub(crate) fn try_enqueue(
         self: &Arc<Self>,
         record: &Outgoing<'_>,
         span: &SendSpan,
-        is_awaited: bool,
+        awaited: Awaited,
     ) -> Option<Result<Delivery, OutputProblem>> {
         let state = lock(&self.state);
         if state.closed.is_none() && !state.unsettled.has_room(record.encoded_limit(), self.limits.max_bytes)
@@ -186,7 +194,7 @@ impl Buffer {
             return None;
         }
 
-        Some(self.append(state, span, is_awaited, |out| record.encode(out)))
+        Some(self.append(state, span, awaited, |out| record.encode(out)))
     }
 
     /// Queues an encoded record, whatever the limit of bytes.
@@ -195,8 +203,7 @@ impl Buffer {
         record: &[u8],
         span: &SendSpan,
     ) -> Result<Delivery, OutputProblem> {
-        let is_awaited = true;
-        self.append(lock(&self.state), span, is_awaited, |out| out.extend_from_slice(record))
+        self.append(lock(&self.state), span, Awaited::AtOnce, |out| out.extend_from_slice(record))
     }
 
     #[inline]
@@ -204,7 +211,7 @@ impl Buffer {
         self: &Arc<Self>,
         mut state: MutexGuard<'_, State>,
         span: &SendSpan,
-        is_awaited: bool,
+        awaited: Awaited,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<Delivery, OutputProblem> {
         let State { closed, unsettled, spare, gathered: Gathered { blocks, .. }, .. } = &mut *state;
@@ -224,6 +231,7 @@ impl Buffer {
         encode(&mut blocks[last]);
         let size = blocks[last].len() - start;
 
+        let is_awaited = awaited == Awaited::AtOnce;
         let mut delivery = unsettled.open(size, || Page::new(self));
         delivery.is_counted = is_awaited;
         if span.is_open() {

@@ -197,8 +197,7 @@ impl Handler<Pause> for ConsumerSystem {
 
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {
-            let is_paused = true;
-            let others = sharing.set_paused(partitions, is_paused);
+            let others = sharing.pause(partitions);
             return self.change_others(others, Pause);
         }
 
@@ -217,8 +216,7 @@ impl Handler<Resume> for ConsumerSystem {
 
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {
-            let is_paused = false;
-            let others = sharing.set_paused(partitions, is_paused);
+            let others = sharing.resume(partitions);
             return self.change_others(others, Resume);
         }
 

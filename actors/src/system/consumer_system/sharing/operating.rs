@@ -23,23 +23,33 @@ impl Sharing {
         self.shares.iter().find(|share| share.member.state().partitions.contains_key(key))
     }
 
-    /// Pauses or resumes the partitions of subscribed topics, even before they are assigned, and returns the others.
-    pub(crate) fn set_paused(&self, partitions: Vec<TopicPartition>, is_paused: bool) -> Vec<TopicPartition> {
+    /// Pauses the partitions of subscribed topics, even before they are assigned, and returns the others.
+    pub(crate) fn pause(&self, partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
+        self.change_subscribed(partitions, |share, key| {
+            share.member.backlog.set_pause(key, Some("paused by the application"));
+        })
+    }
+
+    /// Resumes the partitions of subscribed topics, and returns the others.
+    pub(crate) fn resume(&self, partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
+        self.change_subscribed(partitions, |share, key| {
+            share.member.backlog.set_pause(key, None);
+            share.member.backlog.retry(key);
+        })
+    }
+
+    /// Applies `change` to the partitions of subscribed topics, and returns the others.
+    fn change_subscribed(
+        &self,
+        partitions: Vec<TopicPartition>,
+        change: fn(&Share, &TopicPartition),
+    ) -> Vec<TopicPartition> {
         let mut others = Vec::new();
 
         for key in partitions {
-            let Some(share) = self.shares.iter().find(|share| share.member.parts.topics.contains(&key.topic))
-            else {
-                others.push(key);
-                continue;
-            };
-
-            let backlog = &share.member.backlog;
-            if is_paused {
-                backlog.set_pause(&key, Some("paused by the application"));
-            } else {
-                backlog.set_pause(&key, None);
-                backlog.retry(&key);
+            match self.shares.iter().find(|share| share.member.parts.topics.contains(&key.topic)) {
+                Some(share) => change(share, &key),
+                None => others.push(key),
             }
         }
 
