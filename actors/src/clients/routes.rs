@@ -17,17 +17,21 @@ pub(crate) struct Routes(Mutex<OrderedMap<String, IpAddr>>);
 impl Routes {
     /// Connects to the first address of `host` that accepts, beginning with the last one that did.
     pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
-        self.connect_any(host, lookup_host((host, port)).await?.collect()).await
+        let addresses = lookup_host((host, port)).await?.collect();
+        self.connect_any(host, addresses).await
     }
 
     async fn connect_any(&self, host: &str, mut addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
-        let last = lock(&self.0).get(host).copied();
-        addresses.shared_sort_by_key(|it| Some(it.ip()) != last);
-        let attempt =
-            |address| async move { TcpStream::connect(address).await.map(|stream| (address, stream)) };
+        let last_accepted = lock(&self.0).get(host).copied();
+        addresses.shared_sort_by_key(|address| Some(address.ip()) != last_accepted);
+
+        let attempt = |address: SocketAddr| async move {
+            TcpStream::connect(address).await.map(|stream| (address, stream))
+        };
         let connected = first_success(addresses, SHORT_WAIT, attempt).await;
-        let (address, stream): (SocketAddr, _) =
+        let (address, stream) =
             connected.map_err(|mut errors| errors.pop().unwrap_or(io::ErrorKind::NotFound.into()))?;
+
         stream.set_nodelay(true)?;
         lock(&self.0).insert(host.to_owned(), address.ip());
         Ok(stream)

@@ -29,7 +29,10 @@ impl BrokerConnection {
     /// Requests the broker's cluster id and checks it, unless none is expected or the broker has reported that one.
     pub(super) async fn verify_cluster(&mut self) -> Result<(), ConnectionError> {
         let reports_id = self.versions.choose_for::<MetadataRequest>() >= Some(WITH_CLUSTER_ID);
-        if reports_id && self.options.cluster.get().is_some_and(|it| Some(it) != self.cluster_id) {
+        let needs_check = reports_id
+            && self.options.cluster.get().is_some_and(|expected| Some(expected) != self.cluster_id);
+
+        if needs_check {
             let response = self.call(&MetadataRequest { topics: Some(Vec::new()) }).await?;
             self.check_cluster(&response)?;
         }
@@ -39,6 +42,7 @@ impl BrokerConnection {
     /// Fails if `response` names another cluster than the expected one.
     pub(crate) fn check_cluster(&mut self, response: &MetadataResponse) -> Result<(), ConnectionError> {
         self.cluster_id.clone_from(&response.cluster_id);
+
         match self.options.cluster.get().zip(response.cluster_id.clone()) {
             Some((expected, found)) if expected != found => {
                 self.ended(Err(ConnectionProblem::OtherCluster { expected, found }))

@@ -107,9 +107,10 @@ pub enum ConnectionProblem {
 }
 
 impl ConnectionProblem {
-    /// The broker, or something on the way, ended the connection.
+    /// Whether the broker, or something on the way to it, has ended the connection.
     pub(crate) fn is_hang_up(&self) -> bool {
         use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+
         match self {
             Self::Closed => true,
             Self::Io(error) => {

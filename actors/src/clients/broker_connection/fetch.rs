@@ -34,17 +34,23 @@ pub struct FetchAnswer {
     pub partitions: Vec<(TopicPartition, FetchedPartition)>,
 }
 
-/// A fetch response of which only the head has to have arrived.
+/// Reads a fetch response in parts, after its head has arrived.
+///
+/// A record set that exceeds `chunk_bytes` is split between batches into *pieces*. Each piece looks like the
+/// response for a partition, so the same partition may appear several times in a row.
 pub(crate) struct FetchReader {
     pub(crate) head: FetchHead,
     input: Input,
+    /// The topic whose partitions are being read.
     topic: Arc<str>,
     /// Larger record sets are split between two batches.
     chunk_bytes: usize,
+    /// The rest of the record set, if the last piece did not reach its end.
     split: Option<Unread>,
     is_complete: bool,
 }
 
+/// The decoder of a response, with its input.
 struct Input {
     decoder: FetchDecoder,
     /// Bytes that have been read but not yet decoded.
@@ -58,8 +64,28 @@ struct Unread {
     partition: FetchedPartition,
     /// The other aborted transactions, latest first.
     to_begin: Vec<AbortedTransaction>,
-    /// The bytes that follow those.
+    /// The number of bytes of the record set after `partition.records`.
     left: usize,
+}
+
+impl Unread {
+    /// A record set of which nothing has been read.
+    fn new(mut partition: FetchedPartition, records_size: usize, chunk_bytes: usize) -> Self {
+        let mut to_begin = Vec::new();
+        if records_size > chunk_bytes {
+            to_begin = std::mem::take(&mut partition.aborted);
+            to_begin.shared_sort_by_key(|aborted| Reverse(aborted.first_offset));
+        }
+
+        Self { partition, to_begin, left: records_size }
+    }
+}
+
+/// Where a piece of a record set ends.
+struct PieceEnd {
+    bytes: usize,
+    /// The offset after the piece, or `i64::MAX` if the piece takes all remaining aborted transactions.
+    next_offset: i64,
 }
 
 impl BrokerConnection {
@@ -85,6 +111,7 @@ impl BrokerConnection {
         self.exchange = Exchange::Pending;
         let mut reader = self.begin_fetch(request, ids, usize::MAX).await?;
         let partitions = self.read_fetched(&mut reader).await?;
+
         self.ended(Ok(FetchAnswer { partitions, head: reader.head }))
     }
 
@@ -99,6 +126,7 @@ impl BrokerConnection {
         let version = self.version_of::<FetchRequest>()?;
         let begun = self.fetch_head(request, version, ids).await;
         let (head, input) = begun.map_err(|problem| self.error(problem))?;
+
         Ok(FetchReader { head, input, topic: Arc::default(), chunk_bytes, split: None, is_complete: false })
     }
 
@@ -109,6 +137,7 @@ impl BrokerConnection {
         reader: &mut FetchReader,
     ) -> Result<Vec<(TopicPartition, FetchedPartition)>, ConnectionError> {
         let part = reader.read(self).await.map_err(|problem| self.error(problem))?;
+
         if reader.is_complete {
             self.throttled(reader.head.throttle_ms);
         }
@@ -129,24 +158,25 @@ impl BrokerConnection {
             None => self.send(request, version).await?,
         };
 
-        // one system call reads the whole of a small response
+        // One system call reads the whole of a small response.
         let mut ahead = BytesMut::with_capacity(READ_AHEAD);
         self.read_some(&mut ahead, READ_AHEAD).await?;
-        let body = self.complete_head(&mut ahead, id, i32::MAX as usize).await?;
-        if body > MAX_RESPONSE_BYTES {
+        let body_size = self.complete_head(&mut ahead, id, i32::MAX as usize).await?;
+
+        if body_size > MAX_RESPONSE_BYTES {
             let limit = MAX_RESPONSE_BYTES.saturating_add(requested_bytes(request, version));
-            if body > limit {
-                return Err(ConnectionProblem::FetchTooLarge { size: body, limit });
+            if body_size > limit {
+                return Err(ConnectionProblem::FetchTooLarge { size: body_size, limit });
             }
         }
-        if ahead.len() > body {
+        if ahead.len() > body_size {
             let why = "the broker sent more data than its response announced";
             return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, why).into());
         }
 
         let decoder = match ids {
-            Some(ids) if by_id.is_some() => FetchDecoder::by_id(Arc::clone(ids), body),
-            _ => FetchDecoder::new(version, body)?,
+            Some(ids) if by_id.is_some() => FetchDecoder::by_id(Arc::clone(ids), body_size),
+            _ => FetchDecoder::new(version, body_size)?,
         };
         let mut input = Input { decoder, ahead };
         match input.part(self).await? {
@@ -158,7 +188,9 @@ impl BrokerConnection {
 
 /// The record bytes that a request allows. Version 3 adds a total limit, which the first batch may exceed.
 fn requested_bytes(request: &FetchRequest, version: i16) -> usize {
-    let sizes = request.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.max_bytes);
+    let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    let sizes = partitions.map(|partition| partition.max_bytes);
+
     let bytes = match version {
         3.. => sizes.fold(request.max_bytes, i32::max),
         _ => sizes.fold(0, i32::saturating_add),
@@ -172,24 +204,20 @@ impl FetchReader {
         self.is_complete
     }
 
+    /// Reads pieces until they exceed half a chunk, or the response ends.
     async fn read(
         &mut self,
         connection: &mut BrokerConnection,
     ) -> Result<Vec<(TopicPartition, FetchedPartition)>, ConnectionProblem> {
-        let (mut partitions, mut bytes) = (Vec::new(), 0);
-        while bytes <= self.chunk_bytes / 2
-            || (self.split.is_none() && self.input.decoder.is_past_last_partition())
-        {
+        let mut partitions = Vec::new();
+        let mut bytes = 0;
+
+        while bytes <= self.chunk_bytes / 2 || self.is_past_last_record_set() {
             let unread = match self.split.take() {
                 Some(unread) => unread,
                 None => match self.input.part(connection).await? {
-                    FetchPart::Partition { mut partition, records_size } => {
-                        let mut to_begin = Vec::new();
-                        if records_size > self.chunk_bytes {
-                            to_begin = std::mem::take(&mut partition.aborted);
-                            to_begin.shared_sort_by_key(|it| Reverse(it.first_offset));
-                        }
-                        Unread { partition, to_begin, left: records_size }
+                    FetchPart::Partition { partition, records_size } => {
+                        Unread::new(partition, records_size, self.chunk_bytes)
                     }
                     FetchPart::Topic(name) => {
                         self.topic = name;
@@ -201,11 +229,18 @@ impl FetchReader {
                     }
                 },
             };
+
             let piece = self.piece(unread, connection).await?;
             bytes += piece.records.len();
             partitions.push((TopicPartition::new(Arc::clone(&self.topic), piece.partition), piece));
         }
+
         Ok(partitions)
+    }
+
+    /// Whether the rest of the response has no records, so that it needs no part of its own.
+    fn is_past_last_record_set(&self) -> bool {
+        self.split.is_none() && self.input.decoder.is_past_last_partition()
     }
 
     /// Reads the rest of a record set if it fits in a chunk, or else the batches that fit, but at least one. A piece
@@ -216,52 +251,70 @@ impl FetchReader {
         connection: &mut BrokerConnection,
     ) -> Result<FetchedPartition, ConnectionProblem> {
         let carried = std::mem::take(&mut partition.records);
-        let all = carried.len() + left;
-        if all == 0 {
+        let total = carried.len() + left;
+        if total == 0 {
             return Ok(partition);
         }
-        let mut size = all.min(self.chunk_bytes.max(carried.len()));
+
+        let mut size = total.min(self.chunk_bytes.max(carried.len()));
         let mut buffer = lock(&connection.options.record_buffers).take(size, FIRST_RESERVE);
         buffer.bytes.extend_from_slice(&carried);
-        let (end, next_offset) = loop {
-            let here = self.input.ahead.len().min(size - buffer.bytes.len());
-            buffer.bytes.extend_from_slice(&self.input.ahead[..here]);
-            self.input.ahead.advance(here);
+        let end = loop {
+            self.input.move_ahead_to(&mut buffer.bytes, size);
             connection.fill(&mut buffer.bytes, size).await?;
-            if size == all {
-                break (all, i64::MAX);
+            if size == total {
+                break PieceEnd { bytes: total, next_offset: i64::MAX };
             }
+
             let extent = extent(&buffer.bytes);
             if extent.complete_bytes > 0 {
-                break (extent.complete_bytes, extent.next_offset.unwrap_or(i64::MAX));
+                let next_offset = extent.next_offset.unwrap_or(i64::MAX);
+                break PieceEnd { bytes: extent.complete_bytes, next_offset };
             }
-            size = extent.partial.map_or(all, |partial| partial.size.unwrap_or(size + 1)).min(all);
+
+            // The first batch exceeds a chunk. Until its header tells its size, the piece grows byte by byte.
+            let needed = match extent.partial {
+                Some(partial) => partial.size.unwrap_or(size + 1),
+                None => total,
+            };
+            size = needed.min(total);
             lock(&connection.options.record_buffers).enlarge(&mut buffer, size, FIRST_RESERVE);
         };
+
         partition.records = lock(&connection.options.record_buffers).freeze(buffer);
-        while let Some(begun) = to_begin.pop_if(|it| it.first_offset < next_offset) {
+        while let Some(begun) = to_begin.pop_if(|aborted| aborted.first_offset < end.next_offset) {
             partition.aborted.push(begun);
         }
-        if end < all {
-            let mut rest = partition.clone();
-            rest.records = partition.records.split_off(end);
-            if rest.records.len() > end / 32 {
-                // the piece would hold the memory of the partial batch without being charged for it
-                partition.records = Bytes::copy_from_slice(&partition.records);
-            }
-            remove_ended(&mut rest.aborted, &partition.records);
-            self.split = Some(Unread { partition: rest, to_begin, left: all - size });
+
+        if end.bytes < total {
+            let rest = split_off_rest(&mut partition, end.bytes);
+            self.split = Some(Unread { partition: rest, to_begin, left: total - size });
         }
         Ok(partition)
     }
 }
 
+/// Cuts the records of `piece` at byte `end`. Returns what follows, with the transactions that are open
+/// there.
+fn split_off_rest(piece: &mut FetchedPartition, end: usize) -> FetchedPartition {
+    let mut rest = piece.clone();
+    rest.records = piece.records.split_off(end);
+    if rest.records.len() > end / 32 {
+        // The piece would hold the memory of the partial batch without being charged for it.
+        piece.records = Bytes::copy_from_slice(&piece.records);
+    }
+
+    remove_ended(&mut rest.aborted, &piece.records);
+    rest
+}
+
 /// Removes the transactions whose abort markers are in `records`. If a later piece still listed them, the records that
 /// their producers committed afterwards would be dropped too.
 fn remove_ended(aborted: &mut Vec<AbortedTransaction>, records: &Bytes) {
-    // from this offset, only control batches are decoded
+    // With this start offset, only control batches are decoded.
     let mut markers = RecordBatches::new(records.clone(), i64::MAX, DecodeOptions::default());
-    let (mut decompressor, mut last_aborts) = (Decompressor::default(), OrderedMap::new());
+    let mut decompressor = Decompressor::default();
+    let mut last_aborts = OrderedMap::new();
     while !aborted.is_empty()
         && let Some(Ok(marker)) = markers.next_batch(&mut decompressor)
     {
@@ -269,17 +322,31 @@ fn remove_ended(aborted: &mut Vec<AbortedTransaction>, records: &Bytes) {
             last_aborts.insert(marker.producer_id, marker.base_offset);
         }
     }
-    aborted.retain(|it| last_aborts.get(&it.producer_id).is_none_or(|marker| it.first_offset > *marker));
+
+    aborted.retain(|transaction| {
+        let last_abort = last_aborts.get(&transaction.producer_id);
+        last_abort.is_none_or(|marker_offset| transaction.first_offset > *marker_offset)
+    });
 }
 
 impl Input {
+    /// Moves bytes that were read ahead to `buffer`, until it holds `size` bytes or none are left.
+    #[inline]
+    fn move_ahead_to(&mut self, buffer: &mut BytesMut, size: usize) {
+        let moved = self.ahead.len().min(size - buffer.len());
+        buffer.extend_from_slice(&self.ahead[..moved]);
+        self.ahead.advance(moved);
+    }
+
+    /// Reads until the decoder yields its next part. The caller reads the records that follow a partition.
     async fn part(&mut self, connection: &mut BrokerConnection) -> Result<FetchPart, ConnectionProblem> {
         loop {
             if let Some((part, taken)) = self.decoder.next(&self.ahead)? {
                 self.ahead.advance(taken);
                 return Ok(part);
             }
-            // never read past the end of the response
+
+            // The read must not pass the end of the response.
             let missing = self.decoder.left() - self.ahead.len();
             self.ahead.reserve(READ_AHEAD);
             connection.read_some(&mut self.ahead, missing.min(READ_AHEAD)).await?;

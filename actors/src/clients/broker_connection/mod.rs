@@ -8,6 +8,18 @@
 //!
 //! From Kafka 2.0, a broker that throttles a client responds at once and then mutes the connection. The next request
 //! therefore waits for the reported throttle time, at most one minute. Older brokers delay the response itself.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `mod.rs` | Connects, writes a request and reads its response |
+//! | `options`, `error` | The settings of a connection, and its failures |
+//! | `transport`, `memory` | The byte stream: TCP, TLS, or a pipe to in-memory brokers |
+//! | `versions` | Negotiates API versions |
+//! | `security`, `sasl` | Apply the security settings, and log in |
+//! | `cluster` | Refuses a broker of another cluster |
+//! | `fetch`, `record_buffers` | Read a Fetch response in parts, into recycled buffers |
+//! | `share_fetch` | Reads a ShareFetch response |
+//! | `pipelining`, `produce` | Send requests while earlier ones are unanswered |
 
 mod cluster;
 mod error;
@@ -59,6 +71,12 @@ pub const MAX_RESPONSE_BYTES: usize = 128 << 20;
 /// wrong.
 const FIRST_RESERVE: usize = 64 << 10;
 
+/// The size of a correlation id. The size prefix of a response counts it.
+const CORRELATION_ID_BYTES: usize = 4;
+
+/// The size of a response's *head*: its size prefix and its correlation id.
+const HEAD_BYTES: usize = frame::SIZE_PREFIX + CORRELATION_ID_BYTES;
+
 /// Brokers that support this Fetch version respond first and then mute a throttled connection (KIP-219, Kafka 2.0).
 const MUTES_FROM_FETCH: i16 = 8;
 
@@ -69,6 +87,7 @@ pub(crate) enum Exchange {
     Complete,
     /// The response is outstanding, or the request was cancelled.
     Pending,
+    /// The request has failed, so the connection must be dropped.
     Failed,
 }
 
@@ -87,10 +106,11 @@ pub struct BrokerConnection {
     muted_until: Option<Instant>,
     /// Whether any byte has arrived since the last request was sent.
     has_received: bool,
-    /// This connection has added its address to those that have served requests.
+    /// Whether this connection has added its address to `served_by` in its options.
     has_served: bool,
     /// The buffer of the last request, kept for reuse.
     request: BytesMut,
+    /// `None` without SASL, if the login never expires, and while it is renewed.
     #[cfg(feature = "sasl")]
     session: Option<Box<sasl::Session>>,
 }
@@ -101,18 +121,18 @@ impl BrokerConnection {
     /// # Errors
     /// Fails if the connection is refused or times out, or if the server is not a broker of the expected Kafka cluster.
     pub async fn connect(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
-        options.check_settings().map_err(|why| {
-            ConnectionError::new(
-                &ServerAddress::new(host, port).to_string(),
-                ConnectionProblem::Security(why),
-            )
-        })?;
+        if let Err(why) = options.check_settings() {
+            let address = ServerAddress::new(host, port).to_string();
+            return Err(ConnectionError::new(&address, ConnectionProblem::Security(why)));
+        }
+
         let dialling = Dialling { host, port, options };
         let mut connection = match () {
             #[cfg(feature = "sasl")]
             () if dialling.options.sasl.is_some() => dialling.connect_with_sasl().erased().await?,
             () => dialling.connect().erased().await?,
         };
+
         connection.verify_cluster().erased().await?;
         connection.exchange = Exchange::Complete;
         Ok(connection)
@@ -136,11 +156,13 @@ impl BrokerConnection {
         let address = ServerAddress::new(host, port).to_string();
         let dialling = options.open(host, port).erased();
         let dialled = within(options.socket_timeout, "to connect", dialling).await;
+        let stream = dialled.map_err(|problem| {
+            let problem = options.explain(problem);
+            ConnectionError { hint: hint(&problem, &options), ..ConnectionError::new(&address, problem) }
+        })?;
+
         Ok(Self {
-            stream: dialled.map_err(|problem| {
-                let problem = options.explain(problem);
-                ConnectionError { hint: hint(&problem, &options), ..ConnectionError::new(&address, problem) }
-            })?,
+            stream,
             address,
             options,
             versions: ApiVersions::default(),
@@ -164,7 +186,7 @@ impl BrokerConnection {
     /// Resets the connection. After an ordinary close, the kernel keeps retransmitting an abandoned request, which the
     /// broker could execute minutes later.
     pub(crate) fn abort(self) {
-        // on failure the connection is closed in the ordinary way
+        // If the reset fails, the connection is closed in the ordinary way.
         let _ = self.stream.abort();
     }
 
@@ -186,12 +208,13 @@ impl BrokerConnection {
     /// Fails on an I/O error, a timeout, an unsupported request or an invalid response. Drop the connection then.
     pub async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, ConnectionError> {
         let version = self.version_of::<R>()?;
+
         self.exchange = Exchange::Pending;
         let answered = self.exchange(request, version).await;
         self.ended(answered)
     }
 
-    /// Records the outcome of a request.
+    /// Records the outcome of a request, and makes an error of its problem.
     fn ended<T>(&mut self, outcome: Result<T, ConnectionProblem>) -> Result<T, ConnectionError> {
         self.exchange = if outcome.is_ok() { Exchange::Complete } else { Exchange::Failed };
         outcome.map_err(|problem| self.error(problem))
@@ -205,14 +228,17 @@ impl BrokerConnection {
         timeout: Duration,
     ) -> Result<R::Response, ConnectionError> {
         let version = self.version_of::<R>()?;
+
         self.exchange = Exchange::Pending;
         let answered = async {
             let id = self.send(request, version).await?;
-            let usual = std::mem::replace(&mut self.options.socket_timeout, timeout);
+
+            let usual_timeout = std::mem::replace(&mut self.options.socket_timeout, timeout);
             let head = self.read_head(id, MAX_RESPONSE_BYTES).erased().await;
-            self.options.socket_timeout = usual;
+            self.options.socket_timeout = usual_timeout;
+
             if let Err(ConnectionProblem::TimedOut { .. }) = head {
-                // the text of `TimedOut` would not name the request
+                // The text of `TimedOut` would not name the request.
                 let text = format!("waited {timeout:?} for the response to {}", R::NAME);
                 return Err(std::io::Error::new(std::io::ErrorKind::TimedOut, text).into());
             }
@@ -222,6 +248,7 @@ impl BrokerConnection {
         self.ended(answered)
     }
 
+    /// Sends a request in `version` and reads its response, without recording the outcome.
     async fn exchange<R: Request>(
         &mut self,
         request: &R,
@@ -232,12 +259,15 @@ impl BrokerConnection {
         self.read_response(version, size).await
     }
 
+    /// Reads and decodes a body of `size` bytes, whose head has been read.
     async fn read_response<R: Response>(
         &mut self,
         version: i16,
         size: usize,
     ) -> Result<R, ConnectionProblem> {
-        let response = R::decode(version, self.read_body(size).erased().await?)?;
+        let body = self.read_body(size).erased().await?;
+        let response = R::decode(version, body)?;
+
         self.throttled(response.throttle_ms());
         Ok(response)
     }
@@ -254,10 +284,12 @@ impl BrokerConnection {
     }
 
     /// Records the throttle time of a response.
-    fn throttled(&mut self, ms: i32) {
-        let time = throttle_time(ms);
-        let mutes = self.versions.range(ApiKey::Fetch).is_some_and(|range| range.max >= MUTES_FROM_FETCH);
-        self.muted_until = (mutes && !time.is_zero()).then(|| Instant::now() + time);
+    fn throttled(&mut self, throttle_ms: i32) {
+        let time = throttle_time(throttle_ms);
+        let broker_mutes =
+            self.versions.range(ApiKey::Fetch).is_some_and(|range| range.max >= MUTES_FROM_FETCH);
+
+        self.muted_until = if broker_mutes && !time.is_zero() { Some(Instant::now() + time) } else { None };
     }
 
     /// Waits for the throttle time, and renews the login if that is due. No request may be in flight.
@@ -282,16 +314,23 @@ impl BrokerConnection {
         request: &R,
         version: i16,
     ) -> Result<i32, ConnectionProblem> {
+        let id = self.take_correlation_id();
+        self.has_received = false;
+
+        let buffer = std::mem::take(&mut self.request);
+        let mut encoded = frame::encode_request_into(buffer, request, version, id, &self.options.client_id)?;
+        within(self.options.socket_timeout, "to send a request", self.stream.send(&encoded)).erased().await?;
+
+        // `Debug` must not show the request, which may hold a password.
+        encoded.clear();
+        self.request = encoded;
+        Ok(id)
+    }
+
+    fn take_correlation_id(&mut self) -> i32 {
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
-        self.has_received = false;
-        let out = std::mem::take(&mut self.request);
-        let mut out = frame::encode_request_into(out, request, version, id, &self.options.client_id)?;
-        within(self.options.socket_timeout, "to send a request", self.stream.send(&out)).erased().await?;
-        // `Debug` must not show the request, which may hold a password
-        out.clear();
-        self.request = out;
-        Ok(id)
+        id
     }
 
     /// Reads a response header, checks that its correlation id is `asked`, and returns the size of the body.
@@ -307,24 +346,26 @@ impl BrokerConnection {
         limit: usize,
     ) -> Result<usize, ConnectionProblem> {
         self.fill_head(read, limit).await?;
-        let (answered, size) = split_head(read);
-        check_correlation(asked, answered)?;
-        if !std::mem::replace(&mut self.has_served, true) {
+        let head = ResponseHead::split_from(read);
+        head.check_correlation(asked)?;
+
+        if !self.has_served {
+            self.has_served = true;
             self.options.served_by().insert(self.address.clone());
         }
-        Ok(size)
+        Ok(head.body_size)
     }
 
     fn head_buffer() -> BytesMut {
-        BytesMut::with_capacity(frame::SIZE_PREFIX + 4)
+        BytesMut::with_capacity(HEAD_BYTES)
     }
 
     /// Reads the size and the correlation id. Cancel safe: another call with the same `head` resumes the read.
     async fn fill_head(&mut self, head: &mut BytesMut, limit: usize) -> Result<(), ConnectionProblem> {
         self.fill(head, frame::SIZE_PREFIX).await?;
-        // check the size first: a reply in another protocol may end here
+        // The size is checked first, because a reply in another protocol may end here.
         frame::response_size(size_prefix(head), limit)?;
-        self.fill(head, frame::SIZE_PREFIX + 4).await
+        self.fill(head, HEAD_BYTES).await
     }
 
     /// Reads until the buffer holds `size` bytes. The buffer grows as data arrives, so a false size allocates at most
@@ -332,12 +373,13 @@ impl BrokerConnection {
     async fn fill(&mut self, buffer: &mut BytesMut, size: usize) -> Result<(), ConnectionProblem> {
         while buffer.len() < size {
             if buffer.len() == buffer.capacity() {
-                // `reserve` would round the last step up, and the caller keeps the whole allocation
-                let mut larger =
-                    BytesMut::with_capacity(size.min(buffer.len() + buffer.len().max(FIRST_RESERVE)));
+                // `reserve` would round the last step up, and the caller keeps the whole allocation.
+                let growth = buffer.len().max(FIRST_RESERVE);
+                let mut larger = BytesMut::with_capacity(size.min(buffer.len() + growth));
                 larger.extend_from_slice(buffer);
                 *buffer = larger;
             }
+
             let room = buffer.capacity().min(size) - buffer.len();
             self.read_some(buffer, room).await?;
         }
@@ -348,17 +390,19 @@ impl BrokerConnection {
     async fn read_some(&mut self, buffer: &mut BytesMut, most: usize) -> Result<(), ConnectionProblem> {
         let mut room = buffer.limit(most);
         let read = self.stream.read_buf(&mut room);
-        match within(self.options.socket_timeout, "for a response", read).await? {
-            0 => Err(ConnectionProblem::Closed),
-            _ => {
-                self.has_received = true;
-                Ok(())
-            }
+        let received = within(self.options.socket_timeout, "for a response", read).await?;
+        if received == 0 {
+            return Err(ConnectionProblem::Closed);
         }
+
+        self.has_received = true;
+        Ok(())
     }
 
+    /// Adds the address and a hint to a problem. Also expires the detection of an old broker at this address.
     fn error(&self, problem: ConnectionProblem) -> ConnectionError {
         self.options.old_brokers.expire(&self.address);
+
         let problem = self.options.explain(problem);
         let unanswered = !self.has_received && problem.is_hang_up();
         let hint = match problem {
@@ -367,6 +411,7 @@ impl BrokerConnection {
             }
             _ => hint(&problem, &self.options),
         };
+
         ConnectionError { unanswered, hint, ..ConnectionError::new(&self.address, problem) }
     }
 }
@@ -388,16 +433,28 @@ fn size_prefix(head: &[u8]) -> [u8; frame::SIZE_PREFIX] {
     head.first_chunk().copied().unwrap_or_default()
 }
 
-/// Correlation id and size of the body, from a head that `fill_head` has checked.
-fn split_head(head: &mut BytesMut) -> (i32, usize) {
-    let size = head.get_u32() as usize;
-    (head.get_i32(), size - 4)
+/// The fields before the body of a response.
+struct ResponseHead {
+    correlation_id: i32,
+    body_size: usize,
 }
 
-fn check_correlation(asked: i32, answered: i32) -> Result<(), ConnectionProblem> {
-    if answered == asked { Ok(()) } else { Err(ConnectionProblem::CorrelationId { asked, answered }) }
+impl ResponseHead {
+    /// Removes the head from `read`, which [`BrokerConnection::fill_head`] must have filled and checked.
+    fn split_from(read: &mut BytesMut) -> Self {
+        let size = read.get_u32() as usize;
+        let correlation_id = read.get_i32();
+        Self { correlation_id, body_size: size - CORRELATION_ID_BYTES }
+    }
+
+    /// Fails unless this is the response to the request with the correlation id `asked`.
+    fn check_correlation(&self, asked: i32) -> Result<(), ConnectionProblem> {
+        let answered = self.correlation_id;
+        if answered == asked { Ok(()) } else { Err(ConnectionProblem::CorrelationId { asked, answered }) }
+    }
 }
 
+/// Runs `io` for at most `limit`. `what` completes the message of a timeout, as in "waited 30s to connect".
 async fn within<T>(
     limit: Duration,
     what: &'static str,

@@ -25,7 +25,7 @@ pub struct ConnectOptions {
     pub client_id: String,
     /// `socket.timeout.ms` (30 s): longest wait for the connection, and for the next bytes of a response.
     pub socket_timeout: Duration,
-    /// The value of the property, which some senders replace in `socket_timeout`.
+    /// The configured `socket.timeout.ms`. Some senders put a limit of their own in `socket_timeout`.
     pub(super) configured_timeout: Duration,
     /// `retry.backoff.ms`: the pause between the admin's attempts.
     pub(crate) backoff: Duration,

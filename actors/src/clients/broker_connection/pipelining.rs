@@ -29,7 +29,8 @@ impl BrokerConnection {
     ) -> Result<SentRequest, ConnectionError> {
         let version = self.version_of::<R>()?;
 
-        let is_idle = std::mem::replace(&mut self.exchange, Exchange::Pending) == Exchange::Complete;
+        let is_idle = self.exchange == Exchange::Complete;
+        self.exchange = Exchange::Pending;
         let sent = if is_idle {
             self.send(request, version).await
         } else {
@@ -44,8 +45,10 @@ impl BrokerConnection {
 
     /// Waits for the next response to begin. Cancel safe: another call with the same `head` resumes the read.
     pub(crate) async fn response_begun(&mut self, head: &mut BytesMut) -> Result<(), ConnectionError> {
-        let begun = self.fill_head(head, MAX_RESPONSE_BYTES).await;
-        begun.or_else(|problem| self.ended(Err(problem)))
+        match self.fill_head(head, MAX_RESPONSE_BYTES).await {
+            Ok(()) => Ok(()),
+            Err(problem) => self.ended(Err(problem)),
+        }
     }
 
     /// Reads the response to `request`, which must be the earliest unanswered one.
@@ -58,12 +61,13 @@ impl BrokerConnection {
             let size = self.complete_head(head, request.correlation_id, MAX_RESPONSE_BYTES).await?;
             self.read_response(request.version, size).await
         };
+        let outcome = read.await;
 
-        match read.await {
-            Ok(response) if request.correlation_id.wrapping_add(1) != self.next_correlation_id => {
-                Ok(response)
-            }
-            last => self.ended(last),
+        let has_later_requests = request.correlation_id.wrapping_add(1) != self.next_correlation_id;
+        match outcome {
+            // The exchange stays pending until the last response has been read.
+            Ok(response) if has_later_requests => Ok(response),
+            outcome => self.ended(outcome),
         }
     }
 }

@@ -27,6 +27,7 @@ const TRIM_AFTER: usize = 256 << 10;
 pub(super) struct RecordBuffers {
     /// Least recently used first.
     kept: VecDeque<RecordBuffer>,
+    /// The sum of `allocated` over `kept`.
     kept_bytes: usize,
     /// The bytes allocated since the last trim.
     new_bytes: usize,
@@ -40,12 +41,21 @@ pub(super) struct RecordBuffer {
     allocated: usize,
 }
 
+impl RecordBuffer {
+    /// Takes back the whole allocation. Returns `false` if a record set still uses a part of it.
+    fn try_reclaim_all(&mut self) -> bool {
+        self.bytes.try_reclaim(self.allocated)
+    }
+}
+
 impl RecordBuffers {
     /// Returns a pooled buffer that fits `size` bytes closely, or else a new one with room for at most `at_first`.
     pub(super) fn take(&mut self, size: usize, at_first: usize) -> RecordBuffer {
         let fitting = size..=size.saturating_add(size / 16);
-        let fits = |it: &mut RecordBuffer| fitting.contains(&it.allocated) && it.bytes.try_reclaim(size);
-        // the one used last is the warmest in the caches
+        let fits =
+            |buffer: &mut RecordBuffer| fitting.contains(&buffer.allocated) && buffer.bytes.try_reclaim(size);
+
+        // The buffer that was used last is the most likely to be in the CPU's caches.
         if size > SMALL
             && let Some(index) = self.kept.iter_mut().rposition(fits)
             && let Some(buffer) = self.kept.remove(index)
@@ -53,10 +63,12 @@ impl RecordBuffers {
             self.kept_bytes -= buffer.allocated;
             return buffer;
         }
+
         self.new_bytes = self.new_bytes.saturating_add(size);
         if self.new_bytes >= TRIM_AFTER {
             self.trim();
         }
+
         RecordBuffer { bytes: BytesMut::with_capacity(size.min(at_first)), allocated: 0 }
     }
 
@@ -64,21 +76,29 @@ impl RecordBuffers {
     pub(super) fn enlarge(&mut self, buffer: &mut RecordBuffer, size: usize, at_first: usize) {
         let mut larger = self.take(size, at_first.max(buffer.bytes.len()));
         larger.bytes.extend_from_slice(&buffer.bytes);
-        self.freeze(std::mem::replace(buffer, larger));
+
+        let smaller = std::mem::replace(buffer, larger);
+        self.freeze(smaller);
     }
 
     /// Frees the oldest unused buffers above [`SPARE_BYTES`].
     fn trim(&mut self) {
-        let is_free = |it: &mut RecordBuffer| it.bytes.try_reclaim(it.allocated);
-        let mut free: usize = self.kept.iter_mut().filter_map(|it| is_free(it).then_some(it.allocated)).sum();
+        let mut free = 0;
+        for buffer in &mut self.kept {
+            if buffer.try_reclaim_all() {
+                free += buffer.allocated;
+            }
+        }
+
         self.kept.retain_mut(|buffer| {
-            let is_surplus = free > SPARE_BYTES && is_free(buffer);
+            let is_surplus = free > SPARE_BYTES && buffer.try_reclaim_all();
             if is_surplus {
                 free = free.saturating_sub(buffer.allocated);
                 self.kept_bytes -= buffer.allocated;
             }
             !is_surplus
         });
+
         self.new_bytes = 0;
     }
 
@@ -86,10 +106,12 @@ impl RecordBuffers {
     pub(super) fn freeze(&mut self, mut buffer: RecordBuffer) -> Bytes {
         buffer.allocated = buffer.allocated.max(buffer.bytes.capacity());
         let records = buffer.bytes.split().freeze();
+
         if buffer.allocated > SMALL {
             self.kept_bytes += buffer.allocated;
             self.kept.push_back(buffer);
         }
+
         while self.kept_bytes > KEPT_BYTES
             && let Some(oldest) = self.kept.pop_front()
         {

@@ -25,6 +25,9 @@ use crate::clients::sasl::{LoginError, SaslClient, Step};
 /// Brokers refuse to re-authenticate a connection more often than this.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The part of a session's lifetime after which it is renewed.
+const RENEW_AT_PERCENT: u32 = 85;
+
 /// The largest SASL message that is read from a broker before Kafka 1.0.
 const MAX_RAW_BYTES: usize = 512 << 10;
 
@@ -36,6 +39,7 @@ const PRINCIPAL_CHANGED: &str = "Cannot change principals during re-authenticati
 pub(super) struct Session {
     client: Arc<SaslClient>,
     server: ServerAddress,
+    /// When the last message of the login was sent. The lifetime is counted from then.
     began: Instant,
     renew_at: Instant,
 }
@@ -44,6 +48,13 @@ impl Session {
     pub(super) fn is_due(&self) -> bool {
         self.renew_at <= Instant::now()
     }
+}
+
+/// Why a connection logs in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LoginKind {
+    First,
+    Renewal,
 }
 
 /// The end of a login whose credentials the broker has not rejected.
@@ -63,21 +74,33 @@ impl From<LoginError> for ConnectionProblem {
     }
 }
 
-/// The broker's message and the session's lifetime in milliseconds, or its reason for rejecting the login.
-type Reply = Result<(Bytes, i64), String>;
+/// The broker's reply to one message of a login.
+enum Reply {
+    Accepted {
+        message: Bytes,
+        /// The lifetime of the session. It is not positive if the session does not expire.
+        lifetime_ms: i64,
+    },
+    Rejected {
+        reason: String,
+    },
+}
 
 impl Dialling<'_> {
     /// Connects and logs in, unless the broker has just rejected a login.
     pub(super) async fn connect_with_sasl(self) -> Result<BrokerConnection, ConnectionError> {
-        let (Some(Ok(client)), Transport::Tcp) = (self.options.sasl.clone(), &self.options.transport) else {
-            return self.connect().await;
+        // In-memory brokers need no login.
+        let client = match (&self.options.sasl, &self.options.transport) {
+            (Some(Ok(client)), Transport::Tcp) => Arc::clone(client),
+            _ => return self.connect().await,
         };
+
         let server = ServerAddress::new(self.host, self.port);
         let address = server.to_string();
         client.check_backoff(&address).map_err(|error| ConnectionError::new(&address, error.into()))?;
+
         let mut connection = self.connect().await?;
-        let is_renewal = false;
-        let login = connection.log_in(client, server, is_renewal).await;
+        let login = connection.log_in(client, server, LoginKind::First).await;
         login.map_err(|problem| connection.error(problem))?;
         Ok(connection)
     }
@@ -91,15 +114,15 @@ impl BrokerConnection {
         };
         sleep_until(session.began + MIN_INTERVAL).await;
 
-        let is_renewal = true;
-        match self.log_in(session.client, session.server.clone(), is_renewal).await? {
+        match self.log_in(session.client, session.server.clone(), LoginKind::Renewal).await? {
             LoginOutcome::Accepted => Ok(()),
             LoginOutcome::PrincipalChanged => self.reconnect(&session.server).await,
         }
     }
 
     /// Replaces this connection with a new one. No request may be in flight.
-    // boxed for the same reason as `log_in`
+    ///
+    /// The future is boxed for the same reason as that of [`Self::log_in`].
     fn reconnect<'a>(
         &'a mut self,
         server: &'a ServerAddress,
@@ -137,18 +160,28 @@ impl BrokerConnection {
         sleep_until(next_request_at.max(session.renew_at).max(session.began + MIN_INTERVAL)).await;
 
         let connected = Self::connect(&server.host, server.port, self.options.clone()).erased().await;
-        connected.inspect_err(|error| tracing::debug!(%error, "cannot open a second connection")).ok()
+        match connected {
+            Ok(connection) => Some(connection),
+            Err(error) => {
+                tracing::debug!(%error, "cannot open a second connection");
+                None
+            }
+        }
     }
 
-    // boxed, because it sends requests and is called before one is sent
+    /// Logs in, and tells `client` whether the broker has accepted its credentials.
+    ///
+    /// The future is boxed because it is recursive: a login sends requests, and a request may renew the
+    /// login.
     fn log_in(
         &mut self,
         client: Arc<SaslClient>,
         server: ServerAddress,
-        is_renewal: bool,
+        kind: LoginKind,
     ) -> BoxFuture<'_, Result<LoginOutcome, ConnectionProblem>> {
         Box::pin(async move {
-            let result = self.exchange_messages(&client, server, is_renewal).await;
+            let result = self.exchange_messages(&client, server, kind).await;
+
             match &result {
                 Ok(LoginOutcome::Accepted) => client.accepted(&self.address),
                 Err(ConnectionProblem::Security(why)) => client.back_off(&self.address, why),
@@ -158,46 +191,56 @@ impl BrokerConnection {
         })
     }
 
+    /// Passes messages between the mechanism and the broker until the login ends, and schedules its renewal.
     async fn exchange_messages(
         &mut self,
         client: &Arc<SaslClient>,
         server: ServerAddress,
-        is_renewal: bool,
+        kind: LoginKind,
     ) -> Result<LoginOutcome, ConnectionProblem> {
-        let version = self.handshake(client.mechanism).await?;
-        let (mut exchange, mut reply) = (client.begin(&server.host).await?, None);
-        let (mut began, mut lifetime_ms) = (Instant::now(), 0);
+        let authenticate_version = self.handshake(client.mechanism).await?;
+
+        let mut exchange = client.begin(&server.host).await?;
+        let mut challenge = None;
+        let mut began = Instant::now();
+        let mut lifetime_ms = 0;
         loop {
-            let step;
-            (exchange, step) = exchange.step(reply).await?;
-            let (message, is_last) = match step {
-                Step::Send(message) => (message, false),
-                Step::SendLast(message) => (message, true),
+            let (advanced, step) = exchange.step(challenge).await?;
+            exchange = advanced;
+            let is_last = matches!(step, Step::SendLast(_));
+            let message = match step {
+                Step::Send(message) | Step::SendLast(message) => message,
                 Step::Rejected(reason) => return Err(client.rejected(&exchange, &reason).into()),
                 Step::Done => break,
             };
+
             began = Instant::now();
-            let replied = match version {
+            let reply = match authenticate_version {
                 Some(version) => self.send_wrapped(message, version).await?,
                 None => self.send_raw(&message, is_last).await?,
             };
-            let (message, lifetime) = match replied {
-                Ok(accepted) => accepted,
-                // The token is valid and stays in use. Replacing it would change the other connections' principal again.
-                Err(reason) if is_renewal && reason.contains(PRINCIPAL_CHANGED) => {
+
+            match reply {
+                Reply::Accepted { message, lifetime_ms: granted_ms } => {
+                    challenge = Some(message);
+                    lifetime_ms = granted_ms;
+                }
+                // The token is valid and stays in use. Replacing it would change the principal of the other
+                // connections again.
+                Reply::Rejected { reason }
+                    if kind == LoginKind::Renewal && reason.contains(PRINCIPAL_CHANGED) =>
+                {
                     return Ok(LoginOutcome::PrincipalChanged);
                 }
-                Err(reason) => return Err(client.rejected(&exchange, &reason).into()),
-            };
-            (reply, lifetime_ms) = (Some(message), lifetime);
+                Reply::Rejected { reason } => return Err(client.rejected(&exchange, &reason).into()),
+            }
             if is_last {
                 break;
             }
         }
+
         tracing::debug!(address = self.address, mechanism = client.mechanism, lifetime_ms, "authenticated");
-        let lifetime = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
-        let renew_at = lifetime.and_then(|lifetime| began.checked_add(lifetime * 85 / 100));
-        self.session = renew_at
+        self.session = renewal_time(began, lifetime_ms)
             .map(|renew_at| Box::new(Session { client: Arc::clone(client), server, began, renew_at }));
         Ok(LoginOutcome::Accepted)
     }
@@ -208,11 +251,16 @@ impl BrokerConnection {
             let why = "security.protocol asks for SASL, which needs brokers of Kafka 0.10 or later";
             return Err(ConnectionProblem::Security(why.to_owned()));
         };
-        let wrapped = self.versions.choose_for::<SaslAuthenticateRequest>().filter(|_| version >= 1);
+
+        // Version 1 of the handshake announces SaslAuthenticate requests, and version 0 raw messages.
+        let authenticate_version =
+            self.versions.choose_for::<SaslAuthenticateRequest>().filter(|_| version >= 1);
+        let version = if authenticate_version.is_some() { version } else { 0 };
         let request = SaslHandshakeRequest { mechanism: mechanism.into() };
-        let response = self.exchange(&request, wrapped.map_or(0, |_| version)).await?;
-        Err(match response.error {
-            ErrorCode::None => return Ok(wrapped),
+        let response = self.exchange(&request, version).await?;
+
+        let problem = match response.error {
+            ErrorCode::None => return Ok(authenticate_version),
             ErrorCode::UnsupportedSaslMechanism => ConnectionProblem::Security(format!(
                 "the listener has not enabled {mechanism}; set sasl.mechanism to one of {}",
                 response.mechanisms.join(", ")
@@ -222,16 +270,23 @@ impl BrokerConnection {
                 self.options.security.protocol()
             )),
             error => ConnectionProblem::Refused { api: ApiKey::SaslHandshake, error },
-        })
+        };
+        Err(problem)
     }
 
+    /// Sends a message in a SaslAuthenticate request.
     async fn send_wrapped(&mut self, message: Vec<u8>, version: i16) -> Result<Reply, ConnectionProblem> {
         let response =
             self.exchange(&SaslAuthenticateRequest { auth_bytes: message.into() }, version).await?;
+
         match response.error {
-            ErrorCode::None => Ok(Ok((response.auth_bytes, response.session_lifetime_ms))),
+            ErrorCode::None => Ok(Reply::Accepted {
+                message: response.auth_bytes,
+                lifetime_ms: response.session_lifetime_ms,
+            }),
             ErrorCode::SaslAuthenticationFailed => {
-                Ok(Err(response.error_message.as_deref().unwrap_or("invalid credentials").to_owned()))
+                let reason = response.error_message.as_deref().unwrap_or("invalid credentials");
+                Ok(Reply::Rejected { reason: reason.to_owned() })
             }
             error => Err(ConnectionProblem::Refused { api: ApiKey::SaslAuthenticate, error }),
         }
@@ -242,17 +297,31 @@ impl BrokerConnection {
         let framed = [&(message.len() as u32).to_be_bytes(), message].concat();
         within(self.options.socket_timeout, "to send a request", self.stream.send(&framed)).await?;
         if is_last {
-            return Ok(Ok((Bytes::new(), 0)));
+            return Ok(Reply::Accepted { message: Bytes::new(), lifetime_ms: 0 });
         }
+
         let mut prefix = BytesMut::with_capacity(SIZE_PREFIX);
-        match self.fill(&mut prefix, SIZE_PREFIX).await.map(|()| prefix.get_u32() as usize) {
-            Ok(size @ ..=MAX_RAW_BYTES) => Ok(Ok((self.read_body(size).await?, 0))),
-            Ok(size) => Ok(Err(format!("the broker announced a SASL message of {size} bytes"))),
+        match self.fill(&mut prefix, SIZE_PREFIX).await {
+            Ok(()) => {}
             Err(problem) if problem.is_hang_up() => {
-                Ok(Err("the broker closed the connection, as Kafka before 1.0 does for invalid credentials"
-                    .to_owned()))
+                let reason =
+                    "the broker closed the connection, as Kafka before 1.0 does for invalid credentials";
+                return Ok(Reply::Rejected { reason: reason.to_owned() });
             }
-            Err(problem) => Err(problem),
+            Err(problem) => return Err(problem),
         }
+
+        let size = prefix.get_u32() as usize;
+        if size > MAX_RAW_BYTES {
+            let reason = format!("the broker announced a SASL message of {size} bytes");
+            return Ok(Reply::Rejected { reason });
+        }
+        Ok(Reply::Accepted { message: self.read_body(size).await?, lifetime_ms: 0 })
     }
+}
+
+/// When to renew a session, or `None` if it does not expire.
+fn renewal_time(began: Instant, lifetime_ms: i64) -> Option<Instant> {
+    let lifetime_ms = u64::try_from(lifetime_ms).ok().filter(|millis| *millis > 0)?;
+    began.checked_add(Duration::from_millis(lifetime_ms) * RENEW_AT_PERCENT / 100)
 }

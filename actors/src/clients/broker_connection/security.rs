@@ -14,20 +14,25 @@ impl ConnectOptions {
     pub(crate) async fn prepare(&self) -> Result<(), String> {
         self.check_settings()?;
         #[cfg(feature = "tls-pem")]
-        if let (Some(tls), super::Transport::Tcp) = (&self.tls, &self.transport) {
+        if let Some(tls) = &self.tls
+            && matches!(self.transport, super::Transport::Tcp)
+        {
             tls.config().await?;
         }
         Ok(())
     }
 
+    /// Checks that the settings are consistent, and that this build has the features for them.
     pub(super) fn check_settings(&self) -> Result<(), String> {
         self.security.check().map_err(|why| why.to_string())?;
+
         if self.security.tls.is_some() && !cfg!(feature = "tls-pem") {
             return Err("security.protocol asks for TLS; enable the feature `tls` of kafka-troupe".into());
         }
         if self.security.sasl.is_some() && !cfg!(feature = "sasl") {
             return Err("security.protocol asks for SASL; enable the feature `sasl` of kafka-troupe".into());
         }
+
         #[cfg(feature = "sasl")]
         if let Some(Err(why)) = &self.sasl {
             return Err(why.clone());
@@ -49,7 +54,9 @@ impl ConnectOptions {
     /// Translates the I/O errors of a TLS stream.
     pub(super) fn explain(&self, problem: ConnectionProblem) -> ConnectionProblem {
         #[cfg(feature = "tls-pem")]
-        if let (Some(tls), ConnectionProblem::Io(error)) = (&self.tls, &problem) {
+        if let Some(tls) = &self.tls
+            && let ConnectionProblem::Io(error) = &problem
+        {
             if error.kind() == std::io::ErrorKind::UnexpectedEof {
                 return ConnectionProblem::Closed;
             }

@@ -13,17 +13,20 @@ impl BrokerConnection {
         request: &ShareFetchRequest,
         buffer: &mut BytesMut,
     ) -> Result<ShareResponse, ConnectionError> {
-        let (version, asked) =
-            (self.version_of::<ShareFetchRequest>()?, request.max_bytes.unsigned_abs() as usize);
+        let version = self.version_of::<ShareFetchRequest>()?;
+        let requested_bytes = request.max_bytes.unsigned_abs() as usize;
+
         self.exchange = Exchange::Pending;
         let answered = async {
             let id = self.send(request, version).await?;
-            let size = self.read_head(id, MAX_RESPONSE_BYTES + asked).await?;
+            let size = self.read_head(id, MAX_RESPONSE_BYTES + requested_bytes).await?;
+
             if !buffer.try_reclaim(size) {
-                // the next response may be a little larger, and the announced size may be wrong
-                *buffer = BytesMut::with_capacity((size + size / 4).min(asked + FIRST_RESERVE));
+                // The next response may be a little larger, and the announced size may be wrong.
+                *buffer = BytesMut::with_capacity((size + size / 4).min(requested_bytes + FIRST_RESERVE));
             }
             self.fill(buffer, size).await?;
+
             let response = ShareResponse::decode(version, buffer.split().freeze())?;
             self.throttled(response.throttle_ms);
             Ok(response)

@@ -88,18 +88,21 @@ impl Socket {
             self.write_all(request).await?;
             self.flush().await
         };
+
         match (sent.await, self) {
-            // the broker may have sent an alert that says why it closed the connection
+            // The broker may have sent an alert that says why it closed the connection.
             #[cfg(feature = "tls-pem")]
             (Err(error), Self::Tls(stream)) => {
-                Err(stream.0.read_u8().now_or_never().and_then(Result::err).unwrap_or(error))
+                let read = stream.0.read_u8().now_or_never();
+                Err(read.and_then(Result::err).unwrap_or(error))
             }
             (sent, _) => sent,
         }
     }
 }
 
-macro_rules! each {
+/// Evaluates `$poll` with `$stream` bound to the pinned stream of whichever variant `$socket` is.
+macro_rules! with_stream {
     ($socket:ident, $stream:ident => $poll:expr) => {
         match $socket.get_mut() {
             Socket::Tcp(stream) => {
@@ -127,14 +130,14 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        each!(self, stream => stream.poll_read(cx, buffer))
+        with_stream!(self, stream => stream.poll_read(cx, buffer))
     }
 }
 
 impl AsyncWrite for Socket {
     #[inline]
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        each!(self, stream => stream.poll_write(cx, bytes))
+        with_stream!(self, stream => stream.poll_write(cx, bytes))
     }
 
     fn poll_write_vectored(
@@ -142,14 +145,14 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        each!(self, stream => stream.poll_write_vectored(cx, parts))
+        with_stream!(self, stream => stream.poll_write_vectored(cx, parts))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        each!(self, stream => stream.poll_flush(cx))
+        with_stream!(self, stream => stream.poll_flush(cx))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        each!(self, stream => stream.poll_shutdown(cx))
+        with_stream!(self, stream => stream.poll_shutdown(cx))
     }
 }

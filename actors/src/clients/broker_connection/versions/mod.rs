@@ -35,8 +35,7 @@ use kafka_troupe_proto::kafka::list_offsets::ListOffsetsRequest;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    BrokerConnection, ConnectOptions, ConnectionError, ConnectionProblem, MAX_RESPONSE_BYTES,
-    check_correlation, split_head,
+    BrokerConnection, ConnectOptions, ConnectionError, ConnectionProblem, MAX_RESPONSE_BYTES, ResponseHead,
 };
 use crate::base::sync::lock;
 
@@ -48,6 +47,8 @@ const FRESH: Duration = Duration::from_secs(10);
 const FIRST: i16 = 0;
 /// The version of the first ApiVersions request.
 const NEWEST: i16 = NamedApiVersionsRequest::VERSIONS.max;
+/// The version of the probe that tells Kafka 0.9 from later versions.
+const PROBE_FOR_0_9: i16 = 2;
 
 const REQUEST: NamedApiVersionsRequest =
     NamedApiVersionsRequest { software_name: "kafka-troupe", software_version: env!("CARGO_PKG_VERSION") };
@@ -60,7 +61,9 @@ fn probe() -> ListOffsetsRequest {
 /// How an old broker reacts to ApiVersions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reaction {
+    /// Kafka 0.8 closes the connection.
     Closes,
+    /// Kafka 0.9 never responds.
     Swallows,
 }
 
@@ -86,17 +89,15 @@ struct Old {
 pub(super) struct OldBrokers(Arc<Mutex<OrderedMap<String, Old>>>);
 
 impl OldBrokers {
-    fn with<T>(&self, what: impl FnOnce(&mut OrderedMap<String, Old>) -> T) -> T {
-        what(&mut lock(&self.0))
-    }
-
     fn recall(&self, address: &str) -> Option<Old> {
-        self.with(|known| known.get(address).copied())
+        lock(&self.0).get(address).copied()
     }
 
     fn note(&self, address: &str, manner: Reaction) {
         let old = Old { manner, proven: Some(Instant::now()) };
-        if self.with(|known| known.insert(address.to_owned(), old)).is_none_or(|was| was.manner != manner) {
+        let previous = lock(&self.0).insert(address.to_owned(), old);
+
+        if previous.is_none_or(|previous| previous.manner != manner) {
             tracing::info!(
                 address,
                 ?manner,
@@ -106,22 +107,20 @@ impl OldBrokers {
     }
 
     fn forget(&self, address: &str) {
-        self.with(|known| known.remove(address));
+        lock(&self.0).remove(address);
     }
 
     /// Expires the entry after a connection failure, because the broker may restart with another version.
     pub(super) fn expire(&self, address: &str) {
-        self.with(|known| {
-            if let Some(old) = known.get_mut(address) {
-                old.proven = None;
-            }
-        });
+        if let Some(old) = lock(&self.0).get_mut(address) {
+            old.proven = None;
+        }
     }
 }
 
 impl Old {
     fn is_fresh(&self) -> bool {
-        self.proven.is_some_and(|at| at.elapsed() < FRESH)
+        self.proven.is_some_and(|proven| proven.elapsed() < FRESH)
     }
 }
 
@@ -152,10 +151,11 @@ impl Dialling<'_> {
             Some(old) if old.is_fresh() => self.dial_old(old.manner).await,
             Some(Old { manner: Reaction::Closes, .. }) => self.detect_0_8().await,
             Some(Old { manner: Reaction::Swallows, .. }) => self.confirm_0_9().await,
-            None => self.ask().await,
+            None => self.detect().await,
         };
+
         if connected.is_err() {
-            // the broker may have been replaced, and the check for 0.8 fails on Kafka 4
+            // The broker may have been replaced, and the check for 0.8 fails on Kafka 4.
             match known.map(|old| old.manner) {
                 Some(Reaction::Swallows) => self.options.old_brokers.expire(&address),
                 _ => self.options.old_brokers.forget(&address),
@@ -169,10 +169,11 @@ impl Dialling<'_> {
     }
 
     async fn dial_old(&self, manner: Reaction) -> Result<BrokerConnection, ConnectionError> {
-        Ok(self.dial().await?.with(manner.versions()))
+        Ok(self.dial().await?.with_versions(manner.versions()))
     }
 
-    async fn ask(&self) -> Result<BrokerConnection, ConnectionError> {
+    /// Connects to a broker of which nothing is known.
+    async fn detect(&self) -> Result<BrokerConnection, ConnectionError> {
         let mut connection = self.dial().await?;
         let mut outcome = connection.negotiate(NEWEST).await?;
 
@@ -194,6 +195,7 @@ impl Dialling<'_> {
         let mut connection = self.dial().await?;
         let probed = connection.exchange(&probe(), FIRST).await;
         probed.map_err(|problem| connection.error(problem))?;
+
         let outcome = connection.negotiate(FIRST).await?;
         self.finish(connection, outcome).await
     }
@@ -204,28 +206,31 @@ impl Dialling<'_> {
         match connection.responds_like_0_9().await {
             Ok(true) => self.finish(connection, Negotiated::Swallowed).await,
             Err(problem) if !problem.is_hang_up() => Err(connection.error(problem)),
-            _ => self.ask().await,
+            _ => self.detect().await,
         }
     }
 
+    /// Caches the outcome, and returns a usable connection: the given one if possible, or else a new one.
     async fn finish(
         &self,
         connection: BrokerConnection,
         outcome: Negotiated,
     ) -> Result<BrokerConnection, ConnectionError> {
-        let (address, old_brokers) = (connection.address(), &self.options.old_brokers);
+        let address = connection.address();
+        let old_brokers = &self.options.old_brokers;
+
         match outcome {
             Negotiated::Versions(versions) => {
                 old_brokers.forget(address);
-                Ok(connection.with(versions))
+                Ok(connection.with_versions(versions))
             }
             Negotiated::Late(versions) => {
                 old_brokers.forget(address);
-                Ok(self.dial().await?.with(versions))
+                Ok(self.dial().await?.with_versions(versions))
             }
             Negotiated::Swallowed => {
                 old_brokers.note(address, Reaction::Swallows);
-                Ok(connection.with(Reaction::Swallows.versions()))
+                Ok(connection.with_versions(Reaction::Swallows.versions()))
             }
             Negotiated::Closed => {
                 old_brokers.note(address, Reaction::Closes);
@@ -236,63 +241,70 @@ impl Dialling<'_> {
 }
 
 impl BrokerConnection {
-    fn with(self, versions: ApiVersions) -> Self {
+    fn with_versions(self, versions: ApiVersions) -> Self {
         Self { versions, ..self }
     }
 
     async fn negotiate(&mut self, version: i16) -> Result<Negotiated, ConnectionError> {
-        match self.ask_versions(version, PROBE_DELAY.min(self.options.socket_timeout / 2)).await {
+        let probe_delay = PROBE_DELAY.min(self.options.socket_timeout / 2);
+
+        match self.ask_versions(version, probe_delay).await {
+            Ok(outcome) => Ok(outcome),
             Err(problem) if problem.is_hang_up() => Ok(Negotiated::Closed),
-            outcome => outcome.map_err(|problem| self.error(problem)),
+            Err(problem) => Err(self.error(problem)),
         }
     }
 
     /// Sends the probe as v2. Kafka 0.9 reads it as v0 and responds with only an empty array, 0.10 closes the connection,
     /// and later versions add a throttle time. A rollback to 0.8 goes unnoticed, but only the group APIs differ.
     async fn responds_like_0_9(&mut self) -> Result<bool, ConnectionProblem> {
-        let id = self.send(&probe(), 2).await?;
+        let id = self.send(&probe(), PROBE_FOR_0_9).await?;
         let size = self.read_head(id, MAX_RESPONSE_BYTES).await?;
-        Ok(self.read_body(size).await?.len() == size_of::<i32>())
+        let body = self.read_body(size).await?;
+        Ok(body.len() == size_of::<i32>())
     }
 
+    /// Sends ApiVersions, and then the probe if no response has begun after `probe_delay`.
     async fn ask_versions(
         &mut self,
         version: i16,
-        patience: Duration,
+        probe_delay: Duration,
     ) -> Result<Negotiated, ConnectionProblem> {
         let asked = self.send(&REQUEST, version).await?;
-        let mut head = Self::head_buffer();
-        let mut probed = None;
-        match timeout(patience, self.fill_head(&mut head, MAX_RESPONSE_BYTES)).await {
+        let mut read = Self::head_buffer();
+        let mut pending_probe = None;
+        match timeout(probe_delay, self.fill_head(&mut read, MAX_RESPONSE_BYTES)).await {
             Ok(filled) => filled?,
             Err(_) => {
-                probed = Some(self.send(&probe(), FIRST).await?);
-                self.fill_head(&mut head, MAX_RESPONSE_BYTES).await?;
+                pending_probe = Some(self.send(&probe(), FIRST).await?);
+                self.fill_head(&mut read, MAX_RESPONSE_BYTES).await?;
             }
         }
-        let (answered, size) = split_head(&mut head);
-        let body = self.read_body(size).await?;
-        if Some(answered) == probed {
+
+        let head = ResponseHead::split_from(&mut read);
+        let body = self.read_body(head.body_size).await?;
+        if Some(head.correlation_id) == pending_probe {
             return Ok(Negotiated::Swallowed);
         }
-        check_correlation(asked, answered)?;
+        head.check_correlation(asked)?;
 
         let mut response = ApiVersionsResponse::decode(version, body)?;
         if !response.error.is_ok() && version != FIRST {
-            if let Some(probe) = probed.take() {
-                self.read_during_negotiation(probe).await?;
+            if let Some(probe_id) = pending_probe.take() {
+                self.read_during_negotiation(probe_id).await?;
             }
             let asked = self.send(&REQUEST, FIRST).await?;
-            response = ApiVersionsResponse::decode(FIRST, self.read_during_negotiation(asked).await?)?;
+            let body = self.read_during_negotiation(asked).await?;
+            response = ApiVersionsResponse::decode(FIRST, body)?;
         }
-        response
-            .error
-            .ok()
-            .map_err(|error| ConnectionProblem::Refused { api: ApiKey::ApiVersions, error })?;
+        if let Err(error) = response.error.ok() {
+            return Err(ConnectionProblem::Refused { api: ApiKey::ApiVersions, error });
+        }
 
-        if probed.is_some() {
+        if pending_probe.is_some() {
             return Ok(Negotiated::Late(response.versions));
         }
+
         // The versions show whether the broker leaves the wait for a quota to its client.
         self.versions.clone_from(&response.versions);
         self.throttled(response.throttle_ms());
@@ -302,12 +314,12 @@ impl BrokerConnection {
     /// Reads the body of the response to request `asked`. A SASL listener sends it before the login, so it does not count
     /// as proof that the address serves this client.
     async fn read_during_negotiation(&mut self, asked: i32) -> Result<Bytes, ConnectionProblem> {
-        let mut head = Self::head_buffer();
-        self.fill_head(&mut head, MAX_RESPONSE_BYTES).await?;
+        let mut read = Self::head_buffer();
+        self.fill_head(&mut read, MAX_RESPONSE_BYTES).await?;
 
-        let (answered, size) = split_head(&mut head);
-        check_correlation(asked, answered)?;
-        self.read_body(size).await
+        let head = ResponseHead::split_from(&mut read);
+        head.check_correlation(asked)?;
+        self.read_body(head.body_size).await
     }
 }
 
