@@ -52,18 +52,23 @@ pub(crate) async fn denied_topics(
     if topics.is_empty() {
         return Ok(topics);
     }
+
     let topics =
         topics.into_iter().map(|topic| ListOffsetsTopic { topic, partitions: vec![(0, EARLIEST)] }).collect();
     let request = Extended(ListOffsetsRequest { read_committed: false, topics });
-    let mut topics = connection.call(&request).await?.topics;
-    topics.retain(|topic| topic.partitions.iter().any(|it| it.error == ErrorCode::TopicAuthorizationFailed));
-    Ok(topics.into_iter().map(|it| it.topic).collect_tree())
+    let response = connection.call(&request).await?;
+
+    let mut denied = response.topics;
+    denied.retain(|topic| {
+        topic.partitions.iter().any(|listed| listed.error == ErrorCode::TopicAuthorizationFailed)
+    });
+    Ok(denied.into_iter().map(|topic| topic.topic).collect_tree())
 }
 
 /// Returns the remedy to append to a permanent error of a commit, or an empty string.
 pub(crate) fn hint(error: ErrorCode) -> &'static str {
     match error {
-        // Kafka accepts a commit without generation and member id only while the group has no members there
+        // Kafka accepts a commit without generation and member id only while the group has no members there.
         ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress => {
             "; consumers of Kafka's own group protocol (such as the Java consumer) are active under this group.id: stop them, or use another group.id"
         }

@@ -30,6 +30,7 @@ pub(crate) struct ClusterClient {
     pub(crate) limit: Duration,
     /// Shared only with clones: if two actors took turns with one rotation, each could always get the same broker.
     turn: Arc<Mutex<Turn>>,
+    /// See [`Self::routine`].
     is_routine: bool,
 }
 
@@ -38,7 +39,7 @@ pub(crate) struct ClusterClient {
 struct Turn {
     /// The broker that answered last.
     last: Option<BrokerAddress>,
-    /// The next request begins after that broker.
+    /// Whether the next request begins after that broker, instead of at it.
     is_over: bool,
 }
 
@@ -49,8 +50,9 @@ pub(crate) struct Unanswered(pub(crate) Vec<ConnectionError>);
 impl From<Unanswered> for String {
     fn from(Unanswered(errors): Unanswered) -> Self {
         let mut errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
-        // the order of the brokers rotates, and a changed text would be reported again
+        // The order of the brokers rotates, and a changed text would be reported again.
         errors.shared_sort();
+
         if errors.is_empty() { "no broker is known yet".to_owned() } else { errors.join("; ") }
     }
 }
@@ -74,19 +76,28 @@ impl ClusterClient {
     /// The brokers in the order in which to ask them: each list of [`Cluster::brokers`] from its turn. A rotation stays
     /// within the first list that has any, so it does not return to seeds that may be silent.
     pub(crate) fn candidates(&self) -> Vec<BrokerAddress> {
-        let (Turn { last, is_over }, mut lists) = (lock(&self.turn).clone(), self.cluster.brokers());
-        let is_last = |it: &BrokerAddress| last.as_ref().is_some_and(|last| last.is_at(it));
+        let turn = lock(&self.turn);
+        let Turn { last, is_over } = turn.clone();
+        let mut lists = self.cluster.brokers();
+        drop(turn);
+
+        let is_last = |broker: &BrokerAddress| last.as_ref().is_some_and(|last| last.is_at(broker));
         for list in &mut lists {
-            let next = list.iter().position(is_last).map_or(0, |at| at + 1);
+            let next = list.iter().position(is_last).map_or(0, |index| index + 1);
             list.rotate_left(next);
         }
-        let mut all = lists.concat();
-        let has_connection = |it: &BrokerAddress| it.id >= 0 && self.cluster.pool.has(it);
-        if self.is_routine && all.iter().filter(|it| has_connection(it)).count() >= ENOUGH_BROKERS {
-            all.shared_sort_by_key(|it| !has_connection(it));
+        let mut candidates = lists.concat();
+
+        let has_connection = |broker: &BrokerAddress| !broker.is_seed() && self.cluster.pool.has(broker);
+        let keeps_to_open_connections = self.is_routine
+            && candidates.iter().filter(|broker| has_connection(broker)).count() >= ENOUGH_BROKERS;
+        if keeps_to_open_connections {
+            candidates.shared_sort_by_key(|broker| !has_connection(broker));
         }
-        all.shared_sort_by_key(|it| is_over || !is_last(it));
-        all
+
+        // Unless its turn is over, the broker that answered last moves to the front. The sort is stable.
+        candidates.shared_sort_by_key(|broker| is_over || !is_last(broker));
+        candidates
     }
 
     /// Borrows a connection to `broker`, or opens one. Its next request is sent without a login before it.
@@ -119,13 +130,15 @@ impl ClusterClient {
         broker: &BrokerAddress,
         idle: Option<Box<BrokerConnection>>,
     ) -> Result<Connection, ConnectionError> {
-        if let Some(mut idle) = idle
-            && idle.reuse(&self.options).erased().await.is_ok()
-        {
-            return Ok(Connection::new(&self.cluster, broker, idle, true));
+        if let Some(mut idle) = idle {
+            let is_usable = idle.reuse(&self.options).erased().await.is_ok();
+            if is_usable {
+                return Ok(Connection::reused(&self.cluster, broker, idle));
+            }
         }
+
         let opened = BrokerConnection::connect(&broker.host, broker.port, self.options.clone()).erased();
-        Ok(Connection::new(&self.cluster, broker, Box::new(opened.await?), false))
+        Ok(Connection::opened(&self.cluster, broker, Box::new(opened.await?)))
     }
 
     /// Runs `requests`, which must change nothing, at `broker`. If a reused connection fails or is silent, they also run
@@ -138,9 +151,17 @@ impl ClusterClient {
         broker: &BrokerAddress,
         requests: impl Fn(Connection) -> F,
     ) -> Result<T, ConnectionError> {
-        let mut connections = Vec::from_iter(self.cluster.pool.take(broker).map(Some));
+        // `None` stands for a new connection.
+        let mut connections = Vec::new();
+        if let Some(idle) = self.cluster.pool.take(broker) {
+            connections.push(Some(idle));
+        }
         connections.push(None);
-        let attempt = |idle| async { requests(self.reuse_or_open(broker, idle).erased().await?).await };
+
+        let attempt = |idle| async {
+            let connection = self.reuse_or_open(broker, idle).erased().await?;
+            requests(connection).await
+        };
         let asked = first_success(connections, LONG_WAIT.min(self.limit / 4), attempt).await;
         asked.map_err(|mut errors| errors.pop().expect("a new connection is always tried"))
     }
@@ -154,11 +175,12 @@ impl ClusterClient {
         brokers: Vec<BrokerAddress>,
         requests: impl Fn(Connection) -> F,
     ) -> Result<(BrokerAddress, T), Unanswered> {
-        // after a rotation, a short wait would let the last broker win again on its open connection
+        // After a rotation, a short wait would let the last broker win again on its open connection.
         let wait = if self.is_routine || lock(&self.turn).is_over { LONG_WAIT } else { SHORT_WAIT };
         self.race(brokers, wait, requests).await
     }
 
+    /// Like [`Self::ask_any`], where further brokers are asked after at most `wait` without a response.
     pub(super) async fn race<T, F: Future<Output = Result<T, ConnectionError>>>(
         &self,
         brokers: Vec<BrokerAddress>,
@@ -167,25 +189,30 @@ impl ClusterClient {
     ) -> Result<(BrokerAddress, T), Unanswered> {
         let brokers =
             if self.cluster.awaits_seeds() { self.first_candidates().erased().await? } else { brokers };
+
+        // The brokers of the first round whose attempts have not ended.
         let awaited = Mutex::new(brokers.clone());
         let attempt = |broker| async {
             let answer = self.ask(&broker, &requests).await;
-            lock(&awaited).retain(|it| *it != broker);
+            lock(&awaited).retain(|other| *other != broker);
             answer.map(|answer| (broker, answer))
         };
-        // several brokers get their chance even within a short timeout
+        // Several brokers must get their chance even within a short timeout.
         let wait = wait.min(self.options.socket_timeout.min(self.limit) / 4);
-        // a silent broker must not hide the return of another, which may have a new address
+
+        // A silent broker must not hide the return of another, which may have a new address.
         let returned = async {
             loop {
                 sleep(RETRY_INTERVAL).await;
                 let mut others = self.candidates();
-                others.retain(|other| !lock(&awaited).iter().any(|it| it.is_at(other)));
+                others.retain(|other| !lock(&awaited).iter().any(|broker| broker.is_at(other)));
+
                 if let Ok(answered) = first_success(others, wait, attempt).await {
                     break answered;
                 }
             }
         };
+
         let answered = tokio::select! {
             biased;
             answered = first_success(brokers, wait, attempt) => answered,

@@ -13,9 +13,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::pool::Pool;
-use super::{BrokerAddress, Leaders, Topics};
+use super::{BrokerAddress, Leaders, SeedFinder, Topics};
 use crate::base::sync::lock;
-use crate::clients::brokers::SeedFinder;
 
 /// How long a leader lookup is cached at most.
 pub(crate) const LEADER_LIFETIME: Duration = Duration::from_secs(60);
@@ -42,7 +41,7 @@ pub struct Cluster {
     pub(super) pool: Pool,
     /// Until when each cause of a failure counts as reported.
     causes: Mutex<OrderedMap<String, Instant>>,
-    /// The log has named what the brokers' metadata lacks.
+    /// Whether it has been logged that the brokers' metadata lacks topic ids or leader epochs.
     pub(super) has_logged_lack: AtomicBool,
     pub(crate) offset_refusals: super::OffsetRefusals,
 }
@@ -105,20 +104,26 @@ impl Cluster {
 
     /// The registered brokers, those of the last Metadata response, and the seeds. Each address occurs only once.
     pub(crate) fn brokers(&self) -> [Vec<BrokerAddress>; 3] {
-        let (mut lists, mut seen) =
-            ([self.get(), lock(&self.reported).clone(), self.seeds()], BTreeSet::new());
-        lists.iter_mut().for_each(|list| list.retain(|it| seen.insert(it.address())));
+        let mut lists = [self.get(), lock(&self.reported).clone(), self.seeds()];
+
+        let mut seen = BTreeSet::new();
+        for list in &mut lists {
+            list.retain(|broker| seen.insert(broker.address()));
+        }
         lists
     }
 
     /// The last leader lookup for `topic`, if it is younger than `max_age`.
     pub(crate) fn leaders(&self, topic: &str, max_age: Duration) -> Option<Arc<Leaders>> {
-        lock(&self.leaders).get(topic).filter(|(at, _)| at.elapsed() < max_age).map(|(_, it)| Arc::clone(it))
+        let lookups = lock(&self.leaders);
+        let (ended, leaders) = lookups.get(topic)?;
+        (ended.elapsed() < max_age).then(|| Arc::clone(leaders))
     }
 
+    /// Caches the result of a lookup for each of its topics, and removes the expired lookups.
     pub(super) fn keep_leaders(&self, topics: Topics, leaders: &Arc<Leaders>) {
         let mut kept = lock(&self.leaders);
-        kept.retain(|_, (at, _)| at.elapsed() < LEADER_LIFETIME);
+        kept.retain(|_, (ended, _)| ended.elapsed() < LEADER_LIFETIME);
         kept.extend(topics.into_iter().map(|topic| (topic, (Instant::now(), Arc::clone(leaders)))));
     }
 
@@ -129,8 +134,10 @@ impl Cluster {
     /// Makes the next request for `key` look up its coordinator, unless another one than `broker` is known by now.
     pub(crate) fn forget_coordinator(&self, key: &CoordinatorKey, broker: &BrokerAddress) {
         self.pool.close(broker);
-        let is_it = |known: &&mut Coordinator| matches!(known, Coordinator::Current(it) if it == broker);
-        if let Some(known) = lock(&self.coordinators).get_mut(key).filter(is_it) {
+
+        if let Some(known) = lock(&self.coordinators).get_mut(key)
+            && matches!(known, Coordinator::Current(current) if current == broker)
+        {
             *known = Coordinator::Former(broker.id);
         }
     }
@@ -143,6 +150,7 @@ impl Cluster {
 
         let mut causes = lock(&self.causes);
         causes.retain(|_, until| *until > Instant::now());
-        causes.insert(format!("{subject}: {cause}"), Instant::now() + quiet_period).is_none()
+        let previous = causes.insert(format!("{subject}: {cause}"), Instant::now() + quiet_period);
+        previous.is_none()
     }
 }

@@ -50,8 +50,11 @@ impl Leaders {
     /// The leader of a partition with its address, or why it cannot be reached.
     pub(crate) fn broker_of(&self, key: &TopicPartition) -> Result<(Led, &BrokerAddress), String> {
         let led = self.of(key)?;
-        let broker = self.brokers.iter().find(|it| it.id == led.broker);
-        Ok((led, broker.ok_or_else(|| format!("its leader, broker {}, is not up", led.broker))?))
+
+        match self.brokers.iter().find(|broker| broker.id == led.broker) {
+            Some(broker) => Ok((led, broker)),
+            None => Err(format!("its leader, broker {}, is not up", led.broker)),
+        }
     }
 
     /// Whether the response covers more than these topics.
@@ -87,8 +90,13 @@ impl Leaders {
 
     /// The answer of a broker that knows no topics.
     pub(super) fn none(source: BrokerAddress) -> Self {
-        let (brokers, refused, ids, partitions) = Default::default();
-        Self { source, brokers, refused, ids, partitions }
+        Self {
+            source,
+            brokers: Vec::new(),
+            refused: OrderedMap::new(),
+            ids: OrderedMap::new(),
+            partitions: OrderedMap::new(),
+        }
     }
 
     pub(super) fn new(source: BrokerAddress, response: MetadataResponse) -> Self {
@@ -97,7 +105,10 @@ impl Leaders {
             if !topic.error.is_ok() {
                 leaders.refused.insert(Arc::clone(&topic.name), topic.error);
             }
-            leaders.ids.extend(topic.id.map(|id| (Arc::clone(&topic.name), id)));
+            if let Some(id) = topic.id {
+                leaders.ids.insert(Arc::clone(&topic.name), id);
+            }
+
             for partition in topic.partitions {
                 let led = |broker| Led { broker, epoch: partition.leader_epoch };
                 let leader = partition.leader.map(led).ok_or(partition.error);

@@ -18,11 +18,12 @@ use super::Connection;
 use crate::clients::broker_connection::ConnectionError;
 
 /// The timeout for log start offsets that are needed only for reporting.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REPORTING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The ListOffsets version that searches by segment modification time instead of record timestamp.
 const SEGMENT_TIMES: i16 = 0;
 
+/// The results of a ListOffsets request.
 pub(crate) type Listed = OrderedMap<TopicPartition, ListedOffset>;
 
 /// The result of [`LeaderConnection::list_ends`].
@@ -31,6 +32,13 @@ pub(crate) struct Ends {
     pub(crate) asked: Listed,
     /// The log start offsets of partitions for which another offset was requested; used to count skipped offsets.
     pub(crate) begins: Listed,
+}
+
+/// Whether the end of a log is its high watermark or its last stable offset.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Isolation {
+    ReadUncommitted,
+    ReadCommitted,
 }
 
 /// A connection to a leader for offset queries.
@@ -50,18 +58,28 @@ impl LeaderConnection {
         &mut self,
         wanted: &[(TopicPartition, i64)],
     ) -> Result<Ends, ConnectionError> {
-        // read the log end before searching, or records appended between the two requests would be skipped
-        let mut in_place_of_none = self.list(at(wanted, |time| time >= 0, LATEST)).await?;
+        // The log ends are read before the search, or records appended between the two requests would be
+        // skipped.
+        let mut fallbacks = self.list(with_time(wanted, is_timestamp, LATEST)).await?;
         let mut asked = self.list(wanted.to_vec()).await?;
-        let mut none = wanted.to_vec();
-        none.retain(|(key, time)| *time >= 0 && asked.get(key).is_some_and(is_none));
+
+        let mut not_found = wanted.to_vec();
+        not_found.retain(|(key, time)| is_timestamp(*time) && asked.get(key).is_some_and(has_no_offset));
         if self.knows_only_segment_times()? {
-            in_place_of_none = self.list(at(&none, |_| true, EARLIEST)).await?;
+            fallbacks = self.list(with_time(&not_found, |_| true, EARLIEST)).await?;
         }
-        asked.extend(none.iter().filter_map(|(key, _)| Some((key.clone(), in_place_of_none.remove(key)?))));
-        // needed only for reporting, so a failure is ignored
-        let begins = self.list(at(wanted, |time| time != EARLIEST, EARLIEST));
-        let begins = timeout(PATIENCE, begins).await.ok().and_then(Result::ok).unwrap_or_default();
+        for (key, _) in &not_found {
+            if let Some(fallback) = fallbacks.remove(key) {
+                asked.insert(key.clone(), fallback);
+            }
+        }
+
+        // The log starts are needed only for reporting, so a failure is ignored.
+        let listing = self.list(with_time(wanted, |time| time != EARLIEST, EARLIEST));
+        let begins = match timeout(REPORTING_TIMEOUT, listing).await {
+            Ok(Ok(begins)) => begins,
+            Ok(Err(_)) | Err(_) => Listed::new(),
+        };
         Ok(Ends { asked, begins })
     }
 
@@ -73,8 +91,11 @@ impl LeaderConnection {
     /// Asks for the start and the high watermark of each log. An offset inside an open transaction is valid, so the
     /// isolation level is ignored.
     pub(crate) async fn bounds(&mut self, keys: &[TopicPartition]) -> Result<[Listed; 2], ConnectionError> {
-        let at = |time| keys.iter().map(|key| (key.clone(), time)).collect();
-        Ok([self.list_as(at(EARLIEST), false).await?, self.list_as(at(LATEST), false).await?])
+        let all_at = |time| keys.iter().map(|key| (key.clone(), time)).collect();
+
+        let starts = self.list_as(all_at(EARLIEST), Isolation::ReadUncommitted).await?;
+        let high_watermarks = self.list_as(all_at(LATEST), Isolation::ReadUncommitted).await?;
+        Ok([starts, high_watermarks])
     }
 
     /// Asks where leader epochs end (KIP-320). The result is empty if the broker lacks the API.
@@ -85,13 +106,16 @@ impl LeaderConnection {
         if asked.is_empty() || self.connection.version_of::<OffsetForLeaderEpochRequest>().is_err() {
             return Ok(OrderedMap::new());
         }
+
         let mut topics: OrderedMap<Arc<str>, Vec<EpochPartition>> = OrderedMap::new();
         for (key, partition) in asked {
             topics.entry(Arc::clone(&key.topic)).or_default().push(*partition);
         }
         let topics = topics.into_iter().map(|(topic, partitions)| EpochTopic { topic, partitions }).collect();
-        let topics = self.connection.call(&OffsetForLeaderEpochRequest { topics }).await?.topics.into_iter();
-        Ok(by_partition(topics.map(|it| (it.topic, it.partitions)), |end| end.partition))
+
+        let response = self.connection.call(&OffsetForLeaderEpochRequest { topics }).await?;
+        let topics = response.topics.into_iter().map(|topic| (topic.topic, topic.partitions));
+        Ok(by_partition(topics, |end| end.partition))
     }
 
     /// Sends one ListOffsets request for the given partitions and timestamps.
@@ -99,39 +123,50 @@ impl LeaderConnection {
         &mut self,
         wanted: Vec<(TopicPartition, i64)>,
     ) -> Result<Listed, ConnectionError> {
-        self.list_as(wanted, self.read_committed).await
+        let isolation =
+            if self.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+        self.list_as(wanted, isolation).await
     }
 
     async fn list_as(
         &mut self,
         wanted: Vec<(TopicPartition, i64)>,
-        read_committed: bool,
+        isolation: Isolation,
     ) -> Result<Listed, ConnectionError> {
         if wanted.is_empty() {
             return Ok(Listed::new());
         }
+
         let mut topics: OrderedMap<Arc<str>, Vec<(i32, i64)>> = OrderedMap::new();
         for (key, time) in wanted {
             topics.entry(key.topic).or_default().push((key.partition, time));
         }
         let topics = topics.into_iter().map(|(topic, partitions)| ListOffsetsTopic { topic, partitions });
+        let read_committed = isolation == Isolation::ReadCommitted;
         let request = Extended(ListOffsetsRequest { read_committed, topics: topics.collect() });
-        let topics = self.connection.call(&request).await?.topics.into_iter();
-        Ok(by_partition(topics.map(|it| (it.topic, it.partitions)), |listed| listed.partition))
+
+        let response = self.connection.call(&request).await?;
+        let topics = response.topics.into_iter().map(|topic| (topic.topic, topic.partitions));
+        Ok(by_partition(topics, |listed| listed.partition))
     }
 }
 
-/// Selects the partitions whose timestamp satisfies `which`, and pairs them with the timestamp `other`.
-fn at(
+/// Whether `time` is a timestamp, and neither `EARLIEST` nor `LATEST`.
+fn is_timestamp(time: i64) -> bool {
+    time >= 0
+}
+
+/// Selects the partitions whose time satisfies `is_selected`, and pairs them with `new_time`.
+fn with_time(
     wanted: &[(TopicPartition, i64)],
-    which: impl Fn(i64) -> bool,
-    other: i64,
+    is_selected: impl Fn(i64) -> bool,
+    new_time: i64,
 ) -> Vec<(TopicPartition, i64)> {
-    wanted.iter().filter(|(_, time)| which(*time)).map(|(key, _)| (key.clone(), other)).collect()
+    wanted.iter().filter(|(_, time)| is_selected(*time)).map(|(key, _)| (key.clone(), new_time)).collect()
 }
 
 /// Whether the search succeeded but found no offset.
-fn is_none(listed: &ListedOffset) -> bool {
+fn has_no_offset(listed: &ListedOffset) -> bool {
     listed.error.is_ok() && listed.offset.is_none()
 }
 
@@ -142,7 +177,7 @@ pub(crate) fn by_partition<T>(
 ) -> OrderedMap<TopicPartition, T> {
     let mut all = OrderedMap::new();
     for (topic, partitions) in topics {
-        let keyed = |it: T| (TopicPartition::new(Arc::clone(&topic), number(&it)), it);
+        let keyed = |entry: T| (TopicPartition::new(Arc::clone(&topic), number(&entry)), entry);
         all.extend(partitions.into_iter().map(keyed));
     }
     all

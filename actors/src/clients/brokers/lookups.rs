@@ -30,20 +30,32 @@ const RELIABLE_EPOCHS: i16 = 9;
 /// A request of this version that covers `topics`, or all for `None`. It asks for all topics where naming one could
 /// create it, or bring back a deleted one.
 pub(crate) fn metadata_request(version: i16, topics: Option<&Topics>) -> MetadataRequest {
-    let is_safe = |topic: &Arc<str>| match INTERNAL_TOPICS.contains(&&**topic) {
-        true => version >= CREATES_NO_INTERNAL_TOPIC,
-        false => version >= CREATES_NO_TOPIC,
+    let is_safe = |topic: &Arc<str>| {
+        let is_internal = INTERNAL_TOPICS.contains(&&**topic);
+        version >= if is_internal { CREATES_NO_INTERNAL_TOPIC } else { CREATES_NO_TOPIC }
     };
+
     let named = topics.filter(|topics| topics.iter().all(is_safe));
     MetadataRequest { topics: named.map(|topics| topics.iter().cloned().collect()) }
 }
 
-/// The evidence that a response has for none of its topics. Compatible brokers have no Kafka version that would tell.
-fn lack(response: &MetadataResponse) -> Option<&'static str> {
-    let topics = || response.topics.iter().filter(|it| it.partitions.iter().any(|it| it.leader.is_some()));
-    topics().next()?;
-    let has_ids = topics().any(|it| it.id.is_some());
-    match (has_ids, topics().flat_map(|it| &it.partitions).any(|it| it.leader_epoch.is_some())) {
+/// Names what a response reports for none of its topics: topic ids, leader epochs or both.
+///
+/// Only the response can tell, because brokers that are merely compatible with Kafka have no Kafka version.
+/// Topics without any leader do not count.
+fn missing_evidence(response: &MetadataResponse) -> Option<&'static str> {
+    let led_topics = || {
+        response
+            .topics
+            .iter()
+            .filter(|topic| topic.partitions.iter().any(|partition| partition.leader.is_some()))
+    };
+    led_topics().next()?;
+
+    let has_ids = led_topics().any(|topic| topic.id.is_some());
+    let has_epochs =
+        led_topics().flat_map(|topic| &topic.partitions).any(|partition| partition.leader_epoch.is_some());
+    match (has_ids, has_epochs) {
         (true, true) => None,
         (true, false) => Some("leader epochs"),
         (false, true) => Some("topic ids"),
@@ -64,25 +76,35 @@ impl Connection {
         let request = metadata_request(version, topics);
         let mut response = self.call(&request).await?;
         self.check_cluster(&response)?;
+
         let brokers = BrokerAddress::listed(&response);
         if brokers.is_empty() {
             return Err(ConnectionError::new(self.address(), ConnectionProblem::NoMetadata));
         }
         *lock(&self.cluster.reported) = brokers;
+
         if version < RELIABLE_EPOCHS {
-            let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-            partitions.for_each(|partition| partition.leader_epoch = None);
+            for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                partition.leader_epoch = None;
+            }
         }
-        if let Some(lacks) = lack(&response)
-            && !self.cluster.has_logged_lack.swap(true, Relaxed)
-        {
+
+        self.log_missing_evidence(&response);
+        Ok(response)
+    }
+
+    /// Logs once per cluster that its metadata lacks topic ids or leader epochs.
+    fn log_missing_evidence(&self, response: &MetadataResponse) {
+        let Some(lacks) = missing_evidence(response) else { return };
+
+        let has_logged = self.cluster.has_logged_lack.swap(true, Relaxed);
+        if !has_logged {
             tracing::info!(
                 broker = self.address(),
                 lacks,
                 "the broker's metadata lacks evidence, so a new owner can miss a recreated topic or a truncated log"
             );
         }
-        Ok(response)
     }
 
     /// Returns the coordinator that this broker names for `key`, or the broker's error code.
@@ -97,6 +119,7 @@ impl Connection {
             }
             _ => self.call(&Extended(key.clone())).await?,
         };
+
         let broker = BrokerAddress::advertised(found.id, &found.host, found.port);
         Ok(found.error.ok().and(broker.ok_or(ErrorCode::CoordinatorNotAvailable)))
     }
@@ -106,7 +129,8 @@ impl ClusterClient {
     /// Requests the metadata of `topics`, or of all for `None`, from any broker.
     pub(crate) async fn metadata(&self, topics: Option<&Topics>) -> Result<MetadataResponse, Unanswered> {
         let request = |mut connection: Connection| async move { connection.metadata(topics).await };
-        Ok(self.ask_any(self.candidates(), request).erased().await?.1)
+        let (_, response) = self.ask_any(self.candidates(), request).erased().await?;
+        Ok(response)
     }
 
     /// Looks up the leaders of `topics` and caches them. The brokers in `suspects` are asked last.
@@ -118,21 +142,30 @@ impl ClusterClient {
         topics: Topics,
         suspects: BTreeSet<i32>,
     ) -> Result<Arc<Leaders>, String> {
-        let (mut brokers, named, without_topics) = (self.candidates(), Some(&topics), &OnceLock::new());
-        brokers.shared_sort_by_key(|it| suspects.contains(&it.id));
+        let mut brokers = self.candidates();
+        brokers.shared_sort_by_key(|broker| suspects.contains(&broker.id));
+
+        let named = Some(&topics);
+        // This is the first Kafka 0.8 broker that has listed no brokers.
+        let without_topics = &OnceLock::new();
         let request = |mut connection: Connection| async move {
             let is_old = connection.version_of::<MetadataRequest>()? == 0;
-            connection.metadata(named).await.inspect_err(|error| {
-                if is_old && matches!(error.problem, ConnectionProblem::NoMetadata) {
-                    without_topics.get_or_init(|| connection.broker.clone());
-                }
-            })
+            let response = connection.metadata(named).await;
+            if is_old && let Err(ConnectionError { problem: ConnectionProblem::NoMetadata, .. }) = &response {
+                without_topics.get_or_init(|| connection.broker.clone());
+            }
+            response
         };
+
         let (source, response) = match self.ask_any(brokers, request).erased().await {
             Ok(answer) => answer,
-            Err(errors) => return Ok(Arc::new(Leaders::none(without_topics.get().ok_or(errors)?.clone()))),
+            Err(errors) => {
+                let source = without_topics.get().ok_or(errors)?;
+                return Ok(Arc::new(Leaders::none(source.clone())));
+            }
         };
-        // if another lookup is needed, this answer may have been stale
+
+        // If another lookup is needed, this answer may have been stale.
         self.rotate();
         let leaders = Arc::new(Leaders::new(source, response));
         self.cluster.keep_leaders(topics, &leaders);
@@ -145,9 +178,11 @@ impl ClusterClient {
         if let Some(Coordinator::Current(broker)) = lock(&self.cluster.coordinators).get(key) {
             return Ok(broker.clone());
         }
+
         let found = self.find_coordinator(key).await?;
+
         let mut known = lock(&self.cluster.coordinators);
-        // another actor may have been quicker
+        // Another actor may have been quicker.
         if let Some(Coordinator::Current(broker)) = known.get(key) {
             return Ok(broker.clone());
         }
@@ -160,15 +195,22 @@ impl ClusterClient {
     /// # Errors
     /// If a broker returns an error code, that is the only error, as [`Unanswered::refusal`] shows.
     pub(crate) async fn find_coordinator(&self, key: &CoordinatorKey) -> Result<BrokerAddress, Unanswered> {
-        let last = lock(&self.cluster.coordinators).get(key).map(|known| match known {
+        let last_id = lock(&self.cluster.coordinators).get(key).map(|known| match known {
             Coordinator::Current(BrokerAddress { id, .. }) | Coordinator::Former(id) => *id,
         });
         let mut brokers = self.candidates();
-        // an isolated former coordinator keeps naming itself, and a seed may be an alias of it
-        brokers.shared_sort_by_key(|it| (last.is_some() && it.id < 0, Some(it.id) == last));
+        // An isolated former coordinator keeps naming itself, and a seed may be an alias of it. So the other
+        // brokers are asked first, then the last coordinator, and then the seeds.
+        brokers.shared_sort_by_key(|broker| {
+            let may_be_alias = last_id.is_some() && broker.is_seed();
+            let is_last_coordinator = Some(broker.id) == last_id;
+            (may_be_alias, is_last_coordinator)
+        });
+
         let request = |mut connection: Connection| async move { connection.coordinator(key).await };
         let (source, found) = self.race(brokers, SHORT_WAIT * 2, request).erased().await?;
         self.rotate();
+
         found.map_err(|error| {
             let problem = ConnectionProblem::Refused { api: ApiKey::FindCoordinator, error };
             Unanswered(vec![ConnectionError::new(&source.address().to_string(), problem)])

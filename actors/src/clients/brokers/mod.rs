@@ -13,6 +13,18 @@
 //!   any other request decides whether to repeat it, and backs off after a second failure at the latest.
 //! * Metadata is requested by name, except where an old broker would create a named topic.
 //! * A failure is logged once per broker and cause ([`Cluster::is_new_cause`]).
+//!
+//! # Files
+//! | File | Job |
+//! |---|---|
+//! | `cluster` | The state that all actors share |
+//! | `client` | Chooses the broker and the connection for a request |
+//! | `pool` | Keeps idle connections, and lends them |
+//! | `lookups`, `leaders` | Request metadata and coordinators, and index the leaders of a response |
+//! | `log_ends` | Asks a leader for offsets |
+//! | `seed_finder` | Finds the first brokers without `bootstrap.servers` |
+//! | `security_check` | Checks at startup that the brokers accept the security settings |
+//! | `acl`, `refusals` | Explain denials, and track the partitions whose offsets are refused |
 
 mod acl;
 mod client;
@@ -66,21 +78,31 @@ impl BrokerAddress {
     pub(crate) fn seeds(servers: &[ServerAddress]) -> Vec<Self> {
         (1..)
             .zip(servers)
-            .map(|(number, it)| Self { id: -number, host: it.host.clone(), port: it.port })
+            .map(|(number, server)| Self { id: -number, host: server.host.clone(), port: server.port })
             .collect()
     }
 
     /// The brokers of a response that advertise a valid address, sorted by id.
     pub(crate) fn listed(response: &MetadataResponse) -> Vec<Self> {
-        let brokers = response.brokers.iter().filter_map(|it| Self::advertised(it.id, &it.host, it.port));
-        let mut brokers: Vec<_> = brokers.collect();
+        let mut brokers: Vec<_> = response
+            .brokers
+            .iter()
+            .filter_map(|broker| Self::advertised(broker.id, &broker.host, broker.port))
+            .collect();
+
         brokers.shared_sort_by_key(|broker| broker.id);
         brokers
     }
 
+    /// The address that a broker advertises, or `None` if its host is empty or its port is invalid.
     fn advertised(id: i32, host: &str, port: i32) -> Option<Self> {
         let port = u16::try_from(port).ok().filter(|port| *port != 0 && !host.is_empty())?;
         Some(Self { id, host: host.to_owned(), port })
+    }
+
+    /// Whether this is a bootstrap server, whose id was made up by [`Self::seeds`].
+    fn is_seed(&self) -> bool {
+        self.id < 0
     }
 
     pub(crate) fn address(&self) -> ServerAddress {

@@ -30,32 +30,44 @@ struct Idle {
     since: Instant,
 }
 
+impl Idle {
+    /// Whether a task on `runtime` can use this connection for a request to `broker`.
+    fn serves(&self, broker: &BrokerAddress, runtime: runtime::Id) -> bool {
+        self.runtime == runtime && self.broker.is_at(broker)
+    }
+}
+
 impl Pool {
     /// Takes an idle connection that the broker has not closed.
     pub(super) fn take(&self, broker: &BrokerAddress) -> Option<Box<BrokerConnection>> {
-        let (mut idle, runtime) = (lock(&self.0), Handle::current().id());
-        idle.retain(|it| it.since.elapsed() < MAX_IDLE);
-        let mut fitting = std::iter::from_fn(|| {
-            let at = idle.iter().position(|it| it.runtime == runtime && it.broker.is_at(broker))?;
-            idle.remove(at)
-        });
-        fitting.find_map(|mut it| it.connection.is_open().then_some(it.connection))
+        let mut pool = lock(&self.0);
+        let runtime = Handle::current().id();
+        pool.retain(|idle| idle.since.elapsed() < MAX_IDLE);
+
+        loop {
+            let index = pool.iter().position(|idle| idle.serves(broker, runtime))?;
+            let mut idle = pool.remove(index)?;
+            if idle.connection.is_open() {
+                return Some(idle.connection);
+            }
+        }
     }
 
+    /// Whether any runtime has an idle connection to `broker`.
     pub(super) fn has(&self, broker: &BrokerAddress) -> bool {
-        lock(&self.0).iter().any(|it| it.broker.is_at(broker))
+        lock(&self.0).iter().any(|idle| idle.broker.is_at(broker))
     }
 
     /// Closes the idle connections to `broker`.
     pub(super) fn close(&self, broker: &BrokerAddress) {
-        lock(&self.0).retain(|it| !it.broker.is_at(broker));
+        lock(&self.0).retain(|idle| !idle.broker.is_at(broker));
     }
 
     fn put(&self, returned: Idle) {
-        let mut idle = lock(&self.0);
-        let is_alike = |it: &&Idle| it.runtime == returned.runtime && it.broker.is_at(&returned.broker);
-        if idle.iter().filter(is_alike).count() < PER_BROKER {
-            idle.push_back(returned);
+        let mut pool = lock(&self.0);
+        let alike = pool.iter().filter(|idle| idle.serves(&returned.broker, returned.runtime)).count();
+        if alike < PER_BROKER {
+            pool.push_back(returned);
         }
     }
 }
@@ -73,18 +85,31 @@ pub(crate) struct Connection {
     open: Option<Box<BrokerConnection>>,
     pub(super) cluster: Arc<Cluster>,
     runtime: runtime::Id,
+    /// Whether the connection came from the pool.
     pub(super) is_reused: bool,
 }
 
 impl Connection {
-    pub(super) fn new(
+    /// Wraps a connection that has just been opened.
+    pub(super) fn opened(
         cluster: &Arc<Cluster>,
         broker: &BrokerAddress,
         open: Box<BrokerConnection>,
-        is_reused: bool,
     ) -> Self {
-        let (cluster, runtime) = (Arc::clone(cluster), Handle::current().id());
-        Self { broker: broker.clone(), open: Some(open), cluster, runtime, is_reused }
+        let cluster = Arc::clone(cluster);
+        let runtime = Handle::current().id();
+        Self { broker: broker.clone(), open: Some(open), cluster, runtime, is_reused: false }
+    }
+
+    /// Wraps a connection that was taken from the pool.
+    pub(super) fn reused(
+        cluster: &Arc<Cluster>,
+        broker: &BrokerAddress,
+        open: Box<BrokerConnection>,
+    ) -> Self {
+        let mut connection = Self::opened(cluster, broker, open);
+        connection.is_reused = true;
+        connection
     }
 
     /// Whether `error` may only mean that the broker closed this connection as idle, so that a new one is worth
@@ -101,19 +126,23 @@ impl Connection {
 
     /// Resets the connection, so that the kernel does not deliver an abandoned request later.
     pub(crate) fn abort(mut self) {
-        self.open.take().into_iter().for_each(|open| open.abort());
+        if let Some(open) = self.open.take() {
+            open.abort();
+        }
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
         let Some(connection) = self.open.take() else { return };
-        let (broker, runtime) = (self.broker.clone(), self.runtime);
+        let broker = self.broker.clone();
+
         match connection.exchange {
             Exchange::Complete => {
-                self.cluster.pool.put(Idle { broker, connection, runtime, since: Instant::now() });
+                let idle = Idle { broker, connection, runtime: self.runtime, since: Instant::now() };
+                self.cluster.pool.put(idle);
             }
-            // the others have probably failed too, and each would cost a timeout
+            // The other connections have probably failed too, and each would cost a timeout.
             Exchange::Failed => self.cluster.pool.close(&broker),
             Exchange::Pending => {}
         }

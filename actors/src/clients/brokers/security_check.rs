@@ -21,10 +21,18 @@ const MAX_REFUSALS: usize = 3;
 /// How many connections in a row must be closed in the same way, to rule out a broker that is starting or stopping.
 const ATTEMPTS: usize = 3;
 
+/// What one broker says about the settings.
 enum Verdict {
     Accepted,
     Refused(String),
+    /// There is no evidence either way.
     Unreachable,
+}
+
+/// Why the check ends before all brokers have been tried.
+enum EarlyEnd {
+    Accepted,
+    TooManyRefusals,
 }
 
 /// Fails if a broker refuses the settings and no broker accepts them. Without TLS and SASL, all brokers must refuse.
@@ -35,44 +43,60 @@ pub(crate) async fn check_security(
     if options.is_plain() && !matches!(options.transport, Transport::Tcp) {
         return Ok(());
     }
+
     let refusals = Mutex::new(Vec::new());
-    let accepted = first_success(brokers.to_vec(), SHORT_WAIT, |broker| async {
+    // An attempt that returns an error lets the check go on with the other brokers.
+    let attempts = first_success(brokers.to_vec(), SHORT_WAIT, |broker| async {
+        // The block must own the broker, but only borrow the rest.
         let broker = broker;
         match Box::pin(judge(&broker, options)).await {
-            Verdict::Accepted => Ok(true),
+            Verdict::Accepted => Ok(EarlyEnd::Accepted),
             Verdict::Unreachable => Err(()),
             Verdict::Refused(why) => {
                 let mut refusals = lock(&refusals);
                 refusals.push(format!("broker at {}: {why}", broker.address()));
-                if refusals.len() < MAX_REFUSALS || options.is_plain() { Err(()) } else { Ok(false) }
+
+                let may_try_more = refusals.len() < MAX_REFUSALS || options.is_plain();
+                if may_try_more { Err(()) } else { Ok(EarlyEnd::TooManyRefusals) }
             }
         }
     });
-    let is_accepted = matches!(tokio::time::timeout(LIMIT, accepted).await, Ok(Ok(true)));
+    let is_accepted = matches!(tokio::time::timeout(LIMIT, attempts).await, Ok(Ok(EarlyEnd::Accepted)));
+
     let refusals = lock(&refusals);
-    if is_accepted || options.is_plain() && refusals.len() < brokers.len() {
+    let may_accept_plain_text = options.is_plain() && refusals.len() < brokers.len();
+    if is_accepted || may_accept_plain_text {
         return Ok(());
     }
-    refusals.first().cloned().map_or(Ok(()), Err)
+    match refusals.first() {
+        Some(refusal) => Err(refusal.clone()),
+        None => Ok(()),
+    }
 }
 
+/// Tries the settings at one broker. A closed connection counts only if it recurs [`ATTEMPTS`] times.
 async fn judge(broker: &BrokerAddress, options: &ConnectOptions) -> Verdict {
-    let (security, protocol) = (&options.security, options.security.protocol());
+    let security = &options.security;
+    let protocol = security.protocol();
     let wrong_port = |what: &str| {
         Verdict::Refused(format!("{what}, but security.protocol is {protocol}; correct it or the port"))
     };
-    let (mut needs_sasl, mut lacks_tls) = (0, 0);
+
+    let mut signs_of_sasl = 0;
+    let mut signs_of_plain_text = 0;
     for _ in 0..ATTEMPTS {
-        let (error, negotiated) =
-            match BrokerConnection::connect(&broker.host, broker.port, options.clone()).await {
-                Ok(mut connection) => {
-                    match connection.call(&MetadataRequest { topics: Some(Vec::new()) }).await {
-                        Ok(_) => return Verdict::Accepted,
-                        Err(error) => (error, true),
-                    }
+        let mut has_negotiated = false;
+        let error = match BrokerConnection::connect(&broker.host, broker.port, options.clone()).await {
+            Ok(mut connection) => {
+                has_negotiated = true;
+                match connection.call(&MetadataRequest { topics: Some(Vec::new()) }).await {
+                    Ok(_) => return Verdict::Accepted,
+                    Err(error) => error,
                 }
-                Err(error) => (error, false),
-            };
+            }
+            Err(error) => error,
+        };
+
         match error.problem {
             ConnectionProblem::Security(why) => return Verdict::Refused(why),
             ConnectionProblem::Wire(WireError { problem: WireProblem::FrameSize { hint, .. }, .. })
@@ -81,15 +105,26 @@ async fn judge(broker: &BrokerAddress, options: &ConnectOptions) -> Verdict {
                 return wrong_port("the port requires TLS");
             }
             problem if !problem.is_hang_up() => return Verdict::Unreachable,
-            // a SASL listener responds to ApiVersions, and closes the connection on any other request
-            _ if negotiated => needs_sasl += usize::from(security.sasl.is_none()),
-            _ => lacks_tls += usize::from(security.tls.is_some() && responds_without_tls(broker).await),
+            // A SASL listener responds to ApiVersions, and closes the connection on any other request.
+            _ if has_negotiated => {
+                if security.sasl.is_none() {
+                    signs_of_sasl += 1;
+                }
+            }
+            _ => {
+                if security.tls.is_some() && responds_without_tls(broker).await {
+                    signs_of_plain_text += 1;
+                }
+            }
         }
     }
-    match (needs_sasl, lacks_tls) {
-        (ATTEMPTS, _) => wrong_port("the port requires SASL"),
-        (_, ATTEMPTS) => wrong_port("the port does not use TLS"),
-        _ => Verdict::Unreachable,
+
+    if signs_of_sasl == ATTEMPTS {
+        wrong_port("the port requires SASL")
+    } else if signs_of_plain_text == ATTEMPTS {
+        wrong_port("the port does not use TLS")
+    } else {
+        Verdict::Unreachable
     }
 }
 
