@@ -19,11 +19,13 @@ impl TlsClient {
         if let Some(Unusable(why)) = cause.downcast_ref() {
             return Some(why.clone());
         }
+
         let prefix = self.0.settings.prefix;
         let incompatible = format!(
             "the server has no TLS version, cipher suite or key type in common with this client; check \
              {prefix}enabled.protocols and {prefix}cipher.suites, and that the server's key is {KEYS}"
         );
+
         let why = match cause.downcast_ref()? {
             Error::InvalidCertificate(error) => self.server_certificate(error),
             Error::InvalidMessage(
@@ -53,6 +55,7 @@ impl TlsClient {
         Some(format!("TLS handshake failed: {why}"))
     }
 
+    /// Says why the server has probably refused the client, judging by the client's own certificate.
     pub(super) fn client_certificate(&self) -> String {
         let settings = &self.0.settings;
         let Some(store) = settings.certificate_chain.as_ref().or(settings.keystore.as_ref()) else {
@@ -61,12 +64,16 @@ impl TlsClient {
                 settings.prefix
             );
         };
+
         let setting = store.setting;
         let expires = self.0.identity_expires.load(Relaxed);
+        if expires == NO_IDENTITY {
+            return format!(
+                "the server requires a client certificate, but {setting} contains no private key"
+            );
+        }
+
         match ASN1Time::from_timestamp(expires) {
-            _ if expires == NO_IDENTITY => {
-                format!("the server requires a client certificate, but {setting} contains no private key")
-            }
             Ok(end) if end < ASN1Time::now() => {
                 format!("the client certificate in {setting} expired on {end}; renew it")
             }
@@ -76,9 +83,11 @@ impl TlsClient {
         }
     }
 
+    /// Says why the server's certificate was refused, and what to do about it.
     fn server_certificate(&self, error: &CertificateError) -> String {
         use CertificateError::*;
-        let (prefix, store) = (self.0.settings.prefix, truststore(&self.0.settings));
+
+        let store = truststore(&self.0.settings);
         let why = match error {
             UnknownIssuer => format!("is signed by an unknown CA; add its issuer to {store}"),
             BadSignature => format!(
@@ -98,24 +107,7 @@ impl TlsClient {
             }
             NotValidYet | NotValidYetContext { .. } => "is not valid yet; check this host's clock".to_owned(),
             NotValidForNameContext { expected, presented } => {
-                // webpki writes `DnsName("a.b")` and `IpAddress(1.2.3.4)`
-                let names = presented.iter().map(|it| it.trim_end_matches(['"', ')']));
-                let names: Vec<_> = names.filter_map(|it| it.rsplit(['"', '(']).next()).collect();
-                let host = expected.to_str();
-                let remedy = match prefix {
-                    _ if names.iter().any(|name| name_matches(name, &host)) => {
-                        ". A wildcard needs two labels after its `*`".to_owned()
-                    }
-                    // the check cannot be turned off for ZooKeeper
-                    "zookeeper.ssl." => ", or use one of them in zookeeper.connect".to_owned(),
-                    _ => format!(
-                        ", or connect by one of them. As a last resort, an empty {prefix}endpoint.identification.algorithm skips this check"
-                    ),
-                };
-                let names = names.join(", ");
-                format!(
-                    "does not match the host name {host} (it names: {names}); add the host to its subject alternative names{remedy}"
-                )
+                name_mismatch(&expected.to_str(), presented, self.0.settings.prefix)
             }
             InvalidPurposeContext { .. } => {
                 "is not issued for servers; add serverAuth to its extended key usage".to_owned()
@@ -124,6 +116,30 @@ impl TlsClient {
         };
         format!("the server's certificate {why}")
     }
+}
+
+/// Describes a certificate whose `presented` names do not match `host`. `prefix` is that of the TLS settings.
+fn name_mismatch(host: &str, presented: &[String], prefix: &str) -> String {
+    // webpki writes `DnsName("a.b")` and `IpAddress(1.2.3.4)`.
+    let names = presented.iter().map(|name| name.trim_end_matches(['"', ')']));
+    let names: Vec<_> = names.filter_map(|name| name.rsplit(['"', '(']).next()).collect();
+
+    let has_refused_wildcard = names.iter().any(|name| name_matches(name, host));
+    let remedy = if has_refused_wildcard {
+        ". A wildcard needs two labels after its `*`".to_owned()
+    } else if prefix == "zookeeper.ssl." {
+        // The check cannot be turned off for ZooKeeper.
+        ", or use one of them in zookeeper.connect".to_owned()
+    } else {
+        format!(
+            ", or connect by one of them. As a last resort, an empty {prefix}endpoint.identification.algorithm skips this check"
+        )
+    };
+
+    let names = names.join(", ");
+    format!(
+        "does not match the host name {host} (it names: {names}); add the host to its subject alternative names{remedy}"
+    )
 }
 
 /// Names the setting of the trust store.
@@ -135,8 +151,19 @@ pub(super) fn truststore(settings: &TlsConfig) -> String {
 }
 
 /// Writes the name of an enum's variant as words. Many errors of rustls and webpki have no other description.
+///
+/// For example, `UnknownCA` becomes "unknown ca".
 pub(super) fn words(variant: impl Debug) -> String {
     let name = format!("{variant:?}").replace("CA", "Ca");
-    let spaced = |c: char| c.is_uppercase().then_some(' ').into_iter().chain(c.to_lowercase());
-    name.chars().take_while(char::is_ascii_alphanumeric).flat_map(spaced).skip(1).collect()
+
+    let mut words = String::new();
+    for letter in name.chars().take_while(char::is_ascii_alphanumeric) {
+        if letter.is_uppercase() {
+            words.push(' ');
+        }
+        words.extend(letter.to_lowercase());
+    }
+
+    // The first capital has added a leading space.
+    words.chars().skip(1).collect()
 }

@@ -22,39 +22,45 @@ impl TlsClient {
     /// Reads the stores on the blocking pool. Of several client certificates, it takes the one that expires last.
     pub(crate) async fn export(&self) -> Result<Pem, String> {
         let this = self.clone();
-        tokio::task::spawn_blocking(move || this.blocking_export())
-            .await
-            .map_err(|error| error.to_string())?
+        let exported = tokio::task::spawn_blocking(move || this.blocking_export()).await;
+        exported.map_err(|error| error.to_string())?
     }
 
     fn blocking_export(&self) -> Result<Pem, String> {
         let contents = self.read()?;
+
         let mut roots = match &contents.truststore {
             Some(store) => store.certificates(&self.0.settings)?,
             None => rustls_native_certs::load_native_certs().certs,
         };
-        // rustls would let any of them issue certificates
-        roots.retain(|der| x509(der).is_some_and(|it| is_authority(&it)));
-        let is_used = |store: &&Content| self.has_had_key() || !store.is_keyless_java_store(&self.0.settings);
-        let identity = contents
-            .keystore
-            .as_ref()
-            .filter(is_used)
-            .map(|store| self.export_identity(store, contents.chain.as_ref()));
-        Ok(Pem { roots: certificates(&roots), identity: identity.transpose()? })
+        // rustls would let any of them issue certificates.
+        roots.retain(|der| x509(der).is_some_and(|certificate| is_authority(&certificate)));
+
+        let identity = match &contents.keystore {
+            Some(keystore) if !self.ignores_keystore(keystore) => {
+                Some(self.export_identity(keystore, contents.chain.as_ref())?)
+            }
+            _ => None,
+        };
+        Ok(Pem { roots: certificates(&roots), identity })
     }
 
     fn export_identity(&self, keystore: &Content, chain: Option<&Content>) -> Result<Secret, String> {
-        let (settings, missing) = (&self.0.settings, || keystore.error("contains no private key"));
+        let settings = &self.0.settings;
+        let missing = || keystore.error("contains no private key");
+
         let provider = self.blocking_config()?.crypto_provider().clone();
         let chosen =
             Identities::new(settings, keystore, chain, &provider)?.resolve(&[], &[]).ok_or_else(missing)?;
+
+        // A loaded key does not reveal its bytes, so it is found in the store by its public key.
         let is_chosen = |key: &PrivateKeyDer<'_>| {
             let loaded = provider.key_provider.load_private_key(key.clone_key());
             loaded.is_ok_and(|key| key.public_key() == chosen.key.public_key())
         };
         let (key, _) =
             keystore.keys(settings)?.into_iter().find(|(key, _)| is_chosen(key)).ok_or_else(missing)?;
+
         let label = match key {
             PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
             PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",

@@ -17,6 +17,7 @@ use super::explain::words;
 use super::flaws::KEYS;
 use super::{TlsClient, Unusable};
 
+/// Notes whether the server has asked for a client certificate.
 #[derive(Debug)]
 struct ObservedResolver {
     resolver: Arc<dyn ResolvesClientCert>,
@@ -35,6 +36,7 @@ impl ResolvesClientCert for ObservedResolver {
 }
 
 impl TlsClient {
+    /// Performs the handshake. An error that [`Self::explain`] would not describe gets its likely cause here.
     pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         config: Arc<ClientConfig>,
@@ -47,25 +49,31 @@ impl TlsClient {
             was_asked: false.into(),
         });
         config.client_auth_cert_resolver = observed.clone();
+
         let error = match TlsConnector::from(Arc::new(config)).connect(name, stream).await {
             Err(error) if self.explain(&error).is_none() => error,
             outcome => return outcome,
         };
+
         let error = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
             Some(cause) => io::Error::new(error.kind(), in_words(cause)),
             None => error,
         };
+
         if observed.was_asked.load(Relaxed) {
             let why =
                 format!("TLS handshake failed ({error}), probably because {}", self.client_certificate());
             return Err(io::Error::other(Unusable(why)));
         }
+
         // In TLS 1.3, a broker whose key is not among those offered hangs up without an alert, as in an outage.
-        let why = format!(
-            "closed the connection during the TLS handshake; if the server is up, check that its key is {KEYS}"
-        );
-        let is_closed = matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted);
-        Err(if is_closed { io::Error::new(ConnectionReset, why) } else { error })
+        if matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted) {
+            let why = format!(
+                "closed the connection during the TLS handshake; if the server is up, check that its key is {KEYS}"
+            );
+            return Err(io::Error::new(ConnectionReset, why));
+        }
+        Err(error)
     }
 }
 

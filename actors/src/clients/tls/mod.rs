@@ -3,6 +3,18 @@
 //! Every new connection rereads the configured files on the blocking pool, so renewed certificates need no restart.
 //! The files are decrypted and parsed only when their content has changed. If changed files are unusable, the last
 //! usable configuration stays in use, because a renewal does not replace a key and its certificate at the same instant.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `mod.rs` | Builds and caches the configuration of rustls |
+//! | `store` | Reads a key store or trust store, and detects its format |
+//! | `pem`, `jks`, `pkcs12` | Parse one format each |
+//! | `provider` | Chooses the implementation of the cryptography, and the cipher suites |
+//! | `verifier` | Decides whether a server's certificate is trusted |
+//! | `identity` | Chooses the client's certificate |
+//! | `handshake` | Performs a handshake |
+//! | `explain`, `flaws` | Describe a failure by its cause and the setting to check |
+//! | `export` | Converts the stores to PEM for `zookeeper-client` |
 
 mod explain;
 #[cfg(feature = "zookeeper-secure")]
@@ -25,8 +37,9 @@ use std::{fmt, io};
 
 use kafka_troupe_proto::config::{TlsConfig, TlsVersion};
 use rustls::client::Resumption;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, version};
+use rustls::{ClientConfig, SupportedProtocolVersion, version};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
 
@@ -53,12 +66,14 @@ struct Shared {
 
 const NO_IDENTITY: i64 = i64::MIN;
 
+/// The configuration in use, and the files that were read last.
 struct Loaded {
     /// The result of the latest read, even if it was unusable.
     contents: Result<Contents, String>,
     config: Arc<ClientConfig>,
 }
 
+/// The bytes of each configured store.
 #[derive(PartialEq)]
 struct Contents {
     truststore: Option<Content>,
@@ -94,12 +109,15 @@ impl TlsClient {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             unusable(format!("TLS needs a DNS name or an IP address, but the host is {host:?}"))
         })?;
-        self.handshake(self.config().await.map_err(unusable)?, name, stream).await
+
+        let config = self.config().await.map_err(unusable)?;
+        self.handshake(config, name, stream).await
     }
 
     /// Returns the configuration for a new connection. An error names the cause and the setting.
     pub(crate) async fn config(&self) -> Result<Arc<ClientConfig>, String> {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return self.blocking_config() };
+
         let this = self.clone();
         let loaded = runtime.spawn_blocking(move || this.blocking_config()).await;
         loaded.map_err(|error| format!("cannot load the stores of {}*: {error}", self.0.settings.prefix))?
@@ -109,20 +127,26 @@ impl TlsClient {
     pub(crate) fn blocking_config(&self) -> Result<Arc<ClientConfig>, String> {
         let mut loaded = lock(&self.0.loaded);
         let contents = self.read();
+
         let build = || self.build(contents.as_ref()?);
         let config = match &*loaded {
             None => build()?,
             Some(last) if last.contents == contents => Arc::clone(&last.config),
-            Some(last) => {
-                build().inspect(|_| tracing::info!("loaded changed TLS files")).unwrap_or_else(|error| {
+            Some(last) => match build() {
+                Ok(config) => {
+                    tracing::info!("loaded changed TLS files");
+                    config
+                }
+                Err(error) => {
                     tracing::warn!(
                         error,
                         "changed TLS files are unusable; keeping the previous certificates"
                     );
                     Arc::clone(&last.config)
-                })
-            }
+                }
+            },
         };
+
         *loaded = Some(Loaded { contents, config: Arc::clone(&config) });
         Ok(config)
     }
@@ -139,37 +163,64 @@ impl TlsClient {
     fn build(&self, contents: &Contents) -> Result<Arc<ClientConfig>, String> {
         let settings = &self.0.settings;
         let provider = Arc::new(provider(settings)?);
-        let versions = [(TlsVersion::Tls13, &version::TLS13), (TlsVersion::Tls12, &version::TLS12)];
-        let versions = versions.into_iter().filter(|(name, _)| settings.versions.contains(name));
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&versions.map(|(_, version)| version).collect::<Vec<_>>())
+            .with_protocol_versions(&enabled_versions(settings))
             .map_err(|_| no_cipher_suite(settings.prefix))?;
+
         let verifier = Verifier::new(settings, contents.truststore.as_ref(), &provider)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-        let mut config = match (&contents.keystore, &contents.chain) {
-            (Some(keystore), chain) => match Identities::new(settings, keystore, chain.as_ref(), &provider) {
-                Ok(identities) => {
-                    self.0.identity_expires.store(identities.expires(), Relaxed);
-                    builder.with_client_cert_resolver(Arc::new(identities))
-                }
-                // Java accepts such a store too. A key that has vanished is an unfinished renewal.
-                Err(why) if !self.has_had_key() && keystore.is_keyless_java_store(settings) => {
-                    tracing::warn!("{why}; connecting without a client certificate");
-                    builder.with_no_client_auth()
-                }
-                Err(why) => return Err(why + "; if no client certificate is needed, remove the key store"),
-            },
-            (None, Some(chain)) => return Err(chain.error("the certificate has no private key")),
-            (None, None) => builder.with_no_client_auth(),
+
+        let mut config = match self.load_identities(contents, &provider)? {
+            Some(identities) => builder.with_client_cert_resolver(Arc::new(identities)),
+            None => builder.with_no_client_auth(),
         };
-        // a resumed session would skip the check of the server's certificate
+
+        // A resumed session would skip the check of the server's certificate.
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     }
 
-    fn has_had_key(&self) -> bool {
-        self.0.identity_expires.load(Relaxed) != NO_IDENTITY
+    /// Loads the client's certificates and notes when they expire. Returns `None` if the client has none.
+    fn load_identities(
+        &self,
+        contents: &Contents,
+        provider: &CryptoProvider,
+    ) -> Result<Option<Identities>, String> {
+        let settings = &self.0.settings;
+        let Some(keystore) = &contents.keystore else {
+            return match &contents.chain {
+                Some(chain) => Err(chain.error("the certificate has no private key")),
+                None => Ok(None),
+            };
+        };
+
+        match Identities::new(settings, keystore, contents.chain.as_ref(), provider) {
+            Ok(identities) => {
+                self.0.identity_expires.store(identities.expires(), Relaxed);
+                Ok(Some(identities))
+            }
+            Err(why) if self.ignores_keystore(keystore) => {
+                tracing::warn!("{why}; connecting without a client certificate");
+                Ok(None)
+            }
+            Err(why) => Err(why + "; if no client certificate is needed, remove the key store"),
+        }
     }
+
+    /// Whether the key store has no private key, and the client may connect without a certificate.
+    ///
+    /// Java accepts such a JKS or PKCS12 store too. But a key that has vanished is an unfinished renewal.
+    fn ignores_keystore(&self, keystore: &Content) -> bool {
+        let has_had_key = self.0.identity_expires.load(Relaxed) != NO_IDENTITY;
+        !has_had_key && keystore.is_keyless_java_store(&self.0.settings)
+    }
+}
+
+/// The configured versions of TLS, newest first.
+fn enabled_versions(settings: &TlsConfig) -> Vec<&'static SupportedProtocolVersion> {
+    let supported = [(TlsVersion::Tls13, &version::TLS13), (TlsVersion::Tls12, &version::TLS12)];
+    let enabled = supported.into_iter().filter(|(name, _)| settings.versions.contains(name));
+    enabled.map(|(_, version)| version).collect()
 }
 
 #[cfg(test)]

@@ -10,18 +10,19 @@ use super::store::{Entries, Problem};
 
 const DAMAGED: Problem = Problem::Other("a PEM section is truncated or is not valid base64");
 
+/// Parses the sections of a PEM text. Private keys are read only if there is a `key_password`.
 pub(super) fn parse(bytes: &[u8], key_password: Option<&str>) -> Result<Entries, Problem> {
-    // keeping only visible ASCII removes white space, byte order marks and the padding of UTF-16
-    let text: String = bytes.iter().copied().filter(u8::is_ascii_graphic).map(char::from).collect();
-    // environment variables often hold escaped line breaks
-    let text = text.replace("\\n", "").replace("\\r", "");
+    let text = without_white_space(bytes);
     let (_, sections) =
         text.split_once("-----BEGIN").ok_or(Problem::Other("not in PEM, PKCS12 or JKS format"))?;
-    let (mut certificates, mut keys) = (Vec::new(), Vec::new());
+
+    let mut certificates = Vec::new();
+    let mut keys = Vec::new();
     for section in sections.split("-----BEGIN") {
         let (label, rest) = section.split_once("-----").ok_or(DAMAGED)?;
         let (body, _) = rest.split_once("-----END").ok_or(DAMAGED)?;
         let der = || Base64::decode_vec(body).map_err(|_| DAMAGED);
+
         match (label, key_password) {
             ("CERTIFICATE" | "X509CERTIFICATE", _) => certificates.push(der()?.into()),
             ("TRUSTEDCERTIFICATE", _) => certificates.extend(trusted_for_servers(&der()?)?),
@@ -43,13 +44,25 @@ pub(super) fn parse(bytes: &[u8], key_password: Option<&str>) -> Result<Entries,
             _ => {}
         }
     }
+
     if certificates.is_empty() && text.contains("-----BEGINTRUSTED") {
         return Err(Problem::Other("no TRUSTED CERTIFICATE in it is trusted for serverAuth"));
     }
     if keys.len() > 1 {
         return Err(Problem::Other("contains several private keys; keep only the client's"));
     }
-    Ok(Entries { keys: keys.into_iter().map(|key| (key, certificates.clone())).collect(), certificates })
+
+    let keys = keys.into_iter().map(|key| (key, certificates.clone())).collect();
+    Ok(Entries { certificates, keys })
+}
+
+/// Removes all white space, also within labels: `PRIVATE KEY` becomes `PRIVATEKEY`.
+fn without_white_space(bytes: &[u8]) -> String {
+    // Keeping only visible ASCII also removes byte order marks and the padding of UTF-16.
+    let text: String = bytes.iter().copied().filter(u8::is_ascii_graphic).map(char::from).collect();
+
+    // Environment variables often hold escaped line breaks.
+    text.replace("\\n", "").replace("\\r", "")
 }
 
 /// Reads OpenSSL's `TRUSTED CERTIFICATE`: a certificate, then optional lists of its trusted and rejected uses. Returns
@@ -59,16 +72,24 @@ fn trusted_for_servers(der: &[u8]) -> Result<Option<CertificateDer<'static>>, Pr
     const REJECTED: u8 = 0xa0;
     /// The encoded OIDs of serverAuth and anyExtendedKeyUsage.
     const SERVERS: [&[u8]; 2] = [b"\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x01", b"\x06\x04\x55\x1d\x25\x00"];
-    let next = |bytes| Any::from_der(bytes).map(|(rest, value)| (value.data, rest)).map_err(|_| DAMAGED);
-    let (_, settings) = next(der)?;
-    let mut fields = if settings.is_empty() { settings } else { next(settings)?.0 };
+
+    let (settings, _certificate) = Any::from_der(der).map_err(|_| DAMAGED)?;
+    let mut fields = settings;
+    if !settings.is_empty() {
+        let (_, sequence) = Any::from_der(settings).map_err(|_| DAMAGED)?;
+        fields = sequence.data;
+    }
+
     while let Some(&tag) = fields.first() {
-        let (uses, rest) = next(fields)?;
-        let has_servers = SERVERS.iter().any(|oid| uses.windows(oid.len()).any(|it| it == *oid));
-        if matches!((tag, has_servers), (TRUSTED, false) | (REJECTED, true)) {
+        let (rest, uses) = Any::from_der(fields).map_err(|_| DAMAGED)?;
+        let has_servers = SERVERS.iter().any(|oid| uses.data.windows(oid.len()).any(|bytes| bytes == *oid));
+        let rules_out_servers = (tag == TRUSTED && !has_servers) || (tag == REJECTED && has_servers);
+        if rules_out_servers {
             return Ok(None);
         }
         fields = rest;
     }
-    Ok(Some(der[..der.len() - settings.len()].to_vec().into()))
+
+    let certificate = &der[..der.len() - settings.len()];
+    Ok(Some(certificate.to_vec().into()))
 }

@@ -17,7 +17,8 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Entries, Problem> {
              with `keytool -importkeystore`",
         ),
     })?;
-    // OpenSSL does not mark certificates as trusted
+
+    // OpenSSL does not mark certificates as trusted.
     let is_trusted =
         |bag: &&CertificateBag| bag.trusted || bag.local_key_id.is_some() || archive.keys.is_empty();
     Ok(Entries {
@@ -30,7 +31,9 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Entries, Problem> {
 fn chain(key: &PrivateKeyBag, bags: &[CertificateBag]) -> Chain {
     let id: Option<&[u8]> = key.local_key_id.as_ref().map(AsRef::as_ref);
     let mut next = bags.iter().find(|bag| bag.local_key_id.as_deref() == id);
+
     let mut chain = Chain::new();
+    // A root is its own issuer, so the chain ends at the first repetition.
     while let Some(bag) = next.filter(|bag| !chain.contains(&certificate(bag))) {
         chain.push(certificate(bag));
         next = bags.iter().find(|issuer| issuer.cert.subject() == bag.cert.issuer());
@@ -58,8 +61,12 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKey
 
     let typed = |oid: &[u8], value: &[u8]| der(SEQUENCE, &[oid, &der(EXPLICIT, value)].concat());
     let list_of = |item: &[u8]| typed(DATA_OID, &der(OCTET_STRING, &der(SEQUENCE, item)));
-    let safes = list_of(&list_of(&typed(SHROUDED_KEY_OID, encrypted)));
-    match Pkcs12Archive::from_pkcs12(&der(SEQUENCE, &[VERSION_3, &safes].concat()), password) {
+    let key_bag = typed(SHROUDED_KEY_OID, encrypted);
+    let safe = list_of(&key_bag);
+    let safes = list_of(&safe);
+    let store = der(SEQUENCE, &[VERSION_3, &safes].concat());
+
+    match Pkcs12Archive::from_pkcs12(&store, password) {
         Ok(archive) => archive.keys.first().map(key).ok_or(Problem::KeyPassword),
         Err(Error::UnsupportedEncryptionScheme | Error::InvalidParameters) => Err(KEY_ENCRYPTION),
         Err(_) => Err(Problem::KeyPassword),
@@ -68,9 +75,14 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKey
 
 /// Encodes a tag, length and value.
 fn der(tag: u8, value: &[u8]) -> Vec<u8> {
-    let length = &value.len().to_be_bytes()[value.len().leading_zeros() as usize / 8..];
-    match value.len() {
-        short @ ..0x80 => [&[tag, short as u8], value].concat(),
-        _ => [&[tag, 0x80 | length.len() as u8], length, value].concat(),
+    /// Marks a first length byte that counts the bytes of the length. A smaller length is written as it is.
+    const LONG_FORM: u8 = 0x80;
+
+    let size = value.len();
+    if size < usize::from(LONG_FORM) {
+        return [&[tag, size as u8], value].concat();
     }
+
+    let length = &size.to_be_bytes()[size.leading_zeros() as usize / 8..];
+    [&[tag, LONG_FORM | length.len() as u8], length, value].concat()
 }

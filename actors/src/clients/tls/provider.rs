@@ -12,6 +12,7 @@ pub(super) fn provider(settings: &TlsConfig) -> Result<CryptoProvider, String> {
     let mut provider = available().ok_or(
         "the default TLS provider does not support this processor; enable the feature `tls-ring` of kafka-troupe",
     )?;
+
     if !settings.cipher_suites.is_empty() {
         let named = |name: &String| provider.cipher_suites.iter().find(|suite| iana_name(suite) == *name);
         provider.cipher_suites = settings.cipher_suites.iter().filter_map(named).copied().collect();
@@ -26,6 +27,7 @@ pub(crate) fn ensure_default_provider() {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
 }
 
+/// The error for settings that leave no cipher suite.
 pub(super) fn no_cipher_suite(prefix: &str) -> String {
     let suites = available().map(|provider| provider.cipher_suites).unwrap_or_default();
     let supported = suites.iter().map(iana_name).collect::<Vec<_>>().join(", ");
@@ -38,6 +40,7 @@ fn iana_name(suite: &SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
 
+/// The process's default provider, or else ring if the feature `tls-ring` is on, or else Graviola.
 fn available() -> Option<CryptoProvider> {
     let chosen = CryptoProvider::get_default().map(|installed| (**installed).clone());
     #[cfg(feature = "tls-ring")]

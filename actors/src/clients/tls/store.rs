@@ -24,6 +24,7 @@ pub(super) type Chain = Vec<CertificateDer<'static>>;
 pub(super) struct Entries {
     /// What the store trusts if it is a trust store. As in Java, a key entry contributes only its own certificate.
     pub(super) certificates: Chain,
+    /// Each private key with its certificates.
     pub(super) keys: Vec<(PrivateKeyDer<'static>, Chain)>,
 }
 
@@ -47,8 +48,11 @@ impl Content {
         let mut content = Self { store: store.clone(), bytes: Vec::new() };
         match &store.source {
             StoreSource::Pem(text) => content.bytes = text.expose().into(),
-            StoreSource::File(path) => read_path(path, &mut content.bytes)
-                .map_err(|error| content.error(format!("cannot be read: {error}")))?,
+            StoreSource::File(path) => {
+                if let Err(error) = read_path(path, &mut content.bytes) {
+                    return Err(content.error(format!("cannot be read: {error}")));
+                }
+            }
             _ => return Err(content.error("this kind of store is not supported")),
         }
         Ok(content)
@@ -71,20 +75,26 @@ impl Content {
     /// Returns the decrypted private keys with their certificates.
     pub(super) fn keys(&self, settings: &TlsConfig) -> Result<Vec<(PrivateKeyDer<'static>, Chain)>, String> {
         let password = settings.key_password.as_ref().or(self.store.password.as_ref());
-        Ok(self.parse(settings, Some(password.map_or("", Secret::expose)))?.keys)
+        let password = password.map_or("", Secret::expose);
+        Ok(self.parse(settings, Some(password))?.keys)
     }
 
     /// Whether this is a valid JKS or PKCS12 store without a private key.
     pub(super) fn is_keyless_java_store(&self, settings: &TlsConfig) -> bool {
-        matches!(self.bytes[..], [0xfe | 0x30, 0x80..=0xff, ..])
-            && x509(&self.bytes).is_none()
-            && self.keys(settings).is_ok_and(|keys| keys.is_empty())
+        // JKS begins with 0xfeed. PKCS12 begins with a long DER sequence, but so does a single certificate.
+        let is_java_store =
+            matches!(self.bytes[..], [0xfe | 0x30, 0x80..=0xff, ..]) && x509(&self.bytes).is_none();
+        is_java_store && self.keys(settings).is_ok_and(|keys| keys.is_empty())
     }
 
-    /// Private keys are needed only if there is a `key_password`.
+    /// Parses the store as a key store if there is a `key_password`. A trust store's private keys are not
+    /// needed.
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "nothing is decrypted"))]
     fn parse(&self, settings: &TlsConfig, key_password: Option<&str>) -> Result<Entries, String> {
-        let (bytes, password) = (&self.bytes[..], self.store.password.as_ref().map(Secret::expose));
+        let bytes = &self.bytes[..];
+        let password = self.store.password.as_ref().map(Secret::expose);
+
+        // 0xfeedfeed is the magic number of JKS. A DER sequence (0x30) is one certificate, or else PKCS12.
         let parsed = match bytes {
             #[cfg(feature = "tls")]
             [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, password, key_password),
@@ -99,8 +109,9 @@ impl Content {
             [0x30, 0x80..=0x84, ..] => pkcs12::parse(bytes, password.or(key_password).unwrap_or_default()),
             _ => pem::parse(bytes, key_password),
         };
-        let (prefix, kind) =
-            (settings.prefix, if key_password.is_some() { "keystore" } else { "truststore" });
+
+        let prefix = settings.prefix;
+        let kind = if key_password.is_some() { "keystore" } else { "truststore" };
         parsed.map_err(|problem| match problem {
             Problem::StorePassword => {
                 self.error(format!("{prefix}{kind}.password is wrong or missing, or the file is damaged"))
@@ -122,20 +133,30 @@ fn read_path(path: &Path, bytes: &mut Vec<u8>) -> io::Result<()> {
     if !path.is_dir() {
         return read_file(path, bytes);
     }
-    let mut paths = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+
+    let mut paths = Vec::new();
+    for entry in fs::read_dir(path)? {
+        paths.push(entry?.path());
+    }
     paths.shared_sort();
-    paths.iter().filter(|path| path.is_file()).try_for_each(|path| {
+
+    for path in paths.iter().filter(|path| path.is_file()) {
         bytes.push(b'\n');
-        read_file(path, bytes).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
-    })
+        read_file(path, bytes).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+    }
+    Ok(())
 }
 
+/// Appends a file to `bytes`. Fails if they then exceed [`MAX_BYTES`].
 fn read_file(path: &Path, bytes: &mut Vec<u8>) -> io::Result<()> {
-    // opening a pipe can block forever, and a pipe cannot be read again for the next connection
+    // Opening a pipe can block forever, and a pipe cannot be read again for the next connection.
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
-    File::open(path)?.take((MAX_BYTES + 1).saturating_sub(bytes.len()) as u64).read_to_end(bytes)?;
+
+    // One byte more than the limit shows that the file is too large.
+    let most = (MAX_BYTES + 1).saturating_sub(bytes.len());
+    File::open(path)?.take(most as u64).read_to_end(bytes)?;
     if bytes.len() > MAX_BYTES {
         return Err(io::Error::other(format!("larger than {} MiB", MAX_BYTES >> 20)));
     }

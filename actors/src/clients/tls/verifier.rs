@@ -25,6 +25,7 @@ use super::{Unusable, flaws};
 
 #[derive(Debug)]
 pub(super) struct Verifier {
+    /// The authorities that may issue certificates.
     roots: RootCertStore,
     /// The certificates of the configured trust store; empty with the system's roots.
     pub(super) trusted: Chain,
@@ -40,34 +41,25 @@ impl Verifier {
         store: Option<&Content>,
         provider: &CryptoProvider,
     ) -> Result<Self, String> {
-        let (mut roots, mut trusted) = (RootCertStore::empty(), Chain::new());
-        if let Some(store) = store {
-            trusted = store.certificates(settings)?;
-            trusted.retain(|der| x509(der).is_some());
-            if trusted.is_empty() {
-                return Err(store.error("contains no valid certificate"));
-            }
-            let authorities = trusted.iter().filter(|der| x509(der).is_some_and(|it| is_authority(&it)));
-            roots.add_parsable_certificates(authorities.cloned());
-        } else {
-            let system = rustls_native_certs::load_native_certs();
-            roots.add_parsable_certificates(system.certs);
-            if roots.is_empty() {
-                let why = system.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
-                let prefix = settings.prefix;
-                return Err(format!(
-                    "the system has no root certificates{why}; set {prefix}truststore.location"
-                ));
-            }
-        }
-        let algorithms = provider.signature_verification_algorithms;
-        let (store, verify_hostname) = (truststore(settings), settings.verify_hostname);
-        Ok(Self { roots, trusted, store, verify_hostname, algorithms })
+        let trusted = match store {
+            Some(store) => valid_certificates(store, settings)?,
+            None => Chain::new(),
+        };
+        let roots = if store.is_some() { authorities_among(&trusted) } else { system_roots(settings)? };
+
+        Ok(Self {
+            roots,
+            trusted,
+            store: truststore(settings),
+            verify_hostname: settings.verify_hostname,
+            algorithms: provider.signature_verification_algorithms,
+        })
     }
 
     /// Replaces an error that does not name its cause with the flaw of a certificate, if one has any.
     fn diagnose(&self, error: Error, der: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> Error {
         use CertificateError::*;
+
         let Error::InvalidCertificate(
             BadSignature
             | UnsupportedSignatureAlgorithmContext { .. }
@@ -77,47 +69,63 @@ impl Verifier {
         else {
             return error;
         };
+
         let chain = [std::slice::from_ref(der), issuers].concat();
         flaws::find(&chain, &self.trusted, self.algorithms.all, &self.store).map_or(error, described)
     }
 
     /// Parses a certificate of X.509 version 1, if a trust store is configured.
     fn version_1<'a>(&self, der: &'a [u8]) -> Option<X509Certificate<'a>> {
-        x509(der).filter(|it| {
-            !self.trusted.is_empty() && it.version() == X509Version::V1 && it.extensions().is_empty()
-        })
+        let certificate = x509(der)?;
+        let is_version_1 = certificate.version() == X509Version::V1 && certificate.extensions().is_empty();
+        (is_version_1 && self.has_truststore()).then_some(certificate)
     }
 
+    fn has_truststore(&self) -> bool {
+        !self.trusted.is_empty()
+    }
+
+    /// Checks that the server's certificate `der` is trusted, and valid at `now`.
     fn verify_chain(
         &self,
         der: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        if self.trusted.iter().any(|trusted| trusted[..] == der[..]) {
-            return check_dates(&x509(der).ok_or(CertificateError::BadEncoding)?, now);
+        let is_in_truststore = self.trusted.iter().any(|trusted| trusted[..] == der[..]);
+        if is_in_truststore {
+            let leaf = x509(der).ok_or(CertificateError::BadEncoding)?;
+            return check_dates(&leaf, now);
         }
-        let all = self.algorithms.all;
-        let Some(leaf) = self.version_1(der) else {
-            return verify_server_cert_signed_by_trust_anchor(
-                &der.try_into()?,
-                &self.roots,
-                issuers,
-                now,
-                all,
-            );
-        };
-        let mut named: Vec<_> =
-            self.trusted.iter().filter_map(|der| x509(der)).filter(is_authority).collect();
-        named.retain(|it| it.subject().as_raw() == leaf.issuer().as_raw() && is_unconstrained(it));
-        let (signed, signature) = (leaf.tbs_certificate.as_ref(), &leaf.signature_value.data);
-        match named.iter().any(|it| has_signed(it, all, signed, signature)) {
-            true => check_dates(&leaf, now),
-            false if named.is_empty() => Err(CertificateError::UnknownIssuer.into()),
-            false => Err(CertificateError::BadSignature.into()),
+
+        if let Some(leaf) = self.version_1(der) {
+            return self.verify_version_1(&leaf, now);
         }
+
+        let leaf = der.try_into()?;
+        verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, issuers, now, self.algorithms.all)
     }
 
+    /// Checks that an authority in the trust store, which has no name constraints, has signed `leaf` itself.
+    fn verify_version_1(&self, leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
+        let mut issuers: Vec<_> =
+            self.trusted.iter().filter_map(|der| x509(der)).filter(is_authority).collect();
+        issuers
+            .retain(|issuer| issuer.subject().as_raw() == leaf.issuer().as_raw() && is_unconstrained(issuer));
+        if issuers.is_empty() {
+            return Err(CertificateError::UnknownIssuer.into());
+        }
+
+        let signed = leaf.tbs_certificate.as_ref();
+        let signature = &leaf.signature_value.data;
+        if !issuers.iter().any(|issuer| has_signed(issuer, self.algorithms.all, signed, signature)) {
+            return Err(CertificateError::BadSignature.into());
+        }
+
+        check_dates(leaf, now)
+    }
+
+    /// Checks that the server's certificate `der` names `host`, if necessary by its common name.
     fn verify_name(
         &self,
         der: &CertificateDer<'_>,
@@ -128,16 +136,26 @@ impl Verifier {
             return Ok(());
         };
         let Some(name) = x509(der).and_then(|leaf| common_name(&leaf)) else { return Err(error) };
-        let mut authorities = self.trusted.iter().chain(issuers);
-        if matches!(host, ServerName::DnsName(host) if name_matches(&name, host.as_ref()))
-            && authorities.all(|der| x509(der).is_some_and(|it| is_unconstrained(&it)))
-        {
-            let why = "has the host name only as its common name; to accept that, name its CA's file in";
-            let refusal = self.trusted.is_empty().then(|| described(format!("{why} {}", self.store)));
-            return refusal.map_or(Ok(()), Err);
+
+        let names_host = matches!(host, ServerName::DnsName(host) if name_matches(&name, host.as_ref()));
+        if !names_host || !self.are_all_unconstrained(issuers) {
+            let presented = vec![format!("the common name {name}")];
+            return Err(
+                CertificateError::NotValidForNameContext { expected: host.to_owned(), presented }.into()
+            );
         }
-        let presented = vec![format!("the common name {name}")];
-        Err(CertificateError::NotValidForNameContext { expected: host.to_owned(), presented }.into())
+
+        if !self.has_truststore() {
+            let why = "has the host name only as its common name; to accept that, name its CA's file in";
+            return Err(described(format!("{why} {}", self.store)));
+        }
+        Ok(())
+    }
+
+    /// Whether all trusted certificates and all `issuers` can be parsed, and have no name constraints.
+    fn are_all_unconstrained(&self, issuers: &[CertificateDer<'_>]) -> bool {
+        let mut authorities = self.trusted.iter().chain(issuers);
+        authorities.all(|der| x509(der).is_some_and(|authority| is_unconstrained(&authority)))
     }
 }
 
@@ -165,6 +183,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
         let algorithms = scheme.map_or(&[][..], |(_, algorithms)| algorithms);
+
         let verified = match self.version_1(der) {
             None => crypto::verify_tls12_signature(message, der, signed, &self.algorithms),
             Some(leaf) if has_signed(&leaf, algorithms, message, signed.signature()) => {
@@ -181,9 +200,12 @@ impl ServerCertVerifier for Verifier {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let verified = match self.version_1(der).map(|leaf| leaf.tbs_certificate.subject_pki.raw.into()) {
+        let verified = match self.version_1(der) {
             None => crypto::verify_tls13_signature(message, der, signed, &self.algorithms),
-            Some(key) => crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms),
+            Some(leaf) => {
+                let key = leaf.tbs_certificate.subject_pki.raw.into();
+                crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+            }
         };
         verified.map_err(|error| self.diagnose(error, der, &[]))
     }
@@ -193,20 +215,55 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
+/// The certificates of a trust store that can be parsed. Fails if there are none.
+fn valid_certificates(store: &Content, settings: &TlsConfig) -> Result<Chain, String> {
+    let mut certificates = store.certificates(settings)?;
+    certificates.retain(|der| x509(der).is_some());
+    if certificates.is_empty() {
+        return Err(store.error("contains no valid certificate"));
+    }
+    Ok(certificates)
+}
+
+fn authorities_among(trusted: &[CertificateDer<'static>]) -> RootCertStore {
+    let authorities =
+        trusted.iter().filter(|der| x509(der).is_some_and(|certificate| is_authority(&certificate)));
+
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(authorities.cloned());
+    roots
+}
+
+/// The operating system's root certificates. Fails if there are none.
+fn system_roots(settings: &TlsConfig) -> Result<RootCertStore, String> {
+    let system = rustls_native_certs::load_native_certs();
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(system.certs);
+
+    if roots.is_empty() {
+        let why = system.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
+        let prefix = settings.prefix;
+        return Err(format!("the system has no root certificates{why}; set {prefix}truststore.location"));
+    }
+    Ok(roots)
+}
+
 /// An error whose text continues "the server's certificate".
 fn described(why: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(Unusable(why)))).into()
 }
 
 /// Whether a trusted certificate may issue others. Version 1 cannot state that, so only self-issued ones count.
-pub(super) fn is_authority(it: &X509Certificate<'_>) -> bool {
-    it.is_ca() || it.version() == X509Version::V1 && it.subject().as_raw() == it.issuer().as_raw()
+pub(super) fn is_authority(certificate: &X509Certificate<'_>) -> bool {
+    let is_self_issued = certificate.subject().as_raw() == certificate.issuer().as_raw();
+    certificate.is_ca() || (certificate.version() == X509Version::V1 && is_self_issued)
 }
 
 fn is_unconstrained(authority: &X509Certificate<'_>) -> bool {
     matches!(authority.name_constraints(), Ok(None))
 }
 
+/// Whether the key of `signer` verifies `signature` with any of the algorithms.
 fn has_signed(
     signer: &X509Certificate<'_>,
     algorithms: &[&dyn SignatureVerificationAlgorithm],
@@ -214,27 +271,34 @@ fn has_signed(
     signature: &[u8],
 ) -> bool {
     let key = signer.public_key().raw.into();
-    webpki::RawPublicKeyEntity::try_from(&key)
-        .is_ok_and(|key| algorithms.iter().any(|it| key.verify_signature(*it, message, signature).is_ok()))
+    let Ok(key) = webpki::RawPublicKeyEntity::try_from(&key) else { return false };
+
+    algorithms.iter().any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
 }
 
 fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
-    match i64::try_from(now.as_secs()).unwrap_or(i64::MAX) {
-        now if now < certificate.validity().not_before.timestamp() => {
-            Err(CertificateError::NotValidYet.into())
-        }
-        now if now > certificate.validity().not_after.timestamp() => Err(CertificateError::Expired.into()),
-        _ => Ok(()),
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    let validity = certificate.validity();
+
+    if now < validity.not_before.timestamp() {
+        Err(CertificateError::NotValidYet.into())
+    } else if now > validity.not_after.timestamp() {
+        Err(CertificateError::Expired.into())
+    } else {
+        Ok(())
     }
 }
 
 /// Returns the most specific common name, unless DNS names supersede it (RFC 2818).
 fn common_name(leaf: &X509Certificate<'_>) -> Option<String> {
-    let names = leaf.subject_alternative_name().ok()?.map_or(&[][..], |it| &it.value.general_names);
+    let extension = leaf.subject_alternative_name().ok()?;
+    let names = extension.map_or(&[][..], |extension| &extension.value.general_names);
     if names.iter().any(|name| matches!(name, GeneralName::DNSName(_) | GeneralName::Invalid(..))) {
         return None;
     }
-    Some(leaf.subject().iter_common_name().last()?.as_str().ok()?.to_owned())
+
+    let most_specific = leaf.subject().iter_common_name().last()?;
+    most_specific.as_str().ok().map(str::to_owned)
 }
 
 /// Compares a common name with a host name. A leading `*` stands for one label.
