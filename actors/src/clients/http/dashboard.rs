@@ -8,10 +8,10 @@ use hyper::{Request, Response};
 use kafka_troupe_proto::config::TlsConfig;
 use tokio::net::lookup_host;
 
-use super::{HttpError, HttpServer, Limits};
+use super::{HttpError, HttpServer, Limits, Timeout};
 
 /// Long enough for one lost SYN packet.
-const CONNECT: (Duration, &str) = (Duration::from_millis(1500), "after 1.5 s");
+const CONNECT: Timeout = Timeout { duration: Duration::from_millis(1500), name: "after 1.5 s" };
 
 /// The dashboard of another process.
 #[derive(Clone)]
@@ -30,7 +30,7 @@ impl RemoteDashboard {
             return Err("the URL must have no credentials, query or fragment");
         }
 
-        // each request has its own limits
+        // These limits are never used, because each request has its own.
         let limits = Limits { connect: CONNECT, read: CONNECT, max_bytes: 0 };
         let server = HttpServer::new(url, tls, limits)?;
         if server.host.is_empty() {
@@ -76,7 +76,8 @@ impl RemoteDashboard {
         timeout: (Duration, &'static str),
         max_bytes: usize,
     ) -> Result<Response<Bytes>, String> {
-        let limits = Limits { connect: CONNECT, read: timeout, max_bytes };
+        let (duration, name) = timeout;
+        let limits = Limits { connect: CONNECT, read: Timeout { duration, name }, max_bytes };
         let server = HttpServer { limits, ..self.0.clone() };
 
         server.send(request).await.map_err(|error| match error {

@@ -1,6 +1,12 @@
 //! Sends HTTP requests to token endpoints, schema registries and other members' dashboards, one per connection.
 //!
 //! Credentials go only to the configured URL and proxy: hyper's connection API follows no redirect and logs no header.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `mod.rs` | Connects, sends one request and reads its response, within limits |
+//! | `proxy` | Opens the connection through a proxy |
+//! | `dashboard` | The public handle to the dashboard of another process |
 
 pub(crate) mod dashboard;
 mod proxy;
@@ -10,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::body::Incoming;
 use hyper::header::{HOST, HeaderValue, USER_AGENT};
 use hyper::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
@@ -34,17 +41,28 @@ pub(super) enum HttpError {
     Unavailable(String),
 }
 
-/// The limits of a request. Each timeout has the name of its property, or else its value in words.
+/// The limits of a request.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
-    pub(super) connect: (Duration, &'static str),
-    pub(super) read: (Duration, &'static str),
+    pub(super) connect: Timeout,
+    /// Covers everything after connecting: the TLS handshake, the request and the whole response.
+    pub(super) read: Timeout,
+    /// The largest body of a response.
     pub(super) max_bytes: usize,
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct Timeout {
+    pub(super) duration: Duration,
+    /// For errors: the name of the timeout's property, or else its value in words.
+    pub(super) name: &'static str,
+}
+
+/// A server at a URL, and how to reach it.
 #[derive(Clone)]
 pub(super) struct HttpServer {
     pub(super) uri: Uri,
+    /// The value of the `Host` header.
     authority: HeaderValue,
     host: String,
     port: u16,
@@ -65,9 +83,12 @@ impl HttpServer {
         if is_https && !cfg!(feature = "tls-pem") {
             return Err("an https: URL needs the `tls` feature of kafka-troupe");
         }
+
         let authority = uri.authority().ok_or(invalid)?;
-        let default_port =
-            (authority.as_str() == authority.host()).then_some(if is_https { 443 } else { 80 });
+        // A port that is present but invalid must not fall back to the default.
+        let omits_port = authority.as_str() == authority.host();
+        let default_port = omits_port.then_some(if is_https { 443 } else { 80 });
+
         Ok(Self {
             authority: authority.as_str().try_into().map_err(|_| invalid)?,
             host: authority.host().trim_matches(['[', ']']).to_owned(),
@@ -91,7 +112,10 @@ impl HttpServer {
     /// Returns the response, unless it is a redirect or a proxy's demand for credentials.
     pub(super) async fn send(&self, request: Request<String>) -> Result<Response<Bytes>, HttpError> {
         let mut result = self.attempt(request).await;
-        if let (Err(Rejected(why) | Unavailable(why)), Some(proxy)) = (&mut result, &self.proxy) {
+
+        if let Some(proxy) = &self.proxy
+            && let Err(Rejected(why) | Unavailable(why)) = &mut result
+        {
             *why = format!("through the proxy {}: {why}", proxy.url());
         }
         result
@@ -100,13 +124,15 @@ impl HttpServer {
     async fn attempt(&self, mut request: Request<String>) -> Result<Response<Bytes>, HttpError> {
         request.headers_mut().insert(HOST, self.authority.clone());
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("kafka-troupe"));
+
         let Limits { connect, read, .. } = self.limits;
-        let stream = timeout(connect.0, self.connect(&mut request))
+        let stream = timeout(connect.duration, self.connect(&mut request))
             .await
-            .map_err(|_| Unavailable(format!("connecting timed out ({})", connect.1)))??;
-        let response = timeout(read.0, self.secure(stream, request))
+            .map_err(|_| Unavailable(format!("connecting timed out ({})", connect.name)))??;
+        let response = timeout(read.duration, self.send_over(stream, request))
             .await
-            .map_err(|_| Unavailable(format!("the request timed out ({})", read.1)))??;
+            .map_err(|_| Unavailable(format!("the request timed out ({})", read.name)))??;
+
         let status = response.status();
         match status.as_u16() {
             300..400 => {
@@ -126,7 +152,8 @@ impl HttpServer {
         Routes::default().connect(&host, self.port).await.map_err(|error| Unavailable(error.to_string()))
     }
 
-    async fn secure(
+    /// Sends the request over `stream`, after a TLS handshake if the URL asks for one.
+    async fn send_over(
         &self,
         stream: TcpStream,
         request: Request<String>,
@@ -134,7 +161,8 @@ impl HttpServer {
         #[cfg(feature = "tls-pem")]
         if let Some(tls) = &self.tls {
             let failed = |error| tls.explain(&error).map_or_else(|| Unavailable(error.to_string()), Rejected);
-            return self.exchange(tls.connect(&self.host, stream).await.map_err(failed)?, request).await;
+            let stream = tls.connect(&self.host, stream).await.map_err(failed)?;
+            return self.exchange(stream, request).await;
         }
         self.exchange(stream, request).await
     }
@@ -144,39 +172,48 @@ impl HttpServer {
         stream: impl AsyncRead + AsyncWrite + Unpin,
         request: Request<String>,
     ) -> Result<Response<Bytes>, HttpError> {
-        let failed = |error: hyper::Error| match std::error::Error::source(&error) {
-            _ if error.is_parse() => {
-                Rejected("the response is not HTTP; check the scheme and the port".to_owned())
-            }
-            Some(cause) => Unavailable(cause.to_string()),
-            None => Unavailable(error.to_string()),
-        };
         let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(classify)?;
+
         let response = async {
-            let (head, body) = sender.send_request(request).await.map_err(failed)?.into_parts();
-            let max_bytes = self.limits.max_bytes;
-            match Limited::new(body, max_bytes).collect().await {
-                Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
-                Err(error) if error.is::<LengthLimitError>() => {
-                    let why = format!("the response exceeds {max_bytes} bytes");
-                    Err(if head.status.is_success() {
-                        TooLarge(why)
-                    } else {
-                        Rejected(why + "; check the URL")
-                    })
-                }
-                Err(error) => Err(Unavailable(error.to_string())),
-            }
+            let response = sender.send_request(request).await.map_err(classify)?;
+            read_body(response, self.limits.max_bytes).await
         };
+
         let connection = async {
-            // a failure of the connection also fails the response
+            // The connection must be polled for the response to arrive. Its failure also fails the response.
             let _ = connection.await;
             std::future::pending().await
         };
+
         tokio::select! {
             response = response => response,
             never = connection => never,
         }
+    }
+}
+
+/// Reads the body of a response, unless it exceeds `max_bytes`.
+async fn read_body(response: Response<Incoming>, max_bytes: usize) -> Result<Response<Bytes>, HttpError> {
+    let (head, body) = response.into_parts();
+
+    match Limited::new(body, max_bytes).collect().await {
+        Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
+        Err(error) if error.is::<LengthLimitError>() => {
+            let why = format!("the response exceeds {max_bytes} bytes");
+            if head.status.is_success() { Err(TooLarge(why)) } else { Err(Rejected(why + "; check the URL")) }
+        }
+        Err(error) => Err(Unavailable(error.to_string())),
+    }
+}
+
+fn classify(error: hyper::Error) -> HttpError {
+    if error.is_parse() {
+        return Rejected("the response is not HTTP; check the scheme and the port".to_owned());
+    }
+
+    match std::error::Error::source(&error) {
+        Some(cause) => Unavailable(cause.to_string()),
+        None => Unavailable(error.to_string()),
     }
 }

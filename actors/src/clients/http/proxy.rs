@@ -32,39 +32,55 @@ impl HttpProxy {
             }
             proxy
         } else {
-            // an unescaped delimiter in the password would turn the credentials into a host
-            let is_plain = |(_, rest): (&str, &str)| !rest.trim_end_matches('/').contains(['/', '?', '#']);
-            let proxy = Matcher::builder().all(setting).build_lossy().intercept(server);
-            let proxy =
-                proxy.filter(|it| is_supported(it) && setting.split_once("://").is_some_and(is_plain));
-            proxy.ok_or_else(|| format!("expected env, {EXPECTED}"))?
+            match Matcher::builder().all(setting).build_lossy().intercept(server) {
+                Some(proxy) if is_supported(&proxy) && ends_with_authority(setting) => proxy,
+                _ => return Err(format!("expected env, {EXPECTED}")),
+            }
         };
+
         Ok(Some(Self { proxy, server: server.clone() }))
     }
 
     /// Opens a connection for `request`, and addresses a plain request to the proxy.
     pub(super) async fn connect(&self, request: &mut Request<String>) -> Result<TcpStream, HttpError> {
-        let (mut connector, proxy) = (HttpConnector::new(), self.proxy.uri().clone());
+        let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
+        let proxy = self.proxy.uri().clone();
         let credentials = self.proxy.basic_auth().cloned();
+
         if self.server.scheme_str() == Some("http") {
             let mut absolute = self.server.clone().into_parts();
             absolute.path_and_query = request.uri().path_and_query().cloned();
             *request.uri_mut() = Uri::from_parts(absolute).map_err(failed)?;
-            request.headers_mut().extend(credentials.map(|value| (PROXY_AUTHORIZATION, value)));
-            return Ok(connector.call(proxy).await.map_err(failed)?.into_inner());
+            if let Some(credentials) = credentials {
+                request.headers_mut().append(PROXY_AUTHORIZATION, credentials);
+            }
+
+            let stream = connector.call(proxy).await.map_err(failed)?;
+            return Ok(stream.into_inner());
         }
+
         let mut tunnel = Tunnel::new(proxy, connector);
         if let Some(credentials) = credentials {
             tunnel = tunnel.with_auth(credentials);
         }
-        Ok(tunnel.call(self.server.clone()).await.map_err(failed)?.into_inner())
+        let stream = tunnel.call(self.server.clone()).await.map_err(failed)?;
+        Ok(stream.into_inner())
     }
 
     /// The proxy's URL, without credentials.
     pub(super) fn url(&self) -> &Uri {
         self.proxy.uri()
     }
+}
+
+/// Whether `url` has a scheme, and no path, query or fragment.
+///
+/// An unescaped delimiter in the password would turn the credentials into a host, as in
+/// `http://me:1/x@proxy`.
+fn ends_with_authority(url: &str) -> bool {
+    let Some((_, rest)) = url.split_once("://") else { return false };
+    !rest.trim_end_matches('/').contains(['/', '?', '#'])
 }
 
 fn is_supported(proxy: &Intercept) -> bool {
@@ -78,9 +94,11 @@ pub(super) fn unauthorized() -> HttpError {
     HttpError::Rejected("HTTP 407; check the user and password in the proxy's URL".to_owned())
 }
 
+/// Describes an error by its root cause.
 fn failed(error: impl Error) -> HttpError {
-    let cause = std::iter::successors(error.source(), |&it| it.source()).last();
+    let cause = std::iter::successors(error.source(), |&cause| cause.source()).last();
     let why = cause.map_or_else(|| error.to_string(), ToString::to_string);
-    // hyper-util does not export the type of a tunnel's error
+
+    // hyper-util does not export the type of a tunnel's error.
     if why.ends_with("proxy authorization required") { unauthorized() } else { HttpError::Unavailable(why) }
 }

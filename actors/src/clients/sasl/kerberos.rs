@@ -32,10 +32,17 @@ pub(super) struct Tickets {
     renew_at: Arc<Mutex<Option<Instant>>>,
 }
 
+/// The client's credentials from the ticket cache.
+struct Ticket {
+    credentials: Cred,
+    /// The remaining lifetime.
+    lifetime: Duration,
+}
+
 impl Tickets {
     pub(super) fn new(config: &KerberosConfig) -> Result<Self, String> {
-        if let Some(cache) =
-            config.ticket_cache.as_ref().filter(|cache| !is_in_environment("KRB5CCNAME", cache.as_ref()))
+        if let Some(cache) = &config.ticket_cache
+            && !is_in_environment("KRB5CCNAME", cache.as_ref())
         {
             return Err(format!(
                 "the JAAS option ticketCache needs the environment variable KRB5CCNAME={cache}"
@@ -44,51 +51,56 @@ impl Tickets {
         if config.use_keytab && config.principal.is_none() {
             return Err("a keytab needs the JAAS option principal, or sasl.kerberos.principal".to_owned());
         }
+
         Ok(Self { config: config.clone(), renew_at: Arc::default() })
     }
 
     /// Obtains a ticket for the broker at `host`.
     pub(super) async fn begin(self: &Arc<Self>, host: &str) -> Result<Box<dyn Mechanism>, LoginError> {
-        let (this, service) = (Arc::clone(self), format!("{}@{host}", self.config.service_name));
+        let this = Arc::clone(self);
+        let service = format!("{}@{host}", self.config.service_name);
+
         let mut renew_at = Arc::clone(&self.renew_at).lock_owned().await;
         blocking(move || {
             let credentials = this.credentials(&mut renew_at)?;
-            let failed = |error: Error| {
-                classify(format!(
-                    "cannot obtain a Kerberos ticket for {}: {error}; check sasl.kerberos.service.name and the broker's host name",
-                    service.replace('@', "/")
-                ))
-            };
-            let target = Name::new(service.as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)).map_err(failed)?;
-            let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_SEQUENCE_FLAG | CtxFlags::GSS_C_INTEG_FLAG;
-            let mut context = ClientCtx::new(Some(credentials), target, flags, Some(GSS_MECH_KRB5));
-            let first = context.step(None, None).map_err(failed)?.map(|token| token.to_vec()).unwrap_or_default();
-            Ok(Box::new(Gssapi { context, first }) as Box<dyn Mechanism>)
+            let exchange = Gssapi::begin(credentials, &service)?;
+            Ok(Box::new(exchange) as Box<dyn Mechanism>)
         })
         .await
     }
 
+    /// Returns the client's credentials from the ticket cache, after running `kinit` if that is due.
     fn credentials(&self, renew_at: &mut Option<Instant>) -> Result<Cred, LoginError> {
         let KerberosConfig { principal, keytab, use_keytab, use_ticket_cache, .. } = &self.config;
         let cached = acquire(principal.as_deref());
-        // the library itself obtains and renews tickets with the keytab in this variable
+
+        // The library itself obtains and renews tickets with the keytab in this variable.
         let is_automatic = keytab.as_ref().is_some_and(|path| is_in_environment("KRB5_CLIENT_KTNAME", path));
-        let is_due = cached.is_err() || renew_at.map_or(!use_ticket_cache, |at| at <= Instant::now());
-        let Some(principal) = principal.as_deref().filter(|_| *use_keytab && !is_automatic && is_due) else {
-            return cached.map(|(credentials, _)| credentials);
+        // Before the first `kinit`, a cached ticket counts only if the settings allow the ticket cache.
+        let is_due = cached.is_err() || renew_at.map_or(!use_ticket_cache, |due| due <= Instant::now());
+        let needs_kinit = *use_keytab && !is_automatic && is_due;
+        let principal = match principal.as_deref() {
+            Some(principal) if needs_kinit => principal,
+            _ => return cached.map(|ticket| ticket.credentials),
         };
+
         if cached.is_err() && acquire(None).is_ok() {
             return Err(Rejected(format!(
                 "the Kerberos ticket cache belongs to another principal than {principal}; set the environment variable \
                  KRB5CCNAME to a file for this program"
             )));
         }
-        match (kinit(principal, keytab.as_deref()).and_then(|()| acquire(Some(principal))), cached) {
-            (Ok((credentials, lifetime)), _) => {
+
+        let renewed = match kinit(principal, keytab.as_deref()) {
+            Ok(()) => acquire(Some(principal)),
+            Err(error) => Err(error),
+        };
+        match (renewed, cached) {
+            (Ok(Ticket { credentials, lifetime }), _) => {
                 *renew_at = Some(Instant::now() + lifetime * 4 / 5);
                 Ok(credentials)
             }
-            (Err(error), Ok((credentials, lifetime))) if renew_at.is_some() => {
+            (Err(error), Ok(Ticket { credentials, lifetime })) if renew_at.is_some() => {
                 tracing::warn!(%error, "cannot renew the Kerberos ticket; using the current one until it expires");
                 *renew_at = Some(Instant::now() + MAX_BACKOFF.max(lifetime / 4));
                 Ok(credentials)
@@ -98,24 +110,27 @@ impl Tickets {
     }
 }
 
+/// Whether the environment variable names `file`. Either may have the prefix `FILE:`.
 fn is_in_environment(variable: &str, file: &Path) -> bool {
     let file = file.to_string_lossy();
     env::var(variable)
         .is_ok_and(|value| value.trim_start_matches("FILE:") == file.trim_start_matches("FILE:"))
 }
 
-/// Returns the cached credentials of `principal`, or of the default principal, and their remaining lifetime.
-fn acquire(principal: Option<&str>) -> Result<(Cred, Duration), LoginError> {
+/// Returns the cached credentials of `principal`, or of the default principal.
+fn acquire(principal: Option<&str>) -> Result<Ticket, LoginError> {
     let acquire = || -> Result<_, Error> {
         let name =
             principal.map(|name| Name::new(name.as_bytes(), Some(GSS_NT_KRB5_PRINCIPAL))).transpose()?;
         let mechanisms = OidSet::singleton(GSS_MECH_KRB5)?;
         let credentials = Cred::acquire(name.as_ref(), None, CredUsage::Initiate, Some(&mechanisms))?;
-        credentials.lifetime().map(|lifetime| (credentials, lifetime))
+        let lifetime = credentials.lifetime()?;
+        Ok(Ticket { credentials, lifetime })
     };
+
     let why = match acquire() {
-        Ok((_, Duration::ZERO)) => "the ticket has expired".to_owned(),
-        Ok(found) => return Ok(found),
+        Ok(ticket) if ticket.lifetime.is_zero() => "the ticket has expired".to_owned(),
+        Ok(ticket) => return Ok(ticket),
         Err(error) => error.to_string(),
     };
     Err(classify(format!(
@@ -124,12 +139,14 @@ fn acquire(principal: Option<&str>) -> Result<(Cred, Duration), LoginError> {
     )))
 }
 
+/// Fills the ticket cache from `keytab`, or from the default keytab.
 fn kinit(principal: &str, keytab: Option<&Path>) -> Result<(), LoginError> {
     let mut command = Command::new("kinit");
     command.arg("-k").env("LC_ALL", "C").stdin(Stdio::null());
     if let Some(keytab) = keytab {
         command.arg("-t").arg(keytab);
     }
+
     match command.args(["--", principal]).output() {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => Err(classify(format!(
@@ -164,17 +181,39 @@ impl Mechanism for Gssapi {
 }
 
 impl Gssapi {
+    /// Obtains a ticket for `service`, which has the form `name@host`. This may wait for the KDC.
+    fn begin(credentials: Cred, service: &str) -> Result<Self, LoginError> {
+        let failed = |error: Error| {
+            classify(format!(
+                "cannot obtain a Kerberos ticket for {}: {error}; check sasl.kerberos.service.name and the broker's host name",
+                service.replace('@', "/")
+            ))
+        };
+
+        let target = Name::new(service.as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)).map_err(failed)?;
+        let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_SEQUENCE_FLAG | CtxFlags::GSS_C_INTEG_FLAG;
+        let mut context = ClientCtx::new(Some(credentials), target, flags, Some(GSS_MECH_KRB5));
+
+        let token = context.step(None, None).map_err(failed)?;
+        let first = token.map(|token| token.to_vec()).unwrap_or_default();
+        Ok(Self { context, first })
+    }
+
+    /// Answers the broker's tokens until the context is complete, and then its offer of security layers.
     fn respond(&mut self, reply: &[u8]) -> Result<Step, Error> {
         if !self.context.is_complete() {
             let token = self.context.step(Some(reply), None)?;
             return Ok(Step::Send(token.map(|token| token.to_vec()).unwrap_or_default()));
         }
-        // the offer and the choice consist of a bit mask of layers and a three-byte buffer size
-        Ok(match *self.context.unwrap(reply)? {
+
+        // The offer and the choice consist of a bit mask of layers and a three-byte buffer size.
+        let offer = self.context.unwrap(reply)?;
+        match *offer {
             [layers, _, _, _] if layers & NO_SECURITY_LAYER != 0 => {
-                Step::SendLast(self.context.wrap(false, &[NO_SECURITY_LAYER, 0, 0, 0])?.to_vec())
+                let choice = self.context.wrap(false, &[NO_SECURITY_LAYER, 0, 0, 0])?;
+                Ok(Step::SendLast(choice.to_vec()))
             }
-            _ => Step::Rejected("the broker requires a SASL security layer".to_owned()),
-        })
+            _ => Ok(Step::Rejected("the broker requires a SASL security layer".to_owned())),
+        }
     }
 }

@@ -42,12 +42,14 @@ pub(super) enum Login {
 }
 
 impl Login {
+    /// Starts an exchange of the mechanism with this name.
     pub(super) fn begin(self, mechanism: &str) -> Result<Box<dyn Mechanism>, LoginError> {
         let name = Mechname::parse(mechanism.as_bytes()).map_err(invalid)?;
-        let config =
-            SASLConfig::builder().with_registry(Registry::with_mechanisms(MECHANISMS)).with_callback(self);
-        let session = SASLClient::new(config.map_err(invalid)?).start_suggested(&[name]);
-        Ok(Box::new(session.map_err(invalid)?))
+        let registry = Registry::with_mechanisms(MECHANISMS);
+        let config = SASLConfig::builder().with_registry(registry).with_callback(self).map_err(invalid)?;
+
+        let session = SASLClient::new(config).start_suggested(&[name]).map_err(invalid)?;
+        Ok(Box::new(session))
     }
 }
 
@@ -62,26 +64,29 @@ impl SessionCallback for Login {
             Self::Password(Credentials { username, password, .. }, keys) => {
                 let password = password.expose().as_bytes();
                 request.satisfy::<AuthId>(username)?.satisfy::<Password>(password)?;
-                let Some((salt, &iterations)) =
-                    context.get_ref::<Salt>().zip(context.get_ref::<Iterations>())
-                else {
-                    return Ok(());
-                };
+
+                // The context has these only when SCRAM asks for the salted password.
+                let Some(salt) = context.get_ref::<Salt>() else { return Ok(()) };
+                let Some(&iterations) = context.get_ref::<Iterations>() else { return Ok(()) };
+
                 let mut cache = lock(keys);
-                cache.take_if(|last| last.salt != salt || last.iterations != iterations);
+                let is_stale =
+                    cache.as_ref().is_some_and(|last| last.salt != salt || last.iterations != iterations);
+                if is_stale {
+                    *cache = None;
+                }
+
                 let mechanism = session.mechanism().mechanism.as_str();
                 let derived = cache.get_or_insert_with(|| derive(mechanism, password, salt, iterations));
-                request.satisfy::<SaltedPassword>(&derived.key).map(drop)
+                request.satisfy::<SaltedPassword>(&derived.key)?;
             }
             Self::Token(token, extensions) => {
                 let pairs: Vec<_> =
                     extensions.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-                request
-                    .satisfy::<OAuthBearerToken>(token.expose())?
-                    .satisfy::<OAuthBearerKV>(&pairs)
-                    .map(drop)
+                request.satisfy::<OAuthBearerToken>(token.expose())?.satisfy::<OAuthBearerKV>(&pairs)?;
             }
         }
+        Ok(())
     }
 }
 
@@ -104,9 +109,10 @@ impl Mechanism for Session {
             None => {}
             Some(reply) if self.get_mechname().as_str().starts_with("SCRAM") => check_scram(reply)?,
             Some([]) => return Ok(Step::Done),
-            // rsasl would report the error reply of OAUTHBEARER as a finished exchange
+            // rsasl would report the error reply of OAUTHBEARER as a finished exchange.
             Some(reason) => return Ok(Step::Rejected(String::from_utf8_lossy(reason).into_owned())),
         }
+
         let mut message = Vec::new();
         match Session::step(self, reply, &mut message) {
             Ok(state) if state.has_sent_message() => Ok(Step::Send(message)),
@@ -119,16 +125,23 @@ impl Mechanism for Session {
     }
 }
 
+/// Refuses a SCRAM message that is malformed, or whose iteration count is outside [`ITERATIONS`].
 fn check_scram(reply: &[u8]) -> Result<(), LoginError> {
-    reply.split(|byte| *byte == b',').try_for_each(|attribute| match attribute {
-        [b'i', b'=', count @ ..] => match String::from_utf8_lossy(count).parse() {
-            Ok(count) if ITERATIONS.contains(&count) => Ok(()),
-            _ => Err(invalid(format!("the broker's SCRAM iteration count is not in {ITERATIONS:?}"))),
-        },
-        [_, b'=', ..] => Ok(()),
-        // rsasl panics on an attribute of less than two bytes
-        _ => Err(invalid("the broker's SCRAM message is malformed")),
-    })
+    for attribute in reply.split(|byte| *byte == b',') {
+        match attribute {
+            [b'i', b'=', count @ ..] => {
+                let count = String::from_utf8_lossy(count).parse();
+                if !count.is_ok_and(|count| ITERATIONS.contains(&count)) {
+                    let why = format!("the broker's SCRAM iteration count is not in {ITERATIONS:?}");
+                    return Err(invalid(why));
+                }
+            }
+            [_, b'=', ..] => {}
+            // rsasl panics on an attribute of less than two bytes.
+            _ => return Err(invalid("the broker's SCRAM message is malformed")),
+        }
+    }
+    Ok(())
 }
 
 fn invalid(why: impl Display) -> LoginError {

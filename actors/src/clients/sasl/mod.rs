@@ -1,6 +1,14 @@
 //! SASL mechanisms and their credentials. `broker_connection` carries the messages.
 //!
 //! Every step of a mechanism runs on the blocking pool, because SCRAM derives keys and Kerberos waits for the KDC.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `mod.rs` | Begins a login, explains a rejection, and backs off after it |
+//! | `mechanisms` | The messages of PLAIN, SCRAM and OAUTHBEARER |
+//! | `kerberos` | The messages of GSSAPI, and its tickets |
+//! | `tokens` | Obtains and caches OAuth tokens, also for the schema registry |
+//! | `token_endpoint` | Requests a token over HTTP |
 
 #[cfg(feature = "kerberos")]
 mod kerberos;
@@ -25,6 +33,9 @@ pub(crate) use tokens::Tokens;
 /// The bounds of the pause after a failed login or token request. Directories lock accounts that fail too often.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
+
+/// The most characters of a broker's reason that an error repeats.
+const MAX_REASON_CHARS: usize = 500;
 
 fn next_backoff(last: Duration) -> Duration {
     (last * 2).clamp(MIN_BACKOFF, MAX_BACKOFF)
@@ -66,11 +77,17 @@ pub(crate) struct Exchange {
 }
 
 impl Exchange {
+    /// Processes the broker's reply on the blocking pool, and hands the exchange back with the next step.
     pub(crate) async fn step(mut self, reply: Option<Bytes>) -> Result<(Self, Step), LoginError> {
-        blocking(move || self.mechanism.step(reply.as_deref()).map(|step| (self, step))).await
+        blocking(move || {
+            let step = self.mechanism.step(reply.as_deref())?;
+            Ok((self, step))
+        })
+        .await
     }
 }
 
+/// Where the credentials come from.
 enum Source {
     Password(Credentials, Arc<ScramKeys>),
     Tokens(Arc<Tokens>),
@@ -84,10 +101,16 @@ struct Rejection {
     backoff: Duration,
 }
 
+impl Rejection {
+    fn is_backing_off(&self) -> bool {
+        self.at.elapsed() < self.backoff
+    }
+}
+
 /// The SASL state that all connections of a member or tool share.
 pub(crate) struct SaslClient {
     pub(crate) mechanism: &'static str,
-    // the caches are replaced as a whole, so a panic cannot leave them inconsistent
+    /// Its caches are replaced as a whole, so a panic cannot leave them inconsistent.
     source: AssertUnwindSafe<Source>,
     /// The last rejection by each broker address, until a login there succeeds.
     rejections: Mutex<OrderedMap<String, Rejection>>,
@@ -114,6 +137,7 @@ impl SaslClient {
             }
             _ => return Err(format!("sasl.mechanism={mechanism} is not supported")),
         };
+
         Ok(Self { mechanism, source: AssertUnwindSafe(source), rejections: Mutex::default() })
     }
 
@@ -126,27 +150,31 @@ impl SaslClient {
     /// Obtains the credentials for a login at `host`.
     #[cfg_attr(not(feature = "kerberos"), expect(unused_variables, reason = "only GSSAPI needs the host"))]
     pub(crate) async fn begin(&self, host: &str) -> Result<Exchange, LoginError> {
-        let (secret, login) = match &*self.source {
+        match &*self.source {
             Source::Password(credentials, keys) => {
-                (credentials.password.clone(), Login::Password(credentials.clone(), Arc::clone(keys)))
+                let login = Login::Password(credentials.clone(), Arc::clone(keys));
+                Ok(Exchange {
+                    mechanism: login.begin(self.mechanism)?,
+                    secret: Some(credentials.password.clone()),
+                })
             }
             Source::Tokens(tokens) => {
                 let token = tokens.get().await?;
-                (token.clone(), Login::Token(token, tokens.extensions.clone()))
+                let login = Login::Token(token.clone(), tokens.extensions.clone());
+                Ok(Exchange { mechanism: login.begin(self.mechanism)?, secret: Some(token) })
             }
             #[cfg(feature = "kerberos")]
-            Source::Tickets(tickets) => {
-                return Ok(Exchange { mechanism: tickets.begin(host).await?, secret: None });
-            }
-        };
-        Ok(Exchange { mechanism: login.begin(self.mechanism)?, secret: Some(secret) })
+            Source::Tickets(tickets) => Ok(Exchange { mechanism: tickets.begin(host).await?, secret: None }),
+        }
     }
 
     /// Returns the error for a login that the broker has rejected for `reason`. A rejected token is replaced.
     pub(crate) fn rejected(&self, exchange: &Exchange, reason: &str) -> LoginError {
         let quotes_secret = exchange.secret.as_ref().is_some_and(|secret| reason.contains(secret.expose()));
         let reason = if quotes_secret { "the broker rejected the credentials" } else { reason };
-        let reason: String = reason.chars().filter(|c| !c.is_control()).take(500).collect();
+        let reason: String =
+            reason.chars().filter(|character| !character.is_control()).take(MAX_REASON_CHARS).collect();
+
         let settings = match &*self.source {
             Source::Password(credentials, _) => {
                 format!("the user name and the password in {}", credentials.setting)
@@ -163,6 +191,7 @@ impl SaslClient {
                 "sasl.kerberos.service.name, the client's principal and the clocks".to_owned()
             }
         };
+
         LoginError::Rejected(format!(
             "SASL {} authentication failed: {reason}; check {settings}",
             self.mechanism
@@ -172,21 +201,24 @@ impl SaslClient {
     /// Repeats the last rejection by `address` until its backoff has elapsed.
     pub(crate) fn check_backoff(&self, address: &str) -> Result<(), LoginError> {
         match lock(&self.rejections).get(address) {
-            Some(last) if last.at.elapsed() < last.backoff => Err(LoginError::Rejected(last.why.clone())),
+            Some(last) if last.is_backing_off() => Err(LoginError::Rejected(last.why.clone())),
             _ => Ok(()),
         }
     }
 
+    /// Notes that `address` has rejected a login, and lengthens its backoff.
     pub(crate) fn back_off(&self, address: &str, why: &str) {
         let mut rejections = lock(&self.rejections);
         let backoff = match rejections.get(address) {
-            // concurrent logins count as one
-            Some(last) if last.at.elapsed() < last.backoff => return,
+            // Concurrent logins count as one.
+            Some(last) if last.is_backing_off() => return,
             last => next_backoff(last.map_or(Duration::ZERO, |last| last.backoff)),
         };
+
         rejections.insert(address.to_owned(), Rejection { why: why.to_owned(), at: Instant::now(), backoff });
     }
 
+    /// Notes that `address` has accepted a login, which resets its backoff.
     pub(crate) fn accepted(&self, address: &str) {
         lock(&self.rejections).remove(address);
     }
@@ -198,6 +230,7 @@ impl fmt::Debug for SaslClient {
     }
 }
 
+/// Runs `work` on the blocking pool.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, LoginError> + Send + 'static,
 ) -> Result<T, LoginError> {

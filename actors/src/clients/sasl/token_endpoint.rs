@@ -13,8 +13,9 @@ use kafka_troupe_proto::config::{Secret, TokenEndpoint};
 use serde_json::Value;
 
 use super::LoginError;
-use crate::clients::http::{HttpError, HttpServer, Limits};
+use crate::clients::http::{HttpError, HttpServer, Limits, Timeout};
 
+/// The property that names the token endpoint for brokers.
 pub(super) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 /// The largest response or token file. By default, brokers accept no larger SASL message.
@@ -34,6 +35,26 @@ const ERRORS: [&str; 7] = [
     "unsupported_grant_type",
 ];
 
+/// The names of an endpoint's other properties, for errors.
+struct Properties {
+    connect_timeout: &'static str,
+    read_timeout: &'static str,
+    proxy: &'static str,
+}
+
+const BROKER_PROPERTIES: Properties = Properties {
+    connect_timeout: "sasl.login.connect.timeout.ms",
+    read_timeout: "sasl.login.read.timeout.ms",
+    proxy: "troupe.sasl.oauthbearer.proxy",
+};
+
+const REGISTRY_PROPERTIES: Properties = Properties {
+    connect_timeout: "http.connect.timeout.ms",
+    read_timeout: "http.read.timeout.ms",
+    proxy: "proxy",
+};
+
+/// A token endpoint, with the request that is sent for each token.
 pub(super) struct Endpoint {
     config: TokenEndpoint,
     request: Request<String>,
@@ -44,22 +65,21 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     pub(super) fn new(config: &TokenEndpoint, setting: &'static str) -> Result<Self, String> {
-        let (connect, read, proxy) = match setting {
-            URL => (
-                "sasl.login.connect.timeout.ms",
-                "sasl.login.read.timeout.ms",
-                "troupe.sasl.oauthbearer.proxy",
-            ),
-            _ => ("http.connect.timeout.ms", "http.read.timeout.ms", "proxy"),
-        };
+        let properties = if setting == URL { BROKER_PROPERTIES } else { REGISTRY_PROPERTIES };
         let limits = Limits {
-            connect: (config.connect_timeout.unwrap_or(TIMEOUT), connect),
-            read: (config.read_timeout.unwrap_or(TIMEOUT), read),
+            connect: Timeout {
+                duration: config.connect_timeout.unwrap_or(TIMEOUT),
+                name: properties.connect_timeout,
+            },
+            read: Timeout { duration: config.read_timeout.unwrap_or(TIMEOUT), name: properties.read_timeout },
             max_bytes: MAX_BYTES,
         };
+
         let server =
             HttpServer::new(&config.url, &config.tls, limits).map_err(|why| format!("{setting}: {why}"))?;
-        let server = server.through(config.proxy.as_ref()).map_err(|why| format!("{proxy}: {why}"))?;
+        let server =
+            server.through(config.proxy.as_ref()).map_err(|why| format!("{}: {why}", properties.proxy))?;
+
         let request =
             build_request(config, &server.uri).ok_or_else(|| format!("{setting}: the URL is invalid"))?;
         Ok(Self { config: config.clone(), request, server, setting })
@@ -72,11 +92,12 @@ impl Endpoint {
             HttpError::TooLarge(why) => self.rejected(why + "; check the URL"),
             HttpError::Unavailable(why) => LoginError::Unavailable(self.describe(why)),
         })?;
+
         let status = response.status();
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         match (status.as_u16(), body["access_token"].as_str()) {
             (200..300, Some(token)) => {
-                // some providers send the number as a string
+                // Some providers send the number as a string.
                 let seconds =
                     body["expires_in"].as_u64().or_else(|| body["expires_in"].as_str()?.parse().ok());
                 Ok((token.trim().into(), seconds.map(Duration::from_secs)))
@@ -98,7 +119,7 @@ impl Endpoint {
     }
 
     fn describe(&self, why: impl Display) -> String {
-        // the query may hold an API key
+        // The query may hold an API key.
         let url = self.config.url.split('?').next().unwrap_or_default();
         format!("cannot obtain a token from {url} ({}): {why}", self.setting)
     }
@@ -106,18 +127,23 @@ impl Endpoint {
 
 fn build_request(config: &TokenEndpoint, uri: &Uri) -> Option<Request<String>> {
     let encode = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+
     let client = [&config.client_id, config.client_secret.expose()];
     let client = if config.urlencode { client.map(encode).join(":") } else { client.join(":") };
     let mut authorization = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(client))).ok()?;
     authorization.set_sensitive(true);
-    let field = |name, text: &Option<String>| {
-        text.as_ref().map_or(String::new(), |it| format!("&{name}={}", encode(it.trim())))
-    };
-    let (scope, audience) = (field("scope", &config.scope), field("audience", &config.audience));
+
+    let mut body = "grant_type=client_credentials".to_owned();
+    for (name, value) in [("scope", &config.scope), ("audience", &config.audience)] {
+        if let Some(value) = value {
+            body += &format!("&{name}={}", encode(value.trim()));
+        }
+    }
+
     Request::post(uri.path_and_query()?.to_string())
         .header(AUTHORIZATION, authorization)
         .header(ACCEPT, "application/json")
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-        .body(format!("grant_type=client_credentials{scope}{audience}"))
+        .body(body)
         .ok()
 }

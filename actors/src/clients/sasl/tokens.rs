@@ -30,23 +30,30 @@ const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
 const MIN_LIFETIME: Duration = Duration::from_secs(1);
 const MAX_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// How long a login waits for the next token while the old one is still valid.
-const PATIENCE: Duration = Duration::from_millis(500);
+const REFRESH_WAIT: Duration = Duration::from_millis(500);
 
 enum Source {
     Callback(TokenCallback),
     Endpoint(Box<Endpoint>),
     File(PathBuf),
-    Unsecured(Map<String, Value>, Duration),
+    /// Unsigned tokens that the client makes itself.
+    Unsecured {
+        claims: Map<String, Value>,
+        lifetime: Duration,
+    },
 }
 
 struct Cache {
+    /// The last token. Once it has expired, the error of a failed request replaces it.
     token: Result<Secret, LoginError>,
     expires_at: Instant,
+    /// From this time, a login requests another token.
     refresh_at: Instant,
     /// Zero unless the last request failed.
     backoff: Duration,
 }
 
+/// A source of OAuth tokens, with its current token.
 pub(crate) struct Tokens {
     pub(super) extensions: BTreeMap<String, String>,
     source: Source,
@@ -65,12 +72,13 @@ impl Tokens {
             TokenSource::Unsecured { claims, lifetime, .. } => {
                 let claims =
                     serde_json::from_str(claims).map_err(|_| "sasl.jaas.config: the claims are invalid")?;
-                Source::Unsecured(claims, *lifetime)
+                Source::Unsecured { claims, lifetime: *lifetime }
             }
             _ => return Err("sasl.mechanism=OAUTHBEARER: the token source is not supported".to_owned()),
         };
-        let (token, now) =
-            (Err(Unavailable("the request for an OAuth token was interrupted".into())), Instant::now());
+
+        let token = Err(Unavailable("the request for an OAuth token was interrupted".into()));
+        let now = Instant::now();
         let cache = Mutex::new(Cache { token, expires_at: now, refresh_at: now, backoff: Duration::ZERO });
         Ok(Self { extensions: config.extensions.clone(), source, cache, refreshing: Arc::default() })
     }
@@ -81,16 +89,20 @@ impl Tokens {
             Source::Callback(_) => "OAuthConfig::callback",
             Source::Endpoint(endpoint) => endpoint.setting,
             Source::File(_) => URL,
-            Source::Unsecured(..) => "sasl.jaas.config",
+            Source::Unsecured { .. } => "sasl.jaas.config",
         }
     }
 
+    /// Returns the current token, after replacing it if that is due.
     pub(crate) async fn get(self: &Arc<Self>) -> Result<Secret, LoginError> {
         let is_valid = Instant::now() < lock(&self.cache).expires_at;
-        match is_valid {
-            true => timeout(PATIENCE, self.refresh_if_due()).await.unwrap_or_default(),
-            false => self.refresh_if_due().await,
+        if is_valid {
+            // After a timeout the request goes on, and this login uses the old token.
+            let _ = timeout(REFRESH_WAIT, self.refresh_if_due()).await;
+        } else {
+            self.refresh_if_due().await;
         }
+
         lock(&self.cache).token.clone()
     }
 
@@ -107,22 +119,27 @@ impl Tokens {
         if Instant::now() < lock(&self.cache).refresh_at {
             return;
         }
+
         let this = Arc::clone(self);
-        // a task of its own, so that a slow source completes even if every login times out first
+        // The request has its own task, so that a slow source completes even if every login times out first.
         let task = tasks::spawn(async move {
-            this.store(this.request().await);
+            let result = this.request().await;
+            this.store(result);
             drop(refreshing);
         });
-        // fails only if the runtime is shutting down
+        // This fails only if the runtime is shutting down.
         let _ = task.await;
     }
 
     fn store(&self, result: Result<(Secret, Duration), LoginError>) {
-        let (mut cache, now) = (lock(&self.cache), Instant::now());
+        let mut cache = lock(&self.cache);
+        let now = Instant::now();
+
         match result {
             Ok((token, lifetime)) => {
                 tracing::debug!(?lifetime, "obtained an OAuth token");
-                let (expires_at, refresh_at) = (now + lifetime, now + lifetime * 4 / 5);
+                let expires_at = now + lifetime;
+                let refresh_at = now + lifetime * 4 / 5;
                 *cache = Cache { token: Ok(token), expires_at, refresh_at, backoff: Duration::ZERO };
             }
             Err(error) => {
@@ -131,6 +148,7 @@ impl Tokens {
                 } else if cache.backoff.is_zero() {
                     tracing::warn!(%error, "cannot refresh the OAuth token; using the current one until it expires");
                 }
+
                 cache.backoff = next_backoff(cache.backoff);
                 cache.refresh_at = now + cache.backoff;
             }
@@ -139,27 +157,35 @@ impl Tokens {
 
     /// Returns a new token and its lifetime. Only the broker judges whether it has expired, because clocks may differ.
     async fn request(&self) -> Result<(Secret, Duration), LoginError> {
-        let (token, lifetime) = match &self.source {
+        let (token, stated_lifetime) = match &self.source {
             Source::Callback(callback) => call(callback).await?,
             Source::Endpoint(endpoint) => endpoint.request().await?,
             Source::File(path) => {
                 let path = path.clone();
-                (blocking(move || read(&path)).await?, None)
+                let token = blocking(move || read_file(&path)).await?;
+                (token, None)
             }
-            Source::Unsecured(claims, lifetime) => (unsecured(claims.clone(), *lifetime), None),
+            Source::Unsecured { claims, lifetime } => (unsecured(claims.clone(), *lifetime), None),
         };
-        // a control character would end the token's field in the SASL message
+
+        // A control character would end the token's field in the SASL message.
         if token.expose().is_empty() || !token.expose().bytes().all(|byte| byte.is_ascii_graphic()) {
             let why = "the token is empty, or contains a space or a character that is not printable ASCII";
             return Err(Rejected(format!("{}: {why}", self.setting())));
         }
-        let lifetime = lifetime.into_iter().chain(jwt_lifetime(token.expose())).min();
-        Ok((token, lifetime.unwrap_or(DEFAULT_LIFETIME).clamp(MIN_LIFETIME, MAX_LIFETIME)))
+
+        let shortest = stated_lifetime.into_iter().chain(jwt_lifetime(token.expose())).min();
+        let lifetime = shortest.unwrap_or(DEFAULT_LIFETIME).clamp(MIN_LIFETIME, MAX_LIFETIME);
+        Ok((token, lifetime))
     }
 }
 
+/// Returns a token from the application's callback, with its lifetime.
 async fn call(callback: &TokenCallback) -> Result<(Secret, Option<Duration>), LoginError> {
-    let why = match timeout(TIMEOUT, AssertUnwindSafe(async { callback.call().await }).catch_unwind()).await {
+    // The call is inside the block, so that a panic before it returns its future is caught too.
+    let calling = AssertUnwindSafe(async { callback.call().await }).catch_unwind();
+
+    let why = match timeout(TIMEOUT, calling).await {
         Ok(Ok(Ok(token))) => return Ok((token.value, Some(time_until(token.expires_at)))),
         Ok(Ok(Err(error))) => format!("failed: {error}"),
         Ok(Err(_)) => "panicked".to_owned(),
@@ -168,7 +194,7 @@ async fn call(callback: &TokenCallback) -> Result<(Secret, Option<Duration>), Lo
     Err(Unavailable(format!("the function given to OAuthConfig::callback {why}")))
 }
 
-fn read(path: &Path) -> Result<Secret, LoginError> {
+fn read_file(path: &Path) -> Result<Secret, LoginError> {
     let mut text = String::new();
     match File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_string(&mut text)) {
         Ok(..=MAX_BYTES) => Ok(text.trim_start_matches('\u{feff}').trim().into()),
@@ -182,15 +208,19 @@ fn unsecured(mut claims: Map<String, Value>, lifetime: Duration) -> Secret {
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     claims.insert("iat".into(), now.as_secs().into());
     claims.insert("exp".into(), now.saturating_add(lifetime).as_secs_f64().into());
+
     let claims = URL_SAFE_NO_PAD.encode(Value::Object(claims).to_string());
     format!("{}.{claims}.", URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#)).into()
 }
 
 /// The time until the `exp` claim, if the token is a JWT that has one.
 fn jwt_lifetime(token: &str) -> Option<Duration> {
-    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?.trim_end_matches('=')).ok()?;
-    let seconds = serde_json::from_slice::<Value>(&claims).ok()?["exp"].as_f64()?;
-    UNIX_EPOCH.checked_add(Duration::try_from_secs_f64(seconds).ok()?).map(time_until)
+    let payload = token.split('.').nth(1)?.trim_end_matches('=');
+    let json = URL_SAFE_NO_PAD.decode(payload).ok()?;
+    let claims: Value = serde_json::from_slice(&json).ok()?;
+
+    let since_epoch = Duration::try_from_secs_f64(claims["exp"].as_f64()?).ok()?;
+    UNIX_EPOCH.checked_add(since_epoch).map(time_until)
 }
 
 /// Tokens are issued in real time, so this does not follow the test clock.

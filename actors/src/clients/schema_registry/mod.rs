@@ -1,4 +1,13 @@
 //! The REST API of Confluent's schema registry, which Apicurio, Karapace and Redpanda also serve.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `mod.rs` | Sends a request with its credentials to the registry's servers, and retries it |
+//! | `problem` | Interprets a response |
+//! | `subjects` | The names of subjects |
+//!
+//! A *verdict* is a response that settles a request: a result, or the registry's word that something is
+//! missing or refused. After any other response, the next server is asked.
 
 mod problem;
 mod subjects;
@@ -18,7 +27,7 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::base::retry::{backoff, first_success};
-use crate::clients::http::{HttpError, HttpServer, Limits};
+use crate::clients::http::{HttpError, HttpServer, Limits, Timeout};
 use crate::clients::sasl::Tokens;
 use Problem::{Busy, Down, NotFound, Refused, Unavailable};
 pub(crate) use problem::Problem;
@@ -28,9 +37,11 @@ pub(crate) use subjects::{context_of, escaped};
 /// The largest response, and the most text of a schema with its references.
 pub(crate) const MAX_BYTES: usize = 4 << 20;
 /// How long a server may be silent before the next one is asked too.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// How often a request to a busy registry is repeated, or a call while it is down, and the first pause. Both are the defaults of Confluent's clients.
+const SILENCE_LIMIT: Duration = Duration::from_secs(1);
+/// How often a request is repeated while the registry is busy or down. Confluent's clients have the same
+/// default.
 const RETRIES: u32 = 3;
+/// The pause before the first retry. Confluent's clients have the same default.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
@@ -45,9 +56,11 @@ pub(crate) enum RegistryClient {
     InMemory(InMemory),
 }
 
+/// A registry that is reached over HTTP, at any of its URLs.
 pub(crate) struct Remote {
     config: RegistryConfig,
     servers: Vec<HttpServer>,
+    /// Present if the login is OAuth.
     tokens: Option<Arc<Tokens>>,
 }
 
@@ -55,16 +68,19 @@ impl RegistryClient {
     /// Does no I/O. An error names its property.
     pub(crate) fn new(config: &RegistryConfig) -> Result<Self, String> {
         let limits = Limits {
-            connect: (config.connect_timeout, "http.connect.timeout.ms"),
-            read: (config.read_timeout, "http.read.timeout.ms"),
+            connect: Timeout { duration: config.connect_timeout, name: "http.connect.timeout.ms" },
+            read: Timeout { duration: config.read_timeout, name: "http.read.timeout.ms" },
             max_bytes: MAX_BYTES,
         };
-        let servers = config.urls.iter().map(|url| {
+
+        let mut servers = Vec::new();
+        for url in &config.urls {
             let server = HttpServer::new(url, &config.tls, limits)
                 .map_err(|why| format!("schema.registry.url: {why}"))?;
-            server.through(config.proxy.as_ref()).map_err(|why| format!("proxy: {why}"))
-        });
-        let servers = servers.collect::<Result<_, _>>()?;
+            let server = server.through(config.proxy.as_ref()).map_err(|why| format!("proxy: {why}"))?;
+            servers.push(server);
+        }
+
         let tokens = match &config.login {
             Some(RegistryLogin::OAuth(oauth, setting)) => Some(Arc::new(Tokens::new(oauth, setting)?)),
             _ => None,
@@ -136,20 +152,24 @@ impl fmt::Display for RegistryClient {
 impl Remote {
     async fn request(&self, path: &str, body: Option<&Value>) -> Result<Value, Problem> {
         let authorization = self.authorization().await.map_err(Unavailable)?;
+
+        // A verdict counts as a success here, even a negative one, so that no other server is asked.
         let attempt = |server| {
             self.ask(server, path, body, authorization.as_ref()).map(|answer| match answer {
                 Ok(_) | Err(NotFound(_) | Refused(_)) => Ok(answer),
                 Err(problem) => Err(problem),
             })
         };
-        first_success(self.servers.iter().collect(), PATIENCE, attempt).await.map_err(Problem::of_all)?
+        first_success(self.servers.iter().collect(), SILENCE_LIMIT, attempt).await.map_err(Problem::of_all)?
     }
 
+    /// The value of the `Authorization` header, if a login is configured.
     async fn authorization(&self) -> Result<Option<HeaderValue>, String> {
         let basic = |user_info: &[u8]| format!("Basic {}", STANDARD.encode(user_info));
         let text = match (&self.config.login, &self.tokens) {
             (_, Some(tokens)) => {
-                format!("Bearer {}", tokens.get().await.map_err(|it| it.to_string())?.expose())
+                let token = tokens.get().await.map_err(|error| error.to_string())?;
+                format!("Bearer {}", token.expose())
             }
             (Some(RegistryLogin::Token(token)), _) => format!("Bearer {}", token.expose()),
             (Some(RegistryLogin::Basic(user_info)), _) => basic(user_info.expose().as_bytes()),
@@ -158,11 +178,13 @@ impl Remote {
             }
             _ => return Ok(None),
         };
+
         let mut value = HeaderValue::try_from(text).map_err(|_| "the bearer token is not printable ASCII")?;
         value.set_sensitive(true);
         Ok(Some(value))
     }
 
+    /// Sends a request to one server, and interprets its response.
     async fn ask(
         &self,
         server: &HttpServer,
@@ -170,6 +192,37 @@ impl Remote {
         body: Option<&Value>,
         authorization: Option<&HeaderValue>,
     ) -> Result<Value, Problem> {
+        let request = self
+            .build_request(server, path, body, authorization)
+            .map_err(|error| Unavailable(error.to_string()))?;
+        let response = server.send(request).await.map_err(|error| match error {
+            HttpError::TooLarge(why) => Refused(format!("{why}, the limit for a schema")),
+            HttpError::Rejected(why) => Unavailable(why),
+            HttpError::Unavailable(why) => Down(why),
+        })?;
+
+        if response.status() == StatusCode::UNAUTHORIZED
+            && let Some(tokens) = &self.tokens
+        {
+            tokens.refresh_soon();
+        }
+
+        let mut body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        if let Some(authorization) = authorization
+            && let Some(Value::String(message)) = body.get_mut("message")
+        {
+            *message = without_secrets(message, authorization);
+        }
+        interpret(response.status(), response.headers().get(RETRY_AFTER), body)
+    }
+
+    fn build_request(
+        &self,
+        server: &HttpServer,
+        path: &str,
+        body: Option<&Value>,
+        authorization: Option<&HeaderValue>,
+    ) -> hyper::http::Result<Request<String>> {
         let mut request = Request::get(format!("{}{path}", server.uri.path().trim_end_matches('/')))
             .header(ACCEPT, format!("{MEDIA_TYPE}, application/json"));
         if body.is_some() {
@@ -178,23 +231,11 @@ impl Remote {
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        let request = self.config.headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
-        let request = request.body(body.map(Value::to_string).unwrap_or_default());
-        let request = request.map_err(|error| Unavailable(error.to_string()))?;
-        let response = server.send(request).await.map_err(|error| match error {
-            HttpError::TooLarge(why) => Refused(format!("{why}, the limit for a schema")),
-            HttpError::Rejected(why) => Unavailable(why),
-            HttpError::Unavailable(why) => Down(why),
-        })?;
-        if let (StatusCode::UNAUTHORIZED, Some(tokens)) = (response.status(), &self.tokens) {
-            tokens.refresh_soon();
+        for (name, value) in &self.config.headers {
+            request = request.header(*name, value);
         }
-        let mut body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-        if let (Some(Value::String(message)), Some(authorization)) = (body.get_mut("message"), authorization)
-        {
-            *message = without_secrets(message, authorization);
-        }
-        interpret(response.status(), response.headers().get(RETRY_AFTER), body)
+
+        request.body(body.map(Value::to_string).unwrap_or_default())
     }
 }
 

@@ -13,6 +13,9 @@ use Problem::{Busy, Declined, Down, NotFound, Refused, Unavailable};
 /// The longest pause that a server can ask for. Confluent's clients pause no longer either.
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(20);
 
+/// The most characters of a server's message that an error repeats.
+const MAX_MESSAGE_CHARS: usize = 500;
+
 /// Why the registry gave no result. The text contains no secret.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Problem {
@@ -61,14 +64,13 @@ pub(super) fn interpret(
     body: Value,
 ) -> Result<Value, Problem> {
     const ADVICE: &str = "check basic.auth.* or bearer.auth.*, and their permissions";
-    let message = body["message"].as_str().unwrap_or_default().chars().take(500);
-    let message: String = message.map(|c| if c.is_control() { ' ' } else { c }).collect();
-    let why = if message.is_empty() { format!("HTTP {status}") } else { format!("HTTP {status}: {message}") };
+
+    let why = describe(status, &body);
     let foreign =
         || format!("HTTP {status}, but no schema or error code of a registry; check schema.registry.url");
-    let seconds = retry_after.and_then(|it| it.to_str().ok()?.parse().ok());
-    let pause = Duration::from_secs(seconds.unwrap_or(0)).min(MAX_PAUSE);
-    Err(match (status.as_u16(), body["error_code"].as_u64()) {
+    let pause = requested_pause(retry_after);
+
+    let problem = match (status.as_u16(), body["error_code"].as_u64()) {
         (200..300, _) if body["schema"].is_string() || body["id"].is_u64() => return Ok(body),
         (200..300, _) => Unavailable(foreign()),
         (404, Some(_)) => NotFound(why),
@@ -82,7 +84,24 @@ pub(super) fn interpret(
         // Confluent's clients repeat a request after the same statuses.
         (408 | 500 | 502 | 503 | 504, _) => Down(why),
         _ => Unavailable(why),
-    })
+    };
+    Err(problem)
+}
+
+/// The status, with the start of the server's message on one line.
+fn describe(status: StatusCode, body: &Value) -> String {
+    let message = body["message"].as_str().unwrap_or_default().chars().take(MAX_MESSAGE_CHARS);
+    let message: String =
+        message.map(|character| if character.is_control() { ' ' } else { character }).collect();
+
+    if message.is_empty() { format!("HTTP {status}") } else { format!("HTTP {status}: {message}") }
+}
+
+/// The pause that a `Retry-After` header asks for, up to [`MAX_PAUSE`]. Only a number of seconds is
+/// understood.
+fn requested_pause(retry_after: Option<&HeaderValue>) -> Duration {
+    let seconds = retry_after.and_then(|header| header.to_str().ok()?.parse().ok());
+    Duration::from_secs(seconds.unwrap_or(0)).min(MAX_PAUSE)
 }
 
 /// Hides the request's token or password in a message of the server.
@@ -91,10 +110,14 @@ pub(super) fn without_secrets(message: &str, authorization: &HeaderValue) -> Str
     let user_info = STANDARD.decode(token).unwrap_or_default();
     let user_info = String::from_utf8_lossy(&user_info);
     let (user, password) = user_info.split_once(':').unwrap_or((&user_info, ""));
-    // without a password, the user is an API key
-    let secrets = [token, if password.is_empty() { user } else { password }];
-    secrets
-        .iter()
-        .filter(|it| !it.is_empty())
-        .fold(message.to_owned(), |text, it| text.replace(it, "[hidden]"))
+    // Without a password, the user is an API key.
+    let credential = if password.is_empty() { user } else { password };
+
+    let mut text = message.to_owned();
+    for secret in [token, credential] {
+        if !secret.is_empty() {
+            text = text.replace(secret, "[hidden]");
+        }
+    }
+    text
 }
