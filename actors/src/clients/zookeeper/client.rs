@@ -96,6 +96,7 @@ pub(super) struct Client<L> {
     shared: Arc<Shared>,
     runtime: Handle,
     pub(super) library: Arc<L>,
+    /// An operation holds one of these until the library has completed it.
     slots: Arc<Semaphore>,
     /// Reserved for heartbeats, so that they never wait behind queued operations.
     beat_slots: Arc<Semaphore>,
@@ -110,10 +111,13 @@ impl<L: Library> Client<L> {
     ) -> Result<Self, String> {
         let shared = Shared::new(spec, events);
         let (library, runtime) = client_thread::start(&shared, start).await?;
-        let slots = |count| Arc::new(Semaphore::new(count));
-        Ok(Self { shared, runtime, library, slots: slots(MAX_IN_FLIGHT), beat_slots: slots(MAX_BEATS) })
+
+        let slots = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
+        let beat_slots = Arc::new(Semaphore::new(MAX_BEATS));
+        Ok(Self { shared, runtime, library, slots, beat_slots })
     }
 
+    /// Runs an ordinary operation. `run` receives the library and the absolute path.
     fn call<T, F, Fut>(&self, call: ZkCall, run: F) -> ZkFuture<T>
     where
         T: Send + 'static,
@@ -128,7 +132,7 @@ impl<L: Library> Client<L> {
     fn call_with<T, F, Fut>(
         &self,
         slots: &Arc<Semaphore>,
-        after: Duration,
+        limit: Duration,
         call: ZkCall,
         run: F,
     ) -> ZkFuture<T>
@@ -137,31 +141,43 @@ impl<L: Library> Client<L> {
         F: FnOnce(Arc<L>, String) -> Fut + Send + 'static,
         Fut: Future<Output = ZkResult<T>> + Send + 'static,
     {
-        let (shared, slots, library) = (self.shared.clone(), slots.clone(), self.library.clone());
+        let shared = self.shared.clone();
+        let slots = slots.clone();
+        let library = self.library.clone();
         let runtime = self.runtime.clone();
+
         Box::pin(async move {
             if shared.is_over() {
                 return Err(shared.ended(call));
             }
+
             let (mut reply, answer) = oneshot::channel();
-            let (full, session) = (shared.spec.servers.absolute(&call.path), shared.clone());
+            let absolute = shared.spec.servers.absolute(&call.path);
+            let session = shared.clone();
             tasks::spawn_on(&runtime, async move {
-                let turn = async { (slots.acquire().await, session.authenticated().await) };
-                // skip a request whose caller stopped waiting while it was queued
+                let turn = async {
+                    let slot = slots.acquire().await;
+                    session.authenticated().await;
+                    slot
+                };
+                // A request is skipped if its caller stops waiting while it is queued.
                 let _slot = tokio::select! {
                     biased;
                     () = reply.closed() => return,
                     slot = turn => slot,
                 };
+
                 if !session.is_over() {
-                    let _ = reply.send(run(library, full).await);
+                    let result = run(library, absolute).await;
+                    let _ = reply.send(result);
                 }
             });
-            match timeout(after, answer).await {
+
+            match timeout(limit, answer).await {
                 Ok(Ok(Ok(value))) => Ok(value),
                 Ok(Ok(Err(error))) => Err(shared.translate(error, call)),
                 Ok(Err(_)) => Err(shared.ended(call)),
-                Err(_) => Err(ZkError::Timeout { call, after }),
+                Err(_) => Err(ZkError::Timeout { call, after: limit }),
             }
         })
     }
@@ -169,8 +185,8 @@ impl<L: Library> Client<L> {
 
 impl<L: Library> ZkClient for Client<L> {
     fn children(&self, path: &str, watch: bool) -> ZkFuture<Vec<String>> {
-        self.call(ZkCall::new("get children of", path), move |library, full| async move {
-            let mut names = library.children(&full, watch).await?;
+        self.call(ZkCall::new("get children of", path), move |library, absolute| async move {
+            let mut names = library.children(&absolute, watch).await?;
             names.shared_sort();
             Ok(names)
         })
@@ -178,40 +194,42 @@ impl<L: Library> ZkClient for Client<L> {
 
     fn data(&self, path: &str, watch: bool) -> ZkFuture<(Vec<u8>, Stat)> {
         let call = ZkCall::new("get data of", path);
-        self.call(call, move |library, full| async move { library.data(&full, watch).await })
+        self.call(call, move |library, absolute| async move { library.data(&absolute, watch).await })
     }
 
     fn exists(&self, path: &str, watch: bool) -> ZkFuture<Option<Stat>> {
-        self.call(ZkCall::new("stat", path), move |library, full| async move {
-            library.exists(&full, watch).await
+        self.call(ZkCall::new("stat", path), move |library, absolute| async move {
+            library.exists(&absolute, watch).await
         })
     }
 
     fn create(&self, path: &str, data: Vec<u8>, mode: NodeMode) -> ZkFuture<()> {
-        // as in Kafka, the parent of all groups stays open, or groups with other identities could not be created
+        // As in Kafka, the parent of all groups stays open, or groups with other identities could not be
+        // created.
         let is_protected = self.shared.spec.security.set_acl && path != CONSUMERS;
         let writers = if is_protected { Writers::Creator } else { Writers::Anyone };
-        self.call(ZkCall::new("create", path), move |library, full| async move {
-            library.create(&full, data, mode, writers).await
+
+        self.call(ZkCall::new("create", path), move |library, absolute| async move {
+            library.create(&absolute, data, mode, writers).await
         })
     }
 
     fn set_data(&self, path: &str, data: Vec<u8>, version: Option<i32>) -> ZkFuture<Stat> {
-        self.call(ZkCall::new("set data of", path), move |library, full| async move {
-            library.set_data(&full, data, version).await
+        self.call(ZkCall::new("set data of", path), move |library, absolute| async move {
+            library.set_data(&absolute, data, version).await
         })
     }
 
     fn beat(&self, path: &str) -> ZkFuture<Stat> {
-        let (call, after) = (ZkCall::new("beat on", path), self.session_timeout());
-        self.call_with(&self.beat_slots, after, call, |library, full| async move {
-            library.set_data(&full, Vec::new(), Some(IMPOSSIBLE_VERSION)).await
+        let call = ZkCall::new("beat on", path);
+        self.call_with(&self.beat_slots, self.session_timeout(), call, |library, absolute| async move {
+            library.set_data(&absolute, Vec::new(), Some(IMPOSSIBLE_VERSION)).await
         })
     }
 
     fn delete(&self, path: &str, version: Option<i32>) -> ZkFuture<()> {
-        self.call(ZkCall::new("delete", path), move |library, full| async move {
-            library.delete(&full, version).await
+        self.call(ZkCall::new("delete", path), move |library, absolute| async move {
+            library.delete(&absolute, version).await
         })
     }
 
@@ -232,10 +250,16 @@ impl<L: Library> ZkClient for Client<L> {
     }
 
     fn close(&self) -> ZkFuture<()> {
-        // close even a client that is broken by a mismatched reply: its session may still be alive on the server
-        let (library, (done, closed)) = (self.library.clone(), oneshot::channel());
-        tasks::spawn_on(&self.runtime, async move { _ = done.send(library.close().await) });
-        let (call, after) = (ZkCall::new("close session", "/"), self.shared.spec.operation_timeout);
+        // Even a client that a mismatched reply has broken is closed, because its session may still be alive.
+        let library = self.library.clone();
+        let (done, closed) = oneshot::channel();
+        tasks::spawn_on(&self.runtime, async move {
+            let result = library.close().await;
+            let _ = done.send(result);
+        });
+
+        let call = ZkCall::new("close session", "/");
+        let after = self.shared.spec.operation_timeout;
         Box::pin(async move {
             match timeout(after, closed).await {
                 Ok(Ok(Ok(()))) => Ok(()),

@@ -23,9 +23,11 @@ pub(super) struct Shared {
     over: AtomicBool,
     /// Wakes the thread's main future, which shuts down the runtime.
     end: Notify,
+    /// Whether a connection is ready for requests, with its login complete.
     connected: watch::Sender<bool>,
     /// Keeps the order of requests that wait for a connection.
     waiting: Mutex<()>,
+    /// The reason of the first [`Self::fail`].
     failure: OnceLock<String>,
 }
 
@@ -55,7 +57,8 @@ impl Shared {
 
     /// Reports the client's final event, at most once.
     fn report_end(&self, event: ZkEvent) {
-        if !self.over.swap(true, Ordering::AcqRel) {
+        let was_over = self.over.swap(true, Ordering::AcqRel);
+        if !was_over {
             (self.events)(event);
         }
     }
@@ -81,13 +84,17 @@ impl Shared {
     }
 
     async fn connected_or_failed(&self) {
-        // cannot fail: `self` holds the sender
-        let _ = self.connected.subscribe().wait_for(|it| *it || self.failure.get().is_some()).await;
+        // This cannot fail, because `self` holds the sender.
+        let _ = self
+            .connected
+            .subscribe()
+            .wait_for(|is_connected| *is_connected || self.failure.get().is_some())
+            .await;
     }
 
-    /// Reports that a watch on the absolute path `full` fired.
-    pub(super) fn fired(&self, full: &str, change: NodeChange) {
-        if let Some(path) = self.spec.servers.relative(full) {
+    /// Reports that a watch on this absolute path has fired.
+    pub(super) fn fired(&self, absolute: &str, change: NodeChange) {
+        if let Some(path) = self.spec.servers.relative(absolute) {
             self.report(ZkEvent::Fired { path: path.to_owned(), change });
         }
     }
@@ -107,6 +114,7 @@ impl Shared {
         }
     }
 
+    /// Reports that the session has expired, and ends the client.
     pub(super) fn expired(&self) {
         self.report_end(ZkEvent::Expired);
         self.end();
@@ -128,7 +136,7 @@ impl Shared {
             LibraryError::NoAuth | LibraryError::AuthFailed => ZkError::NoAuth(call),
             LibraryError::NotEmpty => ZkError::NotEmpty(call),
             LibraryError::ConnectionLoss if self.failure.get().is_some() => self.ended(call),
-            // `SessionMoved` concerns a late request on an older connection; the session is intact
+            // `SessionMoved` concerns a late request on an older connection; the session is intact.
             LibraryError::ConnectionLoss | LibraryError::SessionMoved => ZkError::ConnectionLoss(call),
             LibraryError::SessionExpired => {
                 self.expired();
@@ -140,7 +148,8 @@ impl Shared {
             LibraryError::BadArguments | LibraryError::NoChildrenForEphemerals | LibraryError::InvalidACL => {
                 ZkError::Protocol { call, what: format!("refused: {error}") }
             }
-            // the library's name for every code that it does not know, such as throttled (-127) and over quota (-125)
+            // This is the library's name for every code that it does not know, such as throttled (-127) and
+            // over quota (-125).
             LibraryError::Unimplemented => ZkError::Refused(call),
             other => self.broken(call, format!("unexpected reply {other:?}")),
         }
@@ -170,20 +179,25 @@ pub(super) async fn start<T: Send + 'static, F: Future<Output = Result<T, String
     serve: impl FnOnce(Arc<Shared>) -> F + Send + 'static,
 ) -> Started<T> {
     let cancel = EndOnDrop(Some(shared.clone()));
-    let ((started, ready), own) = (oneshot::channel(), shared.clone());
+
+    let (started, ready) = oneshot::channel();
+    let thread_shared = shared.clone();
     std::thread::Builder::new()
         .name(CLIENT_THREAD.to_owned())
-        .spawn(move || run(serve(own.clone()), &own, started))
+        .spawn(move || run(serve(thread_shared.clone()), &thread_shared, started))
         .map_err(|error| format!("cannot start the client's thread: {error}"))?;
-    let parts = ready.await.map_err(|_| "the client's thread ended".to_owned())??;
+
+    let library_and_runtime = ready.await.map_err(|_| "the client's thread ended".to_owned())??;
     shared.connected_or_failed().await;
     if let Some(why) = shared.failure.get() {
         return Err(why.clone());
     }
+
     cancel.disarm();
-    Ok(parts)
+    Ok(library_and_runtime)
 }
 
+/// The library with the handle of its runtime, or why it did not start.
 type Started<T> = Result<(T, Handle), String>;
 
 /// The client's thread: its runtime lives until the client is ended.
@@ -192,6 +206,7 @@ fn run<T>(
     shared: &Shared,
     started: oneshot::Sender<Started<T>>,
 ) {
+    // `zookeeper-async` logs the session password.
     let _silence = tracing::subscriber::set_default(tracing::subscriber::NoSubscriber::new());
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -200,12 +215,15 @@ fn run<T>(
             return;
         }
     };
+
     runtime.block_on(async {
+        let serving = async {
+            let library = serve.await;
+            let _ = started.send(library.map(|library| (library, Handle::current())));
+            std::future::pending::<()>().await;
+        };
         tokio::select! {
-            () = async {
-                let _ = started.send(serve.await.map(|library| (library, Handle::current())));
-                std::future::pending::<()>().await;
-            } => {}
+            () = serving => {}
             () = shared.end.notified() => {}
         }
     });

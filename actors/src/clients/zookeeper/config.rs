@@ -7,6 +7,8 @@ use kafka_troupe_proto::zk::connect_string::ConnectString;
 use super::error::ZkError;
 use super::negotiation::MIN_SESSION_TIMEOUT;
 
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(6);
+
 /// The addresses and timeouts for connecting to a ZooKeeper ensemble.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -27,16 +29,16 @@ pub struct SessionConfig {
 impl SessionConfig {
     /// Creates settings for `servers` with the old consumer's defaults.
     pub fn new(servers: ConnectString) -> Self {
-        let six = Duration::from_secs(6);
         Self {
             servers,
-            session_timeout: six,
-            connection_timeout: six,
-            operation_timeout: six,
+            session_timeout: DEFAULT_TIMEOUT,
+            connection_timeout: DEFAULT_TIMEOUT,
+            operation_timeout: DEFAULT_TIMEOUT,
             security: ZooKeeperSecurity::default(),
         }
     }
 
+    /// Fails if the session timeout is too short for the client.
     pub(crate) fn check(&self) -> Result<(), ZkError> {
         if self.session_timeout < MIN_SESSION_TIMEOUT {
             let asked = self.session_timeout;

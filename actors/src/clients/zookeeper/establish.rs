@@ -7,8 +7,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::client::{Client, Library};
 use super::client_thread::Shared;
-use super::error::ZkError;
-use super::error::{NO_SESSION, UNRESOLVED};
+use super::error::{NO_SESSION, UNRESOLVED, ZkError};
 use super::negotiation::check_granted;
 use super::port::{ConnectSpec, EventSink, ZkClient};
 use super::relayed::Relayed;
@@ -19,6 +18,7 @@ const NEXT_ROUND: Duration = Duration::from_millis(100);
 /// Pause between two checks of whether the settings are at fault.
 const NEXT_DIAGNOSIS: Duration = Duration::from_secs(1);
 
+/// Checks the security settings, and opens a session with the library that they need.
 pub(super) async fn establish(
     spec: ConnectSpec,
     servers: Servers,
@@ -26,6 +26,7 @@ pub(super) async fn establish(
 ) -> Result<Arc<dyn ZkClient>, ZkError> {
     let security = SecurityConfig::default().zookeeper_security(spec.security.clone());
     security.check().map_err(|error| ZkError::Config(error.to_string()))?;
+
     if spec.security.tls.is_none() && spec.security.sasl.is_none() {
         return establish_with(spec, servers, events, Relayed::start).await;
     }
@@ -42,6 +43,7 @@ async fn establish_secure(
 
     let login = Login::new(&spec.security).await.map_err(ZkError::Config)?;
     servers.transport = login.transport();
+
     let start = |shared, servers, first| async move { Ok(Direct::start(shared, servers, first, login)) };
     establish_with(spec, servers, events, start).await
 }
@@ -56,6 +58,7 @@ async fn establish_secure(spec: ConnectSpec, _: Servers, _: EventSink) -> Result
     Err(ZkError::Config(format!("{setting} needs the Cargo feature `zookeeper-secure`")))
 }
 
+/// Finds a server, and opens a session there with the library that `start` starts.
 async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(
     spec: ConnectSpec,
     mut servers: Servers,
@@ -64,6 +67,7 @@ async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(
 ) -> Result<Arc<dyn ZkClient>, ZkError> {
     let deadline = Instant::now() + spec.connection_timeout;
     let refuse = |why| ZkError::Connect { connect: spec.servers.to_string(), why };
+
     let unresolved = servers.resolve(spec.connection_timeout).await.join("; ");
     if servers.count() == 0 {
         return Err(refuse(format!("{UNRESOLVED}: {unresolved}")));
@@ -71,9 +75,11 @@ async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(
     if !unresolved.is_empty() {
         tracing::warn!(why = unresolved, "some zookeeper server names cannot be resolved");
     }
+
     servers.prefer_reachable(spec.connection_timeout / 3).await;
     let first = first_server(&mut servers, &spec, deadline).await.map_err(refuse)?;
     check_granted(first.granted).map_err(refuse)?;
+
     let opening = Client::open(&spec, events, move |shared| start(shared, servers, first));
     let client = match timeout_at(deadline, opening).await {
         Ok(opened) => opened.map_err(refuse)?,
@@ -85,6 +91,7 @@ async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(
             )));
         }
     };
+
     check_chroot(&client, &spec, deadline).await?;
     Ok(Arc::new(client))
 }
@@ -95,15 +102,17 @@ async fn first_server(
     spec: &ConnectSpec,
     deadline: Instant,
 ) -> Result<Probed, String> {
-    let mut last = String::from("no server answered");
-    let share = LONGEST_PROBE.min(spec.connection_timeout / (servers.count() as u32 + 1));
+    let mut last_failure = String::from("no server answered");
+    let probe_limit = LONGEST_PROBE.min(spec.connection_timeout / (servers.count() as u32 + 1));
     let mut diagnose_at = Instant::now() + NEXT_ROUND;
+
     while Instant::now() < deadline {
-        match timeout_at(deadline, servers.find(spec.session_timeout, share)).await {
+        match timeout_at(deadline, servers.find(spec.session_timeout, probe_limit)).await {
             Ok(Ok(probed)) => return Ok(probed),
-            Ok(Err(why)) => last = format!("last tried {why}"),
+            Ok(Err(why)) => last_failure = format!("last tried {why}"),
             Err(_) => break,
         }
+
         if Instant::now() >= diagnose_at {
             let until = deadline.min(Instant::now() + LONGEST_PROBE);
             if let Ok(Some(why)) = timeout_at(until, servers.mismatch(spec.session_timeout)).await {
@@ -111,16 +120,19 @@ async fn first_server(
             }
             diagnose_at = Instant::now() + NEXT_DIAGNOSIS;
         }
+
         sleep(NEXT_ROUND).await;
     }
-    Err(format!("{NO_SESSION} {:?}; {last}", spec.connection_timeout))
+
+    Err(format!("{NO_SESSION} {:?}; {last_failure}", spec.connection_timeout))
 }
 
 async fn check_chroot(client: &dyn ZkClient, spec: &ConnectSpec, deadline: Instant) -> Result<(), ZkError> {
     let Some(chroot) = spec.servers.chroot() else { return Ok(()) };
     let connect = spec.servers.to_string();
+
     match timeout_at(deadline, client.exists("/", false)).await {
-        // recent servers apply the ACL of an existing node to `exists`
+        // Recent servers apply the ACL of an existing node to `exists`.
         Ok(Ok(Some(_)) | Err(ZkError::NoAuth(_))) => Ok(()),
         Ok(Ok(None)) => {
             let _ = client.close().await;

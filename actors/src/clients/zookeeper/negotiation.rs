@@ -52,6 +52,7 @@ impl Negotiation {
         }
     }
 
+    /// Cuts the lease back to what a session with this timeout allows.
     fn shorten_lease(&self, timeout: Duration) {
         if let Some(lease) = &self.lease {
             lease.shorten(self.session, timeout * 2 / 3);

@@ -190,10 +190,8 @@ impl ConnectSpec {
 
     /// The argument of `addauth digest`, if that scheme is configured.
     pub(super) fn digest(&self) -> Option<Vec<u8>> {
-        self.security
-            .digest
-            .as_ref()
-            .map(|it| format!("{}:{}", it.username, it.password.expose()).into_bytes())
+        let credentials = self.security.digest.as_ref()?;
+        Some(format!("{}:{}", credentials.username, credentials.password.expose()).into_bytes())
     }
 }
 

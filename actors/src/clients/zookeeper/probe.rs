@@ -10,13 +10,13 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// The TCP connect timeout. It is short because other servers may be available.
-const DIAL: Duration = Duration::from_secs(1);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait for a server to close the connection of a throw-away session.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Opens a TCP connection to a server.
 pub(super) async fn dial(address: SocketAddr) -> io::Result<TcpStream> {
-    let socket = timeout(DIAL, TcpStream::connect(address)).await??;
+    let socket = timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await??;
     let _ = socket.set_nodelay(true);
     Ok(socket)
 }
@@ -27,13 +27,15 @@ pub(super) async fn granted_timeout(
     mut socket: impl AsyncRead + AsyncWrite + Unpin,
     wanted: Duration,
 ) -> io::Result<Duration> {
-    let wanted = i32::try_from(wanted.as_millis()).unwrap_or(i32::MAX);
-    socket.write_all(&ConnectRequest::new_session(wanted).encode()).await?;
+    let wanted_ms = i32::try_from(wanted.as_millis()).unwrap_or(i32::MAX);
+    socket.write_all(&ConnectRequest::new_session(wanted_ms).encode()).await?;
     socket.flush().await?;
     let (_, session) = connect_reply(&mut socket).await?;
+
     socket.write_all(&close_session(1)).await?;
-    // an open probe counts towards maxClientCnxns, and could displace the real connection
+    // An open probe counts towards maxClientCnxns, and could displace the real connection.
     let _ = timeout(CLOSE_TIMEOUT, copy(&mut socket, &mut sink())).await;
+
     timeout_of(&session).ok_or_else(|| io::Error::other("the server granted no session"))
 }
 
@@ -43,9 +45,13 @@ pub(super) async fn connect_reply(
 ) -> io::Result<(Vec<u8>, ConnectResponse)> {
     let mut prefix = [0; 4];
     server.read_exact(&mut prefix).await?;
+
     let mut reply = vec![0; ConnectResponse::frame_len(prefix).map_err(not_zookeeper)?];
     server.read_exact(&mut reply).await?;
-    Ok(([&prefix[..], &reply].concat(), ConnectResponse::decode(&reply).map_err(not_zookeeper)?))
+
+    let frame = [&prefix[..], &reply].concat();
+    let session = ConnectResponse::decode(&reply).map_err(not_zookeeper)?;
+    Ok((frame, session))
 }
 
 /// Returns the granted timeout, which an expired session does not have.
@@ -60,6 +66,7 @@ pub(super) fn describe(error: &io::Error) -> String {
     if is_closed(error) { closed.to_owned() } else { error.to_string() }
 }
 
+/// Whether the error means that the server has closed the connection.
 pub(super) fn is_closed(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
@@ -70,8 +77,10 @@ pub(super) fn is_closed(error: &io::Error) -> bool {
 pub(super) async fn speaks(address: SocketAddr, tls: bool) -> io::Result<bool> {
     const EMPTY_CLIENT_HELLO: &[u8] = &[0x16, 3, 3, 0, 4, 1, 0, 0, 0];
     const ALERT: u8 = 0x15;
+
     let mut socket = dial(address).await?;
     socket.write_all(if tls { EMPTY_CLIENT_HELLO } else { b"srvr\n" }).await?;
+
     match socket.read_u8().await {
         Ok(first) => Ok((first == ALERT) == tls),
         Err(error) if is_closed(&error) => Ok(false),

@@ -33,6 +33,7 @@ pub(super) type Resolver = Box<dyn Fn(ServerAddress) -> BoxFuture<'static, Resol
 #[derive(Clone, Copy)]
 pub(super) struct Probed {
     pub(super) address: SocketAddr,
+    /// The session timeout that the server has granted.
     pub(super) granted: Duration,
 }
 
@@ -88,28 +89,55 @@ impl Servers {
 
     /// Resolves all names, waiting up to `patience` for the first. Returns a message for each name that failed.
     pub(super) async fn resolve(&mut self, patience: Duration) -> Vec<String> {
-        for (index, name) in self.names.iter_mut().enumerate().filter(|(_, name)| !name.is_resolving) {
-            name.is_resolving = true;
-            self.resolving.push((self.resolver)(name.host.clone()).map(move |found| (index, found)).boxed());
-        }
-        let (mut until, mut failed) = (Instant::now() + patience, Vec::new());
+        self.begin_lookups();
+
+        let mut until = Instant::now() + patience;
+        let mut failures = Vec::new();
         while let Ok(Some((index, resolved))) = timeout_at(until, self.resolving.next()).await {
             let name = &mut self.names[index];
             name.is_resolving = false;
             match resolved {
-                Ok(addresses) => (name.addresses, until) = (addresses, until.min(Instant::now() + GRACE)),
-                Err(error) => failed.push(format!("{}: {error}", name.host)),
+                Ok(addresses) => {
+                    name.addresses = addresses;
+                    until = until.min(Instant::now() + GRACE);
+                }
+                Err(error) => failures.push(format!("{}: {error}", name.host)),
             }
         }
-        let slow = self.names.iter().filter(|name| name.is_resolving);
-        failed.extend(slow.map(|name| format!("{}: DNS lookup timed out", name.host)));
-        // new addresses come first, in random order, so that members spread over the servers
-        let mut all: Vec<_> = self.names.iter().flat_map(|name| &name.addresses).copied().collect();
+
+        for name in self.names.iter().filter(|name| name.is_resolving) {
+            failures.push(format!("{}: DNS lookup timed out", name.host));
+        }
+
+        self.rebuild_queue();
+        self.resolved_at = Instant::now();
+        failures
+    }
+
+    /// Starts a lookup of each name that has none in progress.
+    fn begin_lookups(&mut self) {
+        for (index, name) in self.names.iter_mut().enumerate() {
+            if !name.is_resolving {
+                name.is_resolving = true;
+                let lookup = (self.resolver)(name.host.clone());
+                self.resolving.push(lookup.map(move |resolved| (index, resolved)).boxed());
+            }
+        }
+    }
+
+    /// Queues the current addresses of all names. New ones come first, in random order, so that members
+    /// spread over the servers. The others keep their order.
+    fn rebuild_queue(&mut self) {
+        let mut addresses: Vec<_> = self.names.iter().flat_map(|name| &name.addresses).copied().collect();
+
         let random = RandomState::new();
-        all.shared_sort_by_key(|it| (self.queue.iter().position(|known| known == it), random.hash_one(it)));
-        all.dedup();
-        (self.queue, self.resolved_at) = (all.into(), Instant::now());
-        failed
+        addresses.shared_sort_by_key(|address| {
+            let old_position = self.queue.iter().position(|known| known == address);
+            (old_position, random.hash_one(address))
+        });
+        addresses.dedup();
+
+        self.queue = addresses.into();
     }
 
     /// Puts the servers first that accept a connection now, because probing one that is switched off takes time.
@@ -117,16 +145,21 @@ impl Servers {
         if self.count() < 2 {
             return;
         }
+
         let dial = async |address| TcpStream::connect(address).await.map(|_| address);
         let mut dials: FuturesUnordered<_> = self.queue.iter().copied().map(dial).collect();
-        let (mut until, mut reachable) = (Instant::now() + patience, Vec::new());
+        let mut until = Instant::now() + patience;
+        let mut reachable = Vec::new();
         while let Ok(Some(dialled)) = timeout_at(until, dials.next()).await {
             if let Ok(address) = dialled {
                 reachable.push(address);
                 until = until.min(Instant::now() + GRACE);
             }
         }
-        let rank = |address: &SocketAddr| reachable.iter().position(|it| it == address).unwrap_or(usize::MAX);
+
+        let rank = |address: &SocketAddr| {
+            reachable.iter().position(|reached| reached == address).unwrap_or(usize::MAX)
+        };
         self.queue.make_contiguous().shared_sort_by_key(rank);
     }
 
@@ -135,18 +168,20 @@ impl Servers {
         if self.resolved_at.elapsed() >= RESOLVE_PAUSE {
             self.resolve(GRACE).await;
         }
-        let mut last = String::new();
+
+        let mut last_failure = String::new();
         for _ in 0..self.count() {
             let address = self.queue[0];
             self.queue.rotate_left(1);
+
             let host = self.host(address);
             match timeout(patience, self.transport.probe(&host, address, wanted)).await {
                 Ok(Ok(granted)) => return Ok(Probed { address, granted }),
-                Ok(Err(error)) => last = format!("{address}: {}", probe::describe(&error)),
-                Err(_) => last = format!("{address}: timed out"),
+                Ok(Err(error)) => last_failure = format!("{address}: {}", probe::describe(&error)),
+                Err(_) => last_failure = format!("{address}: timed out"),
             }
         }
-        Err(last)
+        Err(last_failure)
     }
 
     /// Returns the host of `zookeeper.connect` that resolved to `address`.
@@ -157,16 +192,23 @@ impl Servers {
 
     /// Returns the reason if the settings do not fit a server, and no other server accepts TCP connections and may fit.
     pub(super) async fn mismatch(&mut self, wanted: Duration) -> Option<String> {
-        let (transport, mut checks, mut found) = (&self.transport, FuturesUnordered::new(), None);
+        let transport = &self.transport;
+        let mut checks = FuturesUnordered::new();
         for &address in &self.queue {
             let host = self.host(address);
             checks.push(async move { (address, transport.mismatch(&host, address, wanted).await) });
         }
+
+        let mut reason = None;
         while let Some((address, checked)) = checks.next().await {
-            if let Ok(why) = checked {
-                found = Some(format!("{address}: {}", why?));
+            match checked {
+                Ok(Some(why)) => reason = Some(format!("{address}: {why}")),
+                // The settings may fit this server.
+                Ok(None) => return None,
+                // An unreachable server is no evidence.
+                Err(_) => {}
             }
         }
-        found
+        reason
     }
 }

@@ -31,7 +31,10 @@ impl Transport {
             Self::Plain => probe::granted_timeout(socket, wanted).await,
             #[cfg(feature = "zookeeper-secure")]
             Self::Tls(tls) => {
-                let probe = async { probe::granted_timeout(tls.connect(host, socket).await?, wanted).await };
+                let probe = async {
+                    let stream = tls.connect(host, socket).await?;
+                    probe::granted_timeout(stream, wanted).await
+                };
                 Box::pin(probe).await.map_err(|error| match tls.explain(&error) {
                     Some(why) => io::Error::new(io::ErrorKind::InvalidData, why),
                     None => error,
@@ -53,14 +56,17 @@ impl Transport {
             Err(error) if probe::is_closed(&error) => None,
             Err(error) => return Err(error),
         };
-        let tls = !matches!(self, Self::Plain);
-        // the last check excludes a server that accepts both kinds and has just started
-        if !speaks(address, tls).await? && speaks(address, !tls).await? && !speaks(address, tls).await? {
-            let why = match tls {
-                true => {
-                    "the port does not use TLS, but zookeeper.ssl.client.enable is true; use the secureClientPort"
-                }
-                false => "the port requires TLS; set zookeeper.ssl.client.enable=true",
+
+        let uses_tls = !matches!(self, Self::Plain);
+        // The last check excludes a server that accepts both kinds and has just started.
+        let speaks_only_other_kind = !speaks(address, uses_tls).await?
+            && speaks(address, !uses_tls).await?
+            && !speaks(address, uses_tls).await?;
+        if speaks_only_other_kind {
+            let why = if uses_tls {
+                "the port does not use TLS, but zookeeper.ssl.client.enable is true; use the secureClientPort"
+            } else {
+                "the port requires TLS; set zookeeper.ssl.client.enable=true"
             };
             return Ok(Some(why.to_owned()));
         }

@@ -42,7 +42,9 @@ impl Handle {
 pub(super) struct Connection {
     task: BoxFuture<'static, ()>,
     state: StateWatcher,
+    /// The watchers that requests have received since the last poll.
     added: UnboundedReceiver<(Watched, OneshotWatcher)>,
+    /// The watches that have a watcher in `watchers`. A further watcher for one of them is dropped.
     watched: HashSet<Watched>,
     watchers: FuturesUnordered<BoxFuture<'static, (Watched, WatchedEvent)>>,
 }
@@ -60,15 +62,18 @@ impl Spawn for Spawned {
 impl Connection {
     /// Makes one attempt to connect to `endpoint`.
     pub(super) async fn open(connector: Connector, endpoint: &str) -> Result<(Handle, Self), Error> {
-        let (spawned, mut connecting) =
-            (Spawned::default(), connector.with_fail_eagerly().connect(endpoint).boxed());
+        let spawned = Spawned::default();
+        let mut connecting = connector.with_fail_eagerly().connect(endpoint).boxed();
         let connecting = poll_fn(|cx| {
             let _scope = spawns_core::enter(&spawned);
             connecting.poll_unpin(cx)
         });
         let client = connecting.await?;
-        let task = Box::into_pin(lock(&spawned.0).take().ok_or(Error::ConnectionLoss)?.future);
-        let ((sender, added), state) = (unbounded_channel(), client.state_watcher());
+
+        let task = lock(&spawned.0).take().ok_or(Error::ConnectionLoss)?;
+        let task = Box::into_pin(task.future);
+        let (sender, added) = unbounded_channel();
+        let state = client.state_watcher();
         let connection =
             Self { task, state, added, watched: HashSet::new(), watchers: FuturesUnordered::new() };
         Ok((Handle { client, added: sender }, connection))
@@ -82,8 +87,11 @@ impl Connection {
             match self.state.peek_state() {
                 SessionState::SyncConnected if is_finished => Poll::Ready(SessionState::Disconnected),
                 SessionState::SyncConnected => {
-                    // the requests' tasks have not run yet, so an event precedes the replies that followed it
-                    self.fired(cx).iter().for_each(|event| report(shared, event));
+                    // The requests' tasks have not run yet, so an event precedes the replies that followed
+                    // it.
+                    for event in &self.fired(cx) {
+                        report(shared, event);
+                    }
                     Poll::Pending
                 }
                 state => Poll::Ready(state),
@@ -92,6 +100,7 @@ impl Connection {
         .await
     }
 
+    /// Takes the events of all watchers that have fired, and adopts the new watchers.
     fn fired(&mut self, cx: &mut Context<'_>) -> Vec<WatchedEvent> {
         let mut events = Vec::new();
         loop {
@@ -99,6 +108,7 @@ impl Connection {
                 self.watched.remove(&watched);
                 events.push(event);
             }
+
             let Poll::Ready(Some((watched, watcher))) = self.added.poll_recv(cx) else { break };
             let mut changed = watcher.changed().boxed();
             if let Poll::Ready(event) = changed.poll_unpin(cx) {
@@ -107,7 +117,8 @@ impl Connection {
                 self.watchers.push(changed.map(|event| (watched, event)).boxed());
             }
         }
-        // one event of the server can reach several watchers
+
+        // One event of the server can reach several watchers.
         events.dedup();
         events
     }

@@ -18,7 +18,9 @@ const IDENTITY_CHECK: &str = "/troupe-identity-check";
 
 /// Why a connection was not established.
 pub(super) enum Failure {
+    /// The connection has ended without a stated reason. Another attempt may succeed.
     Disconnected,
+    /// The server has refused to resume the session.
     Expired,
     /// The settings are at fault.
     Rejected(String),
@@ -28,6 +30,7 @@ pub(super) enum Failure {
 pub(in crate::clients::zookeeper) struct Login {
     tls: Option<Tls>,
     sasl: Option<Credentials>,
+    /// The session to resume, once a login has succeeded.
     session: Option<SessionInfo>,
 }
 
@@ -39,8 +42,12 @@ impl Login {
             Some(ZooKeeperSasl::DigestMd5(credentials)) => Some(credentials.clone()),
             Some(_) => return Err("zookeeper.sasl.jaas.config: only DIGEST-MD5 is supported".to_owned()),
         };
+
         let tls = match &security.tls {
-            Some(settings) => Some(Tls::load(Tls::client(settings)?).await?),
+            Some(settings) => {
+                let client = Tls::client(settings)?;
+                Some(Tls::load(client).await?)
+            }
             None => None,
         };
         Ok(Self { tls, sasl, session: None })
@@ -67,41 +74,50 @@ impl Login {
             connector = connector.with_tls(tls.renewed().await);
             endpoint = format!("tcp+tls://[{host}]:{}", server.address.port());
         }
+
         if let Some(Credentials { username, password, .. }) = &self.sasl {
-            connector =
-                connector.with_sasl(SaslOptions::digest_md5(username.clone(), password.expose().to_owned()));
+            let options = SaslOptions::digest_md5(username.clone(), password.expose().to_owned());
+            connector = connector.with_sasl(options);
         } else if let Some(digest) = shared.spec.digest() {
             connector = connector.with_auth("digest", &digest);
         }
         if let Some(session) = &self.session {
             connector = connector.with_session(session.clone());
         }
+
         shared.negotiation.begin(server.granted);
-        // the heartbeat decides when to leave a silent server, so the library gets the longest limit that it accepts
+        // The heartbeat decides when to leave a silent server, so the library gets the longest limit that it
+        // accepts.
         let timeout = shared.negotiation.timeout();
         let connector = connector.with_session_timeout(timeout).with_connection_timeout(timeout * 3 / 5);
+
         let opened = Connection::open(connector, &endpoint).await;
         let (handle, mut connection) = opened.map_err(|error| self.failure(&shared.spec.security, error))?;
         shared.negotiation.granted(handle.client.session_timeout());
+
         tokio::select! {
             state = connection.run(shared) => return Err(match state {
                 SessionState::AuthFailed => Failure::Rejected(DIGEST_REJECTED.to_owned()),
                 _ => Failure::Disconnected,
             }),
-            completed = self.complete(shared, &handle.client) => completed?,
+            completed = self.check_identity(shared, &handle.client) => completed?,
         }
+
         self.session = Some(handle.client.session().clone());
         Ok((handle, connection))
     }
 
     /// Sends a write that cannot succeed. The leader orders it after all that the session has seen, so later reads are
     /// not stale. Its ACL is invalid if the connection has no identity.
-    async fn complete(&self, shared: &Shared, client: &Client) -> Result<(), Failure> {
+    ///
+    /// After a SASL login, this also adds the digest identity, if one is configured.
+    async fn check_identity(&self, shared: &Shared, client: &Client) -> Result<(), Failure> {
         let anonymous = |setting: &str, remedy: &str| {
             Failure::Rejected(format!(
                 "the server left the client anonymous despite {setting}; check {remedy}"
             ))
         };
+
         let checked = client.set_acl(IDENTITY_CHECK, &Acls::creator_all(), Some(IMPOSSIBLE_VERSION)).await;
         match (checked, &self.sasl) {
             (Err(Error::InvalidAcl), Some(sasl)) => {
@@ -113,15 +129,19 @@ impl Login {
             (Err(Error::InvalidAcl | Error::NoNode | Error::NoAuth | Error::BadVersion), _) => {}
             _ => return Err(Failure::Disconnected),
         }
-        // sent any earlier, this identity would hide that SASL had no effect
-        match shared.spec.digest().filter(|_| self.sasl.is_some()) {
-            Some(digest) => client.auth("digest", &digest).await.map_err(|_| Failure::Disconnected),
-            None => Ok(()),
+
+        // Sent any earlier, this identity would hide that SASL had no effect.
+        if let Some(digest) = shared.spec.digest()
+            && self.sasl.is_some()
+        {
+            client.auth("digest", &digest).await.map_err(|_| Failure::Disconnected)?;
         }
+        Ok(())
     }
 
+    /// Interprets the error of an attempt to connect.
     fn failure(&self, security: &ZooKeeperSecurity, error: Error) -> Failure {
-        Failure::Rejected(match (error, &self.sasl) {
+        let why = match (error, &self.sasl) {
             (Error::SessionExpired, _) if self.has_session() => return Failure::Expired,
             (Error::AuthFailed, Some(Credentials { username, setting, .. })) => {
                 format!(
@@ -130,19 +150,25 @@ impl Login {
             }
             (Error::AuthFailed, None) if security.digest.is_some() => DIGEST_REJECTED.to_owned(),
             (Error::AuthFailed, None) => LOGIN_REQUIRED.to_owned(),
-            // errors of the connection itself become `NoHosts` or `Timeout`
+            // Errors of the connection itself become `NoHosts` or `Timeout`.
             (Error::Custom(error), _) => format!("cannot use the stores of zookeeper.ssl.*: {error}"),
             _ => return Failure::Disconnected,
-        })
+        };
+        Failure::Rejected(why)
     }
 
     /// Describes repeated failures on servers that accept the probe. ZooKeeper 3.4 rejects a password by disconnecting.
     pub(super) fn likely_causes(&self) -> String {
-        let password = self.sasl.as_ref().map(|it| format!("the user and password in {}", it.setting));
-        let certificate = "that the server's certificate has subject alternative names and is issued by a CA in \
-                           zookeeper.ssl.truststore.location";
-        let causes: Vec<_> =
-            password.as_deref().into_iter().chain(self.tls.as_ref().map(|_| certificate)).collect();
+        let mut causes = Vec::new();
+        if let Some(sasl) = &self.sasl {
+            causes.push(format!("the user and password in {}", sasl.setting));
+        }
+        if self.tls.is_some() {
+            let certificate = "that the server's certificate has subject alternative names and is issued by \
+                               a CA in zookeeper.ssl.truststore.location";
+            causes.push(certificate.to_owned());
+        }
+
         format!("the connection ended during each login; check {}", causes.join(", and "))
     }
 }
@@ -150,46 +176,54 @@ impl Login {
 /// The library's copy of the certificates that a [`TlsClient`] has loaded.
 struct Tls {
     client: TlsClient,
+    /// The configuration of `client` when `options` were made. It is replaced when the files change.
     copied: Arc<ClientConfig>,
     options: TlsOptions,
 }
 
 impl Tls {
+    /// Creates our own TLS client. Fails if the library cannot honour a setting.
     fn client(settings: &TlsConfig) -> Result<TlsClient, String> {
         let unsupported =
             |setting| Err(format!("the ZooKeeper client does not support {setting}; remove that setting"));
+
         if !settings.verify_hostname {
             return unsupported("an empty zookeeper.ssl.endpoint.identification.algorithm");
         }
         if !settings.cipher_suites.is_empty() {
             return unsupported("zookeeper.ssl.cipher.suites");
         }
-        // the library always offers both versions, which may exceed a request for 1.2 but cannot guarantee 1.3
+        // The library always offers both versions, which may exceed a request for 1.2 but cannot guarantee
+        // 1.3.
         if !settings.versions.contains(&TlsVersion::Tls12) {
             return Err("the ZooKeeper client cannot require TLS 1.3, although it prefers it; set \
                         zookeeper.ssl.enabled.protocols=TLSv1.2,TLSv1.3 and require TLS 1.3 on the servers"
                 .to_owned());
         }
+
         ensure_default_provider();
         Ok(TlsClient::new(&settings.clone().versions([TlsVersion::Tls12, TlsVersion::Tls13])))
     }
 
     async fn load(client: TlsClient) -> Result<Self, String> {
-        let (copied, pem) = (client.config().await?, client.export().await?);
+        let copied = client.config().await?;
+        let pem = client.export().await?;
+
         let mut options = TlsOptions::new().with_pem_ca(&pem.roots);
         if let Some(identity) = &pem.identity {
-            options = options.and_then(|it| it.with_pem_identity(identity.expose(), identity.expose()));
+            options =
+                options.and_then(|options| options.with_pem_identity(identity.expose(), identity.expose()));
         }
         let options =
             options.map_err(|error| format!("cannot use the stores of zookeeper.ssl.*: {error}"))?;
+
         Ok(Self { client, copied, options })
     }
 
     /// Returns the options for a new connection. While changed files are unusable, the previous ones apply.
     async fn renewed(&mut self) -> TlsOptions {
-        if self.client.config().await.is_ok_and(|config| !Arc::ptr_eq(&config, &self.copied))
-            && let Ok(renewed) = Self::load(self.client.clone()).await
-        {
+        let has_changed = self.client.config().await.is_ok_and(|config| !Arc::ptr_eq(&config, &self.copied));
+        if has_changed && let Ok(renewed) = Self::load(self.client.clone()).await {
             *self = renewed;
         }
         self.options.clone()

@@ -12,6 +12,8 @@
 //! | keeps one watcher per read, and panics in a watcher that outlives it | the [`Connection`] owns and deduplicates them |
 //! | creates nodes with a request that ZooKeeper 3.4 lacks | we declare the server to be 3.4 |
 //! | ignores that declaration inside a multi | we send no multi that creates a node |
+//!
+//! `login` opens or resumes the session on one server, and `connection` runs the library on that connection.
 
 mod connection;
 mod login;
@@ -51,6 +53,7 @@ pub(super) struct Direct {
     current: Mutex<Option<Handle>>,
     /// Whether there was more than one server at the last search.
     has_several: AtomicBool,
+    /// Ends the current connection, so that the session moves to the next server.
     leave: Notify,
     /// The state in which the last connection ended.
     ended: watch::Sender<SessionState>,
@@ -70,13 +73,20 @@ impl Direct {
         this
     }
 
+    /// Connects to one server after another, until the session is closed or expired, or the login is
+    /// rejected.
     async fn stay_connected(self: Arc<Self>, mut servers: Servers, mut server: Probed, mut login: Login) {
-        let (shared, mut failures) = (&self.shared, 0);
-        let late = Instant::now() + shared.spec.connection_timeout / 2;
+        let shared = &self.shared;
+        let mut failures = 0;
+        let half_time = Instant::now() + shared.spec.connection_timeout / 2;
+
         loop {
-            let (mut begun, address) = (Instant::now(), server.address);
+            let begun = Instant::now();
+            let address = server.address;
             self.has_several.store(servers.are_several(), Ordering::Relaxed);
-            let (host, limit) = (servers.host(address), LONGEST_PROBE.max(shared.negotiation.timeout() / 3));
+
+            let host = servers.host(address);
+            let limit = LONGEST_PROBE.max(shared.negotiation.timeout() / 3);
             match timeout(limit, login.connect(shared, &host, server)).await {
                 Ok(Ok((handle, connection))) => match self.serve(handle, connection).await {
                     SessionState::Closed => return,
@@ -87,18 +97,29 @@ impl Direct {
                 Ok(Err(Failure::Disconnected)) if !login.has_session() => failures += 1,
                 Ok(Err(Failure::Disconnected)) | Err(_) => {}
             }
-            let most = if Instant::now() < late { FIRST_ATTEMPTS } else { FEWEST_ATTEMPTS };
-            if failures >= most && !login.has_session() {
+
+            let most_failures = if Instant::now() < half_time { FIRST_ATTEMPTS } else { FEWEST_ATTEMPTS };
+            if failures >= most_failures && !login.has_session() {
                 return shared.fail(format!("{address}: {}", login.likely_causes()));
             }
-            server = loop {
-                sleep_until(begun + PAUSE).await;
-                begun = Instant::now();
-                match servers.find(shared.negotiation.timeout(), LONGEST_PROBE).await {
-                    Ok(found) if check_granted(found.granted).is_ok() => break found,
-                    _ => {}
-                }
-            };
+
+            server = self.next_server(&mut servers, begun).await;
+        }
+    }
+
+    /// Searches until a server grants a usable timeout. Each search begins at least [`PAUSE`] after the
+    /// previous attempt began.
+    async fn next_server(&self, servers: &mut Servers, mut attempt_begun: Instant) -> Probed {
+        loop {
+            sleep_until(attempt_begun + PAUSE).await;
+            attempt_begun = Instant::now();
+
+            let found = servers.find(self.shared.negotiation.timeout(), LONGEST_PROBE).await;
+            if let Ok(server) = found
+                && check_granted(server.granted).is_ok()
+            {
+                return server;
+            }
         }
     }
 
@@ -107,10 +128,12 @@ impl Direct {
         let leave = self.leave.notified();
         *lock(&self.current) = Some(handle);
         self.shared.set_connected(true);
+
         let state = tokio::select! {
             state = connection.run(&self.shared) => state,
             () = leave => SessionState::Disconnected,
         };
+
         *lock(&self.current) = None;
         self.ended.send_replace(state);
         state
@@ -127,6 +150,7 @@ impl Library for Direct {
         if !watch {
             return handle.client.list_children(path).await.map_err(code);
         }
+
         let (names, watcher) = handle.client.list_and_watch_children(path).await.map_err(code)?;
         handle.watch(Watched::Children(path.to_owned()), watcher);
         Ok(names)
@@ -135,8 +159,10 @@ impl Library for Direct {
     async fn data(&self, path: &str, watch: bool) -> ZkResult<(Vec<u8>, Stat)> {
         let handle = self.current()?;
         if !watch {
-            return handle.client.get_data(path).await.map(|(data, found)| (data, stat(found))).map_err(code);
+            let (data, found) = handle.client.get_data(path).await.map_err(code)?;
+            return Ok((data, stat(found)));
         }
+
         let (data, found, watcher) = handle.client.get_and_watch_data(path).await.map_err(code)?;
         handle.watch(Watched::Node(path.to_owned()), watcher);
         Ok((data, stat(found)))
@@ -145,8 +171,10 @@ impl Library for Direct {
     async fn exists(&self, path: &str, watch: bool) -> ZkResult<Option<Stat>> {
         let handle = self.current()?;
         if !watch {
-            return Ok(handle.client.check_stat(path).await.map_err(code)?.map(stat));
+            let found = handle.client.check_stat(path).await.map_err(code)?;
+            return Ok(found.map(stat));
         }
+
         let (found, watcher) = handle.client.check_and_watch_stat(path).await.map_err(code)?;
         handle.watch(Watched::Node(path.to_owned()), watcher);
         Ok(found.map(stat))
@@ -161,12 +189,11 @@ impl Library for Direct {
             Writers::Anyone => Acls::anyone_all().to_vec(),
             Writers::Creator => [&*Acls::creator_all(), &*Acls::anyone_read()].concat(),
         };
-        self.current()?
-            .client
-            .create(path, &data, &mode.with_acls(Acls::new(&acl)))
-            .await
-            .map(drop)
-            .map_err(code)
+
+        let handle = self.current()?;
+        let options = mode.with_acls(Acls::new(&acl));
+        handle.client.create(path, &data, &options).await.map_err(code)?;
+        Ok(())
     }
 
     async fn set_data(&self, path: &str, data: Vec<u8>, version: Option<i32>) -> ZkResult<Stat> {
@@ -209,9 +236,11 @@ impl Library for Direct {
 
     async fn close(&self) -> ZkResult<()> {
         self.shared.authenticated().await;
+
         let mut ended = self.ended.subscribe();
-        // the library closes the session when its last handle is dropped
+        // The library closes the session when its last handle is dropped.
         lock(&self.current).take().ok_or(Code::ConnectionLoss)?;
+
         let _ = ended.changed().await;
         if *ended.borrow() == SessionState::Closed { Ok(()) } else { Err(Code::ConnectionLoss) }
     }
@@ -223,6 +252,7 @@ impl Library for Direct {
     }
 }
 
+/// Converts an error to the code that `zookeeper-async` has for it.
 fn code(error: Error) -> Code {
     match error {
         Error::NoNode => Code::NoNode,
@@ -236,7 +266,7 @@ fn code(error: Error) -> Code {
         Error::MarshallingError | Error::UnmarshalError { .. } => Code::MarshallingError,
         Error::Throttled | Error::QuotaExceeded | Error::Unimplemented => Code::Unimplemented,
         Error::UnexpectedErrorCode(code) => Code::from(code),
-        // pending requests fail with whatever error ended their connection, including a presumed expiry
+        // Pending requests fail with whatever error ended their connection, including a presumed expiry.
         _ => Code::ConnectionLoss,
     }
 }

@@ -17,6 +17,8 @@
 //! | allocates whatever a length in a reply claims, and panics on invalid UTF-8 | [`Relay`] validates each reply first |
 //! | does not repeat `addauth` after a reconnect | we do, and requests wait for the reply |
 //! | has no multi | we encode it, and pass it through the library as a create that [`Relay`] unwraps; see [`multi`] |
+//!
+//! `relay` is the proxy, `frames` validates what passes through it, and `multi` encodes and decodes a multi.
 
 mod frames;
 mod multi;
@@ -41,7 +43,7 @@ use crate::base::sync::lock;
 use relay::Relay;
 
 /// Pause between two attempts of the library to reconnect; at 0 it would spin.
-const RETRY: Duration = Duration::from_millis(200);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// A session of `zookeeper-async`, which reaches the servers through a [`Relay`].
 pub(super) struct Relayed {
@@ -61,13 +63,16 @@ impl Relayed {
     ) -> Result<Arc<Self>, String> {
         let relay = Relay::listen(shared.clone(), servers, first).await;
         let relay = relay.map_err(|error| format!("cannot listen on the loopback interface: {error}"))?;
-        let (address, timeout, watcher) =
-            (relay.address.to_string(), shared.spec.session_timeout, shared.clone());
+
+        let address = relay.address.to_string();
+        let timeout = shared.spec.session_timeout;
+        let watcher = shared.clone();
         let on_watch = move |event: WatchedEvent| watch_fired(&watcher, &event);
-        let library = ZooKeeper::connect_with_retry_time(&address, timeout, on_watch, RETRY).await;
+        let library = ZooKeeper::connect_with_retry_time(&address, timeout, on_watch, RECONNECT_PAUSE).await;
         let library = library.map_err(|error| format!("{address}: {error}"))?;
+
         let this = Arc::new(Self { shared, library, relay, login: Mutex::default() });
-        // nothing has been awaited since the library's tasks were spawned, so no state is missed
+        // Nothing has been awaited since the library's tasks were spawned, so no state is missed.
         let listener = Arc::downgrade(&this);
         this.library.add_listener(move |state| {
             if let Some(this) = listener.upgrade() {
@@ -78,8 +83,9 @@ impl Relayed {
     }
 
     fn state_changed(self: &Arc<Self>, state: ZkState) {
-        // a login on the previous connection must not release requests on the next one
+        // This aborts the login on the previous connection, which must not release requests on the next one.
         *lock(&self.login) = JoinSet::new();
+
         #[expect(deprecated, reason = "the library says NotConnected for an expired session")]
         match state {
             ZkState::Connected => {
@@ -94,13 +100,15 @@ impl Relayed {
         }
     }
 
+    /// Reports the new connection as ready, after `addauth` has succeeded if the digest scheme is configured.
     fn log_in(self: &Arc<Self>) {
         let Some(digest) = self.shared.spec.digest() else { return self.shared.set_connected(true) };
+
         let this = self.clone();
         lock(&self.login).spawn(async move {
             match this.library.add_auth("digest", digest).await {
                 Ok(()) => this.shared.set_connected(true),
-                Err(_) => this.relay.leave(true),
+                Err(_) => this.relay.disconnect(),
             }
         });
     }
@@ -126,13 +134,15 @@ impl Library for Relayed {
     async fn data(&self, path: &str, watch: bool) -> ZkResult<(Vec<u8>, Stat)> {
         let (data, stat) = self.library.get_data(path, watch).await?;
         if usize::try_from(stat.data_length) != Ok(data.len()) {
-            return Err(LibraryError::MarshallingError); // another request's reply
+            // This is the reply to another request.
+            return Err(LibraryError::MarshallingError);
         }
         Ok((data, Stat::from(&stat)))
     }
 
     async fn exists(&self, path: &str, watch: bool) -> ZkResult<Option<Stat>> {
-        Ok(self.library.exists(path, watch).await?.as_ref().map(Stat::from))
+        let stat = self.library.exists(path, watch).await?;
+        Ok(stat.as_ref().map(Stat::from))
     }
 
     async fn create(&self, path: &str, data: Vec<u8>, mode: NodeMode, writers: Writers) -> ZkResult<()> {
@@ -144,12 +154,14 @@ impl Library for Relayed {
             Writers::Anyone => Acl::open_unsafe().clone(),
             Writers::Creator => [&Acl::creator_all()[..], Acl::read_unsafe()].concat(),
         };
+
         let created = self.library.create(path, data, acl, mode).await?;
         if created == path { Ok(()) } else { Err(LibraryError::MarshallingError) }
     }
 
     async fn set_data(&self, path: &str, data: Vec<u8>, version: Option<i32>) -> ZkResult<Stat> {
-        Ok(Stat::from(&self.library.set_data(path, data, version).await?))
+        let stat = self.library.set_data(path, data, version).await?;
+        Ok(Stat::from(&stat))
     }
 
     async fn delete(&self, path: &str, version: Option<i32>) -> ZkResult<()> {

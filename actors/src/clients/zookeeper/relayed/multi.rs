@@ -6,7 +6,7 @@
 
 use bytes::{Buf, BufMut};
 
-use super::frames::{self, CHECK, CREATE, DELETE, MULTI, SET_DATA};
+use super::frames::{self, CHECK, CREATE, DELETE, LENGTH, MULTI, REPLY_HEADER, SET_DATA};
 use crate::clients::zookeeper::client::Writers;
 use crate::clients::zookeeper::port::{MultiAction, MultiOp, MultiOutcome, NodeMode, Stat};
 
@@ -19,14 +19,13 @@ const ANY_VERSION: i32 = -1;
 /// The error code of an operation that would have succeeded.
 const OK: i32 = 0;
 const NODE_EXISTS: i32 = -110;
+/// The error code in the headers of a request.
+const NO_ERROR_YET: i32 = -1;
 
 const READ_PERMISSION: i32 = 1;
 const ALL_PERMISSIONS: i32 = 31;
 
-/// The bytes of a frame's length.
-const LENGTH: usize = 4;
-/// The bytes of a reply's request number, transaction id and error code.
-const REPLY_HEADER: usize = 16;
+/// The bytes of a stat.
 const STAT: usize = 68;
 
 /// Encodes the body of a multi.
@@ -130,11 +129,10 @@ fn operation_code(action: &MultiAction) -> i32 {
 
 fn put_header(body: &mut Vec<u8>, code: i32) {
     let is_last = code == NO_OPERATION;
-    let no_error = -1;
 
     body.put_i32(code);
     body.put_u8(u8::from(is_last));
-    body.put_i32(no_error);
+    body.put_i32(NO_ERROR_YET);
 }
 
 fn put_buffer(body: &mut Vec<u8>, bytes: &[u8]) {

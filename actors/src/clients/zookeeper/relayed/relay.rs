@@ -97,6 +97,8 @@ impl Relay {
         self.reserved.get_or_init(|| lock(&self.granted).clone());
     }
 
+    /// Whether a connect request may be forwarded: any before the reservation, and then only the session's
+    /// own.
     fn admits(&self, connect: &[u8]) -> bool {
         self.reserved.get().is_none_or(|session| frames::resumes(connect, session))
     }
@@ -104,13 +106,18 @@ impl Relay {
     /// Drops the current connection if there is another address, or if `or_connect_again` is set.
     pub(super) fn leave(&self, or_connect_again: bool) {
         if self.has_several.load(Ordering::Relaxed) || or_connect_again {
-            self.left.send_modify(|times| *times += 1);
+            self.disconnect();
         }
+    }
+
+    /// Drops the current connection, even if the next one goes to the same server.
+    pub(super) fn disconnect(&self) {
+        self.left.send_modify(|times| *times += 1);
     }
 
     /// Waits until no connection is open.
     pub(super) async fn drained(&self) {
-        // cannot fail: `self` holds the sender
+        // This cannot fail, because `self` holds the sender.
         let _ = self.open.subscribe().wait_for(|open| *open == 0).await;
     }
 
@@ -119,17 +126,22 @@ impl Relay {
         loop {
             match listener.accept().await {
                 Ok((peer, _)) => unidentified.push_back(tasks::spawn(self.clone().identify(peer))),
-                // for example, out of file descriptors
+                // For example, the process is out of file descriptors.
                 Err(_) => sleep(PAUSE).await,
             }
-            // let the library send its request before further connections can displace it
+
+            // The library must get to send its request before further connections can displace it.
             yield_now().await;
+
             unidentified.retain(|task| !task.is_finished());
             let excess = unidentified.len().saturating_sub(MAX_UNIDENTIFIED);
-            unidentified.drain(..excess).for_each(|task| task.abort());
+            for oldest in unidentified.drain(..excess) {
+                oldest.abort();
+            }
         }
     }
 
+    /// Reads the connect request of a new connection, and forwards the connection if it is admitted.
     async fn identify(self: Arc<Self>, mut peer: TcpStream) {
         let begun = Instant::now();
         if let Ok(connect) = frames::read(&mut peer, frames::MAX_CONNECT).await
@@ -140,41 +152,62 @@ impl Relay {
         }
     }
 
+    /// Serves an admitted connection, which the library opened at `begun`, and then closes it.
     async fn forward(self: Arc<Self>, mut library: TcpStream, connect: Vec<u8>, begun: Instant) {
-        // the relay may have been reserved during the search
-        if let Some((mut server, probed)) = self.dial(begun).await.filter(|_| self.admits(&connect)) {
-            self.shared.negotiation.begin(probed.granted);
-            // end the previous connection, and subscribe only now: earlier `leave` calls referred to its server
-            self.leave(true);
-            let mut left = self.left.subscribe();
-            let _ = library.set_nodelay(true);
-            let (from_library, to_library) = library.split();
-            let (mut from_server, mut to_server) = server.split();
-            let (sent, unanswered) = mpsc::unbounded_channel();
-            let end = tokio::select! {
-                biased;
-                _ = left.changed() => End::Server,
-                end = self.requests(&connect, from_library, &mut to_server, sent) => end.unwrap_or(End::Library),
-                Err(error) = self.replies(&mut from_server, to_library, unanswered) => {
-                    if error.kind() == io::ErrorKind::InvalidData {
-                        self.shared.fail(format!("{}: {error}", probed.address));
-                    }
-                    End::Server
-                }
-            };
-            if matches!(end, End::Library) {
-                // let the server read the library's last requests, such as the close of the session
-                let _ = to_server.shutdown().await;
-                let _ = timeout(CLOSE_TIMEOUT, copy(&mut from_server, &mut sink())).await;
-            }
+        // The relay may have been reserved during the search.
+        if let Some((server, probed)) = self.dial(begun).await
+            && self.admits(&connect)
+        {
+            self.exchange_frames(&mut library, server, probed, &connect).await;
         }
         sleep_until(begun + PAUSE).await;
-        // avoid a TCP reset: after a failed write, the library would parse unread bytes as the next server's reply
+
+        // This avoids a TCP reset. After a failed write, the library would parse unread bytes as the next
+        // server's reply.
         let _ = library.shutdown().await;
         let _ = timeout(CLOSE_TIMEOUT, copy(&mut library, &mut sink())).await;
         self.open.send_modify(|open| *open -= 1);
     }
 
+    /// Passes requests and replies until either side ends the connection, or the session leaves the server.
+    async fn exchange_frames(
+        &self,
+        library: &mut TcpStream,
+        mut server: TcpStream,
+        probed: Probed,
+        connect: &[u8],
+    ) {
+        self.shared.negotiation.begin(probed.granted);
+
+        // The previous connection ends first. Earlier calls of `leave` referred to its server, so this one
+        // subscribes only now.
+        self.disconnect();
+        let mut left = self.left.subscribe();
+
+        let _ = library.set_nodelay(true);
+        let (from_library, to_library) = library.split();
+        let (mut from_server, mut to_server) = server.split();
+        let (sent, unanswered) = mpsc::unbounded_channel();
+        let end = tokio::select! {
+            biased;
+            _ = left.changed() => End::Server,
+            end = self.requests(connect, from_library, &mut to_server, sent) => end.unwrap_or(End::Library),
+            Err(error) = self.replies(&mut from_server, to_library, unanswered) => {
+                if error.kind() == io::ErrorKind::InvalidData {
+                    self.shared.fail(format!("{}: {error}", probed.address));
+                }
+                End::Server
+            }
+        };
+
+        if matches!(end, End::Library) {
+            // The server must get to read the library's last requests, such as the close of the session.
+            let _ = to_server.shutdown().await;
+            let _ = timeout(CLOSE_TIMEOUT, copy(&mut from_server, &mut sink())).await;
+        }
+    }
+
+    /// Forwards the connect request and all later ones, and passes the header of each to `sent`.
     async fn requests(
         &self,
         connect: &[u8],
@@ -182,17 +215,21 @@ impl Relay {
         mut server: impl AsyncWrite + Unpin,
         sent: mpsc::UnboundedSender<Request>,
     ) -> io::Result<End> {
-        let (mut library, mut must_log_in) =
-            (BufReader::new(library), self.shared.spec.security.digest.is_some());
+        let mut library = BufReader::new(library);
+        let mut must_log_in = self.shared.spec.security.digest.is_some();
         server.write_all(connect).await?;
+
         loop {
             let frame = frames::read(&mut library, frames::MAX_FRAME).await?;
             let frame = multi::unwrap_request(&frame).unwrap_or(frame);
             let request = Request::of(&frame).ok_or(io::ErrorKind::InvalidData)?;
-            // a request that was in the library's queue when the last connection broke would run anonymously
-            if std::mem::take(&mut must_log_in) && request.needs_identity() {
+
+            // A request that was in the library's queue when the last connection broke would run anonymously.
+            if must_log_in && request.needs_identity() {
                 return Ok(End::Server);
             }
+            must_log_in = false;
+
             let _ = sent.send(request);
             server.write_all(&frame).await?;
         }
@@ -206,12 +243,15 @@ impl Relay {
         mut unanswered: mpsc::UnboundedReceiver<Request>,
     ) -> io::Result<()> {
         let mut server = BufReader::new(server);
-        // after an invalid handshake, the session can still move to another server
+
+        // The error loses its kind, because after an invalid handshake the session can still move to another
+        // server.
         let (mut frame, session) = probe::connect_reply(&mut server).await.map_err(io::Error::other)?;
         if let Some(granted) = probe::timeout_of(&session) {
             self.shared.negotiation.granted(granted);
         }
         *lock(&self.granted) = frames::session_key(&session);
+
         loop {
             library.write_all(&frame).await?;
             frame = frames::read(&mut server, frames::MAX_FRAME).await?;
@@ -234,10 +274,13 @@ impl Relay {
         let mut search = self.search.lock().await;
         if search.found.is_none() && is_fresh() {
             let found = search.servers.find(self.shared.negotiation.timeout(), LONGEST_PROBE).await;
-            search.found = found.ok().filter(|it| check_granted(it.granted).is_ok());
+            search.found = found.ok().filter(|server| check_granted(server.granted).is_ok());
             self.has_several.store(search.servers.are_several(), Ordering::Relaxed);
         }
+
+        // A server that was found too late stays for the library's next connection.
         let probed = search.found.take_if(|_| is_fresh())?;
-        Some((probe::dial(probed.address).await.ok()?, probed))
+        let server = probe::dial(probed.address).await.ok()?;
+        Some((server, probed))
     }
 }
