@@ -1,4 +1,7 @@
 //! Withdrawn ACLs of topics.
+//!
+//! There are no principals, and no separate permission to write: a client that may describe a topic may
+//! produce to it.
 
 use super::{MemoryBrokers, State};
 
@@ -26,6 +29,7 @@ impl MemoryBrokers {
 }
 
 impl State {
+    /// Checks that clients have at least the `needed` access to a topic, whether or not it exists.
     pub(super) fn authorize(&self, topic: &str, needed: TopicAccess) -> Result<(), i16> {
         match self.access.get(topic) {
             Some(access) if *access < needed => Err(TOPIC_AUTHORIZATION_FAILED),

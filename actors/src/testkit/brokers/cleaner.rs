@@ -1,4 +1,8 @@
 //! Compacts a log by key, as Kafka's log cleaner does.
+//!
+//! A record survives if it is the last of its key (`Cleaner.shouldRetainRecord`), and keeps its offset.
+//! Unlike Kafka's, this cleaner also compacts the newest records, because there is no active segment, and it
+//! keeps no empty batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +14,8 @@ use kafka_troupe_proto::kafka::records::{
 };
 
 use super::MemoryBrokers;
-use super::log::{Log, of_epoch};
+use super::entries::with_leader_epoch;
+use super::log::Log;
 use super::stored::{StoredRecord, records_of};
 
 /// What the cleaner does with tombstones and the markers of transactions.
@@ -48,7 +53,7 @@ fn compact(log: &mut Log, tombstones: Tombstones) {
             return (tombstones == Tombstones::Kept).then(|| bytes.clone());
         }
 
-        log.is_committed(&batch).then(|| with_only(&survivors, &batch))?
+        if log.is_committed(&batch) { with_only(&survivors, &batch) } else { None }
     });
 
     if tombstones == Tombstones::Removed {
@@ -62,6 +67,9 @@ fn decode(bytes: &Bytes) -> Option<RecordBatch> {
 }
 
 /// Writes the records of a committed batch that have these offsets. `None` if there is none.
+///
+/// The batch keeps its range of offsets (`MemoryRecords.filterTo`), so that a reader can skip the removed
+/// records.
 fn with_only(offsets: &BTreeSet<i64>, batch: &RecordBatch) -> Option<Bytes> {
     offsets.range(batch.base_offset..batch.next_offset).next()?;
 
@@ -83,5 +91,5 @@ fn with_only(offsets: &BTreeSet<i64>, batch: &RecordBatch) -> Option<Bytes> {
     }
 
     let rewritten = writer.end_at(batch.next_offset).finish().ok()?;
-    Some(of_epoch(&rewritten, batch.leader_epoch))
+    Some(with_leader_epoch(&rewritten, batch.leader_epoch))
 }

@@ -1,4 +1,7 @@
 //! Accepts connections, and serves the requests of each in order.
+//!
+//! Like Kafka's `SocketServer`, which mutes a connection while it has a request in progress, a broker handles
+//! the next request only after it has responded to the previous one.
 
 use std::io;
 use std::pin::pin;
@@ -6,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
 
 use super::super::pause_until;
@@ -15,7 +18,11 @@ use super::{Connection, Fate, MemoryBrokers, PORT, host_of};
 /// The buffer size of a connection, per direction.
 const WINDOW: usize = 64 << 10;
 
+/// The pause after each piece of a response that is sent slowly.
+const PIECE_INTERVAL_MS: usize = 100;
+
 impl MemoryBrokers {
+    /// Connects to the running broker with this address, and spawns the task that serves the connection.
     pub(super) async fn dial(
         &self,
         host: &str,
@@ -25,20 +32,26 @@ impl MemoryBrokers {
     ) -> io::Result<DuplexStream> {
         let arrival = self.state().arrival();
         pause_until(arrival).await;
+
+        // Such a host drops all packets.
         if host.starts_with("silent-") {
-            // such a host drops all packets
             std::future::pending::<()>().await;
         }
+
         let mut state = self.state();
         state.dials += 1;
-        let broker = state.up().find(|id| (host == host_of(*id) || host == state.host(*id)) && port == PORT);
-        let broker = broker.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused))?;
-        let (ours, theirs) = tokio::io::duplex(WINDOW);
-        let serve = serve(self.clone(), broker, state.dials, Arc::clone(&process), theirs);
-        let task = tokio::spawn(serve).abort_handle();
+        let has_address = |id: &i32| (host == host_of(*id) || host == state.host(*id)) && port == PORT;
+        let Some(broker) = state.up().find(has_address) else {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        };
+
+        let (client_end, broker_end) = tokio::io::duplex(WINDOW);
+        let serving = serve(self.clone(), broker, state.dials, Arc::clone(&process), broker_end);
+        let task = tokio::spawn(serving).abort_handle();
+
         state.connections.retain(|connection| !connection.task.is_finished());
         state.connections.push(Connection { broker, client: client.to_owned(), process, task });
-        Ok(ours)
+        Ok(client_end)
     }
 }
 
@@ -47,7 +60,11 @@ impl MemoryBrokers {
 pub(super) struct HungUp(Arc<AtomicBool>);
 
 impl HungUp {
-    pub(super) fn is(&self) -> bool {
+    fn set(&self) {
+        self.0.store(true, SeqCst);
+    }
+
+    pub(super) fn is_set(&self) -> bool {
         self.0.load(SeqCst)
     }
 
@@ -63,19 +80,22 @@ struct HangUpOnDrop(HungUp);
 
 impl Drop for HangUpOnDrop {
     fn drop(&mut self) {
-        self.0.0.store(true, SeqCst);
+        self.0.set();
     }
 }
 
 /// Ends a connection's share sessions when its task ends. As on a real broker, a fetch that is waiting when the client
 /// disconnects first runs to its end.
 #[cfg(feature = "share")]
-struct ReleaseOnDrop<'a>(&'a MemoryBrokers, &'a HungUp);
+struct ReleaseOnDrop<'a> {
+    brokers: &'a MemoryBrokers,
+    connection: &'a HungUp,
+}
 
 #[cfg(feature = "share")]
 impl Drop for ReleaseOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.disconnect_shares(self.1);
+        self.brokers.disconnect_shares(self.connection);
     }
 }
 
@@ -87,27 +107,29 @@ async fn serve(
     process: Arc<str>,
     stream: DuplexStream,
 ) -> io::Result<()> {
-    let (mut stream, connection) = (BufReader::new(stream), HangUpOnDrop(HungUp::default()));
+    let mut stream = BufReader::new(stream);
+    let hang_up = HangUpOnDrop(HungUp::default());
+    let connection = &hang_up.0;
     #[cfg(feature = "share")]
-    let _sessions = ReleaseOnDrop(&brokers, &connection.0);
+    let _sessions = ReleaseOnDrop { brokers: &brokers, connection };
+
     loop {
-        let size = stream.read_u32().await?;
-        let mut request = BytesMut::zeroed(size as usize);
-        stream.read_exact(&mut request).await?;
-        let request = request.freeze();
+        let request = read_request(&mut stream).await?;
         let fate = match brokers.fate(broker, id, &process, request.clone()) {
             Fate::Close => return Ok(()),
             Fate::Ignore => continue,
             Fate::Raw(bytes) => return stream.write_all(bytes).await,
             fate => fate,
         };
-        let mut answer = pin!(brokers.answer(broker, request, &process, &connection.0, fate));
-        let body = tokio::select! {
+
+        // A request runs to its end even if the client disconnects meanwhile. That only sets the flag.
+        let mut answer = pin!(brokers.answer(broker, request, &process, connection, fate));
+        let response = tokio::select! {
             biased;
-            body = &mut answer => body,
-            next = stream.fill_buf() => {
-                if next?.is_empty() {
-                    connection.0.0.store(true, SeqCst);
+            response = &mut answer => response,
+            unread = stream.fill_buf() => {
+                if unread?.is_empty() {
+                    connection.set();
                 }
                 answer.await
             }
@@ -115,29 +137,47 @@ async fn serve(
         if fate == Fate::LoseResponse {
             return Ok(());
         }
-        let Some(body) = body? else { continue };
+        let Some(response) = response? else { continue };
+
         if let Fate::RespondLate(delay) = fate {
             tokio::time::sleep(delay).await;
         }
         let arrival = brokers.state().arrival();
         pause_until(arrival).await;
-        let mut answer = BytesMut::new();
-        let spare = if let Fate::Pad(bytes) = fate { bytes } else { 0 };
-        answer.put_u32(u32::try_from(body.len() + spare).map_err(io::Error::other)?);
-        answer.put_slice(&body);
-        answer.put_bytes(0, spare);
-        if let Fate::RespondSlowly(rate) = fate {
-            for piece in answer.split().chunks(rate.max(1) * 100) {
-                stream.write_all(piece).await?;
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        }
-        stream.write_all(&answer).await?;
-        if let Fate::Throttle(time) = fate {
-            tokio::time::sleep(time).await;
-        }
-        if fate == Fate::RespondAndClose {
-            return Ok(());
+        write_response(&mut stream, &response, fate).await?;
+
+        match fate {
+            // A broker responds at once, and then mutes the connection for the throttle time (KIP-219).
+            Fate::Throttle(time) => tokio::time::sleep(time).await,
+            Fate::RespondAndClose => return Ok(()),
+            _ => {}
         }
     }
+}
+
+/// Reads a request, and returns it without its length prefix.
+async fn read_request(stream: &mut BufReader<DuplexStream>) -> io::Result<Bytes> {
+    let size = stream.read_u32().await?;
+
+    let mut request = BytesMut::zeroed(size as usize);
+    stream.read_exact(&mut request).await?;
+    Ok(request.freeze())
+}
+
+/// Writes a response with its length prefix, padded or slowly if `fate` says so.
+async fn write_response(stream: &mut BufReader<DuplexStream>, response: &[u8], fate: Fate) -> io::Result<()> {
+    let padding = if let Fate::Pad(bytes) = fate { bytes } else { 0 };
+    let size = u32::try_from(response.len() + padding).map_err(io::Error::other)?;
+
+    let mut frame = BytesMut::new();
+    frame.put_u32(size);
+    frame.put_slice(response);
+    frame.put_bytes(0, padding);
+
+    let Fate::RespondSlowly(bytes_per_ms) = fate else { return stream.write_all(&frame).await };
+    for piece in frame.chunks(bytes_per_ms.max(1) * PIECE_INTERVAL_MS) {
+        stream.write_all(piece).await?;
+        tokio::time::sleep(Duration::from_millis(PIECE_INTERVAL_MS as u64)).await;
+    }
+    Ok(())
 }

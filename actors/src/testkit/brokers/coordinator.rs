@@ -13,14 +13,16 @@ use tokio::time::Instant;
 
 use super::groups::Groups;
 use super::offsets::Stored;
-use super::{Fate, MemoryBrokers, PORT, State};
+use super::{Fate, MemoryBrokers, NO_BROKER, PORT, State};
 
 #[derive(Default)]
 pub(super) struct Coordinator {
     /// `None` while there is no group coordinator.
     broker: Option<i32>,
+    /// When the coordinator will have loaded its groups. This may lie in the past.
     loading_until: Option<Instant>,
     groups: Groups,
+    /// The former coordinators that have not learned of their replacement, by broker id.
     isolated: BTreeMap<i32, Isolated>,
 }
 
@@ -51,6 +53,7 @@ impl MemoryBrokers {
                 Isolated { epochs: coordinator.groups().epochs(), offsets: offsets.stored.clone() };
             coordinator.isolated.insert(broker, isolated);
         }
+
         coordinator.move_to(Some(successor), Duration::ZERO);
     }
 
@@ -75,11 +78,13 @@ impl Coordinator {
 
     /// Checks that `broker` is the coordinator and has loaded its groups.
     pub(super) fn check_active(&self, broker: i32) -> Result<(), Error> {
-        match self.loading_until {
-            _ if self.broker != Some(broker) => Err(Error::NotCoordinator),
-            Some(until) if Instant::now() < until => Err(Error::CoordinatorLoadInProgress),
-            _ => Ok(()),
+        if self.broker != Some(broker) {
+            return Err(Error::NotCoordinator);
         }
+        if self.loading_until.is_some_and(|until| Instant::now() < until) {
+            return Err(Error::CoordinatorLoadInProgress);
+        }
+        Ok(())
     }
 
     pub(super) fn isolated(&self, broker: i32) -> Option<&Isolated> {
@@ -99,10 +104,16 @@ impl Coordinator {
         self.hand_over(broker);
     }
 
+    /// Makes `broker` the coordinator. It has only what the groups have stored, and their timeouts start
+    /// again once it has loaded them.
     fn hand_over(&mut self, broker: Option<i32>) {
-        let loaded = self.loading_until.into_iter().fold(Instant::now(), Instant::max);
+        let now = Instant::now();
+        let loaded = self.loading_until.map_or(now, |until| until.max(now));
         self.groups().reload(loaded);
-        self.isolated.retain(|it, _| Some(*it) != broker);
+
+        if let Some(broker) = broker {
+            self.end_isolation(broker);
+        }
         self.broker = broker;
     }
 
@@ -123,19 +134,21 @@ impl Coordinator {
 }
 
 impl State {
+    /// Responds to a FindCoordinator request that the broker `asked` has received.
     pub(super) fn find_coordinator(&self, asked: i32, fate: Fate) -> wire::FindCoordinatorResponse {
-        let found = wire::FindCoordinatorResponse::default();
-        let broker = match fate {
+        let coordinator = match fate {
             Fate::Refuse(code) => Err(code),
             _ if self.coordinator.isolated(asked).is_some() => Ok(asked),
             _ => self.coordinator.broker.ok_or(Error::CoordinatorNotAvailable.code()),
         };
-        match broker {
-            Ok(broker) => found
+
+        let response = wire::FindCoordinatorResponse::default();
+        match coordinator {
+            Ok(broker) => response
                 .with_node_id(BrokerId(broker))
                 .with_host(StrBytes::from_string(self.host(broker)))
                 .with_port(PORT.into()),
-            Err(code) => found.with_error_code(code).with_node_id(BrokerId(-1)).with_port(-1),
+            Err(code) => response.with_error_code(code).with_node_id(BrokerId(NO_BROKER)).with_port(-1),
         }
     }
 }

@@ -2,8 +2,11 @@
 
 use kafka_protocol::messages as wire;
 use kafka_troupe_proto::TopicPartition;
+use wire::offset_for_leader_epoch_request::OffsetForLeaderPartition;
+use wire::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 
-use super::{MemoryBrokers, Partition, State};
+use super::log::EpochEnd;
+use super::{MemoryBrokers, NO_LEADER_EPOCH, NO_OFFSET, Partition, State};
 
 const FENCED_LEADER_EPOCH: i16 = 74;
 const UNKNOWN_LEADER_EPOCH: i16 = 75;
@@ -11,7 +14,7 @@ const UNKNOWN_LEADER_EPOCH: i16 = 75;
 impl MemoryBrokers {
     /// Sets a partition's leader epoch, which new batches carry. By default, epochs are neither reported nor checked.
     pub fn set_leader_epoch(&self, partition: &TopicPartition, epoch: i32) {
-        self.with(partition, |it| it.begin_epoch(epoch));
+        self.with(partition, |stored| stored.begin_epoch(epoch));
         self.shared().changed.notify_waiters();
     }
 
@@ -19,19 +22,20 @@ impl MemoryBrokers {
     /// its followers have fetched (KIP-207).
     #[doc(hidden)]
     pub fn withhold_high_watermark(&self, partition: &TopicPartition, is_withheld: bool) {
-        self.with(partition, |it| it.lacks_high_watermark = is_withheld);
+        self.with(partition, |stored| stored.lacks_high_watermark = is_withheld);
     }
 
     /// Keeps only the batches that lie entirely before `offset`, as an unclean leader election does, and raises the
     /// leader epoch if the partition has one. Returns the new log end offset, or `None` if the partition does not exist.
     pub fn truncate(&self, partition: &TopicPartition, offset: i64) -> Option<i64> {
-        let end = self.with(partition, |it| {
-            it.log.truncate(offset);
-            if let Some(epoch) = it.epoch {
-                it.begin_epoch(epoch + 1);
+        let end = self.with(partition, |stored| {
+            stored.log.truncate(offset);
+            if let Some(epoch) = stored.epoch {
+                stored.begin_epoch(epoch + 1);
             }
-            it.log.end()
+            stored.log.end()
         });
+
         self.shared().changed.notify_waiters();
         end
     }
@@ -43,7 +47,8 @@ impl Partition {
         self.log.begin_epoch(epoch);
     }
 
-    /// Rejects a request that names another leader epoch.
+    /// Rejects a request that names another leader epoch (`Partition.checkCurrentLeaderEpoch`). A negative
+    /// one means that the client knows none, and passes.
     pub(super) fn check_epoch(&self, asked: i32) -> Result<(), i16> {
         match self.epoch {
             Some(epoch) if asked > epoch => Err(UNKNOWN_LEADER_EPOCH),
@@ -60,22 +65,30 @@ impl State {
         broker: i32,
         request: wire::OffsetForLeaderEpochRequest,
     ) -> wire::OffsetForLeaderEpochResponse {
-        use wire::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
-        let topics = request.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| {
-                let answer = EpochEndOffset::default().with_partition(asked.partition);
-                let led = self.led(broker, &topic.topic, asked.partition);
-                match led.and_then(|led| led.check_epoch(asked.current_leader_epoch).map(|()| led)) {
-                    Err(code) => answer.with_error_code(code),
-                    Ok(led) => {
-                        let (epoch, end) = led.log.epoch_end(asked.leader_epoch).unwrap_or((-1, -1));
-                        answer.with_leader_epoch(epoch).with_end_offset(end)
-                    }
-                }
-            });
-            let partitions = partitions.collect();
-            OffsetForLeaderTopicResult::default().with_partitions(partitions).with_topic(topic.topic.clone())
-        });
-        wire::OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
+        let mut response = wire::OffsetForLeaderEpochResponse::default();
+
+        for topic in request.topics {
+            let mut partitions = Vec::new();
+            for asked in &topic.partitions {
+                let result = EpochEndOffset::default().with_partition(asked.partition);
+                partitions.push(match self.epoch_end(broker, &topic.topic, asked) {
+                    Ok(end) => result.with_leader_epoch(end.epoch).with_end_offset(end.offset),
+                    Err(code) => result.with_error_code(code),
+                });
+            }
+
+            let result = OffsetForLeaderTopicResult::default().with_topic(topic.topic);
+            response.topics.push(result.with_partitions(partitions));
+        }
+        response
+    }
+
+    /// An epoch that the leader does not know is no error (`Partition.lastOffsetForLeaderEpoch`).
+    fn epoch_end(&self, broker: i32, topic: &str, asked: &OffsetForLeaderPartition) -> Result<EpochEnd, i16> {
+        let partition = self.led(broker, topic, asked.partition)?;
+        partition.check_epoch(asked.current_leader_epoch)?;
+
+        let undefined = EpochEnd { epoch: NO_LEADER_EPOCH, offset: NO_OFFSET };
+        Ok(partition.log.epoch_end(asked.leader_epoch).unwrap_or(undefined))
     }
 }

@@ -9,12 +9,15 @@ impl MemoryBrokers {
     /// Makes a partition's leader redirect clients with a rack to `follower`, whether or not that is in sync.
     #[doc(hidden)]
     pub fn prefer_follower(&self, partition: &TopicPartition, follower: i32) {
-        self.with(partition, |it| it.follower = Some(follower));
+        self.with(partition, |stored| stored.follower = Some(follower));
     }
 }
 
 impl State {
     /// The follower to which `broker` redirects this fetch.
+    ///
+    /// Only the leader redirects (`ReplicaManager.findPreferredReadReplica`). Brokers have no racks here, so
+    /// the client's rack only has to be set.
     pub(super) fn redirect(
         &self,
         broker: i32,
@@ -22,6 +25,7 @@ impl State {
         topic: &wire::TopicName,
         index: i32,
     ) -> Option<i32> {
-        self.led(broker, topic, index).ok()?.follower.filter(|_| !request.rack_id.is_empty())
+        let partition = self.led(broker, topic, index).ok()?;
+        if request.rack_id.is_empty() { None } else { partition.follower }
     }
 }

@@ -37,14 +37,16 @@ pub enum Generation {
 /// How a broker reacts to a request.
 pub(super) enum Reaction {
     Answer(ApiKey),
-    /// Responds to ApiVersions in version 0, with `UNSUPPORTED_VERSION`.
+    /// Responds to ApiVersions in version 0, with `UNSUPPORTED_VERSION`, so that any client can read the
+    /// response and try an older version (`RequestContext.parseRequest`).
     RefuseVersion,
     Ignore,
     Close,
 }
 
 impl Generation {
-    /// The supported APIs, each with its lowest and highest version.
+    /// The supported APIs, each with its lowest and highest version. Kafka 4.0 has raised the lowest ones
+    /// (KIP-896).
     pub(super) fn supported(self) -> impl Iterator<Item = (ApiKey, i16, i16)> {
         use ApiKey::*;
         self.table().iter().map(move |&(api, low, high)| match (self, api) {
@@ -58,6 +60,7 @@ impl Generation {
         })
     }
 
+    /// Like [`Self::supported`], without the differences between Kafka 4 and [`Self::Latest`].
     fn table(self) -> &'static [(ApiKey, i16, i16)] {
         use ApiKey::*;
         match self {
@@ -191,7 +194,8 @@ impl Generation {
         }
     }
 
-    /// The session timeouts that a classic member may request by default, in milliseconds.
+    /// The session timeouts that a classic member may request by default, in milliseconds
+    /// (`group.min.session.timeout.ms` and `group.max.session.timeout.ms`).
     pub(super) fn session_timeouts(self) -> RangeInclusive<i32> {
         match self {
             Self::Kafka0_9 => 6_000..=30_000,
@@ -206,16 +210,14 @@ impl Generation {
     }
 
     pub(super) fn reaction(self, api: i16, version: i16) -> Reaction {
-        let is_it = |(supported, low, high): &(ApiKey, i16, i16)| {
-            supported.code() == api && (*low..=*high).contains(&version)
-        };
-        let has_api = || self.supported().any(|(supported, ..)| supported.code() == api);
-        match self.supported().find(is_it) {
-            Some((api, ..)) => Reaction::Answer(api),
-            None if api == ApiKey::ApiVersions.code() && has_api() => Reaction::RefuseVersion,
-            None if self == Self::Kafka0_9 && api == ApiKey::ApiVersions.code() => Reaction::Ignore,
+        let is_api_versions = api == ApiKey::ApiVersions.code();
+
+        match self.supported().find(|(key, ..)| key.code() == api) {
+            Some((key, low, high)) if (low..=high).contains(&version) => Reaction::Answer(key),
+            Some(_) if is_api_versions => Reaction::RefuseVersion,
+            None if is_api_versions && self == Self::Kafka0_9 => Reaction::Ignore,
             None if self == Self::Silent => Reaction::Ignore,
-            None => Reaction::Close,
+            _ => Reaction::Close,
         }
     }
 }

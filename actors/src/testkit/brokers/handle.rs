@@ -32,7 +32,9 @@ impl MemoryBrokers {
     }
 
     pub(super) fn shared(&self) -> &Arc<Shared> {
-        &(&*self.0 as &dyn Any).downcast_ref::<Handle>().expect("`Handle` is the only `MemoryCluster`").shared
+        let cluster: &dyn Any = &*self.0;
+        let handle = cluster.downcast_ref::<Handle>().expect("`Handle` is the only `MemoryCluster`");
+        &handle.shared
     }
 }
 

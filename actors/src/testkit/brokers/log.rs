@@ -1,17 +1,16 @@
-//! One partition's batches.
+//! One partition's log: its batches, its transactions and its leader epochs.
+//!
+//! This stands for Kafka's `UnifiedLog`, without segments. Retention and truncation work on whole batches.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatch, RecordBatchWriter};
 
-/// Positions of the length field and the magic byte in a batch.
-pub(super) const SIZE: std::ops::Range<usize> = 8..12;
-pub(super) const MAGIC: usize = 16;
-
-/// Position of `lastOffsetDelta` in a batch of magic 2.
-const LAST_OFFSET_DELTA: std::ops::Range<usize> = 23..27;
+use super::entries::{self, LENGTH, MAGIC, Producer, with_leader_epoch};
+use super::producers::Producers;
 
 /// A corruption of a batch header that keeps a reader from finding the end of the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,21 +22,63 @@ pub enum Spoilt {
     Size,
 }
 
-#[derive(Clone, Default)]
-pub(super) struct Log {
-    /// The end offset (exclusive) and bytes of each batch.
-    batches: VecDeque<(i64, Bytes)>,
-    start: i64,
-    end: i64,
-    /// Each leader epoch and its first offset, in ascending order.
-    epochs: Vec<(i32, i64)>,
-    pub(super) producers: super::produce::Producers,
-    /// The first offset of each producer's open transaction.
-    open: BTreeMap<i64, i64>,
-    /// The aborted transactions, each with the offset of its marker.
-    aborted: Vec<(AbortedTransaction, i64)>,
+/// How a transaction ends. The numbers are those of Kafka's `ControlRecordType`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Marker {
+    Abort = 0,
+    Commit = 1,
 }
 
+impl Marker {
+    pub(super) fn new(commits: bool) -> Self {
+        if commits { Self::Commit } else { Self::Abort }
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Log {
+    /// In the order of their offsets, which have gaps after compaction.
+    batches: VecDeque<Batch>,
+    start: i64,
+    end: i64,
+    /// In ascending order.
+    epochs: Vec<EpochStart>,
+    pub(super) producers: Producers,
+    /// The first offset of each open transaction, by producer id.
+    open: BTreeMap<i64, i64>,
+    /// In the order of their markers.
+    aborted: Vec<Aborted>,
+}
+
+/// An encoded batch, or a message of an older format.
+#[derive(Clone)]
+struct Batch {
+    /// The offset that follows the batch. It is kept apart from the bytes, which a test may corrupt.
+    end: i64,
+    bytes: Bytes,
+}
+
+#[derive(Clone)]
+struct EpochStart {
+    epoch: i32,
+    offset: i64,
+}
+
+/// A leader epoch, and the offset that follows its last record.
+pub(super) struct EpochEnd {
+    pub(super) epoch: i32,
+    pub(super) offset: i64,
+}
+
+/// An aborted transaction.
+#[derive(Clone)]
+struct Aborted {
+    producer_id: i64,
+    /// From its first record up to its marker. Records of other producers may lie in between.
+    offsets: Range<i64>,
+}
+
+/// Reading and appending.
 impl Log {
     pub(super) fn start(&self) -> i64 {
         self.start
@@ -45,6 +86,30 @@ impl Log {
 
     pub(super) fn end(&self) -> i64 {
         self.end
+    }
+
+    /// Reads up to `most` bytes of batches, starting with the one that holds `offset`, which may exceed the limit.
+    pub(super) fn read(&self, offset: i64, most: usize) -> Bytes {
+        let mut read = Vec::new();
+        for batch in self.batches.range(self.index_of(offset)..) {
+            if !read.is_empty() && read.len() + batch.bytes.len() > most {
+                break;
+            }
+            read.extend_from_slice(&batch.bytes);
+        }
+        read.into()
+    }
+
+    /// The offsets and bytes of each batch, starting with the one that holds `offset`.
+    #[cfg(feature = "share")]
+    pub(super) fn batches_from(&self, offset: i64) -> impl Iterator<Item = (Range<i64>, &Bytes)> {
+        let batches = self.batches.range(self.index_of(offset)..);
+        batches.map(|batch| (entries::base_offset(&batch.bytes)..batch.end, &batch.bytes))
+    }
+
+    /// The index of the batch that holds `offset`, or else of the next batch.
+    fn index_of(&self, offset: i64) -> usize {
+        self.batches.partition_point(|batch| batch.end <= offset)
     }
 
     /// Appends one batch of keys and values. Returns the new log end offset.
@@ -62,12 +127,20 @@ impl Log {
 
     /// Appends one batch. Returns the new log end offset.
     pub(super) fn append_all(&mut self, records: &[NewRecord<'_>], epoch: Option<i32>) -> i64 {
-        let mut batch = RecordBatchWriter::new(self.end);
-        records.iter().for_each(|record| batch.push(record));
-        if let (false, Ok(batch)) = (records.is_empty(), batch.finish()) {
-            let batch = epoch.map_or(batch.clone(), |epoch| of_epoch(&batch, epoch));
+        let mut writer = RecordBatchWriter::new(self.end);
+        for record in records {
+            writer.push(record);
+        }
+
+        if let Ok(bytes) = writer.finish()
+            && !records.is_empty()
+        {
+            let bytes = match epoch {
+                Some(epoch) => with_leader_epoch(&bytes, epoch),
+                None => bytes,
+            };
             self.end += records.len() as i64;
-            self.batches.push_back((self.end, batch));
+            self.batches.push_back(Batch { end: self.end, bytes });
         }
         self.end
     }
@@ -75,188 +148,196 @@ impl Log {
     /// Appends a client's encoded batch or message, and assigns its offset and leader epoch.
     pub(super) fn append_entry(&mut self, entry: &[u8], epoch: Option<i32>) {
         let mut bytes = entry.to_vec();
-        bytes[..SIZE.start].copy_from_slice(&self.end.to_be_bytes());
-        let is_batch = bytes[MAGIC] == 2;
-        let last = bytes.get(LAST_OFFSET_DELTA).filter(|_| is_batch).and_then(|last| last.try_into().ok());
-        self.end += i64::from(last.map_or(0, i32::from_be_bytes)) + 1;
+        entries::set_base_offset(&mut bytes, self.end);
         let bytes = match epoch {
-            Some(epoch) if is_batch => of_epoch(&bytes, epoch),
+            Some(epoch) if entries::is_batch(entry) => with_leader_epoch(&bytes, epoch),
             _ => bytes.into(),
         };
-        self.batches.push_back((self.end, bytes));
-    }
 
+        self.end += entries::offset_count(entry);
+        self.batches.push_back(Batch { end: self.end, bytes });
+    }
+}
+
+/// Transactions (KIP-98).
+impl Log {
     /// Notes that the next batch is part of a producer's transaction.
     pub(super) fn continue_transaction(&mut self, producer_id: i64) {
         self.open.entry(producer_id).or_insert(self.end);
     }
 
-    /// Ends a producer's transaction.
-    pub(super) fn append_marker(
-        &mut self,
-        producer_id: i64,
-        its_epoch: i16,
-        commits: bool,
-        epoch: Option<i32>,
-    ) {
-        if let Some(first) = self.open.remove(&producer_id).filter(|_| !commits) {
-            let aborted = AbortedTransaction::default().with_producer_id(producer_id.into());
-            self.aborted.push((aborted.with_first_offset(first), self.end));
+    /// Ends a producer's transaction with a control batch.
+    pub(super) fn append_marker(&mut self, producer: Producer, marker: Marker, leader_epoch: Option<i32>) {
+        let first_offset = self.open.remove(&producer.id);
+        if let Some(first_offset) = first_offset
+            && marker == Marker::Abort
+        {
+            self.aborted.push(Aborted { producer_id: producer.id, offsets: first_offset..self.end });
         }
-        let mut batch = RecordBatchWriter::new(0).transactional(producer_id, its_epoch).control();
-        batch.push(&NewRecord {
-            key: Some(&[0, 0, 0, commits.into()]),
-            value: Some(&[0; 6]),
-            ..NewRecord::default()
-        });
-        batch.finish().into_iter().for_each(|batch| self.append_entry(&batch, epoch));
+
+        // The key has a version and the type, of two bytes each (`ControlRecordType.recordKey`). The value
+        // has a version and the coordinator's epoch (`EndTransactionMarker.serializeValue`), which are both 0
+        // here.
+        let key = [0, 0, 0, marker as u8];
+        let value = [0; 6];
+
+        let mut writer = RecordBatchWriter::new(0).transactional(producer.id, producer.epoch).control();
+        writer.push(&NewRecord { key: Some(&key), value: Some(&value), ..NewRecord::default() });
+        if let Ok(batch) = writer.finish() {
+            self.append_entry(&batch, leader_epoch);
+        }
     }
 
-    /// The last stable offset: the start of the earliest open transaction, or the end of the log.
+    /// The last stable offset: the start of the earliest open transaction, or the end of the log
+    /// (`UnifiedLog.lastStableOffset`).
     pub(super) fn stable_end(&self) -> i64 {
         self.open.values().copied().fold(self.end, i64::min)
     }
 
-    /// Drops the batches from the last stable offset on.
+    /// Cuts the batches from the last stable offset on from a record set of this log.
     pub(super) fn stable(&self, records: Bytes) -> Bytes {
         if self.open.is_empty() {
             return records;
         }
+
         let mut rest = &records[..];
-        while rest.len() >= SIZE.end && { rest }.get_i64() < self.stable_end() {
-            rest = rest.get(SIZE.end + (&rest[SIZE]).get_u32() as usize..).unwrap_or_default();
+        while let Some(size) = entries::size(rest)
+            && entries::base_offset(rest) < self.stable_end()
+        {
+            rest = rest.get(size..).unwrap_or_default();
         }
         records.slice(..records.len() - rest.len())
     }
 
     /// Whether a batch before the last stable offset has records that no transaction has aborted.
     pub(super) fn is_committed(&self, batch: &RecordBatch) -> bool {
-        let covers = |(it, marker): &(AbortedTransaction, i64)| {
-            it.producer_id == batch.producer_id
-                && (it.first_offset..*marker).contains(&(batch.next_offset - 1))
-        };
-        !batch.is_control && !self.aborted.iter().any(covers)
+        !batch.is_control && !self.has_aborted(batch.producer_id, batch.next_offset - 1)
     }
 
-    /// The aborted transactions that end at or after `offset`.
+    /// Whether an offset holds a record of an aborted transaction.
+    #[cfg(feature = "share")]
+    pub(super) fn is_aborted(&self, offset: i64) -> bool {
+        let Some((_, batch)) = self.batches_from(offset).next() else { return false };
+        entries::producer_id(batch).is_some_and(|producer_id| self.has_aborted(producer_id, offset))
+    }
+
+    /// Whether a transaction of this producer that spans `offset` was aborted.
+    fn has_aborted(&self, producer_id: i64, offset: i64) -> bool {
+        self.aborted
+            .iter()
+            .any(|aborted| aborted.producer_id == producer_id && aborted.offsets.contains(&offset))
+    }
+
+    /// The aborted transactions whose markers lie at or after `offset`
+    /// (`TransactionIndex.collectAbortedTxns`).
+    ///
+    /// A real broker leaves out those that begin after the fetched records.
     pub(super) fn aborted_from(&self, offset: i64) -> Vec<AbortedTransaction> {
-        self.aborted.iter().filter(|(_, marker)| offset <= *marker).map(|(it, _)| it.clone()).collect()
-    }
-
-    /// Flips a bit in the last byte of the batch that holds `offset`.
-    pub(super) fn damage(&mut self, offset: i64) {
-        if let Some((_, batch)) = self.batches.iter_mut().find(|(end, _)| offset < *end) {
-            let mut bytes = batch.to_vec();
-            if let Some(last) = bytes.last_mut() {
-                *last ^= 1;
-            }
-            *batch = bytes.into();
-        }
-    }
-
-    /// Corrupts the header of the batch that holds `offset`.
-    pub(super) fn spoil(&mut self, offset: i64, spoilt: Spoilt) {
-        if let Some((_, batch)) = self.batches.iter_mut().find(|(end, _)| offset < *end) {
-            let mut bytes = batch.to_vec();
-            match spoilt {
-                Spoilt::Format => bytes[MAGIC] = 99,
-                Spoilt::Size => bytes[SIZE].copy_from_slice(&(-1i32).to_be_bytes()),
-            }
-            *batch = bytes.into();
-        }
-    }
-
-    /// Removes the batch that ends with `offset`, and keeps the log's bounds.
-    pub(super) fn clean(&mut self, offset: i64) {
-        self.batches.retain(|(end, _)| *end != offset + 1);
-    }
-
-    /// Replaces each batch before the last stable offset with the result of `rewrite`, or removes it.
-    pub(super) fn rewrite_stable(&mut self, mut rewrite: impl FnMut(&Self, &Bytes) -> Option<Bytes>) {
-        let stable_end = self.stable_end();
-        let rewritten = self.batches.iter().filter_map(|(end, batch)| {
-            let batch = if *end <= stable_end { rewrite(self, batch)? } else { batch.clone() };
-            Some((*end, batch))
+        let relevant = self.aborted.iter().filter(|aborted| offset <= aborted.offsets.end);
+        let listed = relevant.map(|aborted| {
+            AbortedTransaction::default()
+                .with_producer_id(aborted.producer_id.into())
+                .with_first_offset(aborted.offsets.start)
         });
-
-        self.batches = rewritten.collect();
+        listed.collect()
     }
 
     /// Forgets the aborted transactions whose markers lie before the last stable offset.
     pub(super) fn forget_stable_aborts(&mut self) {
         let stable_end = self.stable_end();
-        self.aborted.retain(|(_, marker)| *marker >= stable_end);
+        self.aborted.retain(|aborted| aborted.offsets.end >= stable_end);
+    }
+}
+
+/// Corruption, compaction, retention and truncation.
+impl Log {
+    /// Flips a bit in the last byte of the batch that holds `offset`.
+    pub(super) fn damage(&mut self, offset: i64) {
+        self.edit_batch(offset, |bytes| {
+            if let Some(last) = bytes.last_mut() {
+                *last ^= 1;
+            }
+        });
     }
 
+    /// Corrupts the header of the batch that holds `offset`.
+    pub(super) fn spoil(&mut self, offset: i64, spoilt: Spoilt) {
+        self.edit_batch(offset, |bytes| match spoilt {
+            Spoilt::Format => bytes[MAGIC] = 99,
+            Spoilt::Size => bytes[LENGTH].copy_from_slice(&(-1i32).to_be_bytes()),
+        });
+    }
+
+    fn edit_batch(&mut self, offset: i64, edit: impl FnOnce(&mut [u8])) {
+        let Some(batch) = self.batches.iter_mut().find(|batch| offset < batch.end) else { return };
+
+        let mut bytes = batch.bytes.to_vec();
+        edit(&mut bytes);
+        batch.bytes = bytes.into();
+    }
+
+    /// Removes the batch that ends with `offset`, and keeps the log's bounds.
+    pub(super) fn clean(&mut self, offset: i64) {
+        self.batches.retain(|batch| batch.end != offset + 1);
+    }
+
+    /// Replaces each batch before the last stable offset with the result of `rewrite`, or removes it.
+    pub(super) fn rewrite_stable(&mut self, mut rewrite: impl FnMut(&Self, &Bytes) -> Option<Bytes>) {
+        let stable_end = self.stable_end();
+        let rewritten = self.batches.iter().filter_map(|batch| {
+            let bytes =
+                if batch.end <= stable_end { rewrite(self, &batch.bytes)? } else { batch.bytes.clone() };
+            Some(Batch { end: batch.end, bytes })
+        });
+
+        self.batches = rewritten.collect();
+    }
+
+    /// Deletes the batches that lie entirely before `offset`, and moves the log start offset past them.
     pub(super) fn delete_before(&mut self, offset: i64) {
-        while let Some((end, _)) = self.batches.front().filter(|(end, _)| *end <= offset) {
-            self.start = *end;
+        while let Some(first) = self.batches.front()
+            && first.end <= offset
+        {
+            self.start = first.end;
             self.batches.pop_front();
         }
     }
 
     /// Deletes the batches that do not lie entirely before `offset`.
     pub(super) fn truncate(&mut self, offset: i64) {
-        self.batches.retain(|(end, _)| *end <= offset);
-        self.end = self.batches.back().map_or(self.start, |(end, _)| *end);
+        self.batches.retain(|batch| batch.end <= offset);
+        self.end = self.batches.back().map_or(self.start, |last| last.end);
         self.producers.truncate(self.end);
-    }
-
-    /// Starts a leader epoch at the log end. As on a broker, it replaces the epochs that have no records.
-    pub(super) fn begin_epoch(&mut self, epoch: i32) {
-        if self.epochs.last().is_none_or(|(last, _)| *last != epoch) {
-            self.epochs.retain(|(earlier, first)| *earlier < epoch && *first < self.end);
-            self.epochs.push((epoch, self.end));
-        }
-    }
-
-    /// The latest epoch up to `asked`, and its end offset. `None` if `asked` is later than all epochs of the log.
-    pub(super) fn epoch_end(&self, asked: i32) -> Option<(i32, i64)> {
-        let (until, later) = self.epochs.split_at(self.epochs.partition_point(|(epoch, _)| *epoch <= asked));
-        let epoch = until.last().map_or(asked, |(epoch, _)| *epoch);
-        match later.first() {
-            Some((_, first)) => Some((epoch, *first)),
-            None => (!until.is_empty() && epoch == asked).then_some((epoch, self.end)),
-        }
-    }
-
-    /// The offsets and bytes of each batch, starting with the one that holds `offset`.
-    #[cfg(feature = "share")]
-    pub(super) fn batches_from(&self, offset: i64) -> impl Iterator<Item = (std::ops::Range<i64>, &Bytes)> {
-        let first = self.batches.partition_point(|(end, _)| *end <= offset);
-        self.batches.range(first..).map(|(end, batch)| ((&batch[..]).get_i64()..*end, batch))
-    }
-
-    /// Whether an offset holds a record of an aborted transaction.
-    #[cfg(feature = "share")]
-    pub(super) fn is_aborted(&self, offset: i64) -> bool {
-        const PRODUCER_ID: std::ops::Range<usize> = 43..51;
-        let producer =
-            self.batches_from(offset).next().and_then(|(_, batch)| Some(batch.get(PRODUCER_ID)?.get_i64()));
-        self.aborted.iter().any(|(it, marker)| {
-            Some(it.producer_id.0) == producer && (it.first_offset..*marker).contains(&offset)
-        })
-    }
-
-    /// Reads up to `most` bytes of batches, starting with the one that holds `offset`, which may exceed the limit.
-    pub(super) fn read(&self, offset: i64, most: usize) -> Bytes {
-        let mut read = Vec::new();
-        let first = self.batches.partition_point(|(end, _)| *end <= offset);
-        for (_, batch) in self.batches.iter().skip(first) {
-            if !read.is_empty() && read.len() + batch.len() > most {
-                break;
-            }
-            read.extend_from_slice(batch);
-        }
-        read.into()
     }
 }
 
-/// Sets a batch's leader epoch, which the checksum does not cover.
-pub(super) fn of_epoch(batch: &[u8], epoch: i32) -> Bytes {
-    let mut batch = batch.to_vec();
-    if let Some(place) = batch.get_mut(12..16) {
-        place.copy_from_slice(&epoch.to_be_bytes());
+/// Leader epochs (KIP-101).
+impl Log {
+    /// Starts a leader epoch at the log end. It replaces the epochs that are not earlier or that have no
+    /// records (`LeaderEpochFileCache.maybeTruncateNonMonotonicEntries`).
+    pub(super) fn begin_epoch(&mut self, epoch: i32) {
+        if self.epochs.last().is_some_and(|current| current.epoch == epoch) {
+            return;
+        }
+
+        self.epochs.retain(|start| start.epoch < epoch && start.offset < self.end);
+        self.epochs.push(EpochStart { epoch, offset: self.end });
     }
-    batch.into()
+
+    /// The end of the latest epoch up to `asked` (`LeaderEpochFileCache.endOffsetFor`). `None` if `asked` is
+    /// later than all epochs of the log.
+    ///
+    /// An epoch ends where the next one starts, and the current one at the log end. If epoch 2 starts at
+    /// offset 0 and epoch 5 at 10, the result for 3 is epoch 2 with offset 10. The result for 1 is epoch 1
+    /// with offset 0.
+    pub(super) fn epoch_end(&self, asked: i32) -> Option<EpochEnd> {
+        let first_later = self.epochs.partition_point(|start| start.epoch <= asked);
+        let latest_up_to_asked = self.epochs[..first_later].last().map(|start| start.epoch);
+
+        match self.epochs.get(first_later) {
+            Some(next) => Some(EpochEnd { epoch: latest_up_to_asked.unwrap_or(asked), offset: next.offset }),
+            None if latest_up_to_asked == Some(asked) => Some(EpochEnd { epoch: asked, offset: self.end }),
+            None => None,
+        }
+    }
 }

@@ -4,20 +4,41 @@
 //! OffsetFetch, Produce, transactions and both group protocols over in-process byte streams, encoded by `kafka-protocol`. After
 //! [`register`](MemoryBrokers::register), they publish themselves and their topics in an in-memory ZooKeeper.
 //! With the feature `share`, they also serve share groups.
+//!
+//! All brokers share one [`State`] behind one lock. A request passes through these modules:
+//!
+//! | Step | Modules |
+//! |---|---|
+//! | A connection reads it, and a test may decide its fate | `handle`, `connection`, `script`, `quota` |
+//! | The broker checks its version and dispatches it | `generation`, `answers` |
+//! | It describes or changes the cluster | `metadata`, `topics`, `acls`, `stale`, `znodes` |
+//! | It reads a log | `fetch`, `sessions`, `topic_ids`, `followers`, `list_offsets`, `epochs`, `share` |
+//! | It writes a log | `produce`, `producers`, `transactions` |
+//! | It goes to the group coordinator | `coordinator`, `groups`, `offsets` |
+//!
+//! The records are in `log` and `entries`. Tests read and change them through `stored`, `scenes` and
+//! `cleaner`.
+//!
+//! A comment that names a class, such as `ReplicaManager`, refers to the place of that rule in Apache Kafka.
 
 mod acls;
 mod answers;
 mod cleaner;
 mod connection;
 mod coordinator;
+mod entries;
 mod epochs;
+mod fetch;
 mod followers;
 mod generation;
 mod groups;
 mod handle;
+mod list_offsets;
 mod log;
+mod metadata;
 mod offsets;
 mod produce;
+mod producers;
 mod quota;
 mod scenes;
 mod script;
@@ -62,6 +83,19 @@ use stored::{Members, Refused};
 /// Every broker's port; their host names differ.
 const PORT: u16 = 9092;
 
+// The values with which the protocol marks a field as absent.
+const NO_BROKER: i32 = -1;
+const NO_LEADER_EPOCH: i32 = -1;
+const NO_OFFSET: i64 = -1;
+const NO_TIMESTAMP: i64 = -1;
+
+/// The `isolation_level` of a request that must not see open transactions.
+const READ_COMMITTED: i8 = 1;
+
+const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+const LEADER_NOT_AVAILABLE: i16 = 5;
+const NOT_LEADER_FOR_PARTITION: i16 = 6;
+
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
@@ -79,11 +113,12 @@ struct State {
     last_topic_id: u64,
     /// Whether the brokers behave as if no topic had an id.
     hides_topic_ids: bool,
+    /// Topics without an entry allow everything.
     access: BTreeMap<Arc<str>, TopicAccess>,
-    /// A broker, and a topic that is missing from its topic list.
-    hidden_topic: Option<(i32, Arc<str>)>,
+    hidden_topic: Option<HiddenTopic>,
     /// A broker whose metadata lists no brokers.
     without_peers: Option<i32>,
+    /// The brokers that answer from an old copy of the cluster.
     frozen: BTreeMap<i32, stale::Frozen>,
     zookeeper: Option<MemoryZooKeeper>,
     connections: Vec<Connection>,
@@ -134,6 +169,7 @@ pub type RequestWatch = Arc<dyn Fn(RequestSeen) + Send + Sync>;
 #[derive(Clone, Default)]
 struct Partition {
     leader: Option<i32>,
+    /// The leader epoch. Until a test sets one, epochs are neither reported nor checked.
     epoch: Option<i32>,
     /// The replica that serves clients with a rack.
     follower: Option<i32>,
@@ -144,6 +180,12 @@ struct Partition {
     fetches: u64,
     /// How long reading this partition's records takes.
     read_time: Duration,
+}
+
+/// A topic that is missing from one broker's list of all topics.
+struct HiddenTopic {
+    broker: i32,
+    topic: Arc<str>,
 }
 
 struct Connection {
@@ -157,11 +199,13 @@ impl MemoryBrokers {
     /// Creates a cluster of running brokers with the ids `0..count`. Broker `n` has the address `broker-n:9092`.
     pub fn new(count: i32) -> Self {
         let brokers = Self::default();
+
         let mut state = brokers.state();
         state.brokers = (0..count).map(|id| (id, true)).collect();
         let first = state.up().next();
         state.coordinator.elect(first);
         drop(state);
+
         brokers
     }
 
@@ -217,14 +261,16 @@ impl MemoryBrokers {
 
     /// Returns the number of fetches that included a partition.
     pub fn fetches(&self, partition: &TopicPartition) -> u64 {
-        self.with(partition, |it| it.fetches).unwrap_or_default()
+        self.with(partition, |stored| stored.fetches).unwrap_or_default()
     }
 
     /// Reports a request to the watch callback, and returns the receiving broker's generation.
     fn saw(&self, seen: RequestSeen) -> Generation {
         let state = self.state();
-        let (watch, generation) = (state.watch.clone(), state.generations.get(&seen.broker).copied());
+        let watch = state.watch.clone();
+        let generation = state.generations.get(&seen.broker).copied();
         drop(state);
+
         if let Some(watch) = watch {
             watch(seen);
         }
@@ -234,18 +280,20 @@ impl MemoryBrokers {
     /// Creates a topic, or grows it to `partitions`. Leaders are assigned round-robin among the running brokers.
     pub fn create_topic(&self, name: &str, partitions: usize) {
         let mut state = self.state();
-        let up: Vec<_> = state.up().collect();
         if !state.topics.contains_key(name) {
             state.last_topic_id += 1;
             let id = state.last_topic_id;
             state.topic_ids.insert(name.into(), id);
         }
+
+        let up: Vec<_> = state.up().collect();
         let topic = state.topics.entry(name.into()).or_default();
         while topic.len() < partitions {
-            let leader = up.get(topic.len() % up.len().max(1)).copied();
+            let leader = round_robin_leader(&up, topic.len());
             topic.push(Partition { leader, ..Partition::default() });
         }
         drop(state);
+
         self.update_znodes();
     }
 
@@ -254,10 +302,14 @@ impl MemoryBrokers {
         let mut state = self.state();
         state.topics.remove(name);
         state.topic_ids.remove(name);
+
         let State { coordinator, offsets, generations, .. } = &mut *state;
-        offsets.forget_topic(name, coordinator.broker().and_then(|it| generations.get(&it)));
+        let coordinator_generation = coordinator.broker().and_then(|broker| generations.get(&broker));
+        offsets.forget_topic(name, coordinator_generation);
+
         let zookeeper = state.zookeeper.clone();
         drop(state);
+
         if let Some(zookeeper) = zookeeper {
             zookeeper.remove(&paths::topic(name));
         }
@@ -266,7 +318,7 @@ impl MemoryBrokers {
 
     /// Omits `topic` when `broker` lists all topics. Replaces the effect of the previous call.
     pub fn keep_from(&self, broker: i32, topic: &str) {
-        self.state().hidden_topic = Some((broker, topic.into()));
+        self.state().hidden_topic = Some(HiddenTopic { broker, topic: topic.into() });
     }
 
     /// Makes `broker` report an empty broker list, as it would just after starting. `None` ends this.
@@ -287,34 +339,34 @@ impl MemoryBrokers {
 
     /// Like [`append`](Self::append), but takes `(key, value)` pairs.
     pub fn append_keyed(&self, partition: &TopicPartition, records: &[(Option<&str>, &str)]) -> i64 {
-        let end = self.with(partition, |it| it.log.append_keyed(records, it.epoch)).unwrap_or_default();
+        let end = self.with(partition, |stored| stored.log.append_keyed(records, stored.epoch));
         self.shared().changed.notify_waiters();
-        end
+        end.unwrap_or_default()
     }
 
     /// Deletes the batches that lie entirely before `offset`, as retention does.
     pub fn delete_before(&self, partition: &TopicPartition, offset: i64) {
-        self.with(partition, |it| it.log.delete_before(offset));
+        self.with(partition, |stored| stored.log.delete_before(offset));
     }
 
     /// Flips a bit in the last byte of the batch that holds `offset`. A second call repairs the batch.
     pub fn damage(&self, partition: &TopicPartition, offset: i64) {
-        self.with(partition, |it| it.log.damage(offset));
+        self.with(partition, |stored| stored.log.damage(offset));
     }
 
     /// Permanently corrupts the header of the batch that holds `offset`.
     pub fn spoil(&self, partition: &TopicPartition, offset: i64, spoilt: Spoilt) {
-        self.with(partition, |it| it.log.spoil(offset, spoilt));
+        self.with(partition, |stored| stored.log.spoil(offset, spoilt));
     }
 
     /// Returns a partition's log start offset and log end offset, or `None` if it does not exist.
     pub fn range(&self, partition: &TopicPartition) -> Option<(i64, i64)> {
-        self.with(partition, |it| (it.log.start(), it.log.end()))
+        self.with(partition, |stored| (stored.log.start(), stored.log.end()))
     }
 
     /// Sets a partition's leader. `None` leaves the partition without one.
     pub fn set_leader(&self, partition: &TopicPartition, leader: Option<i32>) {
-        self.with(partition, |it| it.leader = leader);
+        self.with(partition, |stored| stored.leader = leader);
         #[cfg(feature = "share")]
         self.state().update_shares();
         self.shared().changed.notify_waiters();
@@ -324,10 +376,15 @@ impl MemoryBrokers {
     pub fn elect(&self) {
         let mut state = self.state();
         let up: Vec<_> = state.up().collect();
-        let leaderless = state.topics.values_mut().flat_map(|topic| topic.iter_mut().enumerate());
-        for (index, partition) in leaderless.filter(|(_, it)| it.leader.is_none()) {
-            partition.leader = up.get(index % up.len().max(1)).copied();
+
+        for topic in state.topics.values_mut() {
+            for (index, partition) in topic.iter_mut().enumerate() {
+                if partition.leader.is_none() {
+                    partition.leader = round_robin_leader(&up, index);
+                }
+            }
         }
+
         state.coordinator.elect(up.first().copied());
     }
 
@@ -344,11 +401,16 @@ impl MemoryBrokers {
         state.cut(|connection| connection.broker == broker);
         state.sessions.forget(broker);
         state.coordinator.lose(broker);
-        let partitions = state.topics.values_mut().flatten();
-        partitions.filter(|it| it.leader == Some(broker)).for_each(|it| it.leader = None);
+
+        for partition in state.topics.values_mut().flatten() {
+            if partition.leader == Some(broker) {
+                partition.leader = None;
+            }
+        }
         #[cfg(feature = "share")]
         state.update_shares();
         drop(state);
+
         self.update_znodes();
     }
 
@@ -368,28 +430,57 @@ impl MemoryBrokers {
         self.state().dials
     }
 
-    fn with<T>(&self, partition: &TopicPartition, what: impl FnOnce(&mut Partition) -> T) -> Option<T> {
+    /// Calls `access` with a partition, under the lock. Returns `None` if the partition does not exist.
+    fn with<T>(&self, partition: &TopicPartition, access: impl FnOnce(&mut Partition) -> T) -> Option<T> {
         let mut state = self.state();
-        let topic = state.topics.get_mut(&partition.topic)?;
-        topic.get_mut(usize::try_from(partition.partition).ok()?).map(what)
+        let stored = state.partition_mut(&partition.topic, partition.partition)?;
+        Some(access(stored))
     }
 }
 
 impl State {
+    fn partition(&self, topic: &str, index: i32) -> Option<&Partition> {
+        self.topics.get(topic)?.get(usize::try_from(index).ok()?)
+    }
+
+    fn partition_mut(&mut self, topic: &str, index: i32) -> Option<&mut Partition> {
+        self.topics.get_mut(topic)?.get_mut(usize::try_from(index).ok()?)
+    }
+
+    /// Returns the partition if `broker` leads it, or else an error code.
+    ///
+    /// Authorization comes first, so that the error does not reveal whether a topic exists.
+    fn led(&self, broker: i32, topic: &str, index: i32) -> Result<&Partition, i16> {
+        self.authorize(topic, TopicAccess::Describe)?;
+
+        match self.partition(topic, index) {
+            None => Err(UNKNOWN_TOPIC_OR_PARTITION),
+            Some(partition) if partition.leader == Some(broker) => Ok(partition),
+            Some(_) => Err(NOT_LEADER_FOR_PARTITION),
+        }
+    }
+
+    /// The ids of the running brokers, in ascending order.
     fn up(&self) -> impl Iterator<Item = i32> {
         self.brokers.iter().filter(|(_, up)| **up).map(|(id, _)| *id)
     }
 
-    /// The time at which a message sent now arrives.
+    /// The time at which a message sent now arrives. Each call draws a new latency from the test's pace.
     fn arrival(&self) -> Instant {
         Instant::now() + self.pace.as_ref().map_or(Duration::ZERO, |pace| pace())
     }
 
+    /// Closes the connections that `which` selects.
     fn cut(&mut self, which: impl Fn(&Connection) -> bool) {
         for connection in self.connections.extract_if(.., |connection| which(connection)) {
             connection.task.abort();
         }
     }
+}
+
+/// The leader for the partition with this index, or `None` if no broker is running.
+fn round_robin_leader(up: &[i32], index: usize) -> Option<i32> {
+    index.checked_rem(up.len()).map(|turn| up[turn])
 }
 
 fn host_of(broker: i32) -> String {

@@ -13,18 +13,21 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use tokio::time::Instant;
+use wire::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+use wire::offset_fetch_request::OffsetFetchRequestTopic;
+use wire::offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
 
-use super::super::pause_until;
-use super::answers::UNKNOWN_TOPIC_OR_PARTITION;
 use super::connection::HungUp;
 use super::generation::Generation;
 use super::groups::WRITE_TIMEOUT;
-use super::{Fate, MemoryBrokers, State, TopicAccess};
+use super::{
+    Fate, MemoryBrokers, NO_LEADER_EPOCH, NO_OFFSET, State, TopicAccess, UNKNOWN_TOPIC_OR_PARTITION,
+    pause_until,
+};
 use crate::data::decisions::{Committed, report_commit};
 
 const COORDINATOR_NOT_AVAILABLE: i16 = 15;
 const NOT_COORDINATOR: i16 = 16;
-const NO_OFFSET: i64 = -1;
 
 /// An offset that was stored in Kafka.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,13 +65,42 @@ pub enum OffsetsFault {
     FetchRefused(TopicPartition, i16),
 }
 
-/// The offset, its metadata and its leader epoch, by group and partition.
-pub(super) type Stored = BTreeMap<(Arc<str>, TopicPartition), (i64, String, i32)>;
+/// The latest commit, by group and partition. Offsets never expire.
+pub(super) type Stored = BTreeMap<(Arc<str>, TopicPartition), CommittedOffset>;
+
+#[derive(Clone)]
+pub(super) struct CommittedOffset {
+    offset: i64,
+    metadata: String,
+    leader_epoch: i32,
+}
+
+impl CommittedOffset {
+    /// What OffsetFetch reports for a partition that has no offset, or an error.
+    const NONE: Self = Self { offset: NO_OFFSET, metadata: String::new(), leader_epoch: NO_LEADER_EPOCH };
+}
+
+/// An OffsetCommit request at the time when a broker applies it.
+pub(super) struct Commit<'a> {
+    pub(super) broker: i32,
+    pub(super) request: &'a wire::OffsetCommitRequest,
+    pub(super) version: i16,
+    pub(super) fault: Option<&'a OffsetsFault>,
+    pub(super) fate: Fate,
+    /// Whether the client has already disconnected.
+    pub(super) is_late: bool,
+}
+
+/// An injected error for all offset requests.
+#[derive(Clone, Copy)]
+pub(super) struct Refusal {
+    code: i16,
+    until: Instant,
+}
 
 #[derive(Default)]
 pub(super) struct Offsets {
-    /// An error code to respond with, and until when.
-    pub(super) refuses: Option<(i16, Instant)>,
+    pub(super) refuses: Option<Refusal>,
     pub(super) stored: Stored,
     /// Groups with members of Kafka's own group protocol, and the error code for commits by non-members.
     active: BTreeMap<Arc<str>, i16>,
@@ -82,7 +114,7 @@ impl MemoryBrokers {
     pub fn refuse_offsets(&self, code: i16, time: Duration) {
         let mut state = self.state();
         state.coordinator.end_loading();
-        state.offsets.refuses = Some((code, Instant::now() + time));
+        state.offsets.refuses = Some(Refusal { code, until: Instant::now() + time });
     }
 
     /// Queues a fault. Each fault occurs once, in the order queued.
@@ -104,7 +136,8 @@ impl MemoryBrokers {
     pub fn heal_offsets(&self) {
         let State { coordinator, offsets, .. } = &mut *self.state();
         coordinator.end_loading();
-        (offsets.refuses, offsets.faults) = (None, Vec::new());
+        offsets.refuses = None;
+        offsets.faults.clear();
     }
 
     /// Calls `observer` for each offset that is stored in Kafka, in order. Replaces the previous observer.
@@ -115,18 +148,18 @@ impl MemoryBrokers {
     /// Returns a group's offset in Kafka, which may be negative.
     pub fn stored_offset(&self, group: &str, partition: &TopicPartition) -> Option<i64> {
         let key = (group.into(), partition.clone());
-        self.state().offsets.stored.get(&key).map(|(offset, ..)| *offset)
+        self.state().offsets.stored.get(&key).map(|committed| committed.offset)
     }
 
     /// Returns the metadata that was committed with a group's offset in Kafka.
     pub fn stored_metadata(&self, group: &str, partition: &TopicPartition) -> Option<String> {
         let key = (group.into(), partition.clone());
-        self.state().offsets.stored.get(&key).map(|(_, metadata, _)| metadata.clone())
+        self.state().offsets.stored.get(&key).map(|committed| committed.metadata.clone())
     }
 
     /// Stores an offset, as another member or a tool does.
     pub fn store_offset(&self, group: &str, partition: &TopicPartition, offset: i64) {
-        self.store_offset_with_epoch(group, partition, offset, -1);
+        self.store_offset_with_epoch(group, partition, offset, NO_LEADER_EPOCH);
     }
 
     /// Stores an offset with a leader epoch and without metadata, as the Java consumer does.
@@ -138,10 +171,9 @@ impl MemoryBrokers {
         offset: i64,
         leader_epoch: i32,
     ) {
-        let (group, partition) = (group.into(), partition.clone());
         self.store_offsets(vec![OffsetStored {
-            group,
-            partition,
+            group: group.into(),
+            partition: partition.clone(),
             offset,
             late: false,
             metadata: String::new(),
@@ -154,9 +186,12 @@ impl MemoryBrokers {
         let mut state = self.state();
         for stored in &stored {
             state.offsets.store(stored);
-            // the later record in the offsets topic wins, even if the earlier one's transaction commits afterwards
-            let is_other = |it: &OffsetStored| it.group != stored.group || it.partition != stored.partition;
-            state.transactions.values_mut().for_each(|it| it.offsets.retain(is_other));
+
+            // The later record in the offsets topic wins, even if the transaction of the earlier one commits
+            // afterwards (`OffsetMetadataManager.replayEndTransactionMarker`).
+            for transactional in state.transactions.values_mut() {
+                transactional.offsets.retain(|pending| !pending.is_for(&stored.group, &stored.partition));
+            }
         }
         let observer = state.offsets.observer.clone();
         drop(state);
@@ -169,7 +204,9 @@ impl MemoryBrokers {
         report_commit(|| stored.iter().map(covered).collect());
 
         if let Some(observer) = observer {
-            stored.iter().for_each(|stored| observer(stored));
+            for stored in &stored {
+                observer(stored);
+            }
         }
     }
 
@@ -182,137 +219,129 @@ impl MemoryBrokers {
         client: &HungUp,
         fate: Fate,
     ) -> io::Result<Option<wire::OffsetCommitResponse>> {
-        let fault = self.state().offsets.next_fault(|fault| match fault {
-            OffsetsFault::CommitRefused(partition, _) => names(&request, partition),
-            OffsetsFault::FetchRefused(..) => false,
-            _ => true,
-        });
+        let fault = self.state().offsets.take_commit_fault(&request);
         let arrival = self.state().arrival();
-        let delay = if let Some(OffsetsFault::CommitLate(time)) = fault { time } else { Duration::ZERO };
-        let (brokers, client, refused) = (self.clone(), client.clone(), fault.clone());
-        let executed = async move {
-            pause_until(arrival + delay).await;
-            let mut fate = fate;
-            if brokers.state().coordinator.isolated(broker).is_some() {
-                tokio::time::sleep(WRITE_TIMEOUT).await;
-                fate = Fate::Refuse(COORDINATOR_NOT_AVAILABLE);
+        let delay = if let Some(OffsetsFault::CommitLate(delay)) = fault { delay } else { Duration::ZERO };
+
+        // The commit has a task of its own, because disconnecting does not cancel a request.
+        let task = tokio::spawn({
+            let brokers = self.clone();
+            let client = client.clone();
+            let fault = fault.clone();
+
+            async move {
+                pause_until(arrival + delay).await;
+
+                // An isolated coordinator cannot replicate the commit, so its write times out.
+                let mut fate = fate;
+                if brokers.state().coordinator.isolated(broker).is_some() {
+                    tokio::time::sleep(WRITE_TIMEOUT).await;
+                    fate = Fate::Refuse(COORDINATOR_NOT_AVAILABLE);
+                }
+
+                let is_late = client.is_set();
+                let commit =
+                    Commit { broker, request: &request, version, fault: fault.as_ref(), fate, is_late };
+                let (response, accepted) = brokers.state().validate_commit(&commit);
+                brokers.store_offsets(accepted);
+                response
             }
-            let (answer, stored) = brokers.state().commit_offsets(
-                broker,
-                &request,
-                version,
-                refused.as_ref(),
-                fate,
-                client.is(),
-            );
-            brokers.store_offsets(stored);
-            answer
-        };
-        // a separate task, because disconnecting does not cancel a request
-        let answer = tokio::spawn(executed).await.map_err(io::Error::other)?;
+        });
+        let response = task.await.map_err(io::Error::other)?;
+
         match fault {
             Some(OffsetsFault::CommitAnswerLost) => Err(io::ErrorKind::ConnectionReset.into()),
             Some(OffsetsFault::CommitUnanswered) => Ok(None),
-            _ => Ok(Some(answer)),
-        }
-    }
-}
-
-fn names(request: &wire::OffsetCommitRequest, partition: &TopicPartition) -> bool {
-    request.topics.iter().any(|topic| {
-        topic.name.as_str() == &*partition.topic
-            && topic.partitions.iter().any(|it| it.partition_index == partition.partition)
-    })
-}
-
-impl Offsets {
-    fn next_fault(&mut self, concerns: impl Fn(&OffsetsFault) -> bool) -> Option<OffsetsFault> {
-        let index = self.faults.iter().position(concerns)?;
-        Some(self.faults.remove(index))
-    }
-
-    fn store(
-        &mut self,
-        OffsetStored { group, partition, offset, metadata, leader_epoch, .. }: &OffsetStored,
-    ) {
-        self.stored
-            .insert((Arc::clone(group), partition.clone()), (*offset, metadata.clone(), *leader_epoch));
-    }
-
-    /// Deletes the offsets of a deleted topic. Old brokers keep them (KAFKA-2000).
-    pub(super) fn forget_topic(&mut self, topic: &str, generation: Option<&Generation>) {
-        if !matches!(generation, Some(Generation::Kafka0_8_2 | Generation::Kafka0_9 | Generation::Kafka0_10))
-        {
-            self.stored.retain(|(_, partition), _| &*partition.topic != topic);
+            _ => Ok(Some(response)),
         }
     }
 }
 
 impl State {
-    /// The error code with which `broker` currently rejects offset requests.
-    fn refusal(&self, broker: i32) -> Option<i16> {
-        match self.coordinator.check_active(broker) {
-            Err(error) if self.coordinator.isolated(broker).is_none() => Some(error.code()),
-            _ => self.offsets.refuses.filter(|(_, until)| Instant::now() < *until).map(|(code, _)| code),
-        }
-    }
-
-    fn exists(&self, topic: &TopicName, partition: i32) -> bool {
-        let count = self.topics.get(topic.as_str()).map_or(0, Vec::len);
-        usize::try_from(partition).is_ok_and(|partition| partition < count)
-    }
-
-    /// Returns the response and the offsets to store.
-    pub(super) fn commit_offsets(
+    /// Decides on each partition of a commit. Returns the response, and the offsets that the caller must
+    /// store.
+    pub(super) fn validate_commit(
         &mut self,
-        broker: i32,
-        request: &wire::OffsetCommitRequest,
-        version: i16,
-        fault: Option<&OffsetsFault>,
-        fate: Fate,
-        late: bool,
+        commit: &Commit<'_>,
     ) -> (wire::OffsetCommitResponse, Vec<OffsetStored>) {
-        use wire::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
-        let group = request.group_id.as_str();
-        let refusal = self.refusal(broker).or(self.offsets.active.get(group).copied());
-        let refusal = refusal.or_else(|| match fate {
-            Fate::Refuse(code) => Some(code),
-            _ => self.coordinator.groups().check_commit(request, version).err().map(ErrorCode::code),
-        });
-        // 0.8.2 accepts unknown topics, and reports NOT_COORDINATOR as COORDINATOR_NOT_AVAILABLE
-        let takes_all = self.generations.get(&broker) == Some(&Generation::Kafka0_8_2);
-        let is_not_it = takes_all && refusal == Some(NOT_COORDINATOR);
-        let refusal = if is_not_it { Some(COORDINATOR_NOT_AVAILABLE) } else { refusal };
-        let (mut topics, mut stored) = (Vec::new(), Vec::new());
-        for topic in &request.topics {
-            let refusal = self.authorize(&topic.name, TopicAccess::Read).err().or(refusal);
-            let mut partitions = Vec::new();
+        // Kafka 0.8.2 accepts unknown topics, and reports NOT_COORDINATOR as COORDINATOR_NOT_AVAILABLE.
+        let is_0_8_2 = self.generations.get(&commit.broker) == Some(&Generation::Kafka0_8_2);
+        let group_error = match self.commit_refusal(commit) {
+            Some(NOT_COORDINATOR) if is_0_8_2 => Some(COORDINATOR_NOT_AVAILABLE),
+            refusal => refusal,
+        };
+
+        let mut response = wire::OffsetCommitResponse::default();
+        let mut accepted = Vec::new();
+
+        // The errors of a topic or partition take precedence, because a broker finds them before it asks the
+        // group coordinator (`KafkaApis.handleOffsetCommitRequest`).
+        for topic in &commit.request.topics {
+            let denial = self.authorize(&topic.name, TopicAccess::Read).err();
+            let mut topic_response = OffsetCommitResponseTopic::default().with_name(topic.name.clone());
+
             for asked in &topic.partitions {
                 let partition = TopicPartition::new(topic.name.as_str(), asked.partition_index);
-                let code = match (fault, refusal.or(fate.error_of(asked.partition_index))) {
-                    _ if !takes_all && !self.exists(&topic.name, asked.partition_index) => {
-                        UNKNOWN_TOPIC_OR_PARTITION
-                    }
-                    (_, Some(code)) => code,
-                    (Some(OffsetsFault::CommitRefused(refused, code)), _) if *refused == partition => *code,
-                    _ => {
-                        let (group, offset) = (group.into(), asked.committed_offset);
-                        let metadata = asked.committed_metadata.as_deref().unwrap_or_default().to_owned();
-                        let leader_epoch = asked.committed_leader_epoch;
-                        stored.push(OffsetStored { group, partition, offset, late, metadata, leader_epoch });
-                        0
-                    }
+                let is_unknown = self.partition(&topic.name, asked.partition_index).is_none();
+                let error = if is_unknown && !is_0_8_2 {
+                    Some(UNKNOWN_TOPIC_OR_PARTITION)
+                } else {
+                    denial.or(group_error).or(commit.injected_error(&partition))
                 };
-                let answer = OffsetCommitResponsePartition::default();
-                partitions.push(answer.with_partition_index(asked.partition_index).with_error_code(code));
+
+                if error.is_none() {
+                    accepted.push(OffsetStored {
+                        group: commit.request.group_id.as_str().into(),
+                        partition,
+                        offset: asked.committed_offset,
+                        late: commit.is_late,
+                        metadata: asked.committed_metadata.as_deref().unwrap_or_default().to_owned(),
+                        leader_epoch: asked.committed_leader_epoch,
+                    });
+                }
+
+                let result =
+                    OffsetCommitResponsePartition::default().with_partition_index(asked.partition_index);
+                topic_response.partitions.push(result.with_error_code(error.unwrap_or(0)));
             }
-            let answer = OffsetCommitResponseTopic::default();
-            topics.push(answer.with_name(topic.name.clone()).with_partitions(partitions));
+            response.topics.push(topic_response);
         }
-        (wire::OffsetCommitResponse::default().with_topics(topics), stored)
+        (response, accepted)
     }
 
-    /// From version 2, a group-level error is reported at the top level, with an empty topic list.
+    /// The error code with which the group coordinator refuses a whole commit.
+    fn commit_refusal(&mut self, commit: &Commit<'_>) -> Option<i16> {
+        if let Some(code) = self.refusal(commit.broker) {
+            return Some(code);
+        }
+        if let Some(code) = self.offsets.active.get(commit.request.group_id.as_str()) {
+            return Some(*code);
+        }
+        if let Fate::Refuse(code) = commit.fate {
+            return Some(code);
+        }
+
+        let membership = self.coordinator.groups().check_commit(commit.request, commit.version);
+        membership.err().map(ErrorCode::code)
+    }
+
+    /// The error code with which `broker` currently rejects offset requests.
+    fn refusal(&self, broker: i32) -> Option<i16> {
+        // An isolated broker still believes that it is the coordinator.
+        if let Err(error) = self.coordinator.check_active(broker)
+            && self.coordinator.isolated(broker).is_none()
+        {
+            return Some(error.code());
+        }
+
+        let refusal = self.offsets.refuses?;
+        (Instant::now() < refusal.until).then_some(refusal.code)
+    }
+
+    /// Responds to OffsetFetch.
+    ///
+    /// From version 2, a group-level error is reported at the top level, with an empty topic list (KIP-88).
+    /// Before that, each partition reports it.
     pub(super) fn fetch_offsets(
         &mut self,
         broker: i32,
@@ -320,80 +349,151 @@ impl State {
         version: i16,
         fate: Fate,
     ) -> wire::OffsetFetchResponse {
-        use wire::offset_fetch_response::OffsetFetchResponseTopic;
-        let refusal = match fate {
+        let mut response = wire::OffsetFetchResponse::default();
+
+        let group_error = match fate {
             Fate::RefuseGroup(code) => Some(code),
             _ => self.refusal(broker),
         };
-        if let Some(code) = refusal.filter(|_| version >= 2) {
-            return wire::OffsetFetchResponse::default().with_error_code(code);
+        if let Some(code) = group_error
+            && version >= 2
+        {
+            return response.with_error_code(code);
         }
+
         let group = request.group_id.as_str();
         let topics = request.topics.unwrap_or_else(|| self.offsets.all_of(group));
-        let stale = self.coordinator.isolated(broker).map(|it| &it.offsets);
-        let topics = topics.into_iter().map(|topic| {
-            let name = topic.name;
-            let indexes = topic.partition_indexes.into_iter().filter(|it| fate != Fate::OmitPartition(*it));
-            let partitions = indexes.map(|index| {
-                let mut pending = self.transactions.values().flat_map(|it| &it.offsets);
-                let is_its = |it: &OffsetStored| {
-                    *it.group == *group
-                        && *it.partition.topic == *name.as_str()
-                        && it.partition.partition == index
-                };
-                let unstable = (request.require_stable && pending.any(is_its))
-                    .then_some(ErrorCode::UnstableOffsetCommit.code());
-                self.offsets.fetch_one(
-                    group,
-                    &name,
-                    index,
-                    refusal.or(fate.error_of(index)).or(unstable),
-                    stale,
-                )
-            });
-            let partitions = partitions.collect();
-            OffsetFetchResponseTopic::default().with_partitions(partitions).with_name(name)
-        });
-        wire::OffsetFetchResponse::default().with_topics(topics.collect())
+
+        for topic in topics {
+            let mut partitions = Vec::new();
+            for index in topic.partition_indexes {
+                if fate == Fate::OmitPartition(index) {
+                    continue;
+                }
+                let partition = TopicPartition::new(topic.name.as_str(), index);
+
+                // A client that requires stable offsets must retry while a transaction may still replace one
+                // (KIP-447, `OffsetMetadataManager.fetchOffsets`).
+                let is_unstable = request.require_stable && self.has_pending_offset(group, &partition);
+                let unstable = is_unstable.then_some(ErrorCode::UnstableOffsetCommit.code());
+
+                // A queued fault is used up even if another error takes precedence.
+                let fault = self.offsets.take_fetch_fault(&partition);
+                let code = group_error.or(fate.error_of(index)).or(unstable).or(fault).unwrap_or(0);
+
+                let committed = if code == 0 { self.offset_seen_by(broker, group, partition) } else { None };
+                partitions.push(fetched_offset(index, committed).with_error_code(code));
+            }
+
+            let topic_response = OffsetFetchResponseTopic::default().with_name(topic.name);
+            response.topics.push(topic_response.with_partitions(partitions));
+        }
+        response
+    }
+
+    /// Whether an open transaction has an offset for this group and partition.
+    fn has_pending_offset(&self, group: &str, partition: &TopicPartition) -> bool {
+        let mut pending = self.transactions.values().flat_map(|transactional| &transactional.offsets);
+        pending.any(|offset| offset.is_for(group, partition))
+    }
+
+    /// A group's offset as `broker` knows it. An isolated former coordinator has missed the later commits.
+    fn offset_seen_by(&self, broker: i32, group: &str, partition: TopicPartition) -> Option<CommittedOffset> {
+        let stored = match self.coordinator.isolated(broker) {
+            Some(isolated) => &isolated.offsets,
+            None => &self.offsets.stored,
+        };
+        stored.get(&(group.into(), partition)).cloned()
     }
 }
 
 impl Offsets {
-    /// Expands a null topic list to all partitions for which the group has offsets.
-    fn all_of(&self, group: &str) -> Vec<wire::offset_fetch_request::OffsetFetchRequestTopic> {
-        use wire::offset_fetch_request::OffsetFetchRequestTopic;
-        let stored = self.stored.keys().filter(|(of, _)| &**of == group);
-        let one = |(_, key): &(Arc<str>, TopicPartition)| {
-            OffsetFetchRequestTopic::default()
-                .with_name(TopicName(StrBytes::from_string(key.topic.to_string())))
-                .with_partition_indexes(vec![key.partition])
+    fn store(&mut self, stored: &OffsetStored) {
+        let key = (Arc::clone(&stored.group), stored.partition.clone());
+        let committed = CommittedOffset {
+            offset: stored.offset,
+            metadata: stored.metadata.clone(),
+            leader_epoch: stored.leader_epoch,
         };
-        stored.map(one).collect()
+        self.stored.insert(key, committed);
     }
 
-    fn fetch_one(
-        &mut self,
-        group: &str,
-        topic: &TopicName,
-        index: i32,
-        refusal: Option<i16>,
-        stale: Option<&Stored>,
-    ) -> wire::offset_fetch_response::OffsetFetchResponsePartition {
-        let partition = TopicPartition::new(topic.as_str(), index);
-        let fault = self.next_fault(
-            |fault| matches!(fault, OffsetsFault::FetchRefused(refused, _) if *refused == partition),
-        );
-        let code = match (refusal, fault) {
-            (Some(code), _) | (None, Some(OffsetsFault::FetchRefused(_, code))) => code,
-            _ => 0,
-        };
-        let stored = stale.unwrap_or(&self.stored).get(&(group.into(), partition)).filter(|_| code == 0);
-        let (offset, metadata, epoch) = stored.cloned().unwrap_or((NO_OFFSET, String::new(), -1));
-        wire::offset_fetch_response::OffsetFetchResponsePartition::default()
-            .with_partition_index(index)
-            .with_committed_offset(offset)
-            .with_committed_leader_epoch(epoch)
-            .with_metadata(Some(metadata.into()))
-            .with_error_code(code)
+    /// Deletes the offsets of a deleted topic (`OffsetMetadataManager.onPartitionsDeleted`), unless the
+    /// coordinator is of a `generation` that keeps them (KAFKA-2000).
+    pub(super) fn forget_topic(&mut self, topic: &str, generation: Option<&Generation>) {
+        let keeps_offsets =
+            matches!(generation, Some(Generation::Kafka0_8_2 | Generation::Kafka0_9 | Generation::Kafka0_10));
+        if !keeps_offsets {
+            self.stored.retain(|(_, partition), _| &*partition.topic != topic);
+        }
     }
+
+    /// Expands a null topic list to all partitions for which the group has offsets (KIP-88). Unlike on a real
+    /// broker, a topic is repeated for each of its partitions.
+    fn all_of(&self, group: &str) -> Vec<OffsetFetchRequestTopic> {
+        let keys = self.stored.keys().filter(|(stored_group, _)| &**stored_group == group);
+        let topics = keys.map(|(_, partition)| {
+            OffsetFetchRequestTopic::default()
+                .with_name(TopicName(StrBytes::from_string(partition.topic.to_string())))
+                .with_partition_indexes(vec![partition.partition])
+        });
+        topics.collect()
+    }
+
+    /// Removes the first queued fault that applies to a commit.
+    fn take_commit_fault(&mut self, request: &wire::OffsetCommitRequest) -> Option<OffsetsFault> {
+        self.take_fault(|fault| match fault {
+            OffsetsFault::CommitRefused(partition, _) => has_partition(request, partition),
+            OffsetsFault::FetchRefused(..) => false,
+            _ => true,
+        })
+    }
+
+    /// Removes the first queued fault that applies to a read of this partition's offset, and returns its
+    /// error code.
+    fn take_fetch_fault(&mut self, partition: &TopicPartition) -> Option<i16> {
+        let fault = self.take_fault(
+            |fault| matches!(fault, OffsetsFault::FetchRefused(refused, _) if refused == partition),
+        );
+        if let Some(OffsetsFault::FetchRefused(_, code)) = fault { Some(code) } else { None }
+    }
+
+    fn take_fault(&mut self, applies: impl Fn(&OffsetsFault) -> bool) -> Option<OffsetsFault> {
+        let index = self.faults.iter().position(applies)?;
+        Some(self.faults.remove(index))
+    }
+}
+
+impl OffsetStored {
+    fn is_for(&self, group: &str, partition: &TopicPartition) -> bool {
+        &*self.group == group && self.partition == *partition
+    }
+}
+
+impl Commit<'_> {
+    /// The error code with which the script, or else the queued fault, refuses a partition.
+    fn injected_error(&self, partition: &TopicPartition) -> Option<i16> {
+        let queued = match self.fault {
+            Some(OffsetsFault::CommitRefused(refused, code)) if refused == partition => Some(*code),
+            _ => None,
+        };
+        self.fate.error_of(partition.partition).or(queued)
+    }
+}
+
+fn has_partition(request: &wire::OffsetCommitRequest, partition: &TopicPartition) -> bool {
+    request.topics.iter().any(|topic| {
+        topic.name.as_str() == &*partition.topic
+            && topic.partitions.iter().any(|asked| asked.partition_index == partition.partition)
+    })
+}
+
+fn fetched_offset(index: i32, committed: Option<CommittedOffset>) -> OffsetFetchResponsePartition {
+    let CommittedOffset { offset, metadata, leader_epoch } = committed.unwrap_or(CommittedOffset::NONE);
+
+    OffsetFetchResponsePartition::default()
+        .with_partition_index(index)
+        .with_committed_offset(offset)
+        .with_committed_leader_epoch(leader_epoch)
+        .with_metadata(Some(metadata.into()))
 }

@@ -17,7 +17,14 @@ const SAMPLE: Duration = Duration::from_secs(1);
 #[doc(hidden)]
 pub struct Quota {
     bytes_per_second: f64,
-    samples: Mutex<VecDeque<(Instant, usize)>>,
+    /// Oldest first.
+    samples: Mutex<VecDeque<Sample>>,
+}
+
+/// The bytes that were counted within one [`SAMPLE`] of time.
+struct Sample {
+    began: Instant,
+    bytes: usize,
 }
 
 impl Quota {
@@ -31,26 +38,37 @@ impl Quota {
         self.add(request.body.len()).map_or(Fate::Respond, Fate::Throttle)
     }
 
-    /// Counts a fetch response, unless it is throttled: a broker then does not send its records.
+    /// Counts a fetch response, unless it is throttled: a broker then does not send its records, and
+    /// takes them off the quota again (`ClientQuotaManager.unrecordQuotaSensor`).
     #[cfg(feature = "share")]
     pub(super) fn charge_fetch(&self, size: usize) -> Option<Duration> {
-        let excess = self.add(size).filter(|it| it.as_millis() > 0)?;
-        if let Some((_, bytes)) = lock(&self.samples).back_mut() {
-            *bytes -= size;
+        let throttle_time = self.add(size)?;
+        if throttle_time.as_millis() == 0 {
+            return None;
         }
-        Some(excess)
+
+        if let Some(current) = lock(&self.samples).back_mut() {
+            current.bytes -= size;
+        }
+        Some(throttle_time)
     }
 
-    /// Returns the time until the rate is back at the quota, if it is above.
+    /// Counts `size` bytes. Returns the time until the rate is back at the quota, if it is above.
+    ///
+    /// The window is at least as long as all samples but one (`Rate.windowSize`). So with a quota of 100
+    /// bytes per second, a first request of 1,500 bytes is throttled for 15 - 10 = 5 seconds.
     fn add(&self, size: usize) -> Option<Duration> {
         let mut samples = lock(&self.samples);
-        samples.retain(|(began, _)| began.elapsed() < SAMPLE * SAMPLES);
-        match samples.back_mut().filter(|(began, _)| began.elapsed() < SAMPLE) {
-            Some((_, bytes)) => *bytes += size,
-            None => samples.push_back((Instant::now(), size)),
+        samples.retain(|sample| sample.began.elapsed() < SAMPLE * SAMPLES);
+
+        match samples.back_mut() {
+            Some(current) if current.began.elapsed() < SAMPLE => current.bytes += size,
+            _ => samples.push_back(Sample { began: Instant::now(), bytes: size }),
         }
-        let window = samples[0].0.elapsed().max(SAMPLE * (SAMPLES - 1));
-        let bytes: usize = samples.iter().map(|(_, bytes)| bytes).sum();
-        Duration::from_secs_f64(bytes as f64 / self.bytes_per_second).checked_sub(window)
+
+        let window = samples[0].began.elapsed().max(SAMPLE * (SAMPLES - 1));
+        let bytes: usize = samples.iter().map(|sample| sample.bytes).sum();
+        let time_at_quota = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second);
+        time_at_quota.checked_sub(window)
     }
 }

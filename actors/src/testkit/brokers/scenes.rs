@@ -4,20 +4,23 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
 
 use super::MemoryBrokers;
+use super::entries::Producer;
+use super::log::Marker;
 
-/// A producer id that the brokers never hand out.
-const OUTSIDER: i64 = i64::MAX;
+/// A producer whose id the brokers never hand out.
+const OUTSIDER: Producer = Producer { id: i64::MAX, epoch: 0 };
 
 #[doc(hidden)]
 impl MemoryBrokers {
     /// Appends a record to the open transaction of a producer outside the test, which never times out.
     pub fn append_in_transaction(&self, partition: &TopicPartition, record: &NewRecord<'_>) {
-        let mut batch = RecordBatchWriter::new(0).transactional(OUTSIDER, 0);
+        let mut batch = RecordBatchWriter::new(0).transactional(OUTSIDER.id, OUTSIDER.epoch);
         batch.push(record);
         let batch = batch.finish().expect("a test's record fits a batch");
-        self.with(partition, |it| {
-            it.log.continue_transaction(OUTSIDER);
-            it.log.append_entry(&batch, it.epoch);
+
+        self.with(partition, |stored| {
+            stored.log.continue_transaction(OUTSIDER.id);
+            stored.log.append_entry(&batch, stored.epoch);
         });
         self.shared().changed.notify_waiters();
     }
@@ -36,12 +39,16 @@ impl MemoryBrokers {
 
     /// Commits or aborts the transaction of [`append_in_transaction`](Self::append_in_transaction).
     pub fn append_marker(&self, partition: &TopicPartition, commits: bool) {
-        self.with(partition, |it| it.log.append_marker(OUTSIDER, 0, commits, it.epoch));
+        self.with(partition, |stored| stored.log.append_marker(OUTSIDER, Marker::new(commits), stored.epoch));
         self.shared().changed.notify_waiters();
     }
 
     /// Removes the batches that end with these offsets, as the log cleaner does.
     pub fn clean(&self, partition: &TopicPartition, offsets: impl IntoIterator<Item = i64>) {
-        self.with(partition, |it| offsets.into_iter().for_each(|offset| it.log.clean(offset)));
+        self.with(partition, |stored| {
+            for offset in offsets {
+                stored.log.clean(offset);
+            }
+        });
     }
 }

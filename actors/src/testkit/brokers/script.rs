@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::answers::take_header;
 use super::{MemoryBrokers, State, host_of};
 
 pub(super) type Script = Arc<dyn Fn(&ScriptedRequest) -> Fate + Send + Sync>;
@@ -71,6 +72,13 @@ pub enum Fate {
 }
 
 impl Fate {
+    /// The error code with which a request that has no partitions is refused.
+    pub(super) fn request_error(self) -> Option<i16> {
+        const NO_PARTITION: i32 = -1;
+        self.error_of(NO_PARTITION)
+    }
+
+    /// The error code with which this partition of a request is refused.
     pub(super) fn error_of(self, partition: i32) -> Option<i16> {
         match self {
             Self::Refuse(code) => Some(code),
@@ -96,14 +104,22 @@ impl MemoryBrokers {
     /// Returns the number of open connections.
     #[doc(hidden)]
     pub fn open_connections(&self) -> usize {
-        self.state().connections.iter().filter(|it| !it.task.is_finished()).count()
+        self.state().connections.iter().filter(|connection| !connection.task.is_finished()).count()
     }
 
+    /// Asks the script what to do with a request. `body` still starts with the header.
     pub(super) fn fate(&self, broker: i32, connection: u64, process: &Arc<str>, mut body: Bytes) -> Fate {
         let Some(script) = self.state().script.clone() else { return Fate::Respond };
-        let Ok(header) = super::answers::header(&mut body) else { return Fate::Close };
-        let (api, version) = (header.request_api_key, header.request_api_version);
-        script(&ScriptedRequest { broker, connection, api, version, body, process: Arc::clone(process) })
+        let Ok(header) = take_header(&mut body) else { return Fate::Close };
+
+        script(&ScriptedRequest {
+            broker,
+            connection,
+            api: header.request_api_key,
+            version: header.request_api_version,
+            body,
+            process: Arc::clone(process),
+        })
     }
 }
 

@@ -1,13 +1,28 @@
 //! The broker's side of fetch sessions (KIP-227).
+//!
+//! A *full* fetch lists all its partitions, and may open a session that remembers them. An *incremental*
+//! fetch lists only the changes to its session, and its response only the partitions that have something new.
+//!
+//! Unlike Kafka's `FetchSessionCache`, the cache has no size limit, so only a test or a restart evicts a
+//! session.
 
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
 
+use super::NO_OFFSET;
+
 const NO_SESSION: i32 = 0;
+
+/// The epoch of a full fetch that opens a session.
 const NEW_SESSION_EPOCH: i32 = 0;
+/// The epoch of a full fetch that wants no session.
 const NO_SESSION_EPOCH: i32 = -1;
+/// The epoch of a session's first incremental fetch. It also follows `i32::MAX` (`FetchMetadata.nextEpoch`).
+const FIRST_EPOCH: i32 = 1;
+
 const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
 const INVALID_FETCH_SESSION_EPOCH: i16 = 71;
 const FETCH_SESSION_TOPIC_ID_ERROR: i16 = 106;
@@ -36,63 +51,106 @@ struct Remembered {
     high_watermark: i64,
 }
 
+/// How one fetch uses its session.
+#[derive(Clone, Copy)]
+pub(super) struct FetchContext {
+    /// [`NO_SESSION`] if there is none, or if this fetch has closed it.
+    session_id: i32,
+    is_incremental: bool,
+}
+
 impl Sessions {
-    /// Expands a request to all partitions of its session. Returns the session id and whether it is incremental.
+    /// Opens or continues the session of a request, and expands the request to all partitions of that session
+    /// (`FetchManager.newContext`).
     pub(super) fn begin(
         &mut self,
         broker: i32,
         request: &mut FetchRequest,
         uses_topic_ids: bool,
-    ) -> Result<(i32, bool), i16> {
+    ) -> Result<FetchContext, i16> {
         match request.session_epoch {
-            NO_SESSION_EPOCH => Ok((NO_SESSION, false)),
-            NEW_SESSION_EPOCH => {
-                self.by_id.remove(&request.session_id);
-                self.last_id += 1;
-                let partitions = remember(&request.topics);
-                self.by_id.insert(self.last_id, Session { broker, epoch: 1, uses_topic_ids, partitions });
-                Ok((self.last_id, false))
-            }
-            epoch => {
-                let session = self.by_id.get_mut(&request.session_id);
-                let session = session.filter(|it| it.broker == broker).ok_or(FETCH_SESSION_ID_NOT_FOUND)?;
-                if session.epoch != epoch {
-                    return Err(INVALID_FETCH_SESSION_EPOCH);
-                }
-                if session.uses_topic_ids != uses_topic_ids {
-                    return Err(FETCH_SESSION_TOPIC_ID_ERROR);
-                }
-                session.update(request);
-                if session.partitions.is_empty() {
-                    self.by_id.remove(&request.session_id);
-                    return Ok((NO_SESSION, true));
-                }
-                Ok((request.session_id, true))
-            }
+            NO_SESSION_EPOCH => Ok(FetchContext { session_id: NO_SESSION, is_incremental: false }),
+            NEW_SESSION_EPOCH => Ok(self.open(broker, request, uses_topic_ids)),
+            _ => self.resume(broker, request, uses_topic_ids),
         }
     }
 
-    /// Records what the response reports, and removes unchanged partitions from an incremental response.
-    pub(super) fn end(&mut self, (id, is_incremental): (i32, bool), answer: &mut FetchResponse) {
-        answer.session_id = id;
-        let Some(session) = self.by_id.get_mut(&id) else { return };
-        // the response lists the partitions in the session's order
-        let mut remembered = std::mem::take(&mut session.partitions).into_iter();
-        let (mut stay, mut go_back) = (Vec::new(), Vec::new());
-        for topic in &mut answer.responses {
-            topic.partitions.retain(|sent| {
-                let Some(mut it) = remembered.next() else { return true };
-                debug_assert!(it.is(&topic.topic, topic.topic_id.as_u128(), sent.partition_index));
-                let had = std::mem::replace(&mut it.high_watermark, sent.high_watermark);
-                let has_records = sent.records.as_ref().is_some_and(|records| !records.is_empty());
-                (if has_records { &mut go_back } else { &mut stay }).push(it);
-                let is_refused = sent.error_code != 0 || sent.preferred_read_replica.0 >= 0;
-                !is_incremental || has_records || is_refused || sent.high_watermark != had
-            });
+    /// Opens a session, which replaces the one that the request names.
+    fn open(&mut self, broker: i32, request: &FetchRequest, uses_topic_ids: bool) -> FetchContext {
+        self.by_id.remove(&request.session_id);
+
+        self.last_id += 1;
+        let partitions = remember(&request.topics);
+        self.by_id.insert(self.last_id, Session { broker, epoch: FIRST_EPOCH, uses_topic_ids, partitions });
+
+        FetchContext { session_id: self.last_id, is_incremental: false }
+    }
+
+    /// Applies an incremental fetch to its session, and closes the session if no partition is left.
+    fn resume(
+        &mut self,
+        broker: i32,
+        request: &mut FetchRequest,
+        uses_topic_ids: bool,
+    ) -> Result<FetchContext, i16> {
+        let session = match self.by_id.get_mut(&request.session_id) {
+            Some(session) if session.broker == broker => session,
+            _ => return Err(FETCH_SESSION_ID_NOT_FOUND),
+        };
+        if session.epoch != request.session_epoch {
+            return Err(INVALID_FETCH_SESSION_EPOCH);
         }
-        stay.append(&mut go_back);
-        session.partitions = stay;
-        answer.responses.retain(|topic| !topic.partitions.is_empty());
+        if session.uses_topic_ids != uses_topic_ids {
+            return Err(FETCH_SESSION_TOPIC_ID_ERROR);
+        }
+
+        session.update(request);
+        request.topics = session.partitions.iter().map(Remembered::to_topic).collect();
+
+        if session.partitions.is_empty() {
+            self.by_id.remove(&request.session_id);
+            return Ok(FetchContext { session_id: NO_SESSION, is_incremental: true });
+        }
+        Ok(FetchContext { session_id: request.session_id, is_incremental: true })
+    }
+
+    /// Records what the response reports, and removes unchanged partitions from an incremental response.
+    ///
+    /// The partitions that return records move to the end of the session, so that they cannot use up the size
+    /// limit of every response (`IncrementalFetchContext.PartitionIterator`). Kafka does that only for an
+    /// incremental fetch.
+    pub(super) fn end(&mut self, context: FetchContext, response: &mut FetchResponse) {
+        response.session_id = context.session_id;
+        let Some(session) = self.by_id.get_mut(&context.session_id) else { return };
+
+        // The response lists the partitions in the session's order.
+        let mut in_order = std::mem::take(&mut session.partitions).into_iter();
+        let mut with_records = Vec::new();
+
+        for topic in &mut response.responses {
+            for data in std::mem::take(&mut topic.partitions) {
+                let Some(mut remembered) = in_order.next() else {
+                    topic.partitions.push(data);
+                    continue;
+                };
+                debug_assert!(remembered.is(&topic.topic, topic.topic_id.as_u128(), data.partition_index));
+
+                let must_respond = !context.is_incremental || remembered.has_news_in(&data);
+                remembered.high_watermark = data.high_watermark;
+
+                if has_records(&data) {
+                    with_records.push(remembered);
+                } else {
+                    session.partitions.push(remembered);
+                }
+                if must_respond {
+                    topic.partitions.push(data);
+                }
+            }
+        }
+
+        session.partitions.append(&mut with_records);
+        response.responses.retain(|topic| !topic.partitions.is_empty());
     }
 
     /// Evicts all sessions of a broker.
@@ -102,26 +160,49 @@ impl Sessions {
 }
 
 impl Session {
-    fn update(&mut self, request: &mut FetchRequest) {
-        self.epoch = if self.epoch == i32::MAX { 1 } else { self.epoch + 1 };
-        for new in remember(&request.topics) {
-            let id = new.topic.topic_id.as_u128();
-            match self.partitions.iter_mut().find(|it| it.is(&new.topic.topic, id, new.asked.partition)) {
-                Some(known) => known.asked = new.asked,
-                None => self.partitions.push(new),
+    /// Advances the epoch, and adds, changes and removes the partitions that a request lists
+    /// (`FetchSession.update`).
+    fn update(&mut self, request: &FetchRequest) {
+        self.epoch = self.epoch.checked_add(1).unwrap_or(FIRST_EPOCH);
+
+        for listed in remember(&request.topics) {
+            let id = listed.topic.topic_id.as_u128();
+            let is_same = |known: &Remembered| known.is(&listed.topic.topic, id, listed.asked.partition);
+
+            match self.partitions.iter().position(is_same) {
+                Some(index) => self.partitions[index].asked = listed.asked,
+                None => self.partitions.push(listed),
             }
         }
-        for gone in &request.forgotten_topics_data {
-            let id = gone.topic_id.as_u128();
-            self.partitions
-                .retain(|it| !gone.partitions.iter().any(|partition| it.is(&gone.topic, id, *partition)));
+
+        for forgotten in &request.forgotten_topics_data {
+            let id = forgotten.topic_id.as_u128();
+            for partition in &forgotten.partitions {
+                self.partitions.retain(|known| !known.is(&forgotten.topic, id, *partition));
+            }
         }
-        let all = self.partitions.iter().map(|it| it.topic.clone().with_partitions(vec![it.asked.clone()]));
-        request.topics = all.collect();
     }
 }
 
 impl Remembered {
+    /// Whether an incremental response must include this partition
+    /// (`CachedPartition.maybeUpdateResponseData`).
+    ///
+    /// Kafka also compares the log start offset, which these brokers do not report.
+    fn has_news_in(&self, data: &PartitionData) -> bool {
+        let is_redirected = data.preferred_read_replica.0 >= 0;
+        has_records(data)
+            || data.error_code != 0
+            || is_redirected
+            || data.high_watermark != self.high_watermark
+    }
+
+    /// An entry of a request with only this partition, so that the partitions of several topics can
+    /// alternate.
+    fn to_topic(&self) -> FetchTopic {
+        self.topic.clone().with_partitions(vec![self.asked.clone()])
+    }
+
     /// Compares by `id`, or by `name` if the id is nil.
     fn is(&self, name: &TopicName, id: u128, partition: i32) -> bool {
         let is_same_topic =
@@ -130,15 +211,22 @@ impl Remembered {
     }
 }
 
+/// The partitions of a request, in order, with nothing sent yet.
 fn remember(topics: &[FetchTopic]) -> Vec<Remembered> {
-    let of = |topic: &FetchTopic| {
+    let mut partitions = Vec::new();
+    for topic in topics {
         let identity = FetchTopic::default().with_topic(topic.topic.clone()).with_topic_id(topic.topic_id);
-        let new = move |asked: &FetchPartition| Remembered {
-            topic: identity.clone(),
-            asked: asked.clone(),
-            high_watermark: -1,
-        };
-        topic.partitions.iter().map(new).collect::<Vec<_>>()
-    };
-    topics.iter().flat_map(of).collect()
+        for asked in &topic.partitions {
+            partitions.push(Remembered {
+                topic: identity.clone(),
+                asked: asked.clone(),
+                high_watermark: NO_OFFSET,
+            });
+        }
+    }
+    partitions
+}
+
+fn has_records(data: &PartitionData) -> bool {
+    data.records.as_ref().is_some_and(|records| !records.is_empty())
 }

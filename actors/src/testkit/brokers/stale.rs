@@ -7,20 +7,28 @@ use super::{MemoryBrokers, State};
 /// The cluster as one broker last saw it.
 pub(super) struct Frozen {
     view: MemoryBrokers,
-    /// The broker also serves its logs from that view.
-    is_isolated: bool,
+    staleness: Staleness,
+}
+
+/// What a broker answers from its old view.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Staleness {
+    /// Only Metadata and FindCoordinator.
+    Metadata,
+    /// Also the requests that read a log.
+    Isolated,
 }
 
 impl MemoryBrokers {
     /// Makes a broker keep reporting the present brokers, topics, leaders and group coordinator, whatever changes.
     pub fn freeze_metadata(&self, broker: i32) {
-        self.freeze(broker, false);
+        self.freeze(broker, Staleness::Metadata);
     }
 
     /// Cuts a broker off from its cluster, but not from clients: it keeps its present metadata and logs, and serves
     /// the partitions that it leads now. A fetch that is already waiting still sees changes.
     pub fn isolate(&self, broker: i32) {
-        self.freeze(broker, true);
+        self.freeze(broker, Staleness::Isolated);
     }
 
     /// Ends [`freeze_metadata`](Self::freeze_metadata), [`isolate`](Self::isolate) or
@@ -31,28 +39,35 @@ impl MemoryBrokers {
         state.coordinator.end_isolation(broker);
     }
 
-    fn freeze(&self, broker: i32, is_isolated: bool) {
-        let (view, coordinator) = (Self::default(), self.coordinator());
-        let (mut state, mut copy) = (self.state(), view.state());
+    fn freeze(&self, broker: i32, staleness: Staleness) {
+        let view = Self::default();
+        let coordinator = self.coordinator();
+        let mut state = self.state();
+
+        let mut copy = view.state();
         copy.brokers.clone_from(&state.brokers);
         copy.topics.clone_from(&state.topics);
         copy.topic_ids.clone_from(&state.topic_ids);
         copy.cluster_ids.clone_from(&state.cluster_ids);
         copy.coordinator.elect(coordinator);
         drop(copy);
-        state.frozen.insert(broker, Frozen { view, is_isolated });
+
+        state.frozen.insert(broker, Frozen { view, staleness });
     }
 
     /// The cluster from which a broker answers a request that only reads.
     pub(super) fn seen_by(&self, broker: i32, api: ApiKey) -> Self {
-        let (state, is_metadata) = (self.state(), matches!(api, ApiKey::Metadata | ApiKey::FindCoordinator));
-        let frozen = state.frozen.get(&broker).filter(|it| is_metadata || it.is_isolated);
-        frozen.map_or(self, |it| &it.view).clone()
+        let is_metadata = matches!(api, ApiKey::Metadata | ApiKey::FindCoordinator);
+
+        match self.state().frozen.get(&broker) {
+            Some(frozen) if is_metadata || frozen.staleness == Staleness::Isolated => frozen.view.clone(),
+            _ => self.clone(),
+        }
     }
 }
 
 impl State {
     pub(super) fn is_isolated(&self, broker: i32) -> bool {
-        self.frozen.get(&broker).is_some_and(|it| it.is_isolated)
+        self.frozen.get(&broker).is_some_and(|frozen| frozen.staleness == Staleness::Isolated)
     }
 }

@@ -57,38 +57,57 @@ impl StoredRecord {
         let headers =
             self.headers.iter().map(|(name, value)| letters::header(name.as_bytes(), value.as_deref()));
         let stored = letters::read(self.key.as_deref(), self.value.as_deref(), Some(self.timestamp), headers);
-        stored.map(|it| it.letter).or_else(|| DeadLetter::decode(self.value.clone()?).ok())
+
+        match stored {
+            Some(stored) => Some(stored.letter),
+            None => DeadLetter::decode(self.value.clone()?).ok(),
+        }
     }
 
     /// Returns the value of the first header called `name`, or `None` if it is missing or null.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
-        let header = self.headers.iter().find(|(its, _)| its == name);
+        let header = self.headers.iter().find(|(header_name, _)| header_name == name);
         header.and_then(|(_, value)| value.as_deref())
     }
 }
 
-/// The group id, process and registry of each member that uses these brokers.
+/// The members that use these brokers, in the order in which they started.
 #[derive(Default)]
-pub(super) struct Members(Vec<(String, Option<Arc<str>>, Weak<TopicRegistry>)>);
+pub(super) struct Members(Vec<Member>);
 
-/// Injected fetch errors: partition, error code and remaining count.
+struct Member {
+    group: String,
+    process: Option<Arc<str>>,
+    registry: Weak<TopicRegistry>,
+}
+
+/// Injected fetch errors, in the order in which they occur.
 #[derive(Default)]
-pub(super) struct Refused(Vec<(TopicPartition, i16, u32)>);
+pub(super) struct Refused(Vec<FetchError>);
+
+struct FetchError {
+    partition: TopicPartition,
+    code: i16,
+    times_left: u32,
+}
 
 impl Refused {
     /// Takes the error code for the next fetch of a partition, if any.
     pub(super) fn take(&mut self, topic: &str, partition: i32) -> Option<i16> {
-        let is_its = |it: &TopicPartition| &*it.topic == topic && it.partition == partition;
-        let (_, code, left) = self.0.iter_mut().find(|(its, _, left)| *left > 0 && is_its(its))?;
-        *left -= 1;
-        Some(*code)
+        let error = self.0.iter_mut().find(|error| {
+            error.times_left > 0 && &*error.partition.topic == topic && error.partition.partition == partition
+        })?;
+
+        error.times_left -= 1;
+        Some(error.code)
     }
 }
 
 impl MemoryBrokers {
     /// Appends a record in a batch of its own. Returns its offset, or `None` if the partition does not exist.
     pub fn append_record(&self, partition: &TopicPartition, record: &NewRecord<'_>) -> Option<i64> {
-        let end = self.with(partition, |it| it.log.append_all(std::slice::from_ref(record), it.epoch));
+        let records = std::slice::from_ref(record);
+        let end = self.with(partition, |stored| stored.log.append_all(records, stored.epoch));
         self.shared().changed.notify_waiters();
         end.map(|end| end - 1)
     }
@@ -99,33 +118,35 @@ impl MemoryBrokers {
     /// # Errors
     /// Returns [`RecordsError`] if a batch is corrupt.
     pub fn records(&self, partition: &TopicPartition) -> Result<Vec<StoredRecord>, RecordsError> {
-        self.with(partition, |it| records_of(partition.partition, &it.log)).unwrap_or(Ok(Vec::new()))
+        self.with(partition, |stored| records_of(partition.partition, &stored.log)).unwrap_or(Ok(Vec::new()))
     }
 
     /// Fails the next `times` fetches of a partition from its leader with `error`.
     pub fn refuse_fetches(&self, partition: &TopicPartition, error: ErrorCode, times: u32) {
-        self.state().refused.0.push((partition.clone(), error.code(), times));
+        let error = FetchError { partition: partition.clone(), code: error.code(), times_left: times };
+        self.state().refused.0.push(error);
     }
 
     /// Makes reads of a partition slow, as tiered storage does on Kafka 3.6 and 3.7: a fetch with a shorter wait gets
     /// neither records nor an error.
     pub fn set_read_time(&self, partition: &TopicPartition, time: Duration) {
-        self.with(partition, |it| it.read_time = time);
+        self.with(partition, |stored| stored.read_time = time);
     }
 
     /// Returns the partitions that the members of `group` believe they own, in the order in which the members started.
     #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn owned(&self, group: &str) -> Vec<Arc<OwnedPartition>> {
         let state = self.state();
-        let members = state.members.0.iter().filter(|(its, ..)| its == group);
-        members.filter_map(|(.., registry)| registry.upgrade()).flat_map(|registry| registry.all()).collect()
+        let members = state.members.0.iter().filter(|member| member.group == group);
+        let registries = members.filter_map(|member| member.registry.upgrade());
+        registries.flat_map(|registry| registry.all()).collect()
     }
 
     /// Closes the connections of a killed process, and forgets which partitions it owned.
     pub fn vanish(&self, process: &str) {
         let mut state = self.state();
         state.cut(|connection| &*connection.process == process);
-        state.members.0.retain(|(_, its, _)| its.as_deref() != Some(process));
+        state.members.0.retain(|member| member.process.as_deref() != Some(process));
     }
 
     /// Closes the connections of a process that keeps running.
@@ -137,19 +158,25 @@ impl MemoryBrokers {
     /// Records that a member uses these brokers.
     pub(super) fn introduce(&self, group: &str, process: Option<Arc<str>>, registry: &Arc<TopicRegistry>) {
         let State { members: Members(members), .. } = &mut *self.state();
-        members.retain(|(.., registry)| registry.strong_count() > 0);
-        members.push((group.to_owned(), process, Arc::downgrade(registry)));
+        members.retain(|member| member.registry.strong_count() > 0);
+        members.push(Member { group: group.to_owned(), process, registry: Arc::downgrade(registry) });
     }
 }
 
+/// Decodes the records that a reader with `read_committed` sees, and labels them with `partition`.
 pub(super) fn records_of(partition: i32, log: &Log) -> Result<Vec<StoredRecord>, RecordsError> {
     let stable = log.stable(log.read(log.start(), usize::MAX));
     let mut batches = RecordBatches::new(stable, log.start(), DecodeOptions::default());
-    let (mut decompressor, mut records) = (Decompressor::default(), Vec::new());
+    let mut decompressor = Decompressor::default();
+    let mut records = Vec::new();
+
     while let Some(batch) = batches.next_batch(&mut decompressor) {
-        let Some(mut cursor) = Some(batch?).filter(|it| log.is_committed(it)).map(|it| it.records()) else {
+        let batch = batch?;
+        if !log.is_committed(&batch) {
             continue;
-        };
+        }
+
+        let mut cursor = batch.records();
         let payload = cursor.payload().clone();
         while let Some(raw) = cursor.next() {
             records.push(StoredRecord::new(partition, raw?, &payload));
@@ -159,6 +186,8 @@ pub(super) fn records_of(partition: i32, log: &Log) -> Result<Vec<StoredRecord>,
 }
 
 /// The offset of the first record with a timestamp of at least `time`. A damaged log yields its start.
+///
+/// This finds only committed records, whereas `UnifiedLog.fetchOffsetByTimestamp` also finds aborted ones.
 pub(super) fn first_since(log: &Log, time: i64) -> Option<i64> {
     let Ok(records) = records_of(0, log) else { return Some(log.start()) };
     records.iter().find(|record| record.timestamp >= time).map(|record| record.offset)

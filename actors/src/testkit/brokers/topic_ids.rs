@@ -5,6 +5,7 @@ use kafka_protocol::messages::fetch_request::FetchTopic;
 use kafka_protocol::messages::{FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
+use super::sessions::FetchContext;
 use super::{MemoryBrokers, State};
 
 /// The first version of Fetch that has topic ids instead of names.
@@ -20,14 +21,13 @@ impl MemoryBrokers {
 }
 
 impl State {
-    /// Expands a request to all partitions of its session, and names the topics whose ids are known. Returns the session
-    /// id and whether the fetch is incremental.
+    /// Expands a request to all partitions of its session, and names the topics whose ids are known.
     pub(super) fn begin_fetch(
         &mut self,
         broker: i32,
         request: &mut FetchRequest,
         version: i16,
-    ) -> Result<(i32, bool), i16> {
+    ) -> Result<FetchContext, i16> {
         let uses_topic_ids = version >= BY_ID;
         if uses_topic_ids {
             for topic in &mut request.topics {

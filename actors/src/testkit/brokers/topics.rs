@@ -22,8 +22,11 @@ impl MemoryBrokers {
                 None => self.grow(&topic.name, 0, count),
             };
 
-            for config in topic.configs.iter().filter(|_| outcome.is_ok()) {
-                self.set_topic_config(&topic.name, &config.name, config.value.as_deref().unwrap_or_default());
+            if outcome.is_ok() {
+                for config in &topic.configs {
+                    let value = config.value.as_deref().unwrap_or_default();
+                    self.set_topic_config(&topic.name, &config.name, value);
+                }
             }
 
             let result = CreatableTopicResult::default().with_name(topic.name).with_error_message(None);
@@ -72,6 +75,7 @@ impl MemoryBrokers {
         self.state().topics.get(topic).map(Vec::len)
     }
 
+    /// Creates or grows a topic. The count must rise, because Kafka cannot remove partitions (KIP-195).
     fn grow(&self, topic: &str, current: usize, wanted: i32) -> Result<(), ResponseError> {
         let wanted = usize::try_from(wanted).ok().filter(|wanted| *wanted > current);
         self.create_topic(topic, wanted.ok_or(ResponseError::InvalidPartitions)?);
