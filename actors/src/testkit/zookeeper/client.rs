@@ -6,8 +6,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::session::{Delivery, Link, Request, Session};
-use super::tree::Tree;
+use super::super::pause_until;
+use super::session::{Access, Delivery, Link, Request, Session};
+use super::tree::{Tree, owner_of};
 use super::{Ensemble, MemoryZooKeeper};
 use crate::clients::zookeeper::port::{
     ConnectSpec, EventSink, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient, ZkConnector, ZkEvent, ZkFuture,
@@ -36,10 +37,12 @@ impl ZkConnector for MemoryZooKeeper {
 
 impl ZkConnector for MemoryConnector {
     fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
-        let (ensemble, name) = (self.ensemble.clone(), self.name.clone());
+        let Self { ensemble, name } = self.clone();
+
         Box::pin(async move {
             let arrival = ensemble.state().arrival();
-            super::super::pause_until(arrival).await;
+            pause_until(arrival).await;
+
             let client = open(&ensemble, &name, spec, events.clone())?;
             events(ZkEvent::Connected);
             Ok(Arc::new(client) as Arc<dyn ZkClient>)
@@ -47,6 +50,7 @@ impl ZkConnector for MemoryConnector {
     }
 }
 
+/// Opens a session with the requested timeout. A real server would clamp it to its own limits.
 fn open(
     ensemble: &MemoryZooKeeper,
     name: &str,
@@ -58,16 +62,13 @@ fn open(
     if !state.tree.exists(&chroot) {
         return Err(ZkError::NoChroot { connect: spec.servers.to_string(), chroot });
     }
+
     state.last_id += 1;
     let id = state.last_id;
-    let session = Session::open(ensemble, id, name, (spec.servers, spec.session_timeout), events);
-    state.sessions.insert(id, session);
-    Ok(MemoryClient {
-        ensemble: ensemble.clone(),
-        id,
-        session_timeout: spec.session_timeout,
-        operation_timeout: spec.operation_timeout,
-    })
+    let ConnectSpec { session_timeout, operation_timeout, .. } = spec;
+    state.sessions.insert(id, Session::open(ensemble, id, name, spec, events));
+
+    Ok(MemoryClient { ensemble: ensemble.clone(), id, session_timeout, operation_timeout })
 }
 
 struct MemoryClient {
@@ -82,24 +83,28 @@ impl MemoryClient {
     fn ask<T: Send + 'static>(
         &self,
         call: ZkCall,
-        writes: bool,
+        access: Access,
         work: impl FnOnce(&mut Ensemble, &str) -> Result<T, ZkError> + Send + 'static,
     ) -> ZkFuture<T> {
-        let (ensemble, id, after) = (self.ensemble.clone(), self.id, self.operation_timeout);
+        let ensemble = self.ensemble.clone();
+        let id = self.id;
+        let after = self.operation_timeout;
+
         Box::pin(async move {
-            let answer = send(&ensemble.state(), id, &call, writes, work)?;
-            let lost = ensemble.clone();
-            match timeout(after, answer).await {
-                Ok(Ok(answer)) => answer,
-                Ok(Err(_)) if lost.with(id, |session| session.link != Link::Gone) == Some(true) => {
-                    Err(ZkError::ConnectionLoss(call))
-                }
-                Ok(Err(_)) => Err(ZkError::SessionExpired(call)),
-                Err(_) => Err(ZkError::Timeout { call, after }),
+            let response = send(&ensemble.state(), id, &call, access, work)?;
+
+            match timeout(after, response).await {
+                Ok(Ok(result)) => result,
+                Ok(Err(_dropped)) => match ensemble.with(id, |session| session.link) {
+                    Some(Link::Up | Link::Down) => Err(ZkError::ConnectionLoss(call)),
+                    Some(Link::Gone) | None => Err(ZkError::SessionExpired(call)),
+                },
+                Err(_elapsed) => Err(ZkError::Timeout { call, after }),
             }
         })
     }
 
+    /// Applies `work` at the leader.
     fn write<T: Send + 'static>(
         &self,
         operation: &'static str,
@@ -107,11 +112,12 @@ impl MemoryClient {
         work: impl FnOnce(&mut Ensemble, &str, ZkCall) -> Result<T, ZkError> + Send + 'static,
     ) -> ZkFuture<T> {
         let call = ZkCall::new(operation, path);
-        let its = call.clone();
-        self.ask(call, true, move |state, full| work(state, full, its))
+        self.ask(call.clone(), Access::Write, move |state, full| work(state, full, call))
     }
 
     /// Reads from the session's server, and calls `watch` to set a watch if the read succeeds.
+    ///
+    /// So only `exists`, which succeeds for a missing node, can watch for a creation (`DataTree.statNode`).
     fn read<T: Send + 'static>(
         &self,
         operation: &'static str,
@@ -119,12 +125,16 @@ impl MemoryClient {
         watch: impl FnOnce(&mut Session, &str) + Send + 'static,
         work: impl FnOnce(&Tree, &str, ZkCall) -> Result<T, ZkError> + Send + 'static,
     ) -> ZkFuture<T> {
-        let (id, call) = (self.id, ZkCall::new(operation, path));
-        let its = call.clone();
-        self.ask(call, false, move |state, full| {
-            let (tree, sessions) = (&state.tree, &mut state.sessions);
-            let Some(session) = sessions.get_mut(&id) else { return Err(ZkError::SessionExpired(its)) };
-            let read = work(session.view.as_ref().unwrap_or(tree), full, its)?;
+        let id = self.id;
+        let call = ZkCall::new(operation, path);
+
+        self.ask(call.clone(), Access::Read, move |state, full| {
+            let Some(session) = state.sessions.get_mut(&id) else {
+                return Err(ZkError::SessionExpired(call));
+            };
+            let tree = session.view.as_ref().unwrap_or(&state.tree);
+
+            let read = work(tree, full, call)?;
             watch(session, full);
             Ok(read)
         })
@@ -136,57 +146,59 @@ fn send<T: Send + 'static>(
     state: &Ensemble,
     id: i64,
     call: &ZkCall,
-    writes: bool,
+    access: Access,
     work: impl FnOnce(&mut Ensemble, &str) -> Result<T, ZkError> + Send + 'static,
 ) -> Result<oneshot::Receiver<Result<T, ZkError>>, ZkError> {
-    let session = state.sessions.get(&id).filter(|session| session.link != Link::Gone && !session.closed);
-    let session = session.ok_or_else(|| ZkError::SessionExpired(call.clone()))?;
+    let session = match state.sessions.get(&id) {
+        Some(session) if session.link != Link::Gone && !session.closed => session,
+        _ => return Err(ZkError::SessionExpired(call.clone())),
+    };
     if session.link == Link::Down {
         return Err(ZkError::ConnectionLoss(call.clone()));
     }
-    let (reply, answer) = oneshot::channel();
+
+    let (reply, response) = oneshot::channel();
     let full = session.servers.absolute(&call.path);
     let run = move |state: &mut Ensemble| -> Delivery {
-        let lost =
-            state.sessions.get_mut(&id).is_some_and(|session| std::mem::take(&mut session.loses_reply));
+        let loses_reply = match state.sessions.get_mut(&id) {
+            Some(session) => std::mem::take(&mut session.loses_reply),
+            None => false,
+        };
         let result = work(state, &full);
-        if lost {
+
+        if loses_reply {
             return Box::new(move || drop(reply));
         }
         Box::new(move || drop(reply.send(result)))
     };
+
     let request =
-        Request { arrives: state.arrival(), connection: session.connection, writes, run: Box::new(run) };
-    // if the session has ended, this drops the reply channel, which the caller notices
+        Request { arrives: state.arrival(), connection: session.connection, access, run: Box::new(run) };
+    // If the session has ended, this drops the reply channel, which the caller notices.
     let _ = session.requests.send(request);
-    Ok(answer)
+    Ok(response)
 }
 
 impl ZkClient for MemoryClient {
     fn children(&self, path: &str, watch: bool) -> ZkFuture<Vec<String>> {
-        let arm = move |session: &mut Session, full: &str| {
-            if watch {
-                session.child_watches.insert(full.to_owned());
-            }
-        };
-        self.read("get children of", path, arm, |tree, full, call| {
+        self.read("get children of", path, watch_children(watch), |tree, full, call| {
             if tree.exists(full) { Ok(tree.children(full)) } else { Err(ZkError::NoNode(call)) }
         })
     }
 
     fn data(&self, path: &str, watch: bool) -> ZkFuture<(Vec<u8>, Stat)> {
-        self.read("get data of", path, arm_data(watch), |tree, full, call| {
+        self.read("get data of", path, watch_data(watch), |tree, full, call| {
             let node = tree.get(full).ok_or(ZkError::NoNode(call))?;
             Ok((node.data.clone(), node.stat))
         })
     }
 
     fn exists(&self, path: &str, watch: bool) -> ZkFuture<Option<Stat>> {
-        self.read("stat", path, arm_data(watch), |tree, full, _| Ok(tree.stat(full)))
+        self.read("stat", path, watch_data(watch), |tree, full, _| Ok(tree.stat(full)))
     }
 
     fn create(&self, path: &str, data: Vec<u8>, mode: NodeMode) -> ZkFuture<()> {
-        let owner = if mode == NodeMode::Ephemeral { self.id } else { 0 };
+        let owner = owner_of(mode, self.id);
         self.write("create", path, move |state, full, call| {
             let changes = state.tree.create(full, data, owner, call)?;
             state.changed(changes);
@@ -203,6 +215,7 @@ impl ZkClient for MemoryClient {
     }
 
     fn beat(&self, path: &str) -> ZkFuture<Stat> {
+        // A heartbeat is a write with an impossible version, so it always fails.
         self.write("beat on", path, |state, full, call| {
             if state.tree.exists(full) { Err(ZkError::BadVersion(call)) } else { Err(ZkError::NoNode(call)) }
         })
@@ -225,8 +238,7 @@ impl ZkClient for MemoryClient {
             }
         });
 
-        let writes = true;
-        self.ask(call, writes, move |state, _| match state.tree.multi(operations, id) {
+        self.ask(call, Access::Write, move |state, _| match state.tree.multi(operations, id) {
             Ok(applied) => {
                 state.changed(applied.changes);
                 Ok(MultiOutcome::Applied(applied.stats))
@@ -248,13 +260,14 @@ impl ZkClient for MemoryClient {
     }
 
     fn end(&self) {
-        // the nodes stay, as they do on a server until the session expires
+        // The ephemeral nodes stay, as they do on a server until the session expires.
         self.ensemble.abandon(self.id);
     }
 
     fn spawn(&self, task: ZkTask) {
         let task = tokio::spawn(task).abort_handle();
-        if self.ensemble.with(self.id, |session| session.keep(task.clone())).is_none() {
+        let kept = self.ensemble.with(self.id, |session| session.keep(task.clone()));
+        if kept.is_none() {
             task.abort();
         }
     }
@@ -274,7 +287,17 @@ impl Drop for MemoryClient {
     }
 }
 
-fn arm_data(watch: bool) -> impl FnOnce(&mut Session, &str) + Send + 'static {
+/// Returns a function that sets a child watch, or does nothing unless `watch` is set.
+fn watch_children(watch: bool) -> impl FnOnce(&mut Session, &str) + Send + 'static {
+    move |session, full| {
+        if watch {
+            session.child_watches.insert(full.to_owned());
+        }
+    }
+}
+
+/// Returns a function that sets a data watch, or does nothing unless `watch` is set.
+fn watch_data(watch: bool) -> impl FnOnce(&mut Session, &str) + Send + 'static {
     move |session, full| {
         if watch {
             session.data_watches.insert(full.to_owned());

@@ -4,6 +4,9 @@
 //! response that shows the change. A test can drop the connection, make the server [`lag`](MemoryZooKeeper::lag) behind
 //! the leader, or [`cut_off`](MemoryZooKeeper::cut_off) the server from the leader. A session expires when the leader
 //! has not heard from it for its timeout, and the client learns this when it reconnects.
+//!
+//! A comment that names a class, such as `DataTree`, refers to the place of that rule in Apache ZooKeeper. A
+//! path that is called `full` includes the client's chroot.
 
 mod client;
 mod session;
@@ -20,7 +23,7 @@ use tokio::time::Instant;
 pub use client::MemoryConnector;
 use session::{Link, Session};
 pub use tree::Znode;
-use tree::{Changes, Tree};
+use tree::{Changes, NO_OWNER, Tree};
 
 use super::Pace;
 use crate::clients::zookeeper::ZkCall;
@@ -37,6 +40,7 @@ type Observer = Arc<dyn Fn(&str, Option<&Znode>) + Send + Sync>;
 struct Ensemble {
     /// The leader's nodes.
     tree: Tree,
+    /// An expired session stays until its client has learned of the expiry or is gone.
     sessions: BTreeMap<i64, Session>,
     last_id: i64,
     pace: Option<Pace>,
@@ -74,6 +78,7 @@ impl MemoryZooKeeper {
         self.living(|session| session.name == name)
     }
 
+    /// The ids of the sessions that have not expired and that `which` selects.
     fn living(&self, which: impl Fn(&Session) -> bool) -> Vec<i64> {
         let state = self.state();
         let living = state.sessions.iter().filter(|(_, session)| !session.expired && which(session));
@@ -94,51 +99,56 @@ impl MemoryZooKeeper {
     pub fn put(&self, path: &str, data: &[u8]) {
         let mut state = self.state();
         let call = || ZkCall::new("put", path);
-        for (at, _) in path.match_indices('/').skip(1) {
-            let made = state.tree.create(&path[..at], Vec::new(), 0, call());
-            state.changed(made.unwrap_or_default());
+
+        // Creating an ancestor fails if it exists, which changes nothing.
+        for (slash, _) in path.match_indices('/').skip(1) {
+            let created = state.tree.create(&path[..slash], Vec::new(), NO_OWNER, call());
+            state.changed(created.unwrap_or_default());
         }
-        let put = match state.tree.create(path, data.to_vec(), 0, call()) {
-            Ok(changes) => changes,
-            Err(_) => {
-                state.tree.set_data(path, data.to_vec(), None, call()).map_or_else(|_| Vec::new(), |it| it.1)
-            }
-        };
-        state.changed(put);
+
+        if let Ok(changes) = state.tree.create(path, data.to_vec(), NO_OWNER, call()) {
+            state.changed(changes);
+        } else if let Ok((_, changes)) = state.tree.set_data(path, data.to_vec(), None, call()) {
+            state.changed(changes);
+        }
     }
 
     /// Creates an ephemeral node owned by `session`, which need not be a live session. Does nothing if the node exists
     /// or its parent is missing.
     pub fn put_ephemeral(&self, path: &str, data: &[u8], session: i64) {
         let mut state = self.state();
-        let made = state.tree.create(path, data.to_vec(), session, ZkCall::new("put", path));
-        state.changed(made.unwrap_or_default());
+        let created = state.tree.create(path, data.to_vec(), session, ZkCall::new("put", path));
+        state.changed(created.unwrap_or_default());
     }
 
     /// Deletes a node, whoever owns it. Does nothing if the node is missing or has children.
     pub fn remove(&self, path: &str) {
         let mut state = self.state();
-        let gone = state.tree.delete(path, None, ZkCall::new("remove", path));
-        state.changed(gone.unwrap_or_default());
+        let deleted = state.tree.delete(path, None, ZkCall::new("remove", path));
+        state.changed(deleted.unwrap_or_default());
     }
 
     /// Drops a session's connection: its watches and pending responses are lost, and operations fail. The session
     /// expires after its timeout unless you [`reconnect`](Self::reconnect) it.
     pub fn suspend(&self, id: i64) {
-        let events = self.with(id, |session| (session.link == Link::Up).then(|| session.disconnect()));
-        if let Some(events) = events.flatten() {
-            events(ZkEvent::Suspended);
-            self.expect_silence(id);
-        }
+        let mut state = self.state();
+        let Some(session) = state.session_with_link(id, Link::Up) else { return };
+        session.disconnect();
+        let events = session.events.clone();
+        drop(state);
+
+        events(ZkEvent::Suspended);
+        self.expire_unless_heard(id);
     }
 
     /// Reconnects a session to an up-to-date server. If the session has expired, its client is notified.
     pub fn reconnect(&self, id: i64) {
         let mut state = self.state();
-        let Some(session) = state.sessions.get_mut(&id).filter(|session| session.link == Link::Down) else {
-            return;
-        };
+        let Some(session) = state.session_with_link(id, Link::Down) else { return };
         let events = session.events.clone();
+
+        // A client learns of an expiry when the server refuses to resume its session
+        // (`ZooKeeperServer.revalidateSession`).
         let event = if session.expired {
             state.forget(id);
             ZkEvent::Expired
@@ -147,6 +157,7 @@ impl MemoryZooKeeper {
             ZkEvent::Connected
         };
         drop(state);
+
         events(event);
     }
 
@@ -154,6 +165,7 @@ impl MemoryZooKeeper {
     pub fn expire(&self, id: i64) {
         let Some(events) = self.with(id, |session| session.events.clone()) else { return };
         events(ZkEvent::Expired);
+
         let mut state = self.state();
         state.forget(id);
         state.end(id);
@@ -169,7 +181,7 @@ impl MemoryZooKeeper {
     pub fn lag(&self, id: i64) {
         let mut state = self.state();
         let tree = state.tree.clone();
-        if let Some(session) = state.sessions.get_mut(&id).filter(|session| session.link == Link::Up) {
+        if let Some(session) = state.session_with_link(id, Link::Up) {
             session.view.get_or_insert(tree);
         }
     }
@@ -178,10 +190,15 @@ impl MemoryZooKeeper {
     /// its timeout.
     pub fn cut_off(&self, id: i64) {
         self.lag(id);
-        let cut = self
-            .with(id, |session| session.link == Link::Up && !std::mem::replace(&mut session.cut_off, true));
-        if cut == Some(true) {
-            self.expect_silence(id);
+
+        let mut state = self.state();
+        let Some(session) = state.session_with_link(id, Link::Up) else { return };
+        let was_heard = session.is_heard();
+        session.cut_off = true;
+        drop(state);
+
+        if was_heard {
+            self.expire_unless_heard(id);
         }
     }
 
@@ -189,15 +206,15 @@ impl MemoryZooKeeper {
     /// expired, its client is notified instead.
     pub fn catch_up(&self, id: i64) {
         let mut state = self.state();
-        let Some(session) = state.sessions.get_mut(&id).filter(|session| session.link == Link::Up) else {
-            return;
-        };
+        let Some(session) = state.session_with_link(id, Link::Up) else { return };
         if !session.expired {
             return state.catch_up(id);
         }
+
         let events = session.events.clone();
         state.forget(id);
         drop(state);
+
         events(ZkEvent::Expired);
     }
 
@@ -210,36 +227,43 @@ impl MemoryZooKeeper {
 
     /// Simulates a crash of one session's client. The session expires after its timeout.
     pub fn abandon(&self, id: i64) {
-        let was_heard = self.with(id, |session| {
-            let was_heard = session.link == Link::Up && !session.cut_off;
-            session.link = Link::Gone;
-            session.end_tasks();
-            was_heard
-        });
         let mut state = self.state();
-        if state.sessions.get(&id).is_some_and(|session| session.expired) {
+        let Some(session) = state.sessions.get_mut(&id) else { return };
+
+        let was_heard = session.is_heard();
+        session.link = Link::Gone;
+        session.end_tasks();
+        if session.expired {
             return state.forget(id);
         }
         drop(state);
-        if was_heard == Some(true) {
-            self.expect_silence(id);
+
+        // Otherwise its expiry is already pending.
+        if was_heard {
+            self.expire_unless_heard(id);
         }
     }
 
-    fn with<T>(&self, id: i64, what: impl FnOnce(&mut Session) -> T) -> Option<T> {
-        self.state().sessions.get_mut(&id).map(what)
+    /// Calls `access` with a session, under the lock. Returns `None` if there is no such session.
+    fn with<T>(&self, id: i64, access: impl FnOnce(&mut Session) -> T) -> Option<T> {
+        self.state().sessions.get_mut(&id).map(access)
     }
 
     /// Expires the session after its timeout, unless the leader hears from it first.
-    fn expect_silence(&self, id: i64) {
+    ///
+    /// There are no pings, so the timeout counts from now. ZooKeeper counts from the last message, and rounds
+    /// up to a tick (`SessionTrackerImpl`).
+    fn expire_unless_heard(&self, id: i64) {
         let Some((timeout, heard)) = self.with(id, |session| (session.timeout, session.heard)) else {
             return;
         };
-        // without a runtime the test is over
+        // Without a runtime, the test is over.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+
         let ensemble = self.clone();
         runtime.spawn(async move {
             tokio::time::sleep(timeout).await;
+
             let mut state = ensemble.state();
             if state.sessions.get(&id).is_some_and(|session| session.heard == heard) {
                 state.end(id);
@@ -255,7 +279,11 @@ impl fmt::Debug for MemoryZooKeeper {
 }
 
 impl Ensemble {
-    /// When a message that is sent now arrives.
+    fn session_with_link(&mut self, id: i64, link: Link) -> Option<&mut Session> {
+        self.sessions.get_mut(&id).filter(|session| session.link == link)
+    }
+
+    /// When a message that is sent now arrives. Each call draws a new latency from the test's pace.
     fn arrival(&self) -> Instant {
         let delay = self.pace.as_ref().map_or(Duration::ZERO, |pace| pace());
         Instant::now() + delay
@@ -264,10 +292,10 @@ impl Ensemble {
     /// Notifies watches and the observer of changes to the leader's tree.
     fn changed(&mut self, changes: Changes) {
         for (path, change) in changes {
-            if let Some(observer) = self.observer.as_ref().filter(|_| change != NodeChange::Children) {
-                observer(&path, self.tree.get(&path));
-            }
             if change != NodeChange::Children {
+                if let Some(observer) = &self.observer {
+                    observer(&path, self.tree.get(&path));
+                }
                 report_commit(|| Vec::from_iter(self.commit_at(&path)));
             }
             self.fire(&path, change);
@@ -282,35 +310,41 @@ impl Ensemble {
         };
 
         let partition = TopicPartition::new(topic, partition.parse().ok()?);
-        let offset = str::from_utf8(&self.tree.get(path)?.data).ok()?.parse().ok()?;
+        let node = self.tree.get(path)?;
+        let offset = str::from_utf8(&node.data).ok()?.parse().ok()?;
         Some(Committed { group: group.into(), partition, offsets: 0..offset })
     }
 
+    /// Fires the watches on a node. A server that lags does so only when it catches up.
     fn fire(&mut self, full: &str, change: NodeChange) {
-        let at = self.arrival();
-        // a server that lags fires when it has caught up
+        let arrives = self.arrival();
         for session in self.sessions.values_mut().filter(|session| session.view.is_none()) {
-            session.fire(full, change, at);
+            session.fire(full, change, arrives);
         }
     }
 
+    /// Brings a session's server up to date, and fires the watches on what it has missed.
+    ///
+    /// This compares two trees, whereas a real server applies each missed transaction. So the events come in
+    /// the order of their paths, and a node that was created and deleted again has none.
     fn catch_up(&mut self, id: i64) {
-        let at = self.arrival();
-        let (tree, sessions) = (&self.tree, &mut self.sessions);
-        let Some(session) = sessions.get_mut(&id) else { return };
+        let arrives = self.arrival();
+        let Some(session) = self.sessions.get_mut(&id) else { return };
+
         if let Some(view) = session.view.take() {
             for path in session.data_watches.clone() {
-                if let Some(change) = view.data_change(tree, &path) {
-                    session.fire(&path, change, at);
+                if let Some(change) = view.data_change(&self.tree, &path) {
+                    session.fire(&path, change, arrives);
                 }
             }
             for path in session.child_watches.clone() {
-                if let Some(change) = view.children_change(tree, &path) {
-                    session.fire(&path, change, at);
+                if let Some(change) = view.children_change(&self.tree, &path) {
+                    session.fire(&path, change, arrives);
                 }
             }
         }
-        session.is_heard();
+
+        session.restore_contact();
     }
 
     /// Ends a session and deletes its ephemeral nodes, without notifying the client.
@@ -321,6 +355,7 @@ impl Ensemble {
                 self.forget(id);
             }
         }
+
         let changes = self.tree.end_session(id);
         self.changed(changes);
     }

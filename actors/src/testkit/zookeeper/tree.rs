@@ -1,10 +1,16 @@
 //! One server's tree of nodes and the operations on it.
+//!
+//! The checks are those of ZooKeeper's `PrepRequestProcessor`, and the changes those of its `DataTree`. There
+//! are no ACLs, quotas or sequential nodes.
 
 use std::collections::BTreeMap;
 
 use crate::base::clock;
 use crate::clients::zookeeper::port::{MultiAction, MultiOp, NodeChange, NodeMode, Stat};
 use crate::clients::zookeeper::{ZkCall, ZkError};
+
+/// The ephemeral owner of a persistent node.
+pub(super) const NO_OWNER: i64 = 0;
 
 /// A snapshot of a ZooKeeper node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +20,7 @@ pub struct Znode {
     pub data: Vec<u8>,
     /// The node's version, timestamps and ephemeral owner.
     pub stat: Stat,
-    /// Transaction that last created or deleted a child.
+    /// The transaction that last created or deleted a child, which ZooKeeper calls `pzxid`.
     pub(super) children_zxid: i64,
 }
 
@@ -22,6 +28,7 @@ pub struct Znode {
 #[derive(Clone, Default)]
 pub(super) struct Tree {
     nodes: BTreeMap<String, Znode>,
+    /// The id of the last transaction.
     zxid: i64,
 }
 
@@ -36,6 +43,14 @@ pub(super) struct AppliedMulti {
     pub(super) stats: Vec<Stat>,
 }
 
+impl Znode {
+    /// Whether a conditional write applies. `None` matches any version
+    /// (`PrepRequestProcessor.checkAndIncVersion`).
+    fn has_version(&self, expected: Option<i32>) -> bool {
+        expected.is_none_or(|expected| expected == self.stat.version)
+    }
+}
+
 impl Tree {
     pub(super) fn get(&self, full: &str) -> Option<&Znode> {
         self.nodes.get(full)
@@ -46,10 +61,14 @@ impl Tree {
     }
 
     pub(super) fn stat(&self, full: &str) -> Option<Stat> {
-        let root = (full == "/").then(Stat::default);
-        self.nodes.get(full).map(|node| node.stat).or(root)
+        match self.nodes.get(full) {
+            Some(node) => Some(node.stat),
+            None if full == "/" => Some(Stat::default()),
+            None => None,
+        }
     }
 
+    /// The sorted names of a node's children.
     pub(super) fn children(&self, full: &str) -> Vec<String> {
         let prefix = if full == "/" { "/".to_owned() } else { format!("{full}/") };
         let below = self.nodes.range(prefix.clone()..).take_while(|(path, _)| path.starts_with(&prefix));
@@ -62,6 +81,7 @@ impl Tree {
         self.zxid
     }
 
+    /// Creates a node under an existing parent (`PrepRequestProcessor.pRequest2TxnCreate`).
     pub(super) fn create(
         &mut self,
         full: &str,
@@ -75,11 +95,13 @@ impl Tree {
         if !self.exists(parent(full)) {
             return Err(ZkError::NoNode(call));
         }
+
         let zxid = self.next_zxid();
         let time = clock::millis(clock::now());
         let stat = Stat { ctime: time, mtime: time, ..Stat::new(zxid, zxid, 0, owner) };
         self.nodes.insert(full.to_owned(), Znode { data, stat, children_zxid: zxid });
-        Ok(self.with_parent(full, NodeChange::Created, zxid))
+
+        Ok(self.update_parent(full, NodeChange::Created, zxid))
     }
 
     pub(super) fn set_data(
@@ -89,35 +111,44 @@ impl Tree {
         version: Option<i32>,
         call: ZkCall,
     ) -> Result<(Stat, Changes), ZkError> {
-        let (zxid, time) = (self.next_zxid(), clock::millis(clock::now()));
-        let node = self.nodes.get_mut(full).ok_or_else(|| ZkError::NoNode(call.clone()))?;
-        if version.is_some_and(|version| version != node.stat.version) {
+        let zxid = self.next_zxid();
+        let time = clock::millis(clock::now());
+
+        let Some(node) = self.nodes.get_mut(full) else { return Err(ZkError::NoNode(call)) };
+        if !node.has_version(version) {
             return Err(ZkError::BadVersion(call));
         }
-        (node.data, node.stat.mzxid) = (data, zxid);
+
+        node.data = data;
+        node.stat.mzxid = zxid;
         node.stat.version += 1;
         node.stat.mtime = time;
+
         Ok((node.stat, vec![(full.to_owned(), NodeChange::Data)]))
     }
 
+    /// Deletes a node. A wrong version is reported before any children (`PrepRequestProcessor.pRequest2Txn`).
     pub(super) fn delete(
         &mut self,
         full: &str,
         version: Option<i32>,
         call: ZkCall,
     ) -> Result<Changes, ZkError> {
-        let node = self.nodes.get(full).ok_or_else(|| ZkError::NoNode(call.clone()))?;
-        if version.is_some_and(|version| version != node.stat.version) {
+        let Some(node) = self.nodes.get(full) else { return Err(ZkError::NoNode(call)) };
+        if !node.has_version(version) {
             return Err(ZkError::BadVersion(call));
         }
         if !self.children(full).is_empty() {
             return Err(ZkError::NotEmpty(call));
         }
+
         Ok(self.remove(full))
     }
 
-    /// Applies all operations for `session`. If one fails, undoes the earlier ones and returns its error.
+    /// Applies all operations for `session`. If one fails, undoes the earlier ones and returns its error
+    /// (`PrepRequestProcessor.rollbackPendingChanges`).
     pub(super) fn multi(&mut self, operations: Vec<MultiOp>, session: i64) -> Result<AppliedMulti, ZkError> {
+        // An operation can change only its node and that node's parent.
         let mut before = BTreeMap::new();
         for operation in &operations {
             for path in [&operation.path, parent(&operation.path)] {
@@ -148,7 +179,7 @@ impl Tree {
 
             match action {
                 MultiAction::Create { data, mode } => {
-                    let owner = if mode == NodeMode::Ephemeral { session } else { 0 };
+                    let owner = owner_of(mode, session);
                     applied.changes.extend(self.create(&path, data, owner, call)?);
                 }
                 MultiAction::SetData { data, version } => {
@@ -172,17 +203,26 @@ impl Tree {
     fn remove(&mut self, full: &str) -> Changes {
         self.nodes.remove(full);
         let zxid = self.next_zxid();
-        self.with_parent(full, NodeChange::Deleted, zxid)
+        self.update_parent(full, NodeChange::Deleted, zxid)
     }
 
-    /// Removes the nodes of a session.
+    /// Removes the ephemeral nodes of a session (`DataTree.killSession`). Each removal has its own
+    /// transaction id here, whereas ZooKeeper uses one for all.
     pub(super) fn end_session(&mut self, id: i64) -> Changes {
         let owned = self.nodes.iter().filter(|(_, node)| node.stat.ephemeral_owner == id);
-        let gone: Vec<_> = owned.map(|(path, _)| path.clone()).collect();
-        gone.iter().flat_map(|path| self.remove(path)).collect()
+        let paths: Vec<_> = owned.map(|(path, _)| path.clone()).collect();
+
+        let mut changes = Changes::new();
+        for path in paths {
+            changes.extend(self.remove(&path));
+        }
+        changes
     }
 
-    fn with_parent(&mut self, full: &str, change: NodeChange, zxid: i64) -> Changes {
+    /// Counts the creation or deletion of a node in its parent's stat. Returns the node's change and then the
+    /// parent's, which is the order in which their watches fire (`DataTree.createNode`,
+    /// `DataTree.deleteNode`).
+    fn update_parent(&mut self, full: &str, change: NodeChange, zxid: i64) -> Changes {
         let parent = parent(full).to_owned();
         if let Some(node) = self.nodes.get_mut(&parent) {
             node.children_zxid = zxid;
@@ -193,12 +233,15 @@ impl Tree {
     }
 
     /// The event that a data watch on `full`, set on this tree, has fired by the time of `later`.
+    ///
+    /// This compares transaction ids, like `DataTree.setWatches`. A node with another `czxid` was deleted and
+    /// created again, and a watch reports only the first event.
     pub(super) fn data_change(&self, later: &Self, full: &str) -> Option<NodeChange> {
         match (self.nodes.get(full), later.nodes.get(full)) {
             (None, None) => None,
             (None, Some(_)) => Some(NodeChange::Created),
-            (Some(now), Some(then)) if now.stat.czxid == then.stat.czxid => {
-                (now.stat.mzxid != then.stat.mzxid).then_some(NodeChange::Data)
+            (Some(old), Some(new)) if old.stat.czxid == new.stat.czxid => {
+                (old.stat.mzxid != new.stat.mzxid).then_some(NodeChange::Data)
             }
             (Some(_), _) => Some(NodeChange::Deleted),
         }
@@ -207,8 +250,8 @@ impl Tree {
     /// The event that a child watch on `full`, set on this tree, has fired by the time of `later`.
     pub(super) fn children_change(&self, later: &Self, full: &str) -> Option<NodeChange> {
         match (self.nodes.get(full), later.nodes.get(full)) {
-            (Some(now), Some(then)) if now.stat.czxid == then.stat.czxid => {
-                (now.children_zxid != then.children_zxid).then_some(NodeChange::Children)
+            (Some(old), Some(new)) if old.stat.czxid == new.stat.czxid => {
+                (old.children_zxid != new.children_zxid).then_some(NodeChange::Children)
             }
             (Some(_), _) => Some(NodeChange::Deleted),
             (None, _) => None,
@@ -216,6 +259,14 @@ impl Tree {
     }
 }
 
-pub(super) fn parent(full: &str) -> &str {
-    full.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty()).unwrap_or("/")
+/// The ephemeral owner of a node that `session` creates.
+pub(super) fn owner_of(mode: NodeMode, session: i64) -> i64 {
+    if mode == NodeMode::Ephemeral { session } else { NO_OWNER }
+}
+
+fn parent(full: &str) -> &str {
+    match full.rsplit_once('/') {
+        Some((parent, _)) if !parent.is_empty() => parent,
+        _ => "/",
+    }
 }
