@@ -9,7 +9,7 @@ use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::OffsetCommitter;
 #[cfg(feature = "share")]
 use crate::actors::share::{ShareFetcher, ShareSession, ShareStream};
-use crate::actors::stream_queue::{StreamHandle, StreamQueue};
+use crate::actors::stream_queue::StreamQueue;
 use crate::actors::zk_session::ZkSession;
 use crate::services::topic_metadata::TopicMetadata;
 use crate::services::writer::Writer;
@@ -19,6 +19,9 @@ use crate::system::consumer_system::children::{
 };
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, ShutdownOutcome};
 use crate::system::group_view::GroupReader;
+
+/// The name with which [`CrashChild`] selects all fetchers.
+const ALL_FETCHERS: &str = "broker-fetchers";
 
 /// Makes every member of this process deliver records even when its lease has ended, so that two members can read a
 /// partition. This exists to show that a checker detects them, and cannot be undone.
@@ -144,19 +147,11 @@ impl Handler<CrashFetchers> for FetcherManager {
 }
 
 impl ConsumerSystem {
+    /// Makes the actors with the name `child` panic. An unknown name has no effect.
     fn crash(&self, child: &str) {
         #[cfg(feature = "share")]
-        for share in self.parts.sharing.iter().flat_map(|sharing| &sharing.shares) {
-            if child == share.session_name() {
-                share.session.do_send(Crash);
-            }
-            let streams = share.streams.iter().filter(|it| child.strip_prefix(STREAM) == Some(&it.name));
-            streams.for_each(|it| it.actor.do_send(Crash));
-            for (broker, fetcher) in &share.member.state().fetchers {
-                let is_meant = child == "broker-fetchers" || child == share.member.fetcher_name(*broker);
-                fetcher.actor.iter().filter(|_| is_meant).for_each(|it| it.do_send(Crash));
-            }
-        }
+        self.crash_in_share_groups(child);
+
         match child {
             SESSION => self.parts.session.do_send(Crash),
             GROUP_SESSION => self.parts.group_session.do_send(Crash),
@@ -165,13 +160,44 @@ impl ConsumerSystem {
             FETCHERS => self.parts.fetchers.do_send(Crash),
             COMMITTER => self.parts.committer.do_send(Crash),
             WRITER | LETTERS => self.parts.writer.do_send(Crash),
-            DIRECT_WRITER => self.parts.direct_writer().into_iter().for_each(|it| it.do_send(Crash)),
+            DIRECT_WRITER => {
+                if let Some(writer) = self.parts.direct_writer() {
+                    writer.do_send(Crash);
+                }
+            }
             GROUP_READER => self.parts.group_reader.do_send(Crash),
             "consumer-system" => panic!("the consumer system was told to panic"),
-            "broker-fetchers" => self.parts.fetchers.do_send(CrashFetchers),
-            stream => {
-                let its = |queue: &&StreamHandle| stream.strip_prefix(STREAM) == Some(&queue.name);
-                self.parts.streams.all().filter(its).for_each(|stream| stream.queue.do_send(Crash));
+            ALL_FETCHERS => self.parts.fetchers.do_send(CrashFetchers),
+            _ => {
+                for stream in self.parts.streams.all() {
+                    if child.strip_prefix(STREAM) == Some(&stream.name) {
+                        stream.queue.do_send(Crash);
+                    }
+                }
+            }
+        }
+    }
+
+    #[cfg(feature = "share")]
+    fn crash_in_share_groups(&self, child: &str) {
+        let Some(sharing) = &self.parts.sharing else { return };
+
+        for share in &sharing.shares {
+            if child == share.session_name() {
+                share.session.do_send(Crash);
+            }
+
+            for stream in &share.streams {
+                if child.strip_prefix(STREAM) == Some(&stream.name) {
+                    stream.actor.do_send(Crash);
+                }
+            }
+
+            for (broker, fetcher) in &share.member.state().fetchers {
+                let is_named = child == ALL_FETCHERS || child == share.member.fetcher_name(*broker);
+                if is_named && let Some(actor) = &fetcher.actor {
+                    actor.do_send(Crash);
+                }
             }
         }
     }
@@ -179,9 +205,15 @@ impl ConsumerSystem {
     /// Ends all children without cleanup. Fetchers end with their manager, and handlers with their streams.
     fn vanish(&self) {
         let parts = &self.parts;
-        parts.registry.all().iter().for_each(|partition| partition.gate.close());
+
+        for partition in &parts.registry.all() {
+            partition.gate.close();
+        }
         #[cfg(feature = "share")]
-        parts.sharing.iter().for_each(|it| it.end());
+        if let Some(sharing) = &parts.sharing {
+            sharing.end();
+        }
+
         parts.session.do_send(Vanish);
         parts.group_session.do_send(Vanish);
         parts.metadata.do_send(Vanish);
@@ -189,8 +221,11 @@ impl ConsumerSystem {
         parts.fetchers.do_send(Vanish);
         parts.committer.do_send(Vanish);
         parts.writer.do_send(Vanish);
-        parts.direct_writer().into_iter().for_each(|it| it.do_send(Vanish));
+        if let Some(writer) = parts.direct_writer() {
+            writer.do_send(Vanish);
+        }
         parts.group_reader.do_send(Vanish);
+
         for stream in parts.streams.all() {
             stream.queue.do_send(Vanish);
             stream.queue.clear();

@@ -74,9 +74,13 @@ impl TestCluster {
     }
 
     fn create(count: i32) -> Self {
-        let (zookeeper, brokers) = (MemoryZooKeeper::default(), MemoryBrokers::new(count));
-        let servers = Arc::new(Servers { zookeeper, brokers, turn: 0.into(), members: 0.into() });
-        Self { servers, properties: Vec::new() }
+        let servers = Servers {
+            zookeeper: MemoryZooKeeper::default(),
+            brokers: MemoryBrokers::new(count),
+            turn: AtomicUsize::new(0),
+            members: AtomicU32::new(0),
+        };
+        Self { servers: Arc::new(servers), properties: Vec::new() }
     }
 
     /// Adds a property, such as `group.protocol=consumer`, to each [`config`](Self::config) of the returned value.
@@ -136,7 +140,7 @@ impl TestCluster {
     pub fn builder(&self, mut config: ConsumerConfig) -> Builder {
         let name = self.name_member(&mut config);
 
-        // a member or a table that a process starts belongs to that process
+        // A member or a table that a process starts belongs to that process.
         let process = MemoryProcess::current().unwrap_or_else(|| MemoryProcess::new(&name));
         self.builder_in(config, process)
     }
@@ -182,7 +186,7 @@ impl TestCluster {
 
         let (sender, result) = oneshot::channel();
         process.spawn(Box::pin(async move {
-            // the test may have stopped waiting
+            // The test may have stopped waiting.
             let _ = sender.send(start(builder).await);
         }));
 
@@ -234,10 +238,11 @@ impl TestCluster {
     /// # Errors
     /// Fails like [`Producer::start`], for example if broker 0 is stopped.
     pub async fn producer_with(&self, mut config: ProducerConfig) -> Result<Producer, StartError> {
-        // a producer has no connector for the ZooKeeper in memory
+        // A producer has no connector for the ZooKeeper in memory.
         config.client_mut().bootstrap_servers =
             BOOTSTRAP_SERVER.parse().expect("this fixed address is valid");
         replace_servers(config.client_mut());
+
         Producer::in_memory(config, self.brokers().clone()).await
     }
 
@@ -248,9 +253,12 @@ impl TestCluster {
     pub async fn admin(&self) -> KafkaAdmin {
         let mut options = ConnectOptions::new("admin", Duration::from_secs(30));
         options.transport = Transport::Memory { brokers: self.brokers().clone(), client: "admin".into() };
+
         let servers = vec![ServerAddress::new("broker-0", 9092)];
         let admin = KafkaAdmin::connect(servers, options).await.expect("broker 0 must be running");
-        admin.with_read_committed(self.value_of("isolation.level") == Some("read_committed"))
+
+        let is_read_committed = self.value_of("isolation.level") == Some("read_committed");
+        admin.with_read_committed(is_read_committed)
     }
 
     /// Appends a record to a topic and returns its partition and offset.
@@ -271,13 +279,17 @@ impl TestCluster {
     #[track_caller]
     pub(super) fn partition_for(&self, topic: &str, record: &TestRecord) -> i32 {
         let count = self.partitions(topic).len();
-        let partition = record.partition.unwrap_or_else(|| self.choose(topic, record, count) as i32);
+        let partition = match record.partition {
+            Some(partition) => partition,
+            None => self.choose(topic, record, count) as i32,
+        };
 
         let exists = usize::try_from(partition).is_ok_and(|number| number < count);
         assert!(exists, "topic {topic} has no partition {partition}: use one in 0..{count}");
         partition
     }
 
+    /// Chooses a partition by the key of a record, or else round-robin.
     fn choose(&self, topic: &str, record: &TestRecord, partitions: usize) -> usize {
         match &record.key {
             Some(key) => {
@@ -349,10 +361,10 @@ impl TestCluster {
         let asked_at = std::panic::Location::caller();
         async move {
             let Ok(status) = member.status().await else { panic!("{asked_at}: the member has shut down") };
-            let node = GroupPaths::new(&status.group).id(&status.consumer_id);
+
             let is_evicted = self.brokers().evict(&status.group, &status.consumer_id);
-            match self.servers.zookeeper.node(&node) {
-                Some(node) => self.servers.zookeeper.expire(node.stat.ephemeral_owner),
+            match self.session_of(&status.group, &status.consumer_id) {
+                Some(session) => self.zookeeper().expire(session),
                 None => assert!(is_evicted, "{asked_at}: no member is registered as {}", status.consumer_id),
             }
         }
@@ -374,9 +386,9 @@ impl TestCluster {
         let asked_at = std::panic::Location::caller();
         async move {
             let Ok(status) = member.status().await else { panic!("{asked_at}: the member has shut down") };
-            if let Some(node) = self.zookeeper().node(&GroupPaths::new(&status.group).id(&status.consumer_id))
-            {
-                self.zookeeper().abandon(node.stat.ephemeral_owner);
+
+            if let Some(session) = self.session_of(&status.group, &status.consumer_id) {
+                self.zookeeper().abandon(session);
             }
 
             match kill_process(member) {
@@ -386,6 +398,12 @@ impl TestCluster {
             }
             self.brokers().vanish(&status.consumer_id);
         }
+    }
+
+    /// The ZooKeeper session in which a member has registered.
+    fn session_of(&self, group: &str, consumer_id: &str) -> Option<i64> {
+        let registration = self.zookeeper().node(&GroupPaths::new(group).id(consumer_id))?;
+        Some(registration.stat.ephemeral_owner)
     }
 
     /// Returns the underlying ZooKeeper, for direct control of sessions and nodes.
@@ -398,6 +416,7 @@ impl TestCluster {
         &self.servers.brokers
     }
 
+    /// The last value that was set for a property.
     fn value_of(&self, property: &str) -> Option<&str> {
         self.properties.iter().rfind(|(key, _)| key == property).map(|(_, value)| value.trim())
     }
@@ -406,6 +425,7 @@ impl TestCluster {
         self.properties.iter().any(|(key, _)| key == "zookeeper.connect")
     }
 
+    /// Lists the partitions of a topic, and panics if it does not exist.
     #[track_caller]
     pub(super) fn partitions(&self, topic: &str) -> Vec<TopicPartition> {
         match self.servers.brokers.topics().get(topic) {
@@ -423,14 +443,20 @@ pub(super) fn name_at_brokers(config: &ConsumerConfig) -> String {
 
 /// Points a configuration at the servers in memory.
 fn replace_servers(config: &mut ConsumerConfig) {
-    let here = ConsumerConfig::builder().zookeeper_connect(ZOOKEEPER).bootstrap_servers(BOOTSTRAP_SERVER);
-    let here = here.group_id("here").build().expect("this fixed configuration is valid");
+    let in_memory = ConsumerConfig::builder()
+        .zookeeper_connect(ZOOKEEPER)
+        .bootstrap_servers(BOOTSTRAP_SERVER)
+        .group_id("here")
+        .build()
+        .expect("this fixed configuration is valid");
+
     if config.zookeeper().is_some() || config.finds_brokers_in_zookeeper() {
-        config.zookeeper_connect = here.zookeeper_connect;
+        config.zookeeper_connect = in_memory.zookeeper_connect;
     }
-    // the servers in memory need neither certificates nor credentials
-    config.security = here.security;
     if !config.bootstrap_servers.is_empty() {
-        config.bootstrap_servers = here.bootstrap_servers;
+        config.bootstrap_servers = in_memory.bootstrap_servers;
     }
+
+    // The servers in memory need neither certificates nor credentials.
+    config.security = in_memory.security;
 }

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_actors::registry::{Halt, HaltReason};
+use kafka_troupe_actors::registry::{Halt, HaltReason, OwnedPartition};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
 
-use super::TestCluster;
 use super::waiting::{PATIENCE, wait, wait_with_delays};
+use super::{BrokerGroup, BrokerGroupMember, TestCluster};
 
 /// ZooKeeper has no state that marks the end of a rebalance, so its owners must stay unchanged for this long.
 const QUIET: Duration = Duration::from_secs(5);
@@ -32,7 +33,7 @@ impl TestGroup {
     /// `billing_member-1`.
     pub fn members(&self) -> Vec<String> {
         let mut ids = BTreeSet::from_iter(self.cluster.zookeeper().children(&self.paths.ids()));
-        ids.extend(self.cluster.brokers().group(&self.name).members.iter().map(|it| it.process.to_string()));
+        ids.extend(self.at_coordinator().members.iter().map(|member| member.process.to_string()));
         ids.into_iter().collect()
     }
 
@@ -51,20 +52,32 @@ impl TestGroup {
 
     /// The thread that has claimed a partition, in the member to which the group coordinator assigns it.
     fn assignee(&self, partition: &TopicPartition) -> Option<String> {
-        let brokers = self.cluster.brokers();
-        let member =
-            brokers.group(&self.name).members.into_iter().find(|it| it.assigned.contains(partition))?;
-        let claims = brokers.owned(&self.name).into_iter().filter(|it| it.topic_partition == *partition);
-        let mut threads = claims.map(|it| it.thread.to_string());
+        let member = self.assigned_member(partition)?;
+
+        let claims = self.cluster.brokers().owned(&self.name);
+        let mut threads = claims_of(&claims, partition).map(|claim| claim.thread.to_string());
         threads.find(|thread| thread.rsplit_once('-').is_some_and(|(id, _)| id == &*member.process))
+    }
+
+    /// The first member to which the group coordinator assigns a partition.
+    fn assigned_member(&self, partition: &TopicPartition) -> Option<BrokerGroupMember> {
+        self.at_coordinator().members.into_iter().find(|member| member.assigned.contains(partition))
+    }
+
+    /// The group as the group coordinator sees it. A ZooKeeper group has no members there.
+    fn at_coordinator(&self) -> BrokerGroup {
+        self.cluster.brokers().group(&self.name)
     }
 
     /// Returns a partition's committed offset (the next one to consume): the larger of ZooKeeper's and Kafka's.
     pub fn committed(&self, topic: &str, partition: i32) -> Option<i64> {
         let partition = TopicPartition::new(topic, partition);
         let in_zookeeper = self.text(&self.paths.offset(&partition)).and_then(|text| text.parse().ok());
-        // a member stores -1 to renew its lease while a partition has no offset
-        in_zookeeper.max(self.cluster.brokers().stored_offset(&self.name, &partition).filter(|it| *it >= 0))
+
+        // A member stores -1 to renew its lease while a partition has no offset.
+        let in_kafka =
+            self.cluster.brokers().stored_offset(&self.name, &partition).filter(|offset| *offset >= 0);
+        in_zookeeper.max(in_kafka)
     }
 
     /// Whether a partition is committed up to its end. This is cheaper than its [`Position`].
@@ -115,7 +128,7 @@ impl TestGroup {
     /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
     #[track_caller]
     pub fn until_owned(&self, topic: &str) -> impl Future<Output = ()> + use<> {
-        self.until(topic, |it| it.handled.is_some() && it.thread.is_some())
+        self.until(topic, |position| position.handled.is_some() && position.thread.is_some())
     }
 
     /// Waits until the group has this number of members, its rebalance has ended, and every partition of a topic has an
@@ -125,41 +138,60 @@ impl TestGroup {
     /// Panics if the topic does not exist, or after five minutes of the paused clock, naming what is pending.
     #[track_caller]
     pub fn until_settled(&self, topic: &str, members: usize) -> impl Future<Output = ()> + use<> {
-        let (group, topic) = (self.clone(), topic.to_owned());
+        let group = self.clone();
+        let topic = topic.to_owned();
+        // An unknown topic panics here, where the caller's location is known.
         group.cluster.partitions(&topic);
-        let (mut last, mut since) = (None, Instant::now());
+
+        let mut last_owners = None;
+        let mut unchanged_since = Instant::now();
         wait(PATIENCE, move || {
             let owners = group.settled_owners(&topic, members);
-            if last.as_ref() != Some(&owners) {
-                (last, since) = (Some(owners.clone()), Instant::now());
+            if last_owners.as_ref() != Some(&owners) {
+                last_owners = Some(owners.clone());
+                unchanged_since = Instant::now();
             }
-            owners.map_err(|pending| format!("group {}: {pending}", group.name))?;
-            match since.elapsed() >= QUIET || !group.cluster.brokers().group(&group.name).members.is_empty() {
-                true => Ok(()),
-                false => Err(format!("group {}: the owners keep changing", group.name)),
+
+            if let Err(pending) = owners {
+                return Err(format!("group {}: {pending}", group.name));
             }
+            if unchanged_since.elapsed() < QUIET && group.at_coordinator().members.is_empty() {
+                return Err(format!("group {}: the owners keep changing", group.name));
+            }
+            Ok(())
         })
     }
 
     /// The owner of each partition, or the reason why the group has not settled.
     fn settled_owners(&self, topic: &str, count: usize) -> Result<Vec<String>, String> {
-        let (members, coordinated) = (self.members(), self.cluster.brokers().group(&self.name));
-        let is_coordinated = !coordinated.members.is_empty();
+        let members = self.members();
+        let coordinated = self.at_coordinator();
         if members.len() != count {
             return Err(format!("expected {count} members, found {members:?}"));
         }
-        if is_coordinated && !(coordinated.is_stable && coordinated.members.len() == count) {
+
+        let is_coordinated = !coordinated.members.is_empty();
+        let is_stable_with_all = coordinated.is_stable && coordinated.members.len() == count;
+        if is_coordinated && !is_stable_with_all {
             return Err(format!("a rebalance is in progress: {coordinated:?}"));
         }
-        let owner = |it: &Position| {
-            let owner = if is_coordinated && it.unsettled.is_none() {
-                self.assignee(&it.partition)
+
+        let mut owners = Vec::new();
+        for position in self.positions(topic) {
+            // A share group has no claims, so its position already names the assigned member.
+            let is_shared = position.unsettled.is_some();
+            let owner = if is_coordinated && !is_shared {
+                self.assignee(&position.partition)
             } else {
-                it.thread.clone()
+                position.thread.clone()
             };
-            owner.filter(|_| it.handled.is_some()).ok_or_else(|| it.describe())
-        };
-        self.positions(topic).iter().map(owner).collect()
+
+            match owner {
+                Some(owner) if position.handled.is_some() => owners.push(owner),
+                _ => return Err(position.describe()),
+            }
+        }
+        Ok(owners)
     }
 
     /// Waits until every record of a topic is handled, skipped, or moved to a retry or dead-letter topic, and its output
@@ -182,11 +214,14 @@ impl TestGroup {
         self.until(topic, Position::is_committed)
     }
 
+    /// Waits until `holds` is true for every partition of a topic.
     #[track_caller]
     fn until(&self, topic: &str, holds: fn(&Position) -> bool) -> impl Future<Output = ()> + use<> {
-        let (group, topic) = (self.clone(), topic.to_owned());
-        // an unknown topic panics here, where the caller's location is known
+        let group = self.clone();
+        let topic = topic.to_owned();
+        // An unknown topic panics here, where the caller's location is known.
         group.cluster.partitions(&topic);
+
         wait_with_delays(PATIENCE, move || {
             let mut positions = group.positions(&topic);
             positions.retain(|position| !holds(position));
@@ -199,35 +234,43 @@ impl TestGroup {
         })
     }
 
+    /// The group's progress in each partition of a topic.
     #[track_caller]
     pub(super) fn positions(&self, topic: &str) -> Vec<Position> {
         let brokers = self.cluster.brokers();
+
         #[cfg(feature = "share")]
         if brokers.is_share_group(&self.name) {
-            return self.cluster.partitions(topic).into_iter().map(|it| self.share_position(it)).collect();
+            let partitions = self.cluster.partitions(topic);
+            return partitions.into_iter().map(|partition| self.share_position(partition)).collect();
         }
-        let owned = brokers.owned(&self.name);
-        let position = |partition: TopicPartition| {
-            let (start, end) = brokers.range(&partition).unwrap_or_default();
-            let its = || owned.iter().filter(|it| it.topic_partition == partition);
-            let committed = self.committed(topic, partition.partition);
-            Position {
-                start,
-                end,
-                committed,
-                unsettled: None,
-                handled: its().map(|it| it.acked()).filter(|acked| *acked >= 0).max(),
-                thread: its().next_back().map(|it| it.thread.to_string()),
-                has_unstored_output: its().any(|it| it.has_unstored_output() || it.is_uncommitted()),
-                due_in: its().find_map(|it| it.due_in()),
-                halted: its()
-                    .flat_map(|it| it.halts())
-                    .map(|(reason, halt)| describe_halt(reason, &halt))
-                    .collect(),
-                partition,
-            }
-        };
-        self.cluster.partitions(topic).into_iter().map(position).collect()
+
+        let claims = brokers.owned(&self.name);
+        let partitions = self.cluster.partitions(topic);
+        partitions.into_iter().map(|partition| self.position(partition, &claims)).collect()
+    }
+
+    /// Combines all claims on a partition. There are several if a former owner has not yet noticed its loss.
+    fn position(&self, partition: TopicPartition, all_claims: &[Arc<OwnedPartition>]) -> Position {
+        let (start, end) = self.cluster.brokers().range(&partition).unwrap_or_default();
+        let committed = self.committed(&partition.topic, partition.partition);
+        let claims = Vec::from_iter(claims_of(all_claims, &partition));
+        let halts = claims.iter().flat_map(|claim| claim.halts());
+
+        Position {
+            start,
+            end,
+            committed,
+            unsettled: None,
+            handled: claims.iter().map(|claim| claim.acked()).filter(|acked| *acked >= 0).max(),
+            thread: claims.last().map(|claim| claim.thread.to_string()),
+            has_unstored_output: claims
+                .iter()
+                .any(|claim| claim.has_unstored_output() || claim.is_uncommitted()),
+            due_in: claims.iter().find_map(|claim| claim.due_in()),
+            halted: halts.map(|(reason, halt)| describe_halt(reason, &halt)).collect(),
+            partition,
+        }
     }
 
     /// In a share group, the start offset takes the place of both the handled and the committed offset.
@@ -236,8 +279,8 @@ impl TestGroup {
         let brokers = self.cluster.brokers();
         let (start, end) = brokers.range(&partition).unwrap_or_default();
         let (settled, unsettled) = brokers.share_progress(&self.name, &partition).unzip();
-        let assignee =
-            brokers.group(&self.name).members.into_iter().find(|it| it.assigned.contains(&partition));
+        let assignee = self.assigned_member(&partition);
+
         Position {
             partition,
             start,
@@ -245,16 +288,24 @@ impl TestGroup {
             handled: settled,
             committed: settled,
             unsettled,
-            thread: assignee.map(|it| it.process.to_string()),
+            thread: assignee.map(|member| member.process.to_string()),
             has_unstored_output: false,
             due_in: None,
             halted: Vec::new(),
         }
     }
 
+    /// The data of a ZooKeeper node, if it exists and is UTF-8.
     fn text(&self, path: &str) -> Option<String> {
         self.cluster.zookeeper().node(path).and_then(|node| String::from_utf8(node.data).ok())
     }
+}
+
+fn claims_of<'a>(
+    claims: &'a [Arc<OwnedPartition>],
+    partition: &TopicPartition,
+) -> impl Iterator<Item = &'a OwnedPartition> {
+    claims.iter().map(Arc::as_ref).filter(|claim| claim.topic_partition == *partition)
 }
 
 /// A group's progress in one partition.
@@ -268,6 +319,7 @@ pub(super) struct Position {
     pub(super) committed: Option<i64>,
     /// The lag of a share group, which settles records in any order.
     unsettled: Option<i64>,
+    /// The consumer thread that owns the partition, or in a share group a member that it is assigned to.
     pub(super) thread: Option<String>,
     has_unstored_output: bool,
     /// The time until the next record of a retry topic is due.
@@ -285,7 +337,10 @@ struct Pending {
 impl fmt::Display for Pending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "group {}:", self.group)?;
-        self.positions.iter().try_for_each(|position| write!(f, "\n  {}", position.describe()))
+        for position in &self.positions {
+            write!(f, "\n  {}", position.describe())?;
+        }
+        Ok(())
     }
 }
 
@@ -295,9 +350,13 @@ fn describe_halt(reason: HaltReason, halt: &Halt) -> String {
 
 impl Position {
     fn lag(&self) -> i64 {
-        // the next owner starts at the committed offset
-        let from = self.handled.or(self.committed).unwrap_or(self.start);
-        self.unsettled.unwrap_or((self.end - from.max(self.start)).max(0))
+        if let Some(unsettled) = self.unsettled {
+            return unsettled;
+        }
+
+        // The next owner starts at the committed offset.
+        let next = self.handled.or(self.committed).unwrap_or(self.start);
+        (self.end - next.max(self.start)).max(0)
     }
 
     pub(super) fn is_handled(&self) -> bool {
@@ -309,17 +368,23 @@ impl Position {
     }
 
     pub(super) fn describe(&self) -> String {
-        let offset =
-            |offset: Option<i64>| offset.map_or("nothing".to_owned(), |offset| format!("up to {offset}"));
+        let Self { partition, end, .. } = self;
+        let handled = describe_progress(self.handled);
+        let committed = describe_progress(self.committed);
+        let owner = self.thread.as_deref().unwrap_or("nobody");
+        let halts = self.halted.concat();
+        let output =
+            if self.has_unstored_output { ", its output is not stored (see `Status::output`)" } else { "" };
+
         format!(
-            "{}: handled {} of {}, committed {}, {}{}{}",
-            self.partition,
-            offset(self.handled),
-            self.end,
-            offset(self.committed),
-            self.thread.as_ref().map_or("owned by nobody".to_owned(), |thread| format!("owned by {thread}")),
-            self.halted.concat(),
-            if self.has_unstored_output { ", its output is not stored (see `Status::output`)" } else { "" },
+            "{partition}: handled {handled} of {end}, committed {committed}, owned by {owner}{halts}{output}"
         )
+    }
+}
+
+fn describe_progress(offset: Option<i64>) -> String {
+    match offset {
+        Some(offset) => format!("up to {offset}"),
+        None => "nothing".to_owned(),
     }
 }

@@ -9,6 +9,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// Longer than any interval of the default configuration.
 pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(10);
+/// How often a condition is checked while it is not yet expected to hold.
+const SLOW_POLL: Duration = Duration::from_secs(1);
 
 /// Waits until `holds` returns true, checking every 10 ms of the paused clock.
 ///
@@ -57,8 +59,9 @@ pub(super) fn wait_with_delays<M: Display>(
         let began = Instant::now();
         while let Err((missing, delay)) = look() {
             assert!(began.elapsed() < patience, "{asked_at}: not within {patience:?}: {missing}");
-            // a seek can end the delay early
-            let step = delay.min(100 * POLL);
+
+            // A seek can end the delay early.
+            let step = delay.min(SLOW_POLL);
             patience += step;
             sleep(step.max(POLL)).await;
         }

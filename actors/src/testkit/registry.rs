@@ -12,6 +12,18 @@ use crate::base::sync::lock;
 use crate::clients::schema_registry::{RegistryClient, context_of};
 use crate::services::schema_registry::Registry;
 
+/// The default of `max.schemas.per.subject`.
+const DEFAULT_CAPACITY: usize = 1000;
+
+// The values of `error_code` in a response of the REST API with the status 404.
+const PATH_NOT_FOUND: u32 = 404;
+const SUBJECT_NOT_FOUND: u32 = 40401;
+const VERSION_NOT_FOUND: u32 = 40402;
+const SCHEMA_NOT_FOUND: u32 = 40403;
+
+/// A subject that stands for the default context, because it names no other.
+const DEFAULT_CONTEXT: &str = "";
+
 /// A schema registry in memory, for tests. Clones share its content. It holds Avro, Protobuf and JSON schemas. Requires the
 /// feature `testkit`, and `registry` or a format that includes it.
 ///
@@ -29,6 +41,7 @@ struct State {
     contexts: BTreeMap<String, Vec<Value>>,
     /// The ids of each subject's versions.
     subjects: BTreeMap<String, Vec<usize>>,
+    /// The HTTP status with which every request fails.
     failure: Option<u16>,
     latency: Duration,
     requests: Vec<String>,
@@ -42,7 +55,7 @@ impl MemoryRegistry {
 
     /// Returns a new client with an empty cache, like that of a process that has just started.
     pub fn client(&self) -> Registry {
-        self.client_with_capacity(1000)
+        self.client_with_capacity(DEFAULT_CAPACITY)
     }
 
     /// Like [`client`](Self::client), with this value of `max.schemas.per.subject`.
@@ -50,9 +63,10 @@ impl MemoryRegistry {
         let this = self.clone();
         let answer = move |path: &str, body: Option<&Value>| {
             let mut state = lock(&this.0);
-            let (answer, latency) = (state.answer(path, body), state.latency);
-            tokio::time::sleep(latency).map(move |()| answer).boxed()
+            let response = state.answer(path, body);
+            tokio::time::sleep(state.latency).map(move |()| response).boxed()
         };
+
         Registry::new(RegistryClient::InMemory(Arc::new(answer)), schemas.max(1), None)
     }
 
@@ -84,39 +98,61 @@ impl MemoryRegistry {
 }
 
 impl State {
+    /// Returns the HTTP status and the body of the response. A request with a body is a POST.
     fn answer(&mut self, path: &str, body: Option<&Value>) -> (u16, Value) {
-        let (path, hint) = path.split_once("?subject=").unwrap_or((path, ""));
-        self.requests.push(format!("{} {path}", if body.is_some() { "POST" } else { "GET" }));
+        let (path, subject_hint) = path.split_once("?subject=").unwrap_or((path, ""));
+        let method = if body.is_some() { "POST" } else { "GET" };
+        self.requests.push(format!("{method} {path}"));
+
         if let Some(status) = self.failure {
             return (status, Value::Null);
         }
-        let path = path.split('?').next().unwrap_or_default().split('/').skip(1);
-        let path: Vec<_> = path.map(|part| percent_decode_str(part).decode_utf8_lossy()).collect();
-        let found = match (&path.iter().map(AsRef::as_ref).collect::<Vec<_>>()[..], body) {
+
+        let without_query = path.split('?').next().unwrap_or_default();
+        let encoded_segments = without_query.split('/').skip(1);
+        let decoded: Vec<_> =
+            encoded_segments.map(|part| percent_decode_str(part).decode_utf8_lossy()).collect();
+        let segments: Vec<&str> = decoded.iter().map(AsRef::as_ref).collect();
+
+        match self.route(&segments, subject_hint, body) {
+            Ok(version) => (200, version),
+            Err(code) => (404, json!({ "error_code": code, "message": "not found" })),
+        }
+    }
+
+    /// Serves an endpoint of Confluent's REST API. Returns the body of the response, or its `error_code`.
+    fn route(&mut self, segments: &[&str], subject_hint: &str, body: Option<&Value>) -> Result<Value, u32> {
+        // An id or a GUID that is no number becomes 0, which no schema has.
+        match (segments, body) {
+            // The hint selects the context of the id.
             (["schemas", "ids", id], None) => {
                 let id = id.parse().unwrap_or(0);
-                let found = self.search(hint, 40403, |_, ids| ids.contains(&id).then_some(id));
-                found.or_else(|_| self.version("", id))
+                let in_subject =
+                    self.search(subject_hint, SCHEMA_NOT_FOUND, |_, ids| ids.contains(&id).then_some(id));
+                in_subject.or_else(|_| self.version(DEFAULT_CONTEXT, id))
             }
             (["schemas", "guids", guid], None) => {
-                self.version("", usize::from_str_radix(&guid.replace('-', ""), 16).unwrap_or(0))
+                let id = usize::from_str_radix(&guid.replace('-', ""), 16).unwrap_or(0);
+                self.version(DEFAULT_CONTEXT, id)
             }
+            // This registers a schema.
             (["subjects", subject, "versions"], Some(schema)) => {
                 let id = self.insert(subject, schema);
                 self.version(subject, id)
             }
-            (["subjects", subject], Some(schema)) => self.search(subject, 40403, |subject, ids| {
-                self.id_of(subject, schema).filter(|id| ids.contains(id))
-            }),
-            (["subjects", subject, "versions", version], None) => self.search(subject, 40402, |_, ids| {
-                let version = if *version == "latest" { ids.len() } else { version.parse().ok()? };
-                ids.get(version.checked_sub(1)?).copied()
-            }),
-            _ => Err(404),
-        };
-        match found {
-            Ok(version) => (200, version),
-            Err(code) => (404, json!({ "error_code": code, "message": "not found" })),
+            // This only looks a schema up.
+            (["subjects", subject], Some(schema)) => {
+                self.search(subject, SCHEMA_NOT_FOUND, |subject, ids| {
+                    self.id_of(subject, schema).filter(|id| ids.contains(id))
+                })
+            }
+            (["subjects", subject, "versions", version], None) => {
+                self.search(subject, VERSION_NOT_FOUND, |_, ids| {
+                    let version = if *version == "latest" { ids.len() } else { version.parse().ok()? };
+                    ids.get(version.checked_sub(1)?).copied()
+                })
+            }
+            _ => Err(PATH_NOT_FOUND),
         }
     }
 
@@ -129,7 +165,8 @@ impl State {
         choose: impl Fn(&str, &[usize]) -> Option<usize>,
     ) -> Result<Value, u32> {
         let qualified = self.contexts.keys().map(|context| format!("{context}{subject}"));
-        let mut code = 40401;
+        let mut code = SUBJECT_NOT_FOUND;
+
         for subject in std::iter::once(subject.to_owned()).chain(qualified) {
             let Some(ids) = self.subjects.get(&subject) else { continue };
             if let Some(id) = choose(&subject, ids) {
@@ -142,8 +179,10 @@ impl State {
 
     /// The response for an id in the context of `subject`.
     fn version(&self, subject: &str, id: usize) -> Result<Value, u32> {
-        let schemas = self.contexts.get(context_of(subject));
-        let mut schema = schemas.and_then(|it| it.get(id.checked_sub(1)?)).ok_or(40403_u32)?.clone();
+        let schemas = self.contexts.get(context_of(subject)).ok_or(SCHEMA_NOT_FOUND)?;
+        let index = id.checked_sub(1).ok_or(SCHEMA_NOT_FOUND)?;
+
+        let mut schema = schemas.get(index).ok_or(SCHEMA_NOT_FOUND)?.clone();
         schema["id"] = id.into();
         schema["subject"] = subject.into();
         Ok(schema)
@@ -157,12 +196,17 @@ impl State {
         Some(index + 1)
     }
 
+    /// Makes a schema a version of `subject`, unless it is one. Equal schemas of one context share their id.
     fn insert(&mut self, subject: &str, schema: &Value) -> usize {
-        let id = self.id_of(subject, schema).unwrap_or_else(|| {
-            let schemas = self.contexts.entry(context_of(subject).to_owned()).or_default();
-            schemas.push(schema.clone());
-            schemas.len()
-        });
+        let id = match self.id_of(subject, schema) {
+            Some(id) => id,
+            None => {
+                let schemas = self.contexts.entry(context_of(subject).to_owned()).or_default();
+                schemas.push(schema.clone());
+                schemas.len()
+            }
+        };
+
         let versions = self.subjects.entry(subject.to_owned()).or_default();
         if !versions.contains(&id) {
             versions.push(id);
@@ -175,7 +219,7 @@ impl State {
 fn identity(schema: &Value) -> Value {
     let text = schema["schema"].as_str().unwrap_or_default();
 
-    // Avro allows comments
+    // An Avro schema may have comments, which JSON does not allow.
     #[cfg(feature = "avro")]
     let text = &kafka_troupe_proto::avro::compact(text).unwrap_or_else(|_| text.to_owned());
 
