@@ -36,6 +36,7 @@ impl Assignor {
     /// Parses protocol names or Java class names, also in the form `[class a, class b]` of the Java consumer's log.
     pub(super) fn parse_list(text: &str) -> Result<Vec<Self>, String> {
         let text = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+
         let mut assignors = Vec::new();
         for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             let assignor = Self::parse(name.strip_prefix("class ").unwrap_or(name))?;
@@ -43,6 +44,7 @@ impl Assignor {
                 assignors.push(assignor);
             }
         }
+
         if assignors.is_empty() {
             return Err("the list is empty; name range, roundrobin or cooperative-sticky".into());
         }
@@ -50,8 +52,10 @@ impl Assignor {
     }
 
     fn parse(name: &str) -> Result<Self, String> {
-        // shaded clients put a prefix before the package
-        match name.split_once(JAVA_PACKAGE).map_or(name, |(_, class)| class).to_ascii_lowercase().as_str() {
+        // Shaded clients put a prefix before the package.
+        let simple_name = name.split_once(JAVA_PACKAGE).map_or(name, |(_, class)| class);
+
+        match simple_name.to_ascii_lowercase().as_str() {
             "range" | "rangeassignor" => Ok(Self::Range),
             "roundrobin" | "roundrobinassignor" => Ok(Self::RoundRobin),
             "cooperative-sticky" | "cooperativestickyassignor" => Ok(Self::CooperativeSticky),

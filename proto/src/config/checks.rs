@@ -2,24 +2,39 @@
 
 use std::time::Duration;
 
-use super::{ConfigError, ConsumerConfig, Coordination, GroupIds, OffsetReset, TopicPartitioners, explained};
-use crate::producer::BATCH_BYTES;
-use crate::producer::{TOPIC_NAME_RULE, is_topic_name};
+use super::{
+    ConfigError, ConsumerConfig, Coordination, GroupIds, IsolationLevel, OffsetReset, TopicPartitioners,
+    explained,
+};
+use crate::producer::{BATCH_BYTES, TOPIC_NAME_RULE, is_topic_name};
 use crate::secrets::unless_secret;
 
+/// The outcome of checking one value. The error is the reason, without the property's key.
 type Check = Result<(), String>;
+
+/// The length of Kafka's longest topic name, which also limits `group.instance.id`.
+const MAX_INSTANCE_ID_LEN: usize = 249;
 
 /// In ZooKeeper a group name is a path segment, with the characters that the old consumer allows. Brokers accept any
 /// name, so only the syntax of another file format is refused: it would silently name another group.
 pub(super) fn group_id(coordination: Coordination) -> impl Fn(&String) -> Check {
-    move |name| match (name.as_str(), !coordination.uses_zookeeper()) {
-        _ if coordination == Coordination::None => Ok(()),
-        ("", _) => Err("the name must not be empty".into()),
-        ("." | "..", false) => Err(format!("{name:?} is not a valid ZooKeeper node name")),
-        (_, true) if name.starts_with(['"', '\'']) || name.contains(" #") => {
-            Err(explained(name, format!("{name:?} is not a valid name")))
+    move |name| {
+        if coordination == Coordination::None {
+            return Ok(());
         }
-        _ => client_id(coordination)(name),
+        if name.is_empty() {
+            return Err("the name must not be empty".into());
+        }
+
+        if coordination.uses_zookeeper() {
+            if matches!(name.as_str(), "." | "..") {
+                return Err(format!("{name:?} is not a valid ZooKeeper node name"));
+            }
+        } else if name.starts_with(['"', '\'']) || name.contains(" #") {
+            return Err(explained(name, format!("{name:?} is not a valid name")));
+        }
+
+        client_id(coordination)(name)
     }
 }
 
@@ -49,12 +64,15 @@ pub(super) fn client_id(coordination: Coordination) -> impl Fn(&String) -> Check
 
 /// The Java consumer allows the characters and the length of a topic name.
 pub(super) fn instance_id(id: &Option<String>) -> Check {
-    match id.as_deref() {
-        Some(id) if !(1..=249).contains(&id.len()) => Err("the name must have 1 to 249 characters".into()),
-        id => id.map_or(Ok(()), plain_name),
+    let Some(id) = id else { return Ok(()) };
+    if !(1..=MAX_INSTANCE_ID_LEN).contains(&id.len()) {
+        return Err("the name must have 1 to 249 characters".into());
     }
+
+    plain_name(id)
 }
 
+/// Allows only the characters of a topic name.
 fn plain_name(name: &str) -> Check {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if let Some(illegal) = name.chars().find(|c| !legal(*c)) {
@@ -65,6 +83,7 @@ fn plain_name(name: &str) -> Check {
     wire_string(name)
 }
 
+/// A string in Kafka's protocol has its length in an `i16`.
 fn wire_string(name: &str) -> Check {
     if name.len() > i16::MAX as usize {
         return Err(format!("the name has {} bytes; the limit is {}", name.len(), i16::MAX));
@@ -74,10 +93,12 @@ fn wire_string(name: &str) -> Check {
 
 /// A consumer id becomes part of a znode name.
 pub(super) fn consumer_id(id: &Option<String>) -> Check {
-    match id.as_deref().and_then(|id| id.find(|c: char| c == '/' || c.is_control()).map(|_| id)) {
-        Some(id) => Err(unless_secret(id, format!("{id:?} must not contain a slash or a control character"))),
-        None => Ok(()),
+    let Some(id) = id else { return Ok(()) };
+    if id.contains(|c: char| c == '/' || c.is_control()) {
+        return Err(unless_secret(id, format!("{id:?} must not contain a slash or a control character")));
     }
+
+    Ok(())
 }
 
 pub(super) fn optional_string(name: &Option<String>) -> Check {
@@ -157,7 +178,7 @@ pub(super) fn default_drain(
     match coordination {
         Coordination::Zookeeper => beside_scala,
         Coordination::Bridge => beside_scala.min(max_poll_interval / 2),
-        // leaves time for the final commit within the default shutdown timeout
+        // This leaves time for the final commit within the default shutdown timeout.
         Coordination::Kafka | Coordination::None | Coordination::Share => {
             Duration::from_secs(20).min(max_poll_interval / 2)
         }
@@ -167,82 +188,118 @@ pub(super) fn default_drain(
 /// Checks the constraints between properties.
 pub(super) fn across(config: &ConsumerConfig) -> Vec<ConfigError> {
     let mut problems = Vec::new();
-    let mut refuse = |broken: bool, property: &str, reason: String| {
-        if broken {
-            problems.push(ConfigError::invalid(property, reason));
-        }
-    };
-    let (wait, socket) = (config.fetch_wait_max, config.socket_timeout);
-    let reason =
-        format!("{} ms is more than the {} ms of socket.timeout.ms", wait.as_millis(), socket.as_millis());
-    refuse(wait > socket, "fetch.wait.max.ms", reason);
 
-    let limit = drain_limit(config.rebalance_backoff, config.rebalance_max_retries);
-    let reason = format!(
-        "{} ms is more than {} ms (rebalance.backoff.ms x (rebalance.max.retries - 1) - 500 ms), \
-         the longest that a Scala member waits for a partition",
-        config.drain_timeout.as_millis(),
-        limit.as_millis()
-    );
-    refuse(config.zookeeper().is_some() && config.drain_timeout > limit, "troupe.drain.timeout.ms", reason);
-
-    let (drain, limit) = (config.drain_timeout, config.max_poll_interval / 2);
-    let reason = format!(
-        "{} ms is more than {} ms, half of max.poll.interval.ms",
-        drain.as_millis(),
-        limit.as_millis()
-    );
-    refuse(config.coordination.uses_group_coordinator() && drain > limit, "troupe.drain.timeout.ms", reason);
-
+    check_fetch_wait(config, &mut problems);
+    check_drain_timeout(config, &mut problems);
     if let Some((property, reason)) = config.refuses_transactions() {
-        refuse(true, property, reason.to_owned());
+        problems.push(ConfigError::invalid(property, reason));
+    }
+    check_fetch_sizes(config, &mut problems);
+
+    problems
+}
+
+/// A fetch must not time out while the broker still waits for records.
+fn check_fetch_wait(config: &ConsumerConfig, problems: &mut Vec<ConfigError>) {
+    if config.fetch_wait_max > config.socket_timeout {
+        let reason = format!(
+            "{} ms is more than the {} ms of socket.timeout.ms",
+            config.fetch_wait_max.as_millis(),
+            config.socket_timeout.as_millis()
+        );
+        problems.push(ConfigError::invalid("fetch.wait.max.ms", reason));
+    }
+}
+
+/// A member must release a partition while the rest of its group still waits for it.
+fn check_drain_timeout(config: &ConsumerConfig, problems: &mut Vec<ConfigError>) {
+    const DRAIN_TIMEOUT: &str = "troupe.drain.timeout.ms";
+    let drain = config.drain_timeout;
+
+    let scala_limit = drain_limit(config.rebalance_backoff, config.rebalance_max_retries);
+    if config.zookeeper().is_some() && drain > scala_limit {
+        let reason = format!(
+            "{} ms is more than {} ms (rebalance.backoff.ms x (rebalance.max.retries - 1) - 500 ms), \
+             the longest that a Scala member waits for a partition",
+            drain.as_millis(),
+            scala_limit.as_millis()
+        );
+        problems.push(ConfigError::invalid(DRAIN_TIMEOUT, reason));
     }
 
+    let broker_limit = config.max_poll_interval / 2;
+    if config.coordination.uses_group_coordinator() && drain > broker_limit {
+        let reason = format!(
+            "{} ms is more than {} ms, half of max.poll.interval.ms",
+            drain.as_millis(),
+            broker_limit.as_millis()
+        );
+        problems.push(ConfigError::invalid(DRAIN_TIMEOUT, reason));
+    }
+}
+
+/// The other limits on fetched bytes must leave room for one partition's `fetch.message.max.bytes`.
+fn check_fetch_sizes(config: &ConsumerConfig, problems: &mut Vec<ConfigError>) {
     let message = config.fetch_message_max_bytes;
+
     for (property, bytes) in [
         ("troupe.queued.max.bytes", config.queued_max_bytes),
         ("troupe.fetch.response.max.bytes", config.fetch_response_max_bytes),
     ] {
-        let reason = format!(
-            "{bytes} is less than the {message} of fetch.message.max.bytes, so nothing could be fetched"
-        );
-        refuse(bytes < message, property, reason);
+        if bytes < message {
+            let reason = format!(
+                "{bytes} is less than the {message} of fetch.message.max.bytes, so nothing could be fetched"
+            );
+            problems.push(ConfigError::invalid(property, reason));
+        }
     }
+
     let limit = config.fetch_message_max_bytes_limit;
-    let reason = format!("{limit} is less than the {message} of fetch.message.max.bytes");
-    refuse(limit < message, "troupe.fetch.message.max.bytes.limit", reason);
-    problems
+    if limit < message {
+        let reason = format!("{limit} is less than the {message} of fetch.message.max.bytes");
+        problems.push(ConfigError::invalid("troupe.fetch.message.max.bytes.limit", reason));
+    }
 }
 
 impl ConsumerConfig {
     /// The property that conflicts with `troupe.exactly.once=true`, and the reason.
     #[doc(hidden)]
     pub fn refuses_transactions(&self) -> Option<(&'static str, &'static str)> {
-        Some(match () {
-            () if !self.exactly_once => return None,
-            () if self.coordination == Coordination::None => (
-                "troupe.exactly.once",
-                "a transaction commits the offsets of a group, and troupe.coordination=none has no group; remove this \
-                 property, or set group.id and troupe.coordination=kafka",
-            ),
-            () if self.coordination == Coordination::Share => (
-                "troupe.exactly.once",
-                "a transaction commits offsets, and a share group has none; remove this property, or set \
-                 troupe.coordination=kafka",
-            ),
-            () if self.coordination != Coordination::Kafka => (
-                "troupe.exactly.once",
-                "only the generation of a broker group can fence a former owner's transaction, and a \
-                 ZooKeeper group or a bridge has none; move the group to troupe.coordination=kafka first",
-            ),
-            () if self.isolation_level != super::IsolationLevel::ReadCommitted => {
-                ("isolation.level", "troupe.exactly.once must not read aborted records; set read_committed")
-            }
-            () if self.transaction_interval > self.transaction_timeout / 2 => (
-                "troupe.transaction.interval.ms",
-                "the interval must be at most half of transaction.timeout.ms",
-            ),
-            () => return None,
-        })
+        if !self.exactly_once {
+            return None;
+        }
+        if let Some(reason) = why_no_transactions(self.coordination) {
+            return Some(("troupe.exactly.once", reason));
+        }
+
+        if self.isolation_level != IsolationLevel::ReadCommitted {
+            let reason = "troupe.exactly.once must not read aborted records; set read_committed";
+            return Some(("isolation.level", reason));
+        }
+        if self.transaction_interval > self.transaction_timeout / 2 {
+            let reason = "the interval must be at most half of transaction.timeout.ms";
+            return Some(("troupe.transaction.interval.ms", reason));
+        }
+
+        None
+    }
+}
+
+/// Why a member with this coordination cannot commit in transactions, or `None` if it can.
+fn why_no_transactions(coordination: Coordination) -> Option<&'static str> {
+    match coordination {
+        Coordination::Kafka => None,
+        Coordination::None => Some(
+            "a transaction commits the offsets of a group, and troupe.coordination=none has no group; \
+             remove this property, or set group.id and troupe.coordination=kafka",
+        ),
+        Coordination::Share => Some(
+            "a transaction commits offsets, and a share group has none; remove this property, or set \
+             troupe.coordination=kafka",
+        ),
+        Coordination::Zookeeper | Coordination::Bridge => Some(
+            "only the generation of a broker group can fence a former owner's transaction, and a \
+             ZooKeeper group or a bridge has none; move the group to troupe.coordination=kafka first",
+        ),
     }
 }

@@ -4,6 +4,10 @@
 ///
 /// Generates `ConsumerConfig`, its builder and the `TABLE` used for parsing. A default is given as text. A computed
 /// default adds `=>` and an expression, which may use the properties declared before it.
+///
+/// `set by` names the type that the typed setter takes, if that is not the field's type. `check` names a
+/// function that validates a value that was set; defaults are not checked. A property under `not_acted_on`
+/// has no field: its value is parsed, and then ignored with a warning.
 macro_rules! declare {
     (
         acted_on { $(
@@ -34,7 +38,9 @@ macro_rules! declare {
             pub(super) has_default_assignors: bool,
             /// Whether a member of a share group has set `auto.offset.reset`, and `isolation.level`.
             pub(super) has_expectations: (bool, bool),
+            /// The warnings that `build` could not return, for a member to log.
             pub(super) unreported: Unreported,
+            /// The settings of the schema registry. An error affects only a program that uses a registry.
             pub(super) registry: Result<RegistryConfig, ConfigError>,
         }
 
@@ -44,8 +50,9 @@ macro_rules! declare {
             $( pub(super) $field: Option<$ty>, )+
             /// The value of `enable.auto.commit`.
             pub(super) java_auto_commit: Option<Result<bool, String>>,
-            /// The properties that only a producer has.
+            /// `delivery.timeout.ms`, which only a producer has.
             pub(super) delivery_timeout: Option<Duration>,
+            /// `max.block.ms`, which only a producer has.
             pub(super) max_block: Option<Duration>,
             /// Every key that was set, with its latest text; `None` if that value was typed.
             pub(super) given: BTreeMap<String, Option<Secret>>,
@@ -58,6 +65,7 @@ macro_rules! declare {
             pub(super) deferred: BTreeMap<String, Secret>,
             pub(super) problems: Vec<ConfigError>,
             pub(super) notices: Vec<PropertyNotice>,
+            /// Decides whether messages may show the next unknown key.
             pub(super) previous: Previous,
             pub(super) variables: super::env::Variables,
             pub(super) strict: bool,
@@ -69,10 +77,9 @@ macro_rules! declare {
                 pub fn $field(mut self, value: impl TryInto<first!($($given,)? $ty), Error: Display>) -> Self {
                     self.deferred.remove($key);
                     self.given.insert($key.to_owned(), None);
+
                     match given::<first!($($given,)? $ty), _>(value) {
-                        Ok(value) => {
-                            self.$field = Some(value.into());
-                        }
+                        Ok(value) => self.$field = Some(value.into()),
                         Err(why) => self.problems.push(ConfigError::invalid($key, why)),
                     }
                     self
@@ -82,10 +89,15 @@ macro_rules! declare {
             /// Fills in the defaults and checks each property by itself.
             pub(super) fn resolve(self, security: SecurityConfig) -> (ConsumerConfig, Vec<ConfigError>) {
                 let mut problems = self.problems;
+
                 $(
                     let $field: $ty = match self.$field {
                         Some(value) => {
-                            $( problems.extend($check(&value).err().map(|why| ConfigError::invalid($key, why))); )?
+                            $(
+                                if let Err(why) = $check(&value) {
+                                    problems.push(ConfigError::invalid($key, why));
+                                }
+                            )?
                             value
                         }
                         None => {
@@ -97,10 +109,19 @@ macro_rules! declare {
                         }
                     };
                 )+
-                let (assignors, has_default_assignors) = (self.assignors, self.has_default_assignors);
-                let (has_expectations, unreported) = (self.has_expectations, Unreported::default());
+
                 let registry = self.security.registry(&self.providers, &security);
-                (ConsumerConfig { $($field,)+ security, assignors, has_default_assignors, has_expectations, unreported, registry }, problems)
+                let config = ConsumerConfig {
+                    $($field,)+
+                    security,
+                    assignors: self.assignors,
+                    has_default_assignors: self.has_default_assignors,
+                    has_expectations: self.has_expectations,
+                    unreported: Unreported::default(),
+                    registry,
+                };
+
+                (config, problems)
             }
         }
 
@@ -122,12 +143,14 @@ macro_rules! declare {
     };
 }
 
+/// Expands to the first of its types, so that an optional type can override the one after it.
 macro_rules! first {
     ($first:ty $(, $rest:ty)*) => {
         $first
     };
 }
 
+/// The default of a property: its rule if it has one, or else its parsed text.
 macro_rules! default {
     ($text:literal) => {
         parse_default($text)
@@ -137,6 +160,7 @@ macro_rules! default {
     };
 }
 
+/// The doc comment of a property's field and of its setter.
 macro_rules! describe {
     ($key:literal, $unit:literal, $default:literal, $about:literal) => {
         concat!($about, "\n\nProperty `", $key, "` (", $unit, "), default: ", $default, ".")

@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 
 use super::producer::keys::advice_for_member;
 use super::property::{Known, keys};
+use super::security::alias_of;
 use super::strays::Previous;
 use super::{
     ConfigError, ConfigErrors, ConsumerConfig, ConsumerConfigBuilder, Parsed, PropertyNotice, Secret,
@@ -51,38 +52,54 @@ impl ConsumerConfigBuilder {
             "" => String::new(),
             prefix => format!("{prefix}_"),
         };
-        // sorted, so that the result does not depend on the order of the environment
-        let named =
-            variables.into_iter().map(|(name, value)| (name.as_ref().to_string_lossy().into_owned(), value));
-        for (name, value) in named.collect_tree::<BTreeMap<_, _>>() {
-            let Some(rest) = name.strip_prefix(&prefix) else { continue };
-            let (key, text) = (key_of(rest), value.as_ref().to_string_lossy());
-            let is_known = keys().any(|known| known == key) || !matches!(Known::of(&key), Known::No);
-            if !is_known && (prefix.is_empty() || text.is_empty() || is_of_a_service(&name, &text)) {
-                // a producer reads the text, and a member gets no warning
-                if !text.is_empty() && advice_for_member(&key).is_some() {
-                    self.given.insert(key.clone(), Some(text.as_ref().into()));
-                    self.variables.by_key.insert(key, (name, text.as_ref().into()));
-                }
-                continue;
-            }
+
+        // The variables are sorted, so that the result does not depend on the order of the environment.
+        let by_name: BTreeMap<_, _> = variables
+            .into_iter()
+            .map(|(name, value)| (name.as_ref().to_string_lossy().into_owned(), value))
+            .collect_tree();
+        for (name, value) in by_name {
+            self = self.variable(&prefix, name, value.as_ref());
+        }
+
+        self.variables.prefix = Some(prefix);
+        self
+    }
+
+    /// Sets the property that a variable stands for, if its name starts with `prefix`.
+    fn variable(mut self, prefix: &str, name: String, value: &OsStr) -> Self {
+        let Some(unprefixed) = name.strip_prefix(prefix) else { return self };
+        let key = key_of(unprefixed);
+        let text = value.to_string_lossy();
+
+        let is_known = keys().any(|known| known == key) || !matches!(Known::of(&key), Known::No);
+        let may_be_unrelated = prefix.is_empty() || text.is_empty() || is_of_a_service(&name, &text);
+        if is_known || !may_be_unrelated {
             self.previous = Previous::Irrelevant;
             self = self.property(&key, &text);
-            if is_known && value.as_ref().to_str().is_none() {
-                self.variables.not_unicode.push(key.clone());
-            }
-            self.variables.by_key.insert(key, (name, text.as_ref().into()));
+        } else if !text.is_empty() && advice_for_member(&key).is_some() {
+            // Only a producer knows this key. It reads the text later, and a member gets no warning.
+            self.given.insert(key.clone(), Some(text.as_ref().into()));
+        } else {
+            return self;
         }
-        self.variables.prefix = Some(prefix);
+
+        if is_known && value.to_str().is_none() {
+            self.variables.not_unicode.push(key.clone());
+        }
+        self.variables.by_key.insert(key, (name, text.as_ref().into()));
+
         self
     }
 
     /// Removes and returns the variables, without those that a later call has overridden.
     pub(super) fn take_variables(&mut self) -> Variables {
         let mut variables = std::mem::take(&mut self.variables);
-        variables
-            .by_key
-            .retain(|key, (_, value)| self.given.get(key).and_then(Option::as_ref) == Some(value));
+        variables.by_key.retain(|key, (_, value)| {
+            let latest_text = self.given.get(key).and_then(Option::as_ref);
+            latest_text == Some(value)
+        });
+
         variables
     }
 }
@@ -91,52 +108,79 @@ impl Variables {
     /// Makes errors and warnings name their variables, and refuses values that are not UTF-8.
     pub(super) fn name_in(&self, problems: &mut Vec<ConfigError>, report: &mut [PropertyNotice]) {
         let Some(prefix) = &self.prefix else { return };
-        let variable = |key: &str| self.by_key.get(key).map(|(name, _)| name);
-        for key in self.not_unicode.iter().filter(|key| variable(key).is_some()) {
-            problems.retain(|problem| problem.property() != Some(key));
-            problems.push(ConfigError::invalid(key, "the value is not valid UTF-8"));
-        }
-        let name_unknown = |notice: &mut PropertyNotice| {
-            if let (PropertyNotice::NotValid { key }, Some(name)) = (&*notice, variable(notice.key())) {
-                *notice = PropertyNotice::UnknownVariable { key: key.clone(), variable: name.clone() };
+
+        for key in &self.not_unicode {
+            if self.by_key.contains_key(key) {
+                problems.retain(|problem| problem.property() != Some(key));
+                problems.push(ConfigError::invalid(key, "the value is not valid UTF-8"));
             }
-        };
-        report.iter_mut().for_each(name_unknown);
+        }
+
+        for notice in report {
+            self.name_in_notice(notice);
+        }
         for problem in problems {
-            match problem {
-                ConfigError::Invalid { property, reason } => {
-                    // a security error has Kafka's name of the property, also if librdkafka's was set
-                    let name = variable(property).or_else(|| variable(super::security::alias_of(property)?));
-                    reason.extend(name.map(|name| format!(" (set by {name})")));
-                }
-                ConfigError::Missing { property: "zookeeper.connect" } => {
-                    let why = format!(
-                        "required; set {prefix}BOOTSTRAP_SERVERS, or {prefix}ZOOKEEPER_CONNECT for a ZooKeeper group"
-                    );
-                    *problem = ConfigError::invalid("bootstrap.servers", why);
-                }
-                ConfigError::Missing { property } => {
-                    let why = format!("required; set {prefix}{}", property.replace('.', "_").to_uppercase());
-                    *problem = ConfigError::invalid(property, why);
-                }
-                ConfigError::NoEffect(notice) => name_unknown(notice),
-                _ => {}
-            }
+            self.name_in_problem(problem, prefix);
         }
+    }
+
+    /// Turns the warning about an unknown key into one about the variable that set it, if any did.
+    fn name_in_notice(&self, notice: &mut PropertyNotice) {
+        if let PropertyNotice::NotValid { key } = notice
+            && let Some(name) = self.name_of(key)
+        {
+            *notice = PropertyNotice::UnknownVariable { key: key.clone(), variable: name.to_owned() };
+        }
+    }
+
+    /// Makes an error name the variable that caused it, or the variable that would set a missing property.
+    fn name_in_problem(&self, problem: &mut ConfigError, prefix: &str) {
+        match problem {
+            ConfigError::Invalid { property, reason } => {
+                // A security error has Kafka's name of the property, even if librdkafka's was set.
+                let name = self.name_of(property).or_else(|| self.name_of(alias_of(property)?));
+                if let Some(name) = name {
+                    reason.push_str(&format!(" (set by {name})"));
+                }
+            }
+            ConfigError::Missing { property: "zookeeper.connect" } => {
+                let why = format!(
+                    "required; set {prefix}BOOTSTRAP_SERVERS, or {prefix}ZOOKEEPER_CONNECT for a ZooKeeper group"
+                );
+                *problem = ConfigError::invalid("bootstrap.servers", why);
+            }
+            ConfigError::Missing { property } => {
+                let why = format!("required; set {prefix}{}", property.replace('.', "_").to_uppercase());
+                *problem = ConfigError::invalid(property, why);
+            }
+            ConfigError::NoEffect(notice) => self.name_in_notice(notice),
+            _ => {}
+        }
+    }
+
+    /// The name of the variable that set `key`.
+    fn name_of(&self, key: &str) -> Option<&str> {
+        self.by_key.get(key).map(|(name, _)| name.as_str())
     }
 }
 
-/// The key that a variable's name stands for, after its prefix. A few of ZooKeeper's keys have capital letters.
+/// The key that a variable's name stands for, after its prefix: `A_B__C___D` stands for `a.b_c-d`.
 fn key_of(name: &str) -> String {
-    let words: Vec<_> = name.replace("___", "-").split("__").map(|it| it.replace('_', ".")).collect();
-    let key = words.join("_").to_ascii_lowercase();
+    let with_hyphens = name.replace("___", "-");
+    let parts: Vec<_> = with_hyphens.split("__").map(|part| part.replace('_', ".")).collect();
+    let key = parts.join("_").to_ascii_lowercase();
+
+    // A few of ZooKeeper's keys have capital letters.
     keys().find(|known| known.eq_ignore_ascii_case(&key)).map_or(key, str::to_owned)
 }
 
 /// Whether Kubernetes sets this variable for a service: `X_SERVICE_HOST`, `X_SERVICE_PORT*`, `X_PORT` or `X_PORT_80_TCP*`.
 fn is_of_a_service(name: &str, value: &str) -> bool {
+    let is_protocol =
+        |word: &str| ["tcp", "udp", "sctp"].iter().any(|protocol| protocol.eq_ignore_ascii_case(word));
+
+    // The name of the service may have any number of words.
     let words: Vec<_> = name.split('_').collect();
-    let is_protocol = |word: &str| ["tcp", "udp", "sctp"].iter().any(|it| it.eq_ignore_ascii_case(word));
     (0..words.len()).any(|from| match words[from..] {
         ["SERVICE", "HOST"] | ["SERVICE", "PORT", ..] => true,
         ["PORT"] => value.split_once("://").is_some_and(|(scheme, _)| is_protocol(scheme)),

@@ -8,6 +8,11 @@ use super::property::advice;
 use crate::input::{InputError, excerpt};
 use crate::secrets::without_credentials;
 
+/// The approximate number of bytes to which the reason of an error is shortened.
+const MAX_REASON_BYTES: usize = 400;
+/// The approximate number of bytes to which a warning shortens an unknown key or variable.
+const MAX_NAME_BYTES: usize = 160;
+
 /// An error in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -47,6 +52,8 @@ pub(super) fn alternative(property: &str) -> &'static str {
     if property == "zookeeper.connect" { " (or `bootstrap.servers`, for a broker group)" } else { "" }
 }
 
+/// Names a missing property in its error.
+///
 /// `zookeeper.connect` is missing only if no server is named at all, and most groups need the brokers instead.
 fn missing(property: &str) -> String {
     match property {
@@ -59,7 +66,8 @@ fn missing(property: &str) -> String {
 
 impl ConfigError {
     pub(super) fn invalid(property: &str, reason: impl Into<String>) -> Self {
-        Self::Invalid { property: property.to_owned(), reason: excerpt(&reason.into(), 400).into_owned() }
+        let reason = excerpt(&reason.into(), MAX_REASON_BYTES).into_owned();
+        Self::Invalid { property: property.to_owned(), reason }
     }
 
     /// The property that the error concerns, if any.
@@ -156,6 +164,7 @@ pub enum PropertyNotice {
     },
 }
 
+/// The advice of [`PropertyNotice::Backslash`].
 pub(super) const BACKSLASH: &str = r"a single backslash starts an escape, as in Java; to keep it, write \\";
 
 /// The warnings that nobody has seen yet. They are no setting, so they do not affect `==`.
@@ -187,12 +196,12 @@ impl fmt::Display for PropertyNotice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotValid { key } => {
-                write!(f, "Property {} is not valid", excerpt(&without_credentials(key), 160))?;
-                advice(key).map_or(Ok(()), |advice| write!(f, ": {advice}"))
+                write!(f, "Property {} is not valid", excerpt(&without_credentials(key), MAX_NAME_BYTES))?;
+                write_advice(f, key)
             }
             Self::UnknownVariable { key, variable } => {
-                write!(f, "Variable {} sets no property", excerpt(variable, 160))?;
-                advice(key).map_or(Ok(()), |advice| write!(f, ": {advice}"))
+                write!(f, "Variable {} sets no property", excerpt(variable, MAX_NAME_BYTES))?;
+                write_advice(f, key)
             }
             Self::Backslash { key } => write!(f, "Property {key} lost a backslash: {BACKSLASH}"),
             Self::Alias { key, property } => write!(f, "Property {key} is applied as {property}"),
@@ -205,6 +214,14 @@ impl fmt::Display for PropertyNotice {
                 write!(f, "Property {key} is not valid: {}", of_0_7(*successor))
             }
         }
+    }
+}
+
+/// Appends the advice for an unknown key, if there is any.
+fn write_advice(f: &mut fmt::Formatter<'_>, key: &str) -> fmt::Result {
+    match advice(key) {
+        Some(advice) => write!(f, ": {advice}"),
+        None => Ok(()),
     }
 }
 

@@ -5,10 +5,26 @@
 use std::fmt;
 use std::time::Duration;
 
-const DAY: u64 = 24 * 3600;
-/// The unit designators in order, with their length in seconds. Those in `TIME` follow the `T`.
-const DATE: &[(char, u64)] = &[('D', DAY)];
-const TIME: &[(char, u64)] = &[('H', 3600), ('M', 60), ('S', 1)];
+/// A unit of a duration.
+#[derive(Clone, Copy, PartialEq)]
+struct Unit {
+    /// The designator that follows the number.
+    letter: char,
+    seconds: u64,
+}
+
+const DAY: Unit = Unit { letter: 'D', seconds: 24 * 3600 };
+const HOUR: Unit = Unit { letter: 'H', seconds: 3600 };
+const MINUTE: Unit = Unit { letter: 'M', seconds: 60 };
+const SECOND: Unit = Unit { letter: 'S', seconds: 1 };
+
+/// The units before the `T`.
+const DATE_UNITS: &[Unit] = &[DAY];
+/// The units after the `T`, in the order that Java's `Duration.parse` requires.
+const TIME_UNITS: &[Unit] = &[HOUR, MINUTE, SECOND];
+
+/// A fraction of a second is a number of nanoseconds.
+const FRACTION_DIGITS: usize = 9;
 
 /// Parses a duration in the format of Java's `Duration`: `PnDTnHnMnS`, without signs and in any letter case. Seconds
 /// may have up to 9 fractional digits, after a point or a comma.
@@ -16,85 +32,105 @@ const TIME: &[(char, u64)] = &[('H', 3600), ('M', 60), ('S', 1)];
 /// # Errors
 /// Returns a message with the reason and an example of a valid duration.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let upper = text.to_ascii_uppercase();
-    let rest = upper.strip_prefix('P').ok_or_else(|| bad(text, "it does not begin with P"))?;
-    let (date, time) = match rest.split_once('T') {
-        Some((date, time)) => (date, Some(time)),
-        None => (rest, None),
-    };
-    if time == Some("") || (date.is_empty() && time.is_none()) {
-        return Err(bad(text, "a number is missing"));
+    parse_upper_case(&text.to_ascii_uppercase())
+        .map_err(|why| format!("{text:?} is not a duration like PT6H or P1DT2H30M: {why}"))
+}
+
+fn parse_upper_case(text: &str) -> Result<Duration, String> {
+    let fields = text.strip_prefix('P').ok_or("it does not begin with P")?;
+    let (date_fields, time_fields) = fields.split_once('T').unwrap_or((fields, ""));
+
+    let has_empty_time = fields.contains('T') && time_fields.is_empty();
+    if fields.is_empty() || has_empty_time {
+        return Err("a number is missing".to_owned());
     }
-    let parts = [(date, DATE), (time.unwrap_or_default(), TIME)];
-    let sum = parts.into_iter().try_fold(Duration::ZERO, |sum, (part, units)| {
-        let seconds = fields(part, units).map_err(|why| bad(text, &why))?;
-        sum.checked_add(seconds).ok_or_else(|| bad(text, "it is too long"))
-    })?;
-    Ok(sum)
+
+    let date = sum_fields(date_fields, DATE_UNITS)?;
+    let time = sum_fields(time_fields, TIME_UNITS)?;
+
+    date.checked_add(time).ok_or_else(|| "it is too long".to_owned())
 }
 
-fn bad(text: &str, why: &str) -> String {
-    format!("{text:?} is not a duration like PT6H or P1DT2H30M: {why}")
-}
+/// Sums fields such as `2H30M`. Each unit may occur once, in the order of `units`.
+fn sum_fields(mut text: &str, units: &[Unit]) -> Result<Duration, String> {
+    let mut sum = Duration::ZERO;
+    let mut later_units = units.iter();
 
-/// Sums the fields of `text`. Each unit may occur once, in the order of `units`.
-fn fields(mut text: &str, units: &[(char, u64)]) -> Result<Duration, String> {
-    let (mut sum, mut units) = (Duration::ZERO, units.iter());
     while !text.is_empty() {
-        let end = text.find(|letter: char| letter.is_ascii_alphabetic());
-        let (number, rest) = text.split_at(end.ok_or_else(|| format!("{text:?} has no unit"))?);
-        let mut letters = rest.chars();
-        let letter = letters.next().unwrap_or_default();
-        text = letters.as_str();
-        let (_, seconds) =
-            units.by_ref().find(|(unit, _)| *unit == letter).ok_or_else(|| format!("misplaced {letter}"))?;
-        let field = field(number, letter == 'S', *seconds);
-        sum = field
-            .and_then(|field| sum.checked_add(field))
-            .ok_or_else(|| format!("invalid number {number:?}"))?;
+        let Some((position, letter)) = text.char_indices().find(|(_, c)| c.is_ascii_alphabetic()) else {
+            return Err(format!("{text:?} has no unit"));
+        };
+        let number = &text[..position];
+        text = &text[position + 1..];
+
+        let Some(unit) = later_units.find(|unit| unit.letter == letter) else {
+            return Err(format!("misplaced {letter}"));
+        };
+        let new_sum = parse_field(number, *unit).and_then(|field| sum.checked_add(field));
+        sum = new_sum.ok_or_else(|| format!("invalid number {number:?}"))?;
     }
+
     Ok(sum)
 }
 
-fn field(number: &str, may_have_fraction: bool, seconds: u64) -> Option<Duration> {
+/// The length of `number` units, or `None` if the number is invalid. Only seconds may have a fraction.
+fn parse_field(number: &str, unit: Unit) -> Option<Duration> {
     let (whole, fraction) = match number.split_once(['.', ',']) {
-        Some((whole, fraction)) if may_have_fraction && !whole.is_empty() => (whole, fraction),
+        Some((whole, fraction)) if unit == SECOND && !whole.is_empty() => (whole, fraction),
         Some(_) => return None,
         None => (number, ""),
     };
-    if !whole.bytes().chain(fraction.bytes()).all(|digit| digit.is_ascii_digit()) || fraction.len() > 9 {
+
+    let has_only_digits = whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
+    if !has_only_digits || fraction.len() > FRACTION_DIGITS {
         return None;
     }
-    let nanos = format!("{fraction:0<9}").parse().ok()?;
-    Some(Duration::new(whole.parse::<u64>().ok()?.checked_mul(seconds)?, nanos))
+
+    let count: u64 = whole.parse().ok()?;
+    let seconds = count.checked_mul(unit.seconds)?;
+    let nanos = format!("{fraction:0<FRACTION_DIGITS$}").parse().ok()?;
+
+    Some(Duration::new(seconds, nanos))
 }
 
-/// Shows a duration in the form that [`parse`] reads.
+/// Shows a duration in the form that [`parse`] reads. Fields of zero are omitted, except in `PT0S`.
 pub(super) struct Iso(pub(super) Duration);
 
 impl fmt::Display for Iso {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut rest, nanos) = (self.0.as_secs(), self.0.subsec_nanos());
+        if self.0.is_zero() {
+            return f.write_str("PT0S");
+        }
+        let mut seconds = self.0.as_secs();
+        let nanos = self.0.subsec_nanos();
+
         f.write_str("P")?;
-        let mut shown = false;
-        for (letter, seconds) in [('D', DAY), ('H', 3600), ('M', 60)] {
-            if letter == 'H' && (rest > 0 || nanos > 0 || !shown) {
-                f.write_str("T")?;
-            }
-            if rest >= seconds {
-                write!(f, "{}{letter}", rest / seconds)?;
-                shown = true;
-            }
-            rest %= seconds;
+        seconds = write_field(f, seconds, DAY)?;
+        if seconds == 0 && nanos == 0 {
+            return Ok(());
         }
+
+        f.write_str("T")?;
+        seconds = write_field(f, seconds, HOUR)?;
+        seconds = write_field(f, seconds, MINUTE)?;
         if nanos > 0 {
-            let fraction = format!("{nanos:09}");
-            write!(f, "{rest}.{}S", fraction.trim_end_matches('0'))?;
-        } else if rest > 0 || !shown {
-            write!(f, "{rest}S")?;
+            let fraction = format!("{nanos:0FRACTION_DIGITS$}");
+            write!(f, "{seconds}.{}S", fraction.trim_end_matches('0'))?;
+        } else if seconds > 0 {
+            write!(f, "{seconds}S")?;
         }
+
         Ok(())
     }
+}
+
+/// Writes the number of whole units in `seconds`, unless it is zero. Returns the remaining seconds.
+fn write_field(f: &mut fmt::Formatter<'_>, seconds: u64, unit: Unit) -> Result<u64, fmt::Error> {
+    if seconds >= unit.seconds {
+        write!(f, "{}{}", seconds / unit.seconds, unit.letter)?;
+    }
+
+    Ok(seconds % unit.seconds)
 }
 
 #[cfg(test)]

@@ -13,6 +13,14 @@ const MAX_PROPERTIES: usize = 10_000;
 /// A file is refused if more lines than this, and more than half of its lines, do not look like properties.
 const MAX_STRAY_LINES: usize = 10;
 
+/// What `Properties.load` calls a logical line: the text of one property, with its continuation lines joined.
+struct LogicalLine {
+    /// The number of its first line in the file, from 1.
+    number: usize,
+    /// The text with its escapes, but without indentation and the backslashes that continue a line.
+    text: String,
+}
+
 /// Decodes the bytes of a properties file in UTF-8, UTF-16 or Latin-1.
 ///
 /// # Errors
@@ -20,12 +28,10 @@ const MAX_STRAY_LINES: usize = 10;
 /// almost any text, so a log named by mistake would otherwise start a consumer with the defaults.
 pub fn decode(bytes: &[u8]) -> Result<String, InputError> {
     let text = FileKind::Properties.decode(bytes)?;
-    let (lines, mut seen) = (logical_lines(&text), BTreeSet::new());
-    let stray: Vec<_> = lines.iter().filter(|(_, line)| !looks_like_a_property(line, &mut seen)).collect();
-    if stray.len() > MAX_STRAY_LINES.max(lines.len() / 2) || (!stray.is_empty() && stray.len() == lines.len())
-    {
-        // the lines are not quoted, because the file may be a password or a key
-        let first = stray[0].0;
+    let lines = logical_lines(&text);
+
+    if let Some(first) = first_of_too_many_strays(&lines) {
+        // The lines are not quoted, because the file may be a password or a key.
         return Err(InputError::Format(format!(
             "this is not a properties file: most lines are not key=value, starting with line {first}"
         )));
@@ -33,15 +39,37 @@ pub fn decode(bytes: &[u8]) -> Result<String, InputError> {
     if lines.len() > MAX_PROPERTIES {
         return Err(InputError::Format(format!("the file exceeds the limit of {MAX_PROPERTIES} properties")));
     }
+
     Ok(text)
 }
 
-/// A dotted name with any separator, or another key that is assigned for the first time: logs repeat their first word.
-fn looks_like_a_property<'a>(line: &'a str, seen: &mut BTreeSet<&'a str>) -> bool {
-    let (key, rest) = line.split_at(key_end(line));
-    let is_name = key.starts_with(char::is_alphabetic) && !key.contains([',', ';']);
-    let assigns = rest.trim_start().starts_with('=') || (is_name && rest.trim_start().starts_with(':'));
-    (is_name && key.contains('.')) || (assigns && seen.insert(key))
+/// The number of the first line that does not look like a property, if too many lines do not.
+///
+/// A line looks like a property if it has a dotted name with any separator, or if it assigns another key for
+/// the first time. A repeated key does not count, because the lines of a log repeat their first word.
+fn first_of_too_many_strays(lines: &[LogicalLine]) -> Option<usize> {
+    let mut assigned_keys = BTreeSet::new();
+    let mut stray_numbers = Vec::new();
+
+    for line in lines {
+        let (key, rest) = split_key(&line.text);
+        let is_name = key.starts_with(char::is_alphabetic) && !key.contains([',', ';']);
+        if is_name && key.contains('.') {
+            continue;
+        }
+
+        let rest = rest.trim_start();
+        let assigns = rest.starts_with('=') || (is_name && rest.starts_with(':'));
+        if assigns && !assigned_keys.contains(key) {
+            assigned_keys.insert(key);
+        } else {
+            stray_numbers.push(line.number);
+        }
+    }
+
+    let strays = stray_numbers.len();
+    let are_too_many = strays > MAX_STRAY_LINES.max(lines.len() / 2) || strays == lines.len();
+    if are_too_many { stray_numbers.first().copied() } else { None }
 }
 
 /// Returns the keys and values in file order, unescaped but not trimmed. An error includes the line number.
@@ -52,87 +80,131 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
 /// Returns a warning for each credential or path, such as `CORP\app`, that librdkafka would read with its backslash.
 #[doc(hidden)]
 pub fn lost_backslashes(text: &str) -> Vec<PropertyNotice> {
-    let lost = |(_, line): (usize, String)| {
-        let (key, value) = line.split_at(key_end(&line));
-        let key = security::names().find(|name| *name == key)?;
-        // `Properties.store` writes these escapes, and PEM and JAAS need others
-        let is_needed = |rest: &str| rest.starts_with(['=', ':', '#', '!', ' ', 'u']);
-        let is_exempt = value.contains("-----BEGIN") || key.ends_with("jaas.config");
-        (!is_exempt && !value.replace(r"\\", "").split('\\').skip(1).all(is_needed))
-            .then_some(PropertyNotice::Backslash { key })
-    };
-    logical_lines(text).into_iter().filter_map(lost).collect()
+    let mut notices = Vec::new();
+
+    for line in logical_lines(text) {
+        let (key, value) = split_key(&line.text);
+        let Some(key) = security::names().find(|name| *name == key) else { continue };
+
+        // PEM text and JAAS entries need escapes such as `\n` and `\"`.
+        let needs_escapes = value.contains("-----BEGIN") || key.ends_with("jaas.config");
+        if !needs_escapes && has_unusual_escape(value) {
+            notices.push(PropertyNotice::Backslash { key });
+        }
+    }
+
+    notices
+}
+
+/// Whether a value has an escape other than `\\`, `\uXXXX` and those that `Properties.store` writes for
+/// separators and comment signs.
+fn has_unusual_escape(value: &str) -> bool {
+    let without_doubled = value.replace(r"\\", "");
+    let mut after_backslashes = without_doubled.split('\\').skip(1);
+
+    after_backslashes.any(|rest| !rest.starts_with(['=', ':', '#', '!', ' ', 'u']))
 }
 
 /// Parses each property separately, and pairs it with the number of its first line.
+///
+/// The lines of a private key that was pasted without continuations are errors. They would otherwise be
+/// logged as unknown properties.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, Result<(String, String), ConfigError>)> {
     let mut in_private_key = false;
-    logical_lines(text).into_iter().map(move |(line, content)| {
-        let syntax = |reason: &str| ConfigError::Syntax { line, reason: reason.to_owned() };
-        // The lines of a private key would otherwise be logged as unknown properties. Base64 has no dots.
-        let is_key_material = in_private_key && !content[..key_end(&content)].contains('.');
-        in_private_key = match content.rsplit_once(PRIVATE_KEY) {
+
+    logical_lines(text).into_iter().map(move |line| {
+        // Base64 has no dots, so a dotted key is the next property.
+        let (key, _) = split_key(&line.text);
+        let is_key_material = in_private_key && !key.contains('.');
+        in_private_key = match line.text.rsplit_once(PRIVATE_KEY) {
             Some((before, _)) => before.rfind("-----BEGIN") > before.rfind("-----END"),
             None => is_key_material,
         };
-        let broken = r"the line is part of a private key; end the line before it with `\`";
-        (line, if is_key_material { Err(broken) } else { pair(&content) }.map_err(syntax))
+
+        let pair = if is_key_material {
+            Err(r"the line is part of a private key; end the line before it with `\`")
+        } else {
+            parse_pair(&line.text)
+        };
+        let syntax_error =
+            |reason: &str| ConfigError::Syntax { line: line.number, reason: reason.to_owned() };
+
+        (line.number, pair.map_err(syntax_error))
     })
 }
 
-/// Joins continuation lines and drops blank lines and comments. Line numbers start at 1.
-fn logical_lines(text: &str) -> Vec<(usize, String)> {
+/// Joins continuation lines, and drops blank lines and comments.
+///
+/// As in `Properties.load`, a line continues if it ends with an odd number of backslashes. A comment does not
+/// continue, and a continuation that starts with `#` is no comment.
+fn logical_lines(text: &str) -> Vec<LogicalLine> {
     let mut lines = Vec::new();
-    let mut open: Option<(usize, String)> = None;
-    for (at, natural) in input::lines(text) {
-        let content = natural.trim_start_matches(is_blank);
-        // A continued line that is still empty counts as not started.
-        let (number, mut line) =
-            open.take().filter(|(_, line)| !line.is_empty()).unwrap_or((at, String::new()));
-        if line.is_empty() && (content.is_empty() || content.starts_with(['#', '!'])) {
-            continue;
-        }
-        line.push_str(content);
-        let backslashes = content.chars().rev().take_while(|c| *c == '\\').count();
-        if backslashes % 2 == 1 {
-            line.pop();
-            open = Some((number, line));
+    let mut continued: Option<LogicalLine> = None;
+
+    for (number, natural_line) in input::lines(text) {
+        let content = natural_line.trim_start_matches(is_blank);
+        let is_blank_or_comment = content.is_empty() || content.starts_with(['#', '!']);
+
+        let mut line = match continued.take() {
+            // A continued line that is still empty counts as not started.
+            Some(line) if !line.text.is_empty() => line,
+            _ if is_blank_or_comment => continue,
+            _ => LogicalLine { number, text: String::new() },
+        };
+        line.text.push_str(content);
+
+        let final_backslashes = content.chars().rev().take_while(|c| *c == '\\').count();
+        if final_backslashes % 2 == 1 {
+            line.text.pop();
+            continued = Some(line);
         } else {
-            lines.push((number, line));
+            lines.push(line);
         }
     }
-    lines.extend(open);
+    lines.extend(continued);
+
     lines
 }
 
-fn pair(line: &str) -> Result<(String, String), &'static str> {
-    let end = key_end(line);
-    let rest = line[end..].trim_start_matches(is_blank);
-    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(is_blank);
-    // text copied from a web page brings no-break and zero-width spaces
-    let key = line[..end].trim_matches(['\u{a0}', '\u{200b}']);
+/// Returns the unescaped key and value of a logical line.
+fn parse_pair(line: &str) -> Result<(String, String), &'static str> {
+    let (key, rest) = split_key(line);
+
+    // Text that is copied from a web page may bring no-break and zero-width spaces.
+    let key = key.trim_matches(['\u{a0}', '\u{200b}']);
     if key.contains('\0') {
         return Err(HAS_NUL);
     }
+
+    // The separator is white space with at most one `=` or `:` in it.
+    let rest = rest.trim_start_matches(is_blank);
+    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(is_blank);
+
     Ok((unescape(key)?, unescape(value)?))
 }
 
-fn key_end(line: &str) -> usize {
-    let mut escaped = false;
-    let ends = |c: char| {
-        let ends = !escaped && (matches!(c, '=' | ':') || is_blank(c));
-        escaped = !escaped && c == '\\';
-        ends
-    };
-    line.find(ends).unwrap_or(line.len())
+/// Splits a logical line before its first `=`, `:` or blank that is not escaped.
+fn split_key(line: &str) -> (&str, &str) {
+    let mut is_escaped = false;
+
+    for (position, c) in line.char_indices() {
+        let is_separator = matches!(c, '=' | ':') || is_blank(c);
+        if is_separator && !is_escaped {
+            return line.split_at(position);
+        }
+        is_escaped = !is_escaped && c == '\\';
+    }
+
+    (line, "")
 }
 
 /// Resolves escapes in UTF-16, because two `\uXXXX` escapes may form one character.
 fn unescape(text: &str) -> Result<String, &'static str> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut rest = text.chars();
+
     while let Some(c) = rest.next() {
-        let c = match c {
+        let unescaped = match c {
             '\\' => match rest.next() {
                 Some('u') => {
                     units.push(hex_unit(&mut rest)?);
@@ -142,23 +214,30 @@ fn unescape(text: &str) -> Result<String, &'static str> {
                 Some('n') => '\n',
                 Some('r') => '\r',
                 Some('f') => '\u{c}',
-                Some(c) => c,
+                Some(other) => other,
                 None => break,
             },
-            c => c,
+            _ => c,
         };
-        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
+        units.extend_from_slice(unescaped.encode_utf16(&mut [0; 2]));
     }
+
     String::from_utf16(&units).map_err(|_| r"a \uXXXX escape is half of a surrogate pair")
 }
 
+/// Reads the four digits that follow `\u`.
 fn hex_unit(rest: &mut Chars<'_>) -> Result<u16, &'static str> {
     let digits: String = rest.by_ref().take(4).collect();
-    let valid = digits.len() == 4 && digits.chars().all(|c| c.is_ascii_hexdigit());
-    let unit = u16::from_str_radix(&digits, 16).ok().filter(|_| valid);
-    unit.ok_or(r"a \uXXXX escape needs four hexadecimal digits; for a backslash, write \\")
+    // `from_str_radix` alone would also accept a sign.
+    let has_four_digits = digits.len() == 4 && digits.chars().all(|c| c.is_ascii_hexdigit());
+
+    match u16::from_str_radix(&digits, 16) {
+        Ok(unit) if has_four_digits => Ok(unit),
+        _ => Err(r"a \uXXXX escape needs four hexadecimal digits; for a backslash, write \\"),
+    }
 }
 
+/// Whether `Properties.load` treats a character as white space.
 fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{c}')
 }

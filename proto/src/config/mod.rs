@@ -30,6 +30,7 @@ mod declare;
 mod env;
 mod errors;
 mod file_check;
+mod finish;
 mod iso_duration;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod java_properties;
@@ -73,15 +74,11 @@ pub use security::{
 pub use security::{RegistryConfig, RegistryLogin, registry_properties};
 pub use table::{ConsumerConfig, ConsumerConfigBuilder};
 
-use std::time::Duration;
-
 use crate::secrets;
 use crate::zk::topic_filter::{INTERNAL_BEFORE_0_11, INTERNAL_TOPICS};
-use property::{AUTO_COMMIT, JAVA_AUTO_COMMIT, PropertyValue};
+use property::{Known, PropertyValue};
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
-/// Replaces an interval of zero, which other clients allow and which would keep a timer busy.
-const SHORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A configuration parsed from properties, with its warnings.
 #[derive(Clone, Debug)]
@@ -139,10 +136,12 @@ impl ConsumerConfig {
     pub fn from_pairs<K: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Parsed, ConfigErrors> {
-        let set = |builder: ConsumerConfigBuilder, (key, value): (K, V)| {
-            builder.property(key.as_ref(), value.as_ref())
-        };
-        pairs.into_iter().fold(Self::builder(), set).build_with_report()
+        let mut builder = Self::builder();
+        for (key, value) in pairs {
+            builder = builder.property(key.as_ref(), value.as_ref());
+        }
+
+        builder.build_with_report()
     }
 }
 
@@ -156,85 +155,59 @@ impl ConsumerConfigBuilder {
     /// Sets one property from text, with white space around its value removed. An unknown key causes a
     /// warning. References such as `${env:NAME}` are resolved by [`build`](Self::build).
     pub fn property(mut self, key: &str, value: &str) -> Self {
-        let (shown, known) = (self.previous.shown(key, value), property::Known::of(key));
-        if matches!(known, property::Known::No) {
-            self.notices.push(PropertyNotice::NotValid { key: shown.to_owned() });
+        let shown_key = self.previous.shown(key, value);
+        let known = Known::of(key);
+        if matches!(known, Known::No) {
+            self.notices.push(PropertyNotice::NotValid { key: shown_key.to_owned() });
         }
-        // a hidden key must still prevent a broker group
-        let name =
-            if shown != key && coordination::is_for_zookeeper(key) { "zookeeper.[hidden]" } else { shown };
-        self.given.insert(name.to_owned(), Some(value.into()));
-        let is_deferred = value.contains("${") || (key == BOOTSTRAP_SERVERS && value.contains("://"));
-        if is_deferred && matches!(known, property::Known::Property(_) | property::Known::JavaAutoCommit) {
+
+        // A key for ZooKeeper must prevent an implicit broker group even if its name is hidden.
+        let is_hidden_zookeeper_key = shown_key != key && coordination::is_for_zookeeper(key);
+        let given_key = if is_hidden_zookeeper_key { "zookeeper.[hidden]" } else { shown_key };
+        self.given.insert(given_key.to_owned(), Some(value.into()));
+
+        // The providers and the security protocol, on which these values depend, may be set later.
+        let has_reference = value.contains("${");
+        let has_listener_prefix = key == BOOTSTRAP_SERVERS && value.contains("://");
+        let is_parsed_by_set = matches!(known, Known::Property(_) | Known::JavaAutoCommit);
+        if is_parsed_by_set && (has_reference || has_listener_prefix) {
             self.deferred.insert(key.to_owned(), value.into());
         } else {
             self.deferred.remove(key);
             self.set(key, value, |why| explained(value, why));
         }
+
         self
     }
 
+    /// Parses a value, or passes it to the part of the builder that reads it later. `explain` turns the
+    /// parser's reason for refusing the value into the error's text.
     fn set(&mut self, key: &str, value: &str, explain: impl Fn(String) -> String) {
-        match property::Known::of(key) {
-            property::Known::Property(property) => {
+        match Known::of(key) {
+            Known::Property(property) => {
                 let outcome = (property.set)(self, value.trim());
                 self.record(key, outcome.map_err(explain));
-                property.notice().into_iter().for_each(|notice| self.notice(notice));
-            }
-            property::Known::Renamed(key, successor) => {
-                self.notices.push(PropertyNotice::Renamed { key, successor });
-            }
-            property::Known::External => {}
-            property::Known::JavaAutoCommit => {
-                self.java_auto_commit = Some(bool::parse(value.trim()).map_err(explain));
-            }
-            // an unknown key may be a misspelled `security.protocol`
-            property::Known::Security | property::Known::No => self.security.set(key, value),
-            property::Known::Provider => self.providers.set(key, value),
-        }
-    }
 
-    /// Resolves and applies a deferred value.
-    fn set_deferred(&mut self, key: &str, given: &str, security: &SecurityConfig) {
-        let value = match self.providers.resolve(given) {
-            Ok(value) => value,
-            Err(_) if properties().any(|it| it.key == key && it.effect == Effect::None) => {
-                given.trim().to_owned()
+                if let Some(notice) = property.notice()
+                    && !self.notices.contains(&notice)
+                {
+                    self.notices.push(notice);
+                }
             }
-            Err(why) => return self.record(key, Err(why)),
-        };
-        let explain = |why| explained_reference(given, &value, why);
-        if key == BOOTSTRAP_SERVERS {
-            let outcome =
-                security.bootstrap_servers(&value).map(|servers| self.bootstrap_servers = Some(servers));
-            self.record(key, outcome.map_err(|why| explain(why.to_string())));
-        } else {
-            self.set(key, &value, explain);
+            Known::Renamed(key, successor) => self.notices.push(PropertyNotice::Renamed { key, successor }),
+            Known::External => {}
+            Known::JavaAutoCommit => self.java_auto_commit = Some(bool::parse(value.trim()).map_err(explain)),
+            // An unknown key may be a misspelled `security.protocol`.
+            Known::Security | Known::No => self.security.set(key, value),
+            Known::Provider => self.providers.set(key, value),
         }
     }
 
     /// Records whether a key's value is valid, replacing any earlier error for that key.
     fn record(&mut self, key: &str, outcome: Result<(), String>) {
         self.problems.retain(|problem| problem.property() != Some(key));
-        self.problems.extend(outcome.err().map(|reason| ConfigError::invalid(key, reason)));
-    }
-
-    /// Applies `enable.auto.commit` unless `auto.commit.enable` is set.
-    fn apply_java_auto_commit(&mut self) {
-        let (key, Some(value)) = (JAVA_AUTO_COMMIT, self.java_auto_commit.take()) else { return };
-        if self.auto_commit_enable.is_some() {
-            self.notices.push(PropertyNotice::Overridden { key, by: AUTO_COMMIT });
-        } else {
-            self.notices.push(PropertyNotice::Alias { key, property: AUTO_COMMIT });
-            let outcome = value.map(|enable| self.auto_commit_enable = Some(enable));
-            self.record(key, outcome);
-        }
-    }
-
-    /// Adds a notice unless it is already present.
-    fn notice(&mut self, notice: PropertyNotice) {
-        if !self.notices.contains(&notice) {
-            self.notices.push(notice);
+        if let Err(reason) = outcome {
+            self.problems.push(ConfigError::invalid(key, reason));
         }
     }
 
@@ -245,13 +218,17 @@ impl ConsumerConfigBuilder {
             self.problems.push(syntax);
             return self;
         }
+
         let strays = strays::after_unfinished_comments(text);
         for (line, pair) in java_properties::lines(text) {
             if strays.contains(&line) {
                 self.previous = strays::Previous::UnfinishedSecret;
             }
-            self = pair.iter().fold(self, |builder, (key, value)| builder.property(key, value));
+            if let Ok((key, value)) = pair {
+                self = self.property(&key, &value);
+            }
         }
+
         self
     }
 
@@ -267,74 +244,15 @@ impl ConsumerConfigBuilder {
         let (parsed, problems) = self.finish();
         if problems.is_empty() { Ok(parsed) } else { Err(ConfigErrors(problems)) }
     }
-
-    /// Returns the configuration, which is valid only if there are no errors.
-    fn finish(mut self) -> (Parsed, Vec<ConfigError>) {
-        let variables = self.take_variables();
-        let broker_list = self.apply_broker_list();
-        let (security, unused) =
-            self.security.build(&self.providers, self.may_use_zookeeper()).unwrap_or_else(|errors| {
-                self.problems.extend(errors);
-                // a listener prefix cannot be judged without the protocol
-                self.deferred.remove(BOOTSTRAP_SERVERS);
-                Default::default()
-            });
-        for (key, value) in std::mem::take(&mut self.deferred) {
-            self.set_deferred(&key, value.expose(), &security);
-        }
-        self.notices.extend(unused);
-        let aliases: Vec<_> = self.coordinate().into_iter().chain(broker_list).collect();
-        self.apply_java_auto_commit();
-        if self.auto_commit_interval == Some(Duration::ZERO) && self.auto_commit_enable != Some(false) {
-            let about = "0 commits every 100 ms; to turn commits off as librdkafka does, set enable.auto.commit=false";
-            self.notices.push(PropertyNotice::Differs { key: "auto.commit.interval.ms", about });
-        }
-        for interval in [
-            &mut self.auto_commit_interval,
-            &mut self.metadata_max_age,
-            &mut self.heartbeat_interval,
-            &mut self.refresh_leader_backoff,
-            &mut self.offsets_channel_backoff,
-        ] {
-            *interval = interval.map(|given| if given.is_zero() { SHORT_INTERVAL } else { given });
-        }
-        // fetches do not grow past a limit that the user chose
-        if self
-            .fetch_message_max_bytes
-            .or(self.fetch_response_max_bytes)
-            .or(self.queued_max_message_chunks)
-            .is_some()
-        {
-            self.fetch_adaptive_max_bytes.get_or_insert(0);
-        }
-        self.fetch_adaptive_connection.get_or_insert(self.num_consumer_fetchers.is_none());
-        let mut report = std::mem::take(&mut self.notices);
-        let strict = self.strict;
-        let (config, mut problems) = self.resolve(security);
-        problems.extend(checks::across(&config));
-        coordination::name_aliases(&mut problems, &aliases);
-        if strict {
-            let ignored = report.iter().filter(|notice| {
-                !matches!(
-                    notice,
-                    PropertyNotice::Alias { .. }
-                        | PropertyNotice::Backslash { .. }
-                        | PropertyNotice::Differs { .. }
-                )
-            });
-            problems.extend(ignored.cloned().map(ConfigError::NoEffect));
-        }
-        variables.name_in(&mut problems, &mut report);
-        (Parsed { config, report }, problems)
-    }
 }
 
-/// Like [`explained`], for text that resolved to `value`. A provider's value may be a secret, so it is not quoted.
+/// Like [`explained`], for the text `given` that resolved to `value`. A provider's value may be a secret, so
+/// a reason that could quote it is replaced.
 fn explained_reference(given: &str, value: &str, why: String) -> String {
-    explained(
-        given,
-        if value == given.trim() { why } else { format!("{given:?} resolves to an invalid value") },
-    )
+    let had_reference = value != given.trim();
+    let why = if had_reference { format!("{given:?} resolves to an invalid value") } else { why };
+
+    explained(given, why)
 }
 
 /// Why a value is invalid, with a hint where it uses the syntax of another format, and without secrets.
@@ -346,6 +264,7 @@ fn explained(value: &str, why: String) -> String {
     } else {
         ""
     };
+
     secrets::unless_secret(value, why + hint)
 }
 

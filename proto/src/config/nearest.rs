@@ -1,29 +1,43 @@
 //! Suggestions for misspelled names.
 
+/// A typed name may differ by one edit for this many of its bytes, up to [`MAX_EDITS`].
+const BYTES_PER_EDIT: usize = 5;
+const MAX_EDITS: usize = 4;
+/// Names are cut to this many characters, which bounds the cost of comparing them.
+const MAX_NAME_CHARS: usize = 80;
+/// The prefixes of Spring, Spark and Kafka Connect, in the order in which they can follow each other.
+const FRAMEWORK_PREFIXES: [&str; 4] = ["spring.", "kafka.", "consumer.", "properties."];
+
 /// The name with the smallest edit distance from `typed`, if it is close enough for a typing mistake.
 pub fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let typed = spelled(typed);
-    let most = (typed.len() / 5).clamp(1, 4);
-    let names = names.filter(|name| name.len().abs_diff(typed.chars().count()) <= most);
-    let near = names.map(|name| (strsim::levenshtein(&typed, &spelled(name)), name));
-    near.filter(|(distance, _)| *distance <= most).min().map(|(_, name)| name)
+    let max_edits = (typed.len() / BYTES_PER_EDIT).clamp(1, MAX_EDITS);
+
+    let of_similar_length = names.filter(|name| name.len().abs_diff(typed.chars().count()) <= max_edits);
+    let distances = of_similar_length.map(|name| (strsim::levenshtein(&typed, &spelled(name)), name));
+    let (_, name) = distances.filter(|(distance, _)| *distance <= max_edits).min()?;
+
+    Some(name)
 }
 
-/// Normalises letter case and word separators.
+/// Normalises letter case and word separators, so that `GROUP_ID` becomes `group.id`.
 pub(super) fn spelled(name: &str) -> String {
     name.chars()
-        .take(80)
+        .take(MAX_NAME_CHARS)
         .map(|c| if matches!(c, '_' | '-' | '.') { '.' } else { c.to_ascii_lowercase() })
         .collect()
 }
 
 /// Like [`spelled`], without quotes and the prefixes of Spring, Spark and Kafka Connect.
 pub(super) fn unprefixed(name: &str) -> String {
-    let prefixes = ["spring.", "kafka.", "consumer.", "properties."].into_iter();
     let name = spelled(name);
-    prefixes
-        .fold(name.trim_matches([' ', '"', '\'']), |name, it| name.strip_prefix(it).unwrap_or(name))
-        .to_owned()
+
+    let mut rest = name.trim_matches([' ', '"', '\'']);
+    for prefix in FRAMEWORK_PREFIXES {
+        rest = rest.strip_prefix(prefix).unwrap_or(rest);
+    }
+
+    rest.to_owned()
 }
 
 #[cfg(test)]

@@ -44,19 +44,18 @@ impl FromStr for OffsetReset {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let after = |prefix: &str| {
-            let (start, rest) = text.split_at_checked(prefix.len())?;
-            start.eq_ignore_ascii_case(prefix).then_some(rest)
-        };
-        if let Some(age) = after(BY_DURATION) {
+        if let Some(age) = strip_prefix_ignoring_case(text, BY_DURATION) {
             return iso_duration::parse(age).map(Self::ByDuration).map_err(|why| format!("{text:?}: {why}"));
         }
-        if let Some(time) = after(TO_TIME) {
+
+        if let Some(time) = strip_prefix_ignoring_case(text, TO_TIME) {
             // On the wire, -1 and -2 mean the end and the start of the log.
-            let millis = time.parse().ok().filter(|millis: &i64| *millis >= 0);
-            let why = || format!("{text:?}: {time:?} is not a number of milliseconds since 1970");
-            return millis.map(Self::ToTime).ok_or_else(why);
+            return match time.parse::<i64>() {
+                Ok(millis @ 0..) => Ok(Self::ToTime(millis)),
+                _ => Err(format!("{text:?}: {time:?} is not a number of milliseconds since 1970")),
+            };
         }
+
         match text.to_ascii_lowercase().as_str() {
             "smallest" | "earliest" | "beginning" => Ok(Self::Smallest),
             "largest" | "latest" | "end" => Ok(Self::Largest),
@@ -66,6 +65,11 @@ impl FromStr for OffsetReset {
             )),
         }
     }
+}
+
+fn strip_prefix_ignoring_case<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
+    let (start, rest) = text.split_at_checked(prefix.len())?;
+    start.eq_ignore_ascii_case(prefix).then_some(rest)
 }
 
 #[cfg(test)]

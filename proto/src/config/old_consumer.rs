@@ -9,7 +9,8 @@ pub(super) const SAME: &str = "\
     kafka.metrics.reporters kafka.metrics.polling.interval.secs kafka.csv.metrics.reporter.enabled \
     kafka.csv.metrics.dir";
 
-/// Its other keys, and how Troupe's behaviour differs. Keep that short: `troupe config check` prints it in a table.
+/// The old consumer's keys that Troupe treats differently, each with the difference. Keep that short:
+/// `troupe config check` prints it in a table.
 pub(super) const DIFFERENT: &[(&str, &str)] = &[
     (
         "zookeeper.connect",
@@ -53,7 +54,7 @@ pub(super) const DIFFERENT: &[(&str, &str)] = &[
 
 /// Whether any version of the old consumer reads a key.
 pub(super) fn is_old(key: &str) -> bool {
-    SAME.split(' ').chain(DIFFERENT.iter().map(|(key, _)| *key)).any(|old| old == key)
+    SAME.split(' ').any(|old| old == key) || DIFFERENT.iter().any(|(old, _)| *old == key)
 }
 
 /// Common keys that the old consumer never used, with advice for each.

@@ -30,6 +30,7 @@ pub struct Property {
     pub about: &'static str,
     /// Whether Troupe applies the property. An ignored property is still validated, and causes a warning.
     pub effect: Effect,
+    /// Parses a trimmed value into the builder. The error is the reason for refusing the value.
     pub(super) set: fn(&mut ConsumerConfigBuilder, &str) -> Result<(), String>,
 }
 
@@ -88,9 +89,11 @@ pub(super) const JAVA_AUTO_COMMIT: &str = "enable.auto.commit";
 
 /// The keys that Troupe applies or explains under some coordination.
 pub(super) fn keys<'a>() -> impl Iterator<Item = &'a str> {
+    let in_table = properties().map(|property| -> &'a str { property.key });
     let of_other_clients = ALIASES.iter().copied().chain(ignored()).map(|(key, _)| -> &'a str { key });
-    let secured = security::names().chain(security::registry_names());
-    properties().map(|property| -> &'a str { property.key }).chain(of_other_clients).chain(secured)
+    let of_security = security::names().chain(security::registry_names());
+
+    in_table.chain(of_other_clients).chain(of_security)
 }
 
 /// Advice for an unknown key: what replaces it, or the nearest known key.
@@ -100,38 +103,55 @@ pub(super) fn advice(key: &str) -> Option<String> {
             "the line may be part of a secret; join it to the line before it, or remove it".to_owned(),
         );
     }
-    let reason = || ignored().find(|(ignored, _)| *ignored == key).map(|(_, why)| why);
-    lookup(NEVER_ACTED_ON, key).or_else(reason).map(str::to_owned).or_else(|| advice_for_member(key)).or_else(
-        || {
-            let meant = nearest(key, keys()).or_else(|| nearest(&unprefixed(key), keys()));
-            let meant = meant.or_else(|| nearest(key, APPLIED.iter().map(|(key, ..)| *key)));
-            meant.filter(|meant| *meant != key).map(|meant| format!("did you mean {meant}?"))
-        },
-    )
+    if let Some(advice) = lookup(NEVER_ACTED_ON, key) {
+        return Some(advice.to_owned());
+    }
+    if let Some((_, why)) = ignored().find(|(ignored_key, _)| *ignored_key == key) {
+        return Some(why.to_owned());
+    }
+    if let Some(advice) = advice_for_member(key) {
+        return Some(advice);
+    }
+
+    let producer_keys = APPLIED.iter().map(|applied| applied.key);
+    let meant = nearest(key, keys())
+        .or_else(|| nearest(&unprefixed(key), keys()))
+        .or_else(|| nearest(key, producer_keys))?;
+
+    (meant != key).then(|| format!("did you mean {meant}?"))
 }
 
 /// The classification of a key under ZooKeeper coordination.
 pub(super) enum Known {
+    /// A property of the table, other than those in [`MEMBERSHIP`].
     Property(&'static Property),
+    /// A key of Kafka 0.7, and its successor if it has one.
     Renamed(&'static str, Option<&'static str>),
     /// A key that starts with `external`, which the old consumer leaves to the application.
     External,
+    /// `enable.auto.commit`.
     JavaAutoCommit,
+    /// A property of TLS, SASL or the schema registry.
     Security,
     /// `config.providers` or one of its options.
     Provider,
+    /// An unknown key.
     No,
 }
 
 impl Known {
+    /// Finds a property in the table, whichever coordination it belongs to.
     pub(super) fn in_table(key: &str) -> Option<&'static Property> {
         TABLE.iter().find(|property| property.key == key)
     }
 
     pub(super) fn of(key: &str) -> Self {
-        if let Some(property) = Self::in_table(key).filter(|_| !MEMBERSHIP.contains(&key)) {
+        if let Some(property) = Self::in_table(key)
+            && !MEMBERSHIP.contains(&key)
+        {
             return Self::Property(property);
         }
+
         match RENAMED.iter().find(|(old, _)| *old == key) {
             Some((old, successor)) => Self::Renamed(old, *successor),
             None if key.starts_with("external") => Self::External,
@@ -217,7 +237,8 @@ impl PropertyValue for Duration {
 /// In milliseconds; a negative value is `None`.
 impl PropertyValue for Option<Duration> {
     fn parse(text: &str) -> Result<Self, String> {
-        Ok(u64::try_from(int(text)?).ok().map(Duration::from_millis))
+        let millis = u64::try_from(int(text)?).ok();
+        Ok(millis.map(Duration::from_millis))
     }
 }
 

@@ -14,11 +14,24 @@ use crate::secrets::without_credentials;
 
 const PROVIDERS: &str = "config.providers";
 
+// The simple class names of Kafka's own providers.
+const ENV_CLASS: &str = "EnvVarConfigProvider";
+const FILE_CLASS: &str = "FileConfigProvider";
+const DIRECTORY_CLASS: &str = "DirectoryConfigProvider";
+
+/// What happens to a reference whose provider is unknown.
+#[derive(Clone, Copy)]
+enum UnknownProvider {
+    Keep,
+    Refuse,
+}
+
 /// The `config.providers*` properties.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Providers(BTreeMap<String, Secret>);
 
 impl Providers {
+    /// Whether `key` is `config.providers` or one of its options.
     pub fn is_key(key: &str) -> bool {
         key.strip_prefix(PROVIDERS).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     }
@@ -32,84 +45,98 @@ impl Providers {
 
     /// Replaces references. As in Kafka, a reference to an unknown provider stays as it is.
     pub fn resolve(&self, value: &str) -> Result<String, String> {
-        self.replace(value, |reference| Ok(format!("${{{reference}}}")))
+        self.replace(value, UnknownProvider::Keep)
     }
 
     /// Replaces references, and refuses unknown providers so that no reference is sent as a password.
     pub fn resolve_all(&self, value: &str) -> Result<String, String> {
-        // The text is not quoted, since it may be part of a password.
-        self.replace(value, |_| {
-            Err(format!("a ${{...}} reference names an unknown provider; use env, file or directory, and check {PROVIDERS}"))
-        })
+        self.replace(value, UnknownProvider::Refuse)
     }
 
-    fn replace(&self, value: &str, unknown: fn(&str) -> Result<String, String>) -> Result<String, String> {
-        let (mut resolved, mut rest) = (String::new(), value);
-        while let Some((before, after)) = rest.split_once("${") {
+    /// Replaces each `${name:argument}`, and trims the result. Any other `${` is ordinary text, unless the
+    /// name of a provider and a colon follow it.
+    fn replace(&self, value: &str, unknown: UnknownProvider) -> Result<String, String> {
+        let mut resolved = String::new();
+        let mut rest = value;
+
+        while let Some((before, after_opening)) = rest.split_once("${") {
             resolved += before;
-            let (reference, tail) = after.split_at(after.find(['}', '{']).unwrap_or(after.len()));
-            rest = after;
+
+            let next_brace = after_opening.find(['}', '{']).unwrap_or(after_opening.len());
+            let (reference, tail) = after_opening.split_at(next_brace);
             match (reference.split_once(':'), tail.strip_prefix('}')) {
-                (Some((name, argument)), Some(tail)) => {
-                    resolved += &match self.class(name) {
-                        Some(class) => self.look_up(name, class, argument)?,
-                        None => unknown(reference)?,
-                    };
-                    rest = tail;
+                (Some((name, argument)), Some(after_closing)) => {
+                    resolved += &self.replacement(name, argument, unknown)?;
+                    rest = after_closing;
                 }
                 (Some((name, _)), None) if self.class(name).is_some() => {
                     return Err(format!(
                         "a ${{{name}:...}} reference lacks its closing brace, or contains another reference"
                     ));
                 }
-                _ => resolved += "${",
+                _ => {
+                    resolved += "${";
+                    rest = after_opening;
+                }
             }
-            FileKind::Properties
-                .check_size(resolved.len() as u64)
-                .map_err(|_| "the resolved value exceeds 1 MiB")?;
+
+            if FileKind::Properties.check_size(resolved.len() as u64).is_err() {
+                return Err("the resolved value exceeds 1 MiB".to_owned());
+            }
         }
-        Ok((resolved + rest).trim().to_owned())
+        resolved += rest;
+
+        Ok(resolved.trim().to_owned())
     }
 
+    /// The text that replaces `${name:argument}`.
+    fn replacement(&self, name: &str, argument: &str, unknown: UnknownProvider) -> Result<String, String> {
+        match (self.class(name), unknown) {
+            (Some(class), _) => self.look_up(name, class, argument),
+            (None, UnknownProvider::Keep) => Ok(format!("${{{name}:{argument}}}")),
+            // The reference is not quoted, since it may be part of a password.
+            (None, UnknownProvider::Refuse) => Err(format!(
+                "a ${{...}} reference names an unknown provider; use env, file or directory, and check \
+                 {PROVIDERS}"
+            )),
+        }
+    }
+
+    /// The value of `config.providers.<name>.<option>`.
     fn option(&self, name: &str, option: &str) -> Option<&str> {
         self.0.get(&format!("{PROVIDERS}.{name}.{option}")).map(Secret::expose)
     }
 
     /// The simple class name of a provider. Kafka's own three need no declaration unless `config.providers` is set.
     fn class(&self, name: &str) -> Option<&str> {
-        if self
-            .0
-            .get(PROVIDERS)
-            .is_some_and(|list| !list.expose().split(',').any(|it| !name.is_empty() && it.trim() == name))
-        {
-            return None;
+        if let Some(list) = self.0.get(PROVIDERS) {
+            let is_listed = !name.is_empty() && list.expose().split(',').any(|listed| listed.trim() == name);
+            if !is_listed {
+                return None;
+            }
         }
+
         match (self.option(name, "class"), name) {
             (Some(class), _) => class.rsplit('.').next(),
-            (None, "env") => Some("EnvVarConfigProvider"),
-            (None, "file") => Some("FileConfigProvider"),
-            (None, "directory") => Some("DirectoryConfigProvider"),
+            (None, "env") => Some(ENV_CLASS),
+            (None, "file") => Some(FILE_CLASS),
+            (None, "directory") => Some(DIRECTORY_CLASS),
             (None, _) => None,
         }
     }
 
+    /// Reads the value that the provider `name`, which has this class, returns for `argument`.
     fn look_up(&self, name: &str, class: &str, argument: &str) -> Result<String, String> {
-        match (class, split_path(argument)) {
-            ("EnvVarConfigProvider", ("", variable)) => self.variable(name, variable),
-            ("EnvVarConfigProvider", _) => Err(format!("expected ${{{name}:NAME}}, without a default value")),
-            ("FileConfigProvider" | "DirectoryConfigProvider", ("", _)) => {
-                Err(format!("expected ${{{name}:path:key}}"))
-            }
-            ("FileConfigProvider", (path, key)) => {
-                let pairs = java_properties::parse(&self.read(name, path.as_ref())?);
-                let found =
-                    pairs.map_err(|why| format!("{path}: {why}"))?.into_iter().rfind(|(it, _)| it == key);
-                found
-                    .map(|(_, value)| value)
-                    .ok_or_else(|| format!("{path} has no property {:?}", without_credentials(key)))
-            }
-            ("DirectoryConfigProvider", (path, file)) => {
-                Ok(self.read(name, &Path::new(path).join(file))?.trim_end_matches(['\r', '\n']).to_owned())
+        let (path, key) = split_path(argument);
+
+        match class {
+            ENV_CLASS if path.is_empty() => self.read_variable(name, key),
+            ENV_CLASS => Err(format!("expected ${{{name}:NAME}}, without a default value")),
+            FILE_CLASS | DIRECTORY_CLASS if path.is_empty() => Err(format!("expected ${{{name}:path:key}}")),
+            FILE_CLASS => self.read_property(name, path, key),
+            DIRECTORY_CLASS => {
+                let content = self.read_allowed_file(name, &Path::new(path).join(key))?;
+                Ok(content.trim_end_matches(['\r', '\n']).to_owned())
             }
             _ => Err(format!(
                 "{PROVIDERS}.{name}.class is not supported: Troupe cannot load Java classes; use EnvVarConfigProvider, \
@@ -118,42 +145,68 @@ impl Providers {
         }
     }
 
-    fn variable(&self, name: &str, variable: &str) -> Result<String, String> {
+    /// Reads an environment variable, if the options of the provider `name` allow it.
+    fn read_variable(&self, name: &str, variable: &str) -> Result<String, String> {
         const ALLOWED: &str = "param.allowlist.pattern";
         let shown = without_credentials(variable);
-        let allows =
-            |pattern| regex::Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|it| it.is_match(variable));
-        if !self.option(name, ALLOWED).is_none_or(allows) {
+
+        if let Some(pattern) = self.option(name, ALLOWED)
+            && !matches_whole(pattern, variable)
+        {
             return Err(format!("{PROVIDERS}.{name}.{ALLOWED} does not allow the variable {shown:?}"));
         }
+
         std::env::var(variable)
             .map_err(|_| format!("the environment variable {shown:?} is not set, or is not UTF-8"))
     }
 
-    fn read(&self, name: &str, path: &Path) -> Result<String, String> {
+    /// Reads the last value of `key` in a properties file, if the options of the provider `name` allow it.
+    fn read_property(&self, name: &str, path: &str, key: &str) -> Result<String, String> {
+        let text = self.read_allowed_file(name, Path::new(path))?;
+        let pairs = java_properties::parse(&text).map_err(|why| format!("{path}: {why}"))?;
+
+        match pairs.into_iter().rfind(|(key_in_file, _)| key_in_file == key) {
+            Some((_, value)) => Ok(value),
+            None => Err(format!("{path} has no property {:?}", without_credentials(key))),
+        }
+    }
+
+    /// Reads a file, if the options of the provider `name` allow it. An empty list of paths allows all.
+    fn read_allowed_file(&self, name: &str, path: &Path) -> Result<String, String> {
         const ALLOWED: &str = "param.allowed.paths";
-        let allows = |list: &str| {
-            !path.components().any(|part| part == Component::ParentDir)
-                && list
-                    .split(',')
-                    .map(str::trim)
-                    .any(|allowed| !allowed.is_empty() && path.starts_with(allowed))
-        };
-        if !self.option(name, ALLOWED).filter(|list| !list.is_empty()).is_none_or(allows) {
+
+        let allowed_paths = self.option(name, ALLOWED).unwrap_or_default();
+        if !allowed_paths.is_empty() && !is_within(path, allowed_paths) {
             return Err(format!("{PROVIDERS}.{name}.{ALLOWED} does not allow {}", path.display()));
         }
+
         read_file(path)
     }
+}
+
+/// Whether a regular expression matches the whole text. An invalid expression matches nothing.
+fn matches_whole(pattern: &str, text: &str) -> bool {
+    regex::Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|regex| regex.is_match(text))
+}
+
+/// Whether `path` starts with one of the comma-separated `allowed_paths`, and has no `..` to leave it.
+fn is_within(path: &Path, allowed_paths: &str) -> bool {
+    if path.components().any(|component| component == Component::ParentDir) {
+        return false;
+    }
+
+    allowed_paths.split(',').map(str::trim).any(|allowed| !allowed.is_empty() && path.starts_with(allowed))
 }
 
 /// Splits `path:key` at the first colon that does not belong to a Windows drive. Without a colon, the path is empty.
 fn split_path(argument: &str) -> (&str, &str) {
     let mut components = Path::new(argument).components();
-    let drive = match (components.next(), components.next()) {
+    let drive_len = match (components.next(), components.next()) {
         (Some(Component::Prefix(drive)), Some(Component::RootDir)) => drive.as_os_str().len(),
         _ => 0,
     };
-    match argument.match_indices(':').find(|(colon, _)| *colon >= drive) {
+
+    match argument.match_indices(':').find(|(colon, _)| *colon >= drive_len) {
         Some((colon, _)) => (&argument[..colon], &argument[colon + 1..]),
         None => ("", argument),
     }
@@ -162,9 +215,12 @@ fn split_path(argument: &str) -> (&str, &str) {
 /// Reads a text file with the size limit and the encodings of a properties file.
 pub(super) fn read_file(path: &Path) -> Result<String, String> {
     let failed = |why: String| format!("cannot read {}: {why}", without_credentials(&path.to_string_lossy()));
+    let file = File::open(path).map_err(|why| failed(why.to_string()))?;
+
+    // One byte more than the limit lets `decode` recognise a file that is too large.
+    let mut limited = file.take(FileKind::Properties.max_bytes() + 1);
     let mut bytes = Vec::new();
-    let read = File::open(path)
-        .and_then(|file| file.take(FileKind::Properties.max_bytes() + 1).read_to_end(&mut bytes));
-    read.map_err(|why| failed(why.to_string()))?;
+    limited.read_to_end(&mut bytes).map_err(|why| failed(why.to_string()))?;
+
     FileKind::Properties.decode(&bytes).map_err(|why| failed(why.to_string()))
 }

@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 
 use super::property::{Known, advice, keys};
-use crate::collections::CollectTree;
 use crate::input;
 use crate::secrets::{HIDDEN, is_secret, sets_a_secret};
 
 /// What the previous property says about the next one.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) enum Previous {
+    /// No secret, so the next line does not continue one.
     #[default]
     Harmless,
     /// A secret, which may have been wrapped.
@@ -26,37 +26,58 @@ pub(super) enum Previous {
 impl Previous {
     /// Returns `key`, or the placeholder if it may be part of a secret. Call this for each property in order.
     pub fn shown<'a>(&mut self, key: &'a str, value: &str) -> &'a str {
+        if *self == Self::Irrelevant {
+            *self = Self::Harmless;
+            return key;
+        }
+
         let value = value.trim();
+        let is_shown = self.may_precede(key, value) || is_recognised(key);
+
+        let has_secret = is_secret(key) || sets_a_secret(value);
+        *self = if has_secret && is_unfinished(value) {
+            Self::UnfinishedSecret
+        } else if has_secret || !is_shown {
+            Self::Secret
+        } else {
+            Self::Harmless
+        };
+
+        if is_shown { key } else { HIDDEN }
+    }
+
+    /// Whether the next line has the form of a property. The test is stricter after a secret.
+    fn may_precede(self, key: &str, value: &str) -> bool {
         let is_name = key.starts_with(char::is_alphabetic)
-            && key.chars().all(|c| c.is_alphanumeric() || matches!(c, '.' | '_' | '-'))
-            && !value.trim_matches('=').is_empty();
+            && key.chars().all(|c| c.is_alphanumeric() || matches!(c, '.' | '_' | '-'));
+        // A line of Base64 such as `c2VjcmV0cw==` has only its padding as a value.
+        let has_value = !value.trim_matches('=').is_empty();
+        if !is_name || !has_value {
+            return false;
+        }
+
         let is_dotted = key.contains('.');
-        let is_plausible = match self {
+        match self {
             Self::Harmless => is_dotted || !key.contains(char::is_numeric),
             Self::Secret => {
-                is_dotted
-                    && key.chars().all(|c| c.is_lowercase() || c == '.')
-                    && !value.ends_with([';', '"', '\''])
+                let is_lower_case = key.chars().all(|c| c.is_lowercase() || c == '.');
+                let ends_like_jaas = value.ends_with([';', '"', '\'']);
+                is_dotted && is_lower_case && !ends_like_jaas
             }
             Self::UnfinishedSecret => false,
-            Self::Irrelevant => {
-                *self = Self::Harmless;
-                return key;
-            }
-        };
-        let is_shown = (is_name && is_plausible)
-            || keys().any(|known| known == key)
-            || matches!(Known::of(key), Known::Provider | Known::Renamed(..))
-            || (!sets_a_secret(key) && advice(key).is_some());
-        *self = match is_secret(key) || sets_a_secret(value) {
-            true if is_unfinished(value) => Self::UnfinishedSecret,
-            false if is_shown => Self::Harmless,
-            _ => Self::Secret,
-        };
-        if is_shown { key } else { HIDDEN }
+            Self::Irrelevant => true,
+        }
     }
 }
 
+/// Whether Troupe knows `key` or has advice for it, so that it may be shown wherever it stands.
+fn is_recognised(key: &str) -> bool {
+    keys().any(|known| known == key)
+        || matches!(Known::of(key), Known::Provider | Known::Renamed(..))
+        || (!sets_a_secret(key) && advice(key).is_some())
+}
+
+/// Whether a value ends where a secret would begin, as `password="` does.
 fn is_unfinished(value: &str) -> bool {
     let text = value.trim_end_matches(['"', '\'', '\\', ' ']);
     text.is_empty() || text.ends_with('=')
@@ -64,13 +85,18 @@ fn is_unfinished(value: &str) -> bool {
 
 /// The numbers of the lines that follow a comment such as `#sasl.password=`, and may be the rest of it.
 pub(super) fn after_unfinished_comments(text: &str) -> BTreeSet<usize> {
-    let mut is_open = false;
-    let follows = |(number, line): (usize, &str)| match line.trim() {
-        comment if comment.is_empty() || comment.starts_with(['#', '!']) => {
-            is_open |= sets_a_secret(comment) && is_unfinished(comment);
-            None
+    let mut numbers = BTreeSet::new();
+    let mut follows_unfinished_comment = false;
+
+    for (number, line) in input::lines(text) {
+        let line = line.trim();
+        if line.is_empty() || line.starts_with(['#', '!']) {
+            follows_unfinished_comment |= sets_a_secret(line) && is_unfinished(line);
+        } else if follows_unfinished_comment {
+            numbers.insert(number);
+            follows_unfinished_comment = false;
         }
-        _ => std::mem::take(&mut is_open).then_some(number),
-    };
-    input::lines(text).filter_map(follows).collect_tree()
+    }
+
+    numbers
 }

@@ -13,6 +13,7 @@ pub const HEARTBEAT_INTERVAL: &str = "heartbeat.interval.ms";
 pub const MAX_POLL_INTERVAL: &str = "max.poll.interval.ms";
 pub const INSTANCE_ID: &str = "group.instance.id";
 pub const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
+/// The name of `bootstrap.servers` in librdkafka and in the old producer.
 pub const BROKER_LIST: &str = "metadata.broker.list";
 pub const FETCH_MAX_BYTES: &str = "fetch.max.bytes";
 
@@ -151,6 +152,11 @@ const IGNORED: &[(&str, &str)] = &[
 /// The value of `key` in a table such as [`ALIASES`] or [`DEFAULTS`].
 pub fn lookup(table: &[(&str, &'static str)], key: &str) -> Option<&'static str> {
     table.iter().find(|(known, _)| *known == key).map(|(_, value)| *value)
+}
+
+/// Whether `key` is one of `keys`, which are separated by white space.
+pub fn is_listed(keys: &str, key: &str) -> bool {
+    keys.split_whitespace().any(|listed| listed == key)
 }
 
 /// Each ignored key with the reason.

@@ -19,7 +19,26 @@ use crate::zk::connect_string::ConnectString;
 
 /// The value of `zookeeper_connect` without ZooKeeper. Names under `.invalid` never resolve.
 const NO_ZOOKEEPER: &str = "zookeeper.invalid";
+/// The approximate number of bytes to which an error shortens a key that the user wrote.
+const MAX_KEY_BYTES: usize = 100;
+
+// These repeat defaults of the table, because the limits of other properties need them before the table
+// fills them in.
 const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(45);
+const DEFAULT_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
+const DEFAULT_MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
+const DEFAULT_FETCH_MESSAGE_MAX_BYTES: u32 = 1 << 20;
+
+/// The default of `auto.commit.interval.ms` without a ZooKeeper group, which is the Java consumer's.
+const JAVA_AUTO_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+/// The default of `troupe.filter.max.age.ms` without ZooKeeper, unless `metadata.max.age.ms` is set.
+const DEFAULT_FILTER_MAX_AGE: Duration = Duration::from_secs(300);
+
+/// A key that the user wrote, and the property that it has set.
+pub(super) struct AppliedAlias {
+    pub key: &'static str,
+    pub property: &'static str,
+}
 
 impl ConsumerConfig {
     /// The ZooKeeper ensemble of the group, or `None` if its coordination does not use one.
@@ -44,10 +63,12 @@ impl ConsumerConfig {
     /// What the application expects of its share group's start and isolation level, as far as it has set them.
     pub(crate) fn expectations(&self) -> (Option<OffsetReset>, Option<IsolationLevel>) {
         let (has_reset, has_level) = self.has_expectations;
-        (
-            Some(self.auto_offset_reset).filter(|it| has_reset || *it != OffsetReset::Largest),
-            Some(self.isolation_level).filter(|it| has_level || *it != IsolationLevel::ReadUncommitted),
-        )
+
+        // The fields are public, so a value other than the default may have been set after the build.
+        let expects_reset = has_reset || self.auto_offset_reset != OffsetReset::Largest;
+        let expects_level = has_level || self.isolation_level != IsolationLevel::ReadUncommitted;
+
+        (expects_reset.then_some(self.auto_offset_reset), expects_level.then_some(self.isolation_level))
     }
 
     /// The same brokers, security and fetch settings, for a member without a group.
@@ -68,9 +89,10 @@ impl ConsumerConfig {
     /// stays on the list, so that the group can select it once its other clients have left.
     #[doc(hidden)]
     pub fn fallback_assignors(&self) -> &'static [Assignor] {
-        match self.has_default_assignors && self.assignors == [Assignor::CooperativeSticky] {
-            true => &[Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky],
-            false => &[],
+        if self.has_default_assignors && self.assignors == [Assignor::CooperativeSticky] {
+            &[Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky]
+        } else {
+            &[]
         }
     }
 
@@ -94,10 +116,12 @@ impl ConsumerConfig {
                 if assignor == Assignor::Range.protocol_name() { Ok(()) } else { Err(why) }
             }
             (Coordination::Kafka, _) => {
-                // with the whole fallback, a group that does not offer range yet accepts the member
-                if let fallback @ [_, ..] = self.fallback_assignors() {
+                // With the whole fallback, a group that does not offer range yet accepts the member.
+                let fallback = self.fallback_assignors();
+                if !fallback.is_empty() {
                     self.assignors = fallback.to_vec();
                 }
+
                 let why = "only the range assignor keeps them together; remove partition.assignment.strategy, or \
                            list range first";
                 if self.assignors.first() == Some(&Assignor::Range) { Ok(()) } else { Err(why) }
@@ -118,30 +142,36 @@ impl ConsumerConfigBuilder {
     }
 
     /// Sets the coordination and what follows from it. Returns the applied aliases, each with its property.
-    pub(super) fn coordinate(&mut self) -> Vec<(&'static str, &'static str)> {
-        let coordination = self.coordination.unwrap_or_else(|| self.infer());
-        self.require_addresses();
+    pub(super) fn coordinate(&mut self) -> Vec<AppliedAlias> {
+        let coordination = match self.coordination {
+            Some(explicit) => {
+                self.require_addresses(explicit);
+                explicit
+            }
+            None => self.infer_coordination(),
+        };
         self.coordination = Some(coordination);
         self.assignors = vec![Assignor::CooperativeSticky];
+
+        let mut aliases = Vec::new();
         match coordination {
-            Coordination::Zookeeper => self.by_zookeeper(),
-            Coordination::Bridge => self.by_both(),
+            Coordination::Zookeeper => self.configure_zookeeper_group(),
+            Coordination::Bridge => self.configure_bridge(),
             Coordination::Kafka => {
-                self.by_brokers();
-                return self.apply_java_keys();
+                self.configure_broker_group();
+                aliases = self.apply_java_keys();
             }
             Coordination::None => {
-                let applied = self.apply_java_keys();
-                self.by_nobody();
-                return applied;
+                aliases = self.apply_java_keys();
+                self.configure_no_group();
             }
             Coordination::Share => {
-                let applied = self.apply_java_keys();
-                self.by_locks();
-                return applied;
+                aliases = self.apply_java_keys();
+                self.configure_share_group();
             }
         }
-        Vec::new()
+
+        aliases
     }
 
     /// Whether the settings name ZooKeeper and do not rule it out.
@@ -158,149 +188,177 @@ impl ConsumerConfigBuilder {
             && !self.given.contains_key(BROKER_LIST)
     }
 
+    /// Whether the client has no group, and uses ZooKeeper only to find its first brokers.
     fn finds_brokers_in_zookeeper(&self) -> bool {
         self.coordination == Some(Coordination::None) && self.has_only_zookeeper()
     }
 
     /// Applies librdkafka's name for `bootstrap.servers`, before the brokers decide the coordination. Beside
     /// `zookeeper.connect`, that key belongs to the old producer. Returns the alias and its property if it applies.
-    pub(super) fn apply_broker_list(&mut self) -> Option<(&'static str, &'static str)> {
+    pub(super) fn apply_broker_list(&mut self) -> Option<AppliedAlias> {
         if self.may_use_zookeeper() || self.given.contains_key(BOOTSTRAP_SERVERS) {
             return None;
         }
+
         let list = self.given.remove(BROKER_LIST)??;
         self.forget(BROKER_LIST);
         *self = std::mem::take(self).property(BOOTSTRAP_SERVERS, list.expose());
-        Some((BROKER_LIST, BOOTSTRAP_SERVERS))
+
+        Some(AppliedAlias { key: BROKER_LIST, property: BOOTSTRAP_SERVERS })
     }
 
     /// Whether brokers are named, even by an invalid value.
     pub(super) fn has_brokers(&self) -> bool {
-        let is_given = self.given.contains_key(BOOTSTRAP_SERVERS);
-        self.bootstrap_servers.as_ref().map_or(is_given, |servers| !servers.is_empty())
+        match &self.bootstrap_servers {
+            Some(servers) => !servers.is_empty(),
+            None => self.given.contains_key(BOOTSTRAP_SERVERS),
+        }
     }
 
-    fn infer(&mut self) -> Coordination {
+    /// Chooses the coordination if `troupe.coordination` is not set.
+    ///
+    /// Any setting for ZooKeeper without `zookeeper.connect` is an error. Otherwise a lost or misspelled line
+    /// would start a second group that reads the same topics.
+    fn infer_coordination(&mut self) -> Coordination {
         if self.given.contains_key(ZOOKEEPER_CONNECT) || !self.has_brokers() {
             return Coordination::Zookeeper;
         }
-        // a lost or misspelled line must not start a second group that reads the same topics
-        let typed = self.security.has_typed_zookeeper().then_some("zookeeper_security");
-        let Some(key) = self.given.keys().map(String::as_str).find(|key| is_for_zookeeper(key)).or(typed)
-        else {
-            return Coordination::Kafka;
-        };
-        let key = excerpt(key, 100);
+
+        let zookeeper_key = self.given.keys().map(String::as_str).find(|key| is_for_zookeeper(key));
+        let typed_setter = self.security.has_typed_zookeeper().then_some("zookeeper_security");
+        let Some(key) = zookeeper_key.or(typed_setter) else { return Coordination::Kafka };
+
+        let key = excerpt(key, MAX_KEY_BYTES);
         let why = format!("required because {key} is set; for a broker group, set {COORDINATION}=kafka");
         self.record(ZOOKEEPER_CONNECT, Err(why));
+
         Coordination::Zookeeper
     }
 
     /// Checks that an explicit coordination has the addresses that it needs.
-    fn require_addresses(&mut self) {
-        let Some(coordination) = self.coordination else { return };
+    fn require_addresses(&mut self, coordination: Coordination) {
         let why = format!("required with {COORDINATION}={coordination}");
+
         if coordination.uses_zookeeper() && !self.given.contains_key(ZOOKEEPER_CONNECT) {
             self.record(ZOOKEEPER_CONNECT, Err(why.clone()));
         }
-        if coordination != Coordination::Zookeeper
-            && !self.has_brokers()
-            && !self.finds_brokers_in_zookeeper()
-        {
+
+        let needs_brokers = coordination != Coordination::Zookeeper && !self.finds_brokers_in_zookeeper();
+        if needs_brokers && !self.has_brokers() {
             self.record(BOOTSTRAP_SERVERS, Err(why));
         }
     }
 
-    fn by_zookeeper(&mut self) {
+    fn configure_zookeeper_group(&mut self) {
         for key in MEMBERSHIP {
-            // a value given as text already has its notice
-            if matches!(self.given.get(*key), Some(None)) {
+            // A value that was given as text already has its notice.
+            let is_typed = matches!(self.given.get(*key), Some(None));
+            if is_typed {
                 self.ignore(key, "ZooKeeper coordinates this group; see troupe.coordination");
             }
         }
     }
 
-    fn by_both(&mut self) {
+    fn configure_bridge(&mut self) {
         self.apply_membership();
-        let later =
+
+        let refusal =
             |what| Err(format!("a bridge cannot use {what}; set it together with {COORDINATION}=kafka"));
         if self.group_protocol == Some(GroupProtocol::Consumer) {
-            self.record(PROTOCOL, later("the consumer protocol"));
+            self.record(PROTOCOL, refusal("the consumer protocol"));
         }
         if matches!(self.group_instance_id, Some(Some(_))) {
-            self.record(INSTANCE_ID, later("static membership"));
+            self.record(INSTANCE_ID, refusal("static membership"));
         }
+
         let about = "a bridge commits to both ZooKeeper and Kafka";
-        if self.offsets_storage.replace(OffsetsStorage::Kafka) == Some(OffsetsStorage::Zookeeper) {
+        if self.offsets_storage == Some(OffsetsStorage::Zookeeper) {
             self.ignore(STORAGE, about);
         }
-        if self.dual_commit_enabled.replace(true) == Some(false) {
+        if self.dual_commit_enabled == Some(false) {
             self.ignore(DUAL_COMMIT, about);
         }
+
+        self.offsets_storage = Some(OffsetsStorage::Kafka);
+        self.dual_commit_enabled = Some(true);
     }
 
-    fn by_brokers(&mut self) {
+    fn configure_broker_group(&mut self) {
         self.apply_membership();
         self.apply_assignors();
+
         let conflict = "a broker group commits only to Kafka; remove this property, or set \
                         zookeeper.connect and leave troupe.coordination unset";
-        if self.offsets_storage.replace(OffsetsStorage::Kafka) == Some(OffsetsStorage::Zookeeper) {
+        if self.offsets_storage == Some(OffsetsStorage::Zookeeper) {
             self.record(STORAGE, Err(conflict.into()));
         }
-        if self.dual_commit_enabled.replace(false) == Some(true) {
+        if self.dual_commit_enabled == Some(true) {
             self.record(DUAL_COMMIT, Err(conflict.into()));
         }
+
+        self.offsets_storage = Some(OffsetsStorage::Kafka);
+        self.dual_commit_enabled = Some(false);
         self.omit_zookeeper("troupe.coordination=kafka does not use ZooKeeper");
     }
 
-    fn by_nobody(&mut self) {
+    fn configure_no_group(&mut self) {
         for key in MEMBERSHIP.iter().chain(OF_GROUPS) {
             self.ignore(key, "troupe.coordination=none joins no group and stores no offsets");
         }
+
         self.group_id = Some(String::new());
         self.client_id.get_or_insert_with(|| CLIENT_WITHOUT_GROUP.to_owned());
         self.offsets_storage = Some(OffsetsStorage::Kafka);
         self.dual_commit_enabled = Some(false);
-        // a restarted actor resumes at the position that was committed to memory
+        // A restarted actor resumes at the position that was committed to memory.
         self.auto_commit_enable = Some(true);
 
         if self.finds_brokers_in_zookeeper() {
-            self.auto_commit_interval.get_or_insert(Duration::from_secs(5));
+            self.auto_commit_interval.get_or_insert(JAVA_AUTO_COMMIT_INTERVAL);
         } else {
             self.omit_zookeeper("troupe.coordination=none does not use ZooKeeper");
         }
     }
 
-    fn by_locks(&mut self) {
+    fn configure_share_group(&mut self) {
         for key in MEMBERSHIP {
             self.ignore(key, "the brokers set the protocol and the timeouts of a share group");
         }
         for key in OF_POSITIONS {
             self.ignore(key, "a member of a share group owns no partitions and commits no offsets");
         }
+
         self.has_expectations = (self.auto_offset_reset.is_some(), self.isolation_level.is_some());
         self.offsets_storage = Some(OffsetsStorage::Kafka);
         self.dual_commit_enabled = Some(false);
         self.omit_zookeeper("troupe.coordination=share does not use ZooKeeper");
     }
 
+    /// Ignores the properties of ZooKeeper for the reason `about`, and applies the defaults without it.
     fn omit_zookeeper(&mut self, about: &'static str) {
-        self.auto_commit_interval.get_or_insert(Duration::from_secs(5));
-        let keys = super::properties().map(|property| property.key);
-        for key in keys.filter(|key| key.starts_with("zookeeper.") || *key == "troupe.roundrobin.peers") {
-            self.ignore(key, about);
+        for key in super::properties().map(|property| property.key) {
+            if key.starts_with("zookeeper.") || key == "troupe.roundrobin.peers" {
+                self.ignore(key, about);
+            }
         }
+
+        self.auto_commit_interval.get_or_insert(JAVA_AUTO_COMMIT_INTERVAL);
         if self.metadata_max_age.is_none() {
-            self.filter_max_age.get_or_insert(Duration::from_secs(300));
+            self.filter_max_age.get_or_insert(DEFAULT_FILTER_MAX_AGE);
         }
+
         self.zookeeper_connect = Some(parse_default(NO_ZOOKEEPER));
         self.zookeeper_session_timeout = None;
         self.zookeeper_connection_timeout = None;
         self.zookeeper_sync_time = None;
     }
 
+    /// Reads the keys in [`MEMBERSHIP`], which were treated as unknown until now.
     fn apply_membership(&mut self) {
-        MEMBERSHIP.iter().for_each(|key| self.apply(key, key));
+        for key in MEMBERSHIP {
+            self.apply(key, key);
+        }
+
         if self.group_protocol == Some(GroupProtocol::Consumer) {
             self.heartbeat_interval = None;
             self.ignore(HEARTBEAT_INTERVAL, "with group.protocol=consumer, brokers set the interval");
@@ -308,52 +366,67 @@ impl ConsumerConfigBuilder {
             self.group_remote_assignor = None;
             self.ignore(REMOTE_ASSIGNOR, "brokers assign partitions only with group.protocol=consumer");
         }
+
         // The lease needs these bounds. The Java consumer accepts values outside them, so they are no errors.
         let session = self.session_timeout.flatten().unwrap_or(DEFAULT_SESSION_TIMEOUT);
-        let longest = (session / 3).max(Duration::from_millis(1));
-        self.heartbeat_interval =
-            Some(self.heartbeat_interval.unwrap_or(Duration::from_secs(3)).min(longest));
-        self.max_poll_interval =
-            Some(self.max_poll_interval.unwrap_or(Duration::from_secs(300)).max(session));
+        let longest_heartbeat = (session / 3).max(Duration::from_millis(1));
+        let heartbeat = self.heartbeat_interval.unwrap_or(DEFAULT_HEARTBEAT_INTERVAL);
+        self.heartbeat_interval = Some(heartbeat.min(longest_heartbeat));
+
+        let max_poll = self.max_poll_interval.unwrap_or(DEFAULT_MAX_POLL_INTERVAL);
+        self.max_poll_interval = Some(max_poll.max(session));
     }
 
+    /// Reads `partition.assignment.strategy` again, as the list that a broker group takes.
     fn apply_assignors(&mut self) {
         if self.group_protocol == Some(GroupProtocol::Consumer) {
             return self.ignore(STRATEGY, "with group.protocol=consumer, use group.remote.assignor");
         }
+
         self.has_default_assignors = !self.given.contains_key(STRATEGY);
         if let Some(strategy) = self.partition_assignment_strategy {
             self.assignors = vec![strategy.into()];
             self.record(STRATEGY, Ok(()));
         }
+
         self.reread(STRATEGY, |builder, text| {
-            Assignor::parse_list(text).map(|list| builder.assignors = list)
+            builder.assignors = Assignor::parse_list(text)?;
+            Ok(())
         });
     }
 
     /// Applies the aliases, and explains the other keys of current Kafka clients.
-    fn apply_java_keys(&mut self) -> Vec<(&'static str, &'static str)> {
-        ignored().for_each(|(key, about)| self.ignore(key, about));
+    fn apply_java_keys(&mut self) -> Vec<AppliedAlias> {
+        for (key, about) in ignored() {
+            self.ignore(key, about);
+        }
+
+        // `enable.auto.commit` is applied below, as one of the aliases.
         self.java_auto_commit = None;
+
         let mut applied = Vec::new();
         for &(key, property) in ALIASES {
-            match (self.given.contains_key(key), self.given.contains_key(property)) {
-                (false, _) => {}
-                (true, true) => {
-                    self.forget(key);
-                    self.notices.push(PropertyNotice::Overridden { key, by: property });
-                }
-                (true, false) => {
-                    self.apply(key, property);
-                    applied.push((key, property));
-                }
+            if !self.given.contains_key(key) {
+                continue;
+            }
+
+            if self.given.contains_key(property) {
+                self.forget(key);
+                self.notices.push(PropertyNotice::Overridden { key, by: property });
+            } else {
+                self.apply(key, property);
+                applied.push(AppliedAlias { key, property });
             }
         }
-        // as in Java, the limit of a response also bounds each of its partitions
-        if let Some(response @ 1..) = lookup(&applied, FETCH_MAX_BYTES).and(self.fetch_response_max_bytes) {
-            self.fetch_message_max_bytes =
-                Some(self.fetch_message_max_bytes.unwrap_or(1 << 20).min(response));
+
+        // As in Java, `fetch.max.bytes` limits not only a response but also each of its partitions.
+        if applied.iter().any(|alias| alias.key == FETCH_MAX_BYTES)
+            && let Some(response_bytes @ 1..) = self.fetch_response_max_bytes
+        {
+            let partition_bytes = self.fetch_message_max_bytes.unwrap_or(DEFAULT_FETCH_MESSAGE_MAX_BYTES);
+            self.fetch_message_max_bytes = Some(partition_bytes.min(response_bytes));
         }
+
         applied
     }
 
@@ -369,10 +442,11 @@ impl ConsumerConfigBuilder {
         self.notices.retain(|notice| notice.key() != key);
         let Some(Some(given)) = self.given.get(key).cloned() else { return };
         let given = given.expose();
-        let outcome = self
-            .providers
-            .resolve(given)
-            .and_then(|value| set(self, value.trim()).map_err(|why| explained_reference(given, &value, why)));
+
+        let outcome = match self.providers.resolve(given) {
+            Ok(value) => set(self, value.trim()).map_err(|why| explained_reference(given, &value, why)),
+            Err(why) => Err(why),
+        };
         self.record(key, outcome);
     }
 
@@ -399,14 +473,15 @@ pub(super) fn is_for_zookeeper(key: &str) -> bool {
 }
 
 /// Makes errors name the alias that the user wrote instead of the property that it set.
-pub(super) fn name_aliases(problems: &mut [ConfigError], applied: &[(&str, &str)]) {
+pub(super) fn name_aliases(problems: &mut [ConfigError], applied: &[AppliedAlias]) {
     for problem in problems {
         let ConfigError::Invalid { property, reason } = problem else { continue };
-        for (alias, name) in applied {
-            if property == name {
-                *property = (*alias).to_owned();
+
+        for alias in applied {
+            if property == alias.property {
+                *property = alias.key.to_owned();
             }
-            *reason = reason.replace(name, alias);
+            *reason = reason.replace(alias.property, alias.key);
         }
     }
 }

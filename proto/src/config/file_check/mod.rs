@@ -10,7 +10,10 @@ use super::java_properties;
 use super::old_consumer::{DIFFERENT, is_old};
 use super::property::{AUTO_COMMIT, Effect, Known, advice, keys, properties};
 use super::strays::{Previous, after_unfinished_comments};
-use super::{ConfigError, ConsumerConfig, Coordination, Parsed, PropertyNotice, security_properties};
+use super::{
+    ConfigError, ConsumerConfig, Coordination, Parsed, PropertyNotice, registry_properties,
+    security_properties,
+};
 use crate::secrets::{HIDDEN, is_secret, without_credentials};
 
 /// What Troupe does with a property.
@@ -85,124 +88,195 @@ pub struct CheckedProperty {
 /// is valid if [`Treatment::starts`] is true for all of them.
 pub fn check_file(text: &str) -> Vec<CheckedProperty> {
     let lines: Vec<_> = java_properties::lines(text).collect();
-    let mut last = BTreeMap::new();
-    for (line, pair) in &lines {
-        pair.iter().for_each(|(key, _)| {
-            last.insert(key.as_str(), *line);
-        });
-    }
-    // Only the lines that can be parsed are validated, so that a syntax error does not hide other errors.
-    let pairs = lines.iter().flat_map(|(_, pair)| pair);
-    let (parsed, problems) =
-        pairs.fold(ConsumerConfig::builder(), |builder, (key, value)| builder.property(key, value)).finish();
-    let (mut previous, backslashes) = (Previous::default(), java_properties::lost_backslashes(text));
+    let file = BuiltFile::new(&lines);
+    let backslashes = java_properties::lost_backslashes(text);
     let strays = after_unfinished_comments(text);
-    let checked = lines.iter().map(|(line, pair)| {
+
+    let mut checked = Vec::new();
+    let mut previous = Previous::default();
+    for (line, pair) in &lines {
         let (key, value) = match pair {
             Ok(pair) => pair,
             Err(error) => {
                 previous = Previous::UnfinishedSecret;
-                return unreadable(*line, error);
+                checked.push(unreadable(*line, error));
+                continue;
             }
         };
+
         if strays.contains(line) {
             previous = Previous::UnfinishedSecret;
         }
-        let shown = previous.shown(key, value);
-        let (treatment, mut note) = match last[key.as_str()] {
-            by if by != *line => (Treatment::Overridden, format!("overridden by line {by}")),
-            _ => property(shown, &problems, &parsed, &last),
-        };
-        if treatment != Treatment::Refused && backslashes.iter().any(|notice| notice.key() == key) {
-            note = if note.is_empty() { BACKSLASH.to_owned() } else { format!("{note}; {BACKSLASH}") };
-        }
-        checked(*line, shown, value, treatment, note)
-    });
-    let missing = problems.iter().filter_map(|problem| match problem {
-        ConfigError::Missing { property } => Some(absent(
-            property,
-            Treatment::Missing,
-            &format!("required, with no default{}", alternative(property)),
-        )),
-        // its default conflicts with a value in the file
-        ConfigError::Invalid { property, reason } if !last.contains_key(property.as_str()) => {
-            Some(absent(property, Treatment::Refused, reason))
-        }
-        _ => None,
-    });
-    checked.chain(missing).map(|property| with_defaults(property, parsed.config.coordination)).collect()
-}
+        let shown_key = previous.shown(key, value);
 
-/// Fills in the defaults that apply under a coordination.
-fn with_defaults(property: CheckedProperty, coordination: Coordination) -> CheckedProperty {
-    let key = property.key.as_str();
-    let ours = |key: &str| {
-        let mut known = properties().chain(security_properties()).chain(super::registry_properties());
-        known.find(|it| it.key == key && it.effect == Effect::Full).map(|it| it.default)
-    };
-    let old = Known::in_table(key).filter(|_| is_old(key)).map(|it| it.default);
-    let (default, old_default) = match coordination {
-        Coordination::None if MEMBERSHIP.contains(&key) || OF_GROUPS.contains(&key) => (None, None),
-        Coordination::None if key == "client.id" => (Some(CLIENT_WITHOUT_GROUP), None),
-        Coordination::Share if MEMBERSHIP.contains(&key) || OF_POSITIONS.contains(&key) => (None, None),
-        Coordination::Kafka | Coordination::None | Coordination::Share => {
-            (lookup(DEFAULTS, key).or_else(|| ours(lookup(ALIASES, key).unwrap_or(key))), None)
+        let mut verdict = file.judge_line(*line, key, shown_key);
+        let lost_backslash = backslashes.iter().any(|notice| notice.key() == key);
+        if lost_backslash && verdict.treatment != Treatment::Refused {
+            verdict.add_note(BACKSLASH);
         }
-        Coordination::Zookeeper if MEMBERSHIP.contains(&key) => (None, None),
-        Coordination::Zookeeper => (ours(key), old),
-        Coordination::Bridge => (lookup(BRIDGE_DEFAULTS, key).or_else(|| ours(key)), old),
-    };
-    CheckedProperty { default, old_default, ..property }
-}
 
-fn property(
-    key: &str,
-    problems: &[ConfigError],
-    parsed: &Parsed,
-    lines: &BTreeMap<&str, usize>,
-) -> (Treatment, String) {
-    let unless_refused = match parsed.report.iter().find(|notice| notice.key() == key) {
-        Some(PropertyNotice::NotActedOn { about, .. }) => (Treatment::NotNeeded, (*about).to_owned()),
-        Some(PropertyNotice::Differs { about, .. }) => (Treatment::ActedOnDifferently, (*about).to_owned()),
-        Some(PropertyNotice::Overridden { by, .. }) => {
-            (Treatment::Overridden, format!("{by} in line {} takes precedence", lines[by]))
-        }
-        _ => treated(key, parsed.config.coordination),
-    };
-    // only a program that uses the registry fails
-    if let Err(error @ ConfigError::Invalid { property, .. }) = parsed.config.registry()
-        && (key == property || key.strip_prefix("schema.registry.") == Some(property))
-    {
-        return (unless_refused.0, format!("the schema registry cannot be used: {error}"));
+        let value = Some(shown_value(shown_key, value));
+        checked.push(CheckedProperty { line: Some(*line), value, ..verdict.about(shown_key) });
     }
-    let refused: Vec<&str> = problems
-        .iter()
-        .filter_map(|problem| match problem {
+    checked.extend(file.problems.iter().filter_map(|problem| file.absent_property(problem)));
+
+    let coordination = file.parsed.config.coordination;
+    checked.into_iter().map(|property| with_defaults(property, coordination)).collect()
+}
+
+/// The number of a line, and its key and value unless it has a syntax error.
+type Line = (usize, Result<(String, String), ConfigError>);
+
+/// The outcome of building a configuration from a file.
+struct BuiltFile<'a> {
+    parsed: Parsed,
+    problems: Vec<ConfigError>,
+    /// The number of the last line that sets each key. That line is the one that applies.
+    last_lines: BTreeMap<&'a str, usize>,
+}
+
+impl<'a> BuiltFile<'a> {
+    /// Skips the lines that cannot be parsed, so that a syntax error does not hide other errors.
+    fn new(lines: &'a [Line]) -> Self {
+        let mut builder = ConsumerConfig::builder();
+        let mut last_lines = BTreeMap::new();
+        for (line, pair) in lines {
+            if let Ok((key, value)) = pair {
+                builder = builder.property(key, value);
+                last_lines.insert(key.as_str(), *line);
+            }
+        }
+
+        let (parsed, problems) = builder.finish();
+        Self { parsed, problems, last_lines }
+    }
+
+    /// Judges the line that sets `key`, which errors and warnings call `shown_key`.
+    fn judge_line(&self, line: usize, key: &str, shown_key: &str) -> Verdict {
+        let last_line = self.last_lines[key];
+        if line != last_line {
+            return Verdict::new(Treatment::Overridden, format!("overridden by line {last_line}"));
+        }
+
+        let if_valid = self.judge_valid(shown_key);
+        if let Some(error) = self.registry_error(shown_key) {
+            // The property is not refused, because only a program that uses the registry fails.
+            return Verdict::new(if_valid.treatment, format!("the schema registry cannot be used: {error}"));
+        }
+
+        let refusals = self.refusals(shown_key);
+        if refusals.is_empty() { if_valid } else { Verdict::new(Treatment::Refused, refusals.join("; ")) }
+    }
+
+    /// Judges a key by its warning, or else by the coordination, without regard to errors.
+    fn judge_valid(&self, key: &str) -> Verdict {
+        match self.parsed.report.iter().find(|notice| notice.key() == key) {
+            Some(PropertyNotice::NotActedOn { about, .. }) => Verdict::new(Treatment::NotNeeded, *about),
+            Some(PropertyNotice::Differs { about, .. }) => {
+                Verdict::new(Treatment::ActedOnDifferently, *about)
+            }
+            Some(PropertyNotice::Overridden { by, .. }) => {
+                let note = format!("{by} in line {} takes precedence", self.last_lines[by]);
+                Verdict::new(Treatment::Overridden, note)
+            }
+            _ => {
+                let (treatment, note) = treated(key, self.parsed.config.coordination);
+                Verdict { treatment, note }
+            }
+        }
+    }
+
+    /// The error in the settings of the schema registry, if it concerns `key`.
+    fn registry_error(&self, key: &str) -> Option<&ConfigError> {
+        let error = self.parsed.config.registry().err()?;
+        let ConfigError::Invalid { property, .. } = error else { return None };
+
+        let concerns_key = key == property || key.strip_prefix("schema.registry.") == Some(property);
+        concerns_key.then_some(error)
+    }
+
+    /// The reasons why the value of `key` is invalid.
+    fn refusals(&self, key: &str) -> Vec<&str> {
+        let reasons = self.problems.iter().filter_map(|problem| match problem {
             ConfigError::Invalid { property, reason } if property == key => Some(reason.as_str()),
             _ => None,
-        })
-        .collect();
-    if refused.is_empty() { unless_refused } else { (Treatment::Refused, refused.join("; ")) }
+        });
+        reasons.collect()
+    }
+
+    /// The entry for a problem with a property that no line sets. Returns `None` for other problems.
+    fn absent_property(&self, problem: &ConfigError) -> Option<CheckedProperty> {
+        match problem {
+            ConfigError::Missing { property } => {
+                let note = format!("required, with no default{}", alternative(property));
+                Some(Verdict::new(Treatment::Missing, note).about(property))
+            }
+            // The default of this property conflicts with a value in the file.
+            ConfigError::Invalid { property, reason } if !self.last_lines.contains_key(property.as_str()) => {
+                Some(Verdict::new(Treatment::Refused, reason).about(property))
+            }
+            _ => None,
+        }
+    }
 }
 
+/// The treatment of a property, and the note that explains it.
+struct Verdict {
+    treatment: Treatment,
+    note: String,
+}
+
+impl Verdict {
+    fn new(treatment: Treatment, note: impl Into<String>) -> Self {
+        Self { treatment, note: note.into() }
+    }
+
+    fn add_note(&mut self, note: &str) {
+        if !self.note.is_empty() {
+            self.note.push_str("; ");
+        }
+        self.note.push_str(note);
+    }
+
+    /// The entry for `key`, still without a line, a value and defaults.
+    fn about(self, key: &str) -> CheckedProperty {
+        CheckedProperty {
+            line: None,
+            key: key.to_owned(),
+            value: None,
+            treatment: self.treatment,
+            note: self.note,
+            default: None,
+            old_default: None,
+        }
+    }
+}
+
+/// The treatment and the note of a key that has caused no particular warning or error.
 fn treated(key: &str, coordination: Coordination) -> (Treatment, String) {
     if coordination != Coordination::Zookeeper && MEMBERSHIP.contains(&key) {
         return (Treatment::ActedOn, String::new());
     }
-    match (coordination.uses_zookeeper(), lookup(ALIASES, key), Known::of(key)) {
-        (false, Some(property), _) => (Treatment::ActedOn, format!("applied as {property}")),
-        (false, _, Known::Property(_) | Known::Security | Known::Provider) => {
-            (Treatment::ActedOn, String::new())
+
+    if !coordination.uses_zookeeper() {
+        if let Some(property) = lookup(ALIASES, key) {
+            return (Treatment::ActedOn, format!("applied as {property}"));
         }
-        _ => compared_with_old_consumer(key),
+        if matches!(Known::of(key), Known::Property(_) | Known::Security | Known::Provider) {
+            return (Treatment::ActedOn, String::new());
+        }
     }
+
+    compared_with_old_consumer(key)
 }
 
 fn compared_with_old_consumer(key: &str) -> (Treatment, String) {
     match Known::of(key) {
-        Known::Property(it) if it.effect == Effect::None => (Treatment::NotNeeded, it.about.to_owned()),
+        Known::Property(property) if property.effect == Effect::None => {
+            (Treatment::NotNeeded, property.about.to_owned())
+        }
         Known::Property(_) if is_old(key) => match lookup(DIFFERENT, key) {
-            Some(how) => (Treatment::ActedOnDifferently, how.to_owned()),
+            Some(difference) => (Treatment::ActedOnDifferently, difference.to_owned()),
             None => (Treatment::ActedOn, String::new()),
         },
         Known::Renamed(_, successor) => (Treatment::Unknown, of_0_7(successor)),
@@ -215,45 +289,73 @@ fn compared_with_old_consumer(key: &str) -> (Treatment, String) {
         Known::Property(_) | Known::Security | Known::Provider => {
             (Treatment::New, "not a property of the old consumer".to_owned())
         }
-        Known::No => (Treatment::Unknown, unknown(key)),
+        Known::No => {
+            let note =
+                advice(key).unwrap_or_else(|| "not a property of Troupe or the old consumer".to_owned());
+            (Treatment::Unknown, note)
+        }
     }
 }
 
-fn unknown(key: &str) -> String {
-    advice(key).unwrap_or_else(|| "not a property of Troupe or the old consumer".to_owned())
-}
-
+/// The entry for a line with a syntax error. It has an empty key.
 fn unreadable(line: usize, error: &ConfigError) -> CheckedProperty {
     let note = match error {
         ConfigError::Syntax { reason, .. } => reason.clone(),
         other => other.to_string(),
     };
-    CheckedProperty { value: None, ..checked(line, "", "", Treatment::Refused, note) }
+
+    CheckedProperty { line: Some(line), ..Verdict::new(Treatment::Refused, note).about("") }
 }
 
-fn absent(key: &str, treatment: Treatment, note: &str) -> CheckedProperty {
-    CheckedProperty { line: None, value: None, ..checked(0, key, "", treatment, note.to_owned()) }
-}
-
-fn checked(line: usize, key: &str, value: &str, treatment: Treatment, note: String) -> CheckedProperty {
+/// The value for display. It is hidden if it may be a secret, as the value of any unknown key may.
+fn shown_value(key: &str, value: &str) -> String {
     let is_known = key == "config.providers"
         || matches!(Known::of(key), Known::Renamed(..))
-        || keys().any(|it| it == key);
+        || keys().any(|known| known == key);
     let is_url = key == "schema.registry.url" || key.ends_with("proxy");
-    let value = if is_secret(key) || !is_known || (is_url && value.contains('@')) {
+
+    if is_secret(key) || !is_known || (is_url && value.contains('@')) {
         HIDDEN.to_owned()
     } else {
         without_credentials(value.trim()).into_owned()
-    };
-    CheckedProperty {
-        line: Some(line),
-        key: key.to_owned(),
-        value: Some(value),
-        treatment,
-        note,
-        default: None,
-        old_default: None,
     }
+}
+
+/// Fills in the defaults that apply under a coordination.
+fn with_defaults(property: CheckedProperty, coordination: Coordination) -> CheckedProperty {
+    let default = default_under(coordination, &property.key);
+
+    let has_old_default = coordination.uses_zookeeper() && is_old(&property.key);
+    let old_default = match Known::in_table(&property.key) {
+        Some(declared) if has_old_default => Some(declared.default),
+        _ => None,
+    };
+
+    CheckedProperty { default, old_default, ..property }
+}
+
+/// Troupe's default for `key` under a coordination, or `None` if the key has no effect there.
+fn default_under(coordination: Coordination, key: &str) -> Option<&'static str> {
+    match coordination {
+        Coordination::None if MEMBERSHIP.contains(&key) || OF_GROUPS.contains(&key) => None,
+        Coordination::None if key == "client.id" => Some(CLIENT_WITHOUT_GROUP),
+        Coordination::Share if MEMBERSHIP.contains(&key) || OF_POSITIONS.contains(&key) => None,
+        Coordination::Kafka | Coordination::None | Coordination::Share => {
+            let property = lookup(ALIASES, key).unwrap_or(key);
+            lookup(DEFAULTS, key).or_else(|| declared_default(property))
+        }
+        Coordination::Zookeeper if MEMBERSHIP.contains(&key) => None,
+        Coordination::Zookeeper => declared_default(key),
+        Coordination::Bridge => lookup(BRIDGE_DEFAULTS, key).or_else(|| declared_default(key)),
+    }
+}
+
+/// The default in the declaration of a property that Troupe applies.
+fn declared_default(key: &str) -> Option<&'static str> {
+    let mut declared = properties().chain(security_properties()).chain(registry_properties());
+    let property = declared.find(|property| property.key == key && property.effect == Effect::Full)?;
+
+    Some(property.default)
 }
 
 #[cfg(test)]

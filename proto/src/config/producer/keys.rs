@@ -2,7 +2,7 @@
 
 use super::values;
 use crate::config::ConsumerConfigBuilder;
-use crate::config::coordination::keys::{ALIASES, lookup};
+use crate::config::coordination::keys::{ALIASES, is_listed, lookup};
 use crate::config::property::{Known, RENAMED};
 
 pub const DELIVERY_TIMEOUT: &str = "delivery.timeout.ms";
@@ -29,30 +29,45 @@ const COMMON: &[&str] = &[
 
 type Set = fn(&mut ConsumerConfigBuilder, &str) -> Result<(), String>;
 
+/// A key that only a producer applies.
+pub struct ProducerKey {
+    pub key: &'static str,
+    /// The property that the key sets, which may be the key itself.
+    pub property: &'static str,
+    /// Parses the key's value into the builder.
+    pub set: Set,
+}
+
+const fn sets(key: &'static str, property: &'static str, set: Set) -> ProducerKey {
+    ProducerKey { key, property, set }
+}
+
 /// The keys that only a producer applies, each with its property. Of two keys for one property, the first applies.
-pub const APPLIED: &[(&str, &str, Set)] = &[
-    (DELIVERY_TIMEOUT, DELIVERY_TIMEOUT, values::delivery_timeout),
-    ("message.timeout.ms", DELIVERY_TIMEOUT, values::delivery_timeout),
-    (MAX_BLOCK, MAX_BLOCK, values::max_block),
-    ("linger.ms", LINGER, values::linger),
-    ("queue.buffering.max.ms", LINGER, values::linger),
-    ("buffer.memory", BUFFER, values::buffer::<1>),
-    ("queue.buffering.max.kbytes", BUFFER, values::buffer::<1024>),
-    ("max.request.size", RECORD_SIZE, values::record_size),
-    ("message.max.bytes", RECORD_SIZE, values::record_size),
-    ("compression.codec", "compression.type", values::codec),
+pub const APPLIED: &[ProducerKey] = &[
+    sets(DELIVERY_TIMEOUT, DELIVERY_TIMEOUT, values::delivery_timeout),
+    sets("message.timeout.ms", DELIVERY_TIMEOUT, values::delivery_timeout),
+    sets(MAX_BLOCK, MAX_BLOCK, values::max_block),
+    sets("linger.ms", LINGER, values::linger),
+    sets("queue.buffering.max.ms", LINGER, values::linger),
+    sets("buffer.memory", BUFFER, values::buffer::<1>),
+    sets("queue.buffering.max.kbytes", BUFFER, values::buffer::<1024>),
+    sets("max.request.size", RECORD_SIZE, values::record_size),
+    sets("message.max.bytes", RECORD_SIZE, values::record_size),
+    sets("compression.codec", "compression.type", values::codec),
 ];
 
 /// The response to keys that set nothing.
 pub struct Answer {
+    /// The keys, separated by white space.
     pub keys: &'static str,
-    /// The values that describe what a producer does anyway.
+    /// The values that describe what a producer does anyway, separated by white space.
     accepted: &'static str,
     pub otherwise: Otherwise,
-    /// The reason, or the counterpart.
+    /// Why the keys have no effect, or what to use instead.
     pub about: &'static str,
 }
 
+/// What a value causes that an [`Answer`] does not accept.
 pub enum Otherwise {
     Warn,
     /// Ignoring the value would weaken a guarantee, or move keys to other partitions.
@@ -60,9 +75,23 @@ pub enum Otherwise {
 }
 
 impl Answer {
-    /// An empty value asks for nothing.
+    /// Whether a value needs neither a warning nor an error. An empty value asks for nothing.
     pub fn accepts(&self, value: &str) -> bool {
-        value.is_empty() || self.accepted.split_whitespace().any(|it| it.eq_ignore_ascii_case(value))
+        value.is_empty() || self.accepted.split_whitespace().any(|word| word.eq_ignore_ascii_case(value))
+    }
+
+    /// The text of this answer in the manual.
+    fn describe(&self) -> String {
+        let verdict = match self.otherwise {
+            Otherwise::Warn => "Warning",
+            Otherwise::Fail => "Error",
+        };
+        let unless = match self.accepted {
+            "" => String::new(),
+            values => format!(", unless `{}`", values.replace(' ', "` or `")),
+        };
+
+        format!("{verdict}{unless}: {}.", self.about)
     }
 }
 
@@ -201,7 +230,7 @@ const FOR_OUTPUT: &[(&str, &str)] = &[
 ];
 
 fn answer(key: &str) -> Option<&'static Answer> {
-    ANSWERS.iter().find(|answer| answer.keys.split_whitespace().any(|it| it == key))
+    ANSWERS.iter().find(|answer| is_listed(answer.keys, key))
 }
 
 /// Whether a member and a producer both apply the key.
@@ -215,20 +244,22 @@ pub fn is_for_member(key: &str, has_group: bool) -> bool {
     if is_common(key) || (!has_group && answer(key).is_some()) {
         return false;
     }
+
     Known::in_table(key).is_some()
         || lookup(ALIASES, key).is_some()
         || key.starts_with("zookeeper.")
         || RENAMED.iter().any(|(old, _)| *old == key)
-        || OF_CONSUMERS.split_whitespace().any(|it| it == key)
+        || is_listed(OF_CONSUMERS, key)
 }
 
 /// Tells a member about a key that only a producer knows.
 pub fn advice_for_member(key: &str) -> Option<String> {
-    if let Some((_, how)) = FOR_OUTPUT.iter().find(|(keys, _)| keys.split_whitespace().any(|it| it == key)) {
+    if let Some((_, how)) = FOR_OUTPUT.iter().find(|(keys, _)| is_listed(keys, key)) {
         return Some((*how).to_owned());
     }
-    match APPLIED.iter().find(|(applied, ..)| *applied == key) {
-        Some((_, property, _)) if is_common(property) => {
+
+    match APPLIED.iter().find(|applied| applied.key == key) {
+        Some(ProducerKey { property, .. }) if is_common(property) => {
             Some(format!("only a Producer applies it; for a member's output, use {property}"))
         }
         Some(_) => Some("only a Producer applies it".to_owned()),
@@ -239,21 +270,15 @@ pub fn advice_for_member(key: &str) -> Option<String> {
 /// The rows of the manual: keys, separated by white space, and what a producer does with them.
 pub fn producer_properties() -> impl Iterator<Item = (String, String)> {
     let common = (COMMON.join(" "), "Applied.".to_owned());
-    let aliases = ALIASES.iter().copied().filter(|(key, _)| is_common(key));
-    let aliases = aliases
-        .chain(APPLIED.iter().map(|&(key, property, _)| (key, property)))
+
+    let common_aliases = ALIASES.iter().copied().filter(|(key, _)| is_common(key));
+    let producer_keys = APPLIED.iter().map(|applied| (applied.key, applied.property));
+    let aliases = common_aliases
+        .chain(producer_keys)
         .filter(|(key, property)| key != property)
         .map(|(key, property)| (key.to_owned(), format!("Applied as `{property}`.")));
-    let answers = ANSWERS.iter().map(|answer| {
-        let verdict = match answer.otherwise {
-            Otherwise::Warn => "Warning",
-            Otherwise::Fail => "Error",
-        };
-        let unless = match answer.accepted {
-            "" => String::new(),
-            values => format!(", unless `{}`", values.replace(' ', "` or `")),
-        };
-        (answer.keys.to_owned(), format!("{verdict}{unless}: {}.", answer.about))
-    });
+
+    let answers = ANSWERS.iter().map(|answer| (answer.keys.to_owned(), answer.describe()));
+
     [common].into_iter().chain(aliases).chain(answers)
 }

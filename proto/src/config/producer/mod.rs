@@ -10,9 +10,9 @@ mod values;
 use std::time::Duration;
 
 pub use self::builder::ProducerConfigBuilder;
-use self::keys::{ANSWERS, APPLIED, DELIVERY_TIMEOUT, LINGER, Otherwise};
+use self::keys::{ANSWERS, APPLIED, Answer, DELIVERY_TIMEOUT, LINGER, Otherwise, ProducerKey};
 use super::coordination::keys::BROKER_LIST;
-use super::coordination::name_aliases;
+use super::coordination::{AppliedAlias, name_aliases};
 use super::errors::Unreported;
 use super::{
     BOOTSTRAP_SERVERS, ConfigError, ConfigErrors, ConsumerConfig, ConsumerConfigBuilder, Coordination,
@@ -93,12 +93,15 @@ impl ConsumerConfigBuilder {
     /// producer properties of Java and librdkafka apply. A group's properties
     /// are skipped, even in [strict](Self::strict) mode, so a member and a producer can share a file or an environment.
     pub fn build_producer(mut self) -> Result<ProducerConfig, ConfigErrors> {
+        // `without_group` drops this setting, but the user must learn that it does not apply.
         self.apply(EXACTLY_ONCE, EXACTLY_ONCE);
         let has_transactions = self.exactly_once == Some(true);
+
         let mut builder = self.without_group();
         let variables = builder.take_variables();
         let aliases = builder.apply_producer_keys();
         builder.answer_producer_keys();
+
         let delivery_timeout = builder.delivery_timeout.unwrap_or(DEFAULT_DELIVERY_TIMEOUT);
         let max_block = builder.max_block.unwrap_or(DEFAULT_MAX_BLOCK);
         let lacks_brokers = !builder.has_brokers()
@@ -111,15 +114,19 @@ impl ConsumerConfigBuilder {
             problems.push(ConfigError::Missing { property: BOOTSTRAP_SERVERS });
         }
         problems.extend(check(&config, delivery_timeout));
+
         name_aliases(&mut problems, &aliases);
         variables.name_in(&mut problems, &mut report);
         if !problems.is_empty() {
             return Err(ConfigErrors(problems));
         }
-        report.extend(has_transactions.then_some(PropertyNotice::NotActedOn {
-            key: EXACTLY_ONCE,
-            about: "a Producer writes outside a member's transactions; to write within them, emit to its Output",
-        }));
+
+        if has_transactions {
+            let about = "a Producer writes outside a member's transactions; to write within them, emit to \
+                         its Output";
+            report.push(PropertyNotice::NotActedOn { key: EXACTLY_ONCE, about });
+        }
+
         let client = ConsumerConfig { unreported: Unreported(report), ..config };
         Ok(ProducerConfig { client, delivery_timeout, max_block })
     }
@@ -131,6 +138,7 @@ impl ConsumerConfigBuilder {
         let stays = |key: &str| {
             !keys::is_for_member(key, has_group) || (needs_zookeeper && key.starts_with("zookeeper."))
         };
+
         self.given.retain(|key, _| stays(key));
         self.deferred.retain(|key, _| keys::is_common(key));
         self.problems.retain(|problem| problem.property().is_none_or(stays));
@@ -138,9 +146,9 @@ impl ConsumerConfigBuilder {
 
         let common = Self {
             coordination: Some(Coordination::Kafka),
-            // the default of `client.id`
+            // This is also the default of `client.id`.
             group_id: Some(DEFAULT_CLIENT_ID.to_owned()),
-            // fits any request timeout
+            // Zero passes the check against any `socket.timeout.ms`.
             fetch_wait_max: Some(Duration::ZERO),
             bootstrap_servers: self.bootstrap_servers,
             client_id: self.client_id,
@@ -179,22 +187,30 @@ impl ConsumerConfigBuilder {
     }
 
     /// Applies the keys that only a producer knows. Returns each applied key with its property.
-    fn apply_producer_keys(&mut self) -> Vec<(&'static str, &'static str)> {
-        let mut applied: Vec<(&str, &str)> = Vec::new();
-        for &(key, property, set) in APPLIED {
+    fn apply_producer_keys(&mut self) -> Vec<AppliedAlias> {
+        let mut applied: Vec<AppliedAlias> = Vec::new();
+
+        for &ProducerKey { key, property, set } in APPLIED {
             if !self.given.contains_key(key) {
                 continue;
             }
-            let own_name = (key != property && self.given.contains_key(property)).then_some(property);
-            let earlier = applied.iter().find(|(_, of)| *of == property).map(|(key, _)| *key);
-            if let Some(by) = own_name.or(earlier) {
+
+            // A property's own name takes precedence, and then the first of its other keys.
+            let overridden_by = if key != property && self.given.contains_key(property) {
+                Some(property)
+            } else {
+                applied.iter().find(|earlier| earlier.property == property).map(|earlier| earlier.key)
+            };
+
+            if let Some(by) = overridden_by {
                 self.forget(key);
                 self.notices.push(PropertyNotice::Overridden { key, by });
             } else {
                 self.reread(key, set);
-                applied.push((key, property));
+                applied.push(AppliedAlias { key, property });
             }
         }
+
         applied
     }
 
@@ -202,20 +218,27 @@ impl ConsumerConfigBuilder {
     fn answer_producer_keys(&mut self) {
         for answer in ANSWERS {
             for key in answer.keys.split_whitespace() {
-                let Some(given) = self.given.remove(key) else { continue };
-                self.forget(key);
-                let value = given.and_then(|given| self.providers.resolve(given.expose()).ok());
-                if value.is_some_and(|value| answer.accepts(value.trim())) {
-                    continue;
-                }
-                match answer.otherwise {
-                    Otherwise::Warn => {
-                        self.notices.push(PropertyNotice::NotActedOn { key, about: answer.about });
-                    }
-                    Otherwise::Fail => {
-                        self.record(key, Err(format!("not supported, so remove it: {}", answer.about)));
-                    }
-                }
+                self.answer_key(key, answer);
+            }
+        }
+    }
+
+    /// Replaces the notices and errors of `key`, if it was given, with those that `answer` calls for.
+    fn answer_key(&mut self, key: &'static str, answer: &Answer) {
+        let Some(given) = self.given.remove(key) else { return };
+        self.forget(key);
+
+        if let Some(text) = given
+            && let Ok(value) = self.providers.resolve(text.expose())
+            && answer.accepts(value.trim())
+        {
+            return;
+        }
+
+        match answer.otherwise {
+            Otherwise::Warn => self.notices.push(PropertyNotice::NotActedOn { key, about: answer.about }),
+            Otherwise::Fail => {
+                self.record(key, Err(format!("not supported, so remove it: {}", answer.about)));
             }
         }
     }
@@ -224,19 +247,24 @@ impl ConsumerConfigBuilder {
 /// Checks what a member leaves open until it writes, and that a record has time to be sent.
 fn check(config: &ConsumerConfig, delivery_timeout: Duration) -> Vec<ConfigError> {
     let mut problems = Vec::new();
+
     let codec = config.compression_type.trim().to_ascii_lowercase();
     if !["none", "gzip", "snappy", "lz4", "zstd"].contains(&codec.as_str()) {
         problems.push(ConfigError::invalid("compression.type", "expected none, gzip, snappy, lz4 or zstd"));
     }
+
     if !["murmur2_random", "consistent_random"].contains(&config.partitioner.trim()) {
         let why = "expected murmur2_random (as in Java) or consistent_random (as in librdkafka); for another \
                    mapping, set each record's partition with Outgoing::partition";
         problems.push(ConfigError::invalid("partitioner", why));
     }
+
     if delivery_timeout <= config.output_linger {
-        let (timeout, linger) = (delivery_timeout.as_millis(), config.output_linger.as_millis());
+        let timeout = delivery_timeout.as_millis();
+        let linger = config.output_linger.as_millis();
         let why = format!("{timeout} ms must be more than the {linger} ms of {LINGER}");
         problems.push(ConfigError::invalid(DELIVERY_TIMEOUT, why));
     }
+
     problems
 }

@@ -13,17 +13,22 @@ const MAX: u32 = i32::MAX as u32;
 fn capped(text: &str, unit: u64) -> Result<u32, String> {
     let count: u64 =
         text.parse().map_err(|_| format!("{text:?} is not a whole number from 0 to {}", i64::MAX))?;
-    Ok(u32::try_from(count.saturating_mul(unit)).map_or(MAX, |it| it.min(MAX)))
+
+    let product = u32::try_from(count.saturating_mul(unit)).unwrap_or(MAX);
+    Ok(product.min(MAX))
 }
 
 /// librdkafka allows fractions of a millisecond.
 pub fn linger(builder: &mut ConsumerConfigBuilder, text: &str) -> Outcome {
-    let linger = text.parse().ok().and_then(|millis| Duration::try_from_secs_f64(millis).ok());
-    let linger = linger.ok_or_else(|| format!("{text:?} is not a number of milliseconds from 0 to {MAX}"))?;
-    builder.output_linger = Some(linger / 1000);
+    let invalid = || format!("{text:?} is not a number of milliseconds from 0 to {MAX}");
+    let millis: f64 = text.parse().map_err(|_| invalid())?;
+    let as_seconds = Duration::try_from_secs_f64(millis).map_err(|_| invalid())?;
+
+    builder.output_linger = Some(as_seconds / 1000);
     Ok(())
 }
 
+/// Sets the size of the buffer from a count of `UNIT` bytes.
 pub fn buffer<const UNIT: u64>(builder: &mut ConsumerConfigBuilder, text: &str) -> Outcome {
     builder.output_max_bytes = Some(capped(text, UNIT)?);
     Ok(())

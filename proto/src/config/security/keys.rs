@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use crate::config::coordination::keys::{is_listed, lookup};
 use crate::config::nearest::unprefixed;
 use crate::config::{Effect, Property};
 
@@ -12,6 +13,7 @@ pub(super) const STRIMZI_HANDLER: &str = ".JaasClientOauthLoginCallbackHandler";
 pub(super) const ZOOKEEPER_TLS: &str = "zookeeper.ssl.client.enable";
 pub(super) const ZOOKEEPER_SASL: &str = "zookeeper.sasl.client";
 
+/// Declares the applied properties, and generates `APPLIED` and `ALIASES`. A second name follows a `|`.
 macro_rules! applied {
     ($($key:literal $(| $alias:literal)?, $unit:literal, default $default:literal; $about:literal)+) => {
         const APPLIED: &[Property] = &[$(Property {
@@ -23,7 +25,7 @@ macro_rules! applied {
             },
         }),+];
         /// Kafka's name of a property, and its name in librdkafka or ZooKeeper.
-        pub(super) const ALIASES: &[(&str, &str)] = &[$($(($key, $alias),)?)+];
+        const ALIASES: &[(&str, &str)] = &[$($(($key, $alias),)?)+];
     };
 }
 
@@ -134,8 +136,10 @@ applied! {
         "The section of the JAAS file for ZooKeeper."
 }
 
-/// Properties that are refused, with the given reason, unless they have one of the given values. Both lists are
-/// separated by white space. A value that starts with `.` is the name of a class in a package of Kafka or Strimzi, which may be shaded.
+/// Keys, their accepted values, and the reason for refusing any other value.
+///
+/// Both lists are separated by white space. A value that starts with `.` is the name of a class in a package
+/// of Kafka or Strimzi, which may be shaded.
 pub(super) type Restricted = (&'static str, &'static str, &'static str);
 
 const JAVA_CLASS: &str = "Troupe cannot load Java classes or security providers";
@@ -249,10 +253,15 @@ pub fn security_properties() -> impl Iterator<Item = &'static Property> {
 pub(in crate::config) fn names<'a>() -> impl Iterator<Item = &'a str> {
     static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
         let restricted = [RESTRICTED_TLS, RESTRICTED_SASL, RESTRICTED_OAUTH, RESTRICTED_ZOOKEEPER_TLS];
-        let lists = restricted.into_iter().flatten().map(|it| it.0).chain(HARMLESS.iter().map(|it| it.0));
-        let applied = APPLIED.iter().map(|it| it.key).chain(ALIASES.iter().map(|it| it.1));
-        applied.chain(lists.flat_map(str::split_whitespace)).collect()
+        let restricted_lists = restricted.into_iter().flatten().map(|(keys, ..)| *keys);
+        let harmless_lists = HARMLESS.iter().map(|(keys, _)| *keys);
+        let not_applied = restricted_lists.chain(harmless_lists).flat_map(str::split_whitespace);
+
+        let applied = APPLIED.iter().map(|property| property.key);
+        let aliases = ALIASES.iter().map(|(_, alias)| *alias);
+        applied.chain(aliases).chain(not_applied).collect()
     });
+
     NAMES.iter().copied()
 }
 
@@ -263,12 +272,12 @@ pub(in crate::config) fn is_known(key: &str) -> bool {
 
 /// A property's name in librdkafka or ZooKeeper.
 pub(in crate::config) fn alias_of(key: &str) -> Option<&'static str> {
-    ALIASES.iter().find(|(name, _)| *name == key).map(|(_, alias)| *alias)
+    lookup(ALIASES, key)
 }
 
 /// Why a property is harmless, if it is.
 pub(super) fn harmless(key: &str) -> Option<&'static str> {
-    HARMLESS.iter().find(|(keys, _)| keys.split_whitespace().any(|it| it == key)).map(|(_, why)| *why)
+    HARMLESS.iter().find(|(keys, _)| is_listed(keys, key)).map(|(_, why)| *why)
 }
 
 /// The switch for TLS or SASL that a key names in any letter case, as an environment variable or with a framework's prefix.

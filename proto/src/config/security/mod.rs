@@ -15,7 +15,7 @@ mod zookeeper;
 pub use keys::security_properties;
 pub(super) use keys::{alias_of, is_known, names};
 pub use oauth::{OAuthConfig, OAuthToken, TokenCallback, TokenEndpoint, TokenSource};
-pub(super) use read::SecurityBuilder;
+pub(super) use read::{SecurityBuilder, ZooKeeperUse};
 pub(super) use registry::names as registry_names;
 pub use registry::{RegistryConfig, RegistryLogin, registry_properties};
 pub use sasl::{KerberosConfig, SaslConfig};
@@ -23,6 +23,7 @@ pub use secret::{Credentials, Secret};
 pub use tls::{Store, StoreSource, TlsConfig, TlsVersion};
 pub use zookeeper::{ZooKeeperSasl, ZooKeeperSecurity};
 
+use self::read::Layers;
 use super::providers::Providers;
 use super::{
     BootstrapServers, ConfigError, ConfigErrors, ConsumerConfigBuilder, ServerError, java_properties,
@@ -54,19 +55,23 @@ pub struct SecurityConfig {
 impl SecurityConfig {
     /// Reads the security settings in the text of a Java `.properties` file, and ignores all other properties.
     pub fn from_properties(text: &str) -> Result<Self, ConfigErrors> {
-        Self::from_pairs(java_properties::parse(text).map_err(|syntax| ConfigErrors(vec![syntax]))?)
+        let pairs = java_properties::parse(text).map_err(|syntax| ConfigErrors(vec![syntax]))?;
+        Self::from_pairs(pairs)
     }
 
     /// Reads the security settings among key-value pairs, and ignores all other properties.
     pub fn from_pairs<K: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigErrors> {
-        let (mut builder, mut providers) = (SecurityBuilder::default(), Providers::default());
+        let mut builder = SecurityBuilder::default();
+        let mut providers = Providers::default();
         for (key, value) in pairs {
             builder.set(key.as_ref(), value.as_ref());
             providers.set(key.as_ref(), value.as_ref());
         }
-        builder.build(&providers, true).map(|(config, _)| config).map_err(ConfigErrors)
+
+        let (config, _unused) = builder.build(&providers, ZooKeeperUse::Possible).map_err(ConfigErrors)?;
+        Ok(config)
     }
 
     /// Connects to brokers over TLS.
@@ -99,10 +104,13 @@ impl SecurityConfig {
     /// # Errors
     /// An address is invalid, or its prefix may stand for more security than these settings provide.
     pub fn bootstrap_servers(&self, text: &str) -> Result<BootstrapServers, ServerError> {
-        let is_provided = |listener: &str| match read::layers(listener) {
-            Some((tls, sasl)) => (!tls || self.tls.is_some()) && (!sasl || self.sasl.is_some()),
+        let is_provided = |listener: &str| match Layers::of_protocol(listener) {
+            Some(layers) => layers.are_provided_by(self),
+            // A name such as `INTERNAL` does not tell its protocol, so any secure one counts.
             None => self.protocol() != SecurityProtocol::Plaintext,
         };
+
+        // A prefix that is not provided stays in its entry, where the parser finds it.
         let entries = text.split(',').map(|entry| match entry.trim().split_once("://") {
             Some((listener, address)) if is_provided(listener) => address,
             _ => entry,
@@ -119,6 +127,7 @@ impl SecurityConfig {
             Some(SaslConfig::OAuthBearer(oauth)) => oauth.check()?,
             Some(SaslConfig::Gssapi(_)) | None => {}
         }
+
         self.zookeeper.check()
     }
 }

@@ -47,28 +47,36 @@ impl OAuthConfig {
     }
 
     pub(super) fn check(&self) -> Result<(), ConfigError> {
-        // RFC 7628, section 3.1
-        let is_name =
-            |name: &str| !matches!(name, "" | "auth") && name.chars().all(|c| c.is_ascii_alphabetic());
-        let is_value = |text: &str| {
-            !text.is_empty() && text.chars().all(|c| matches!(c, ' '..='~' | '\t' | '\r' | '\n'))
-        };
-        if !self.extensions.iter().all(|(name, value)| is_name(name) && is_value(value)) {
+        if !self.extensions.iter().all(|(name, value)| is_valid_extension(name, value)) {
             let why =
                 "an extension needs a name of letters, other than `auth`, and a value of printable ASCII";
             return Err(ConfigError::invalid("sasl.oauthbearer.extensions", why));
         }
-        let TokenSource::Endpoint(endpoint) = &self.source else { return Ok(()) };
-        let url = endpoint.url.to_ascii_lowercase();
-        let host = url
-            .strip_prefix("https://")
-            .or(url.strip_prefix("http://"))
-            .and_then(|rest| rest.split('/').next());
-        if host.is_none_or(|host| host.is_empty() || host.contains('@')) || sets_a_secret(&url) {
+
+        if let TokenSource::Endpoint(endpoint) = &self.source
+            && !is_http_without_credentials(&endpoint.url)
+        {
             return Err(ConfigError::invalid(URL, "expected an https: or http: URL without credentials"));
         }
+
         Ok(())
     }
+}
+
+/// Whether a SASL extension has the syntax of RFC 7628, section 3.1, where `auth` holds the token itself.
+fn is_valid_extension(name: &str, value: &str) -> bool {
+    let is_valid_name = !matches!(name, "" | "auth") && name.chars().all(|c| c.is_ascii_alphabetic());
+    let is_printable = value.chars().all(|c| matches!(c, ' '..='~' | '\t' | '\r' | '\n'));
+
+    is_valid_name && !value.is_empty() && is_printable
+}
+
+fn is_http_without_credentials(url: &str) -> bool {
+    let url = url.to_ascii_lowercase();
+    let Some(rest) = url.strip_prefix("https://").or(url.strip_prefix("http://")) else { return false };
+    let host = rest.split_once('/').map_or(rest, |(host, _)| host);
+
+    !host.is_empty() && !host.contains('@') && !sets_a_secret(&url)
 }
 
 /// Where OAuth tokens come from.

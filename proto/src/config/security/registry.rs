@@ -42,6 +42,7 @@ pub enum RegistryLogin {
     OAuth(OAuthConfig, &'static str),
 }
 
+/// Lists properties for the documentation. They need no setter, because `SecurityBuilder` keeps their text.
 macro_rules! applied {
     ($($key:literal, $unit:literal, default $default:literal; $about:literal)+) => {
         &[$(Property { key: $key, unit: $unit, default: $default, about: $about, effect: Effect::Full, set: |_, _| Ok(()) }),+]
@@ -86,8 +87,10 @@ pub fn registry_properties() -> impl Iterator<Item = &'static Property> {
 pub(in crate::config) fn names<'a>() -> impl Iterator<Item = &'a str> {
     static PREFIXED: LazyLock<Vec<String>> = LazyLock::new(|| {
         let tls = keys::names().filter(|key| key.starts_with("ssl."));
-        let others = APPLIED.iter().map(|it| it.key).filter(|key| *key != URL);
+        let others = APPLIED.iter().map(|property| property.key).filter(|key| *key != URL);
         others.chain(tls).map(|key| format!("{PREFIX}{key}")).collect()
     });
-    APPLIED.iter().map(|it| it.key).chain(PREFIXED.iter().map(String::as_str)).map(|key| -> &'a str { key })
+
+    let declared = APPLIED.iter().map(|property| property.key);
+    declared.chain(PREFIXED.iter().map(String::as_str)).map(|key| -> &'a str { key })
 }

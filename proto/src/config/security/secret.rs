@@ -65,13 +65,14 @@ impl Credentials {
     }
 
     pub(super) fn check(&self) -> Result<(), ConfigError> {
-        if [&self.username, self.password.expose()].iter().any(|text| text.is_empty() || text.contains('\0'))
-        {
+        let is_invalid = |text: &str| text.is_empty() || text.contains('\0');
+        if is_invalid(&self.username) || is_invalid(self.password.expose()) {
             return Err(ConfigError::invalid(
                 self.setting,
                 "the user name and password must not be empty or contain NUL",
             ));
         }
+
         Ok(())
     }
 }

@@ -42,6 +42,7 @@ impl ZooKeeperSecurity {
         if let Some(ZooKeeperSasl::DigestMd5(credentials)) = &self.sasl {
             credentials.check()?;
         }
+
         let has_certificate = self.tls.as_ref().is_some_and(|tls| tls.keystore.is_some());
         match &self.digest {
             Some(digest) if digest.username.contains(':') => {

@@ -10,8 +10,9 @@ mod tls;
 mod zookeeper;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use super::keys::{self, ALIASES, PROTOCOL, Restricted, ZOOKEEPER_SASL, ZOOKEEPER_TLS};
+use super::keys::{self, PROTOCOL, Restricted, ZOOKEEPER_SASL, ZOOKEEPER_TLS};
 use super::{Secret, SecurityConfig};
 use crate::config::property::PropertyValue;
 use crate::config::providers::Providers;
@@ -19,10 +20,20 @@ use crate::config::{ConfigError, PropertyNotice, nearest};
 
 type Read<T> = Result<T, ConfigError>;
 
+/// Whether a client may connect to ZooKeeper.
+#[derive(Clone, Copy, PartialEq)]
+pub(in crate::config) enum ZooKeeperUse {
+    Possible,
+    /// An unusable ZooKeeper section in the JAAS file is no error, since it may be meant for another client.
+    RuledOut,
+}
+
 /// The security settings as they were given.
 #[derive(Clone, Debug, Default)]
 pub(in crate::config) struct SecurityBuilder {
+    /// The settings from typed methods, which take precedence over properties.
     pub(super) typed: SecurityConfig,
+    /// The properties for brokers and ZooKeeper, with their references still unresolved.
     values: BTreeMap<&'static str, Secret>,
     /// The properties of the schema registry.
     registry: BTreeMap<&'static str, Secret>,
@@ -34,15 +45,12 @@ impl SecurityBuilder {
     /// Records a property if it concerns security.
     pub fn set(&mut self, key: &str, value: &str) {
         let value = value.trim();
-        let misspelled = || match layers(value) {
-            Some(_) => nearest(key, [PROTOCOL].into_iter()),
-            None => nearest(key, [ZOOKEEPER_TLS].into_iter()).filter(|_| value.eq_ignore_ascii_case("true")),
-        };
+
         if let Some(key) = keys::names().find(|name| *name == key) {
             self.values.insert(key, value.into());
         } else if let Some(key) = super::registry_names().find(|name| *name == key) {
             self.registry.insert(key, value.into());
-        } else if let Some(switch) = keys::switch(key).or_else(misspelled) {
+        } else if let Some(switch) = keys::switch(key).or_else(|| misspelled_switch(key, value)) {
             self.lookalikes.insert(key.to_owned(), (switch, value.into()));
         }
     }
@@ -60,64 +68,121 @@ impl SecurityBuilder {
         self
     }
 
-    /// Returns the settings, and a notice for each property that has no effect. Unless the client
-    /// `may_use_zookeeper`, an unusable ZooKeeper section of the JAAS file is no error.
+    /// Returns the settings, and a notice for each property that has no effect.
     pub fn build(
         &self,
         providers: &Providers,
-        may_use_zookeeper: bool,
+        zookeeper: ZooKeeperUse,
     ) -> Result<(SecurityConfig, Vec<PropertyNotice>), Vec<ConfigError>> {
-        let mut reader = Reader { values: &self.values, providers, used: BTreeSet::new() };
+        let mut reader = Reader::new(&self.values, providers);
+        let layers = reader.protocol().map_err(|error| vec![error])?;
+
         let mut config = self.typed.clone();
-        let (tls, sasl) = reader.protocol().map_err(|error| vec![error])?;
         let mut errors = Vec::new();
-        if tls && config.tls.is_none() {
-            errors.extend(reader.tls("ssl.").map(|tls| config.tls = Some(tls)).err());
+        if layers.tls && config.tls.is_none() {
+            match reader.tls("ssl.") {
+                Ok(tls) => config.tls = Some(tls),
+                Err(error) => errors.push(error),
+            }
         }
-        if sasl && config.sasl.is_none() {
-            errors.extend(reader.sasl().map(|sasl| config.sasl = Some(sasl)).err());
+        if layers.sasl && config.sasl.is_none() {
+            match reader.sasl() {
+                Ok(sasl) => config.sasl = Some(sasl),
+                Err(error) => errors.push(error),
+            }
         }
-        let is_relevant =
-            |error: &ConfigError| may_use_zookeeper || error.property() != Some(keys::JAAS_FILE);
-        errors.extend(reader.zookeeper(&mut config.zookeeper).err().filter(is_relevant));
+        if let Err(error) = reader.zookeeper(&mut config.zookeeper) {
+            let is_in_jaas_file = error.property() == Some(keys::JAAS_FILE);
+            if zookeeper == ZooKeeperUse::Possible || !is_in_jaas_file {
+                errors.push(error);
+            }
+        }
+
+        // These checks need complete settings.
         if errors.is_empty() {
-            errors.extend(config.check().err().into_iter().chain(self.unmet_lookalikes(&config)));
+            errors.extend(config.check().err());
+            errors.extend(self.unmet_lookalikes(&config));
         }
-        errors.dedup();
+        if !errors.is_empty() {
+            // The JAAS file is read for brokers and for ZooKeeper, and may fail twice in the same way.
+            errors.dedup();
+            return Err(errors);
+        }
+
         let unused = self.values.keys().filter(|key| !reader.used.contains(*key));
         let notices =
             unused.map(|key| PropertyNotice::NotActedOn { key, about: why_unused(key, &config) }).collect();
-        if errors.is_empty() { Ok((config, notices)) } else { Err(errors) }
+
+        Ok((config, notices))
     }
 
     /// Refuses a key such as `KAFKA_SECURITY_PROTOCOL` if it asks for security that is not on.
-    fn unmet_lookalikes(&self, config: &SecurityConfig) -> impl Iterator<Item = ConfigError> {
-        let unmet = self.lookalikes.iter().filter(|(_, (switch, value))| match *switch {
-            PROTOCOL => {
-                let (tls, sasl) = layers(value.expose()).unwrap_or((true, true));
-                (tls && config.tls.is_none()) || (sasl && config.sasl.is_none())
+    fn unmet_lookalikes(&self, config: &SecurityConfig) -> Vec<ConfigError> {
+        let mut errors = Vec::new();
+
+        for (key, (switch, value)) in &self.lookalikes {
+            if !is_switch_met(switch, value.expose(), config) {
+                let why = format!("this spelling does not turn on TLS or SASL; write {switch}");
+                errors.push(ConfigError::invalid(key, why));
             }
-            _ if value.expose().eq_ignore_ascii_case("false") => false,
-            ZOOKEEPER_SASL => config.zookeeper.sasl.is_none(),
-            _ => config.zookeeper.tls.is_none(),
-        });
-        unmet.map(|(key, (switch, _))| {
-            ConfigError::invalid(key, format!("this spelling does not turn on TLS or SASL; write {switch}"))
-        })
+        }
+
+        errors
     }
 }
 
-/// Whether a security protocol has TLS, and whether it has SASL.
-pub(super) fn layers(protocol: &str) -> Option<(bool, bool)> {
-    match protocol.to_ascii_uppercase().as_str() {
-        "PLAINTEXT" => Some((false, false)),
-        "SSL" => Some((true, false)),
-        "SASL_PLAINTEXT" => Some((false, true)),
-        "SASL_SSL" => Some((true, true)),
-        _ => None,
+/// The switch of which `key` may be a misspelling, if `value` is a security protocol or `true`.
+fn misspelled_switch(key: &str, value: &str) -> Option<&'static str> {
+    let switch = if Layers::of_protocol(value).is_some() {
+        PROTOCOL
+    } else if value.eq_ignore_ascii_case("true") {
+        ZOOKEEPER_TLS
+    } else {
+        return None;
+    };
+
+    nearest(key, [switch].into_iter())
+}
+
+/// Whether `config` has all the security that `switch=value` asks for. An invalid value asks for the most.
+fn is_switch_met(switch: &str, value: &str, config: &SecurityConfig) -> bool {
+    match switch {
+        PROTOCOL => Layers::of_protocol(value).unwrap_or(Layers::SASL_SSL).are_provided_by(config),
+        _ if value.eq_ignore_ascii_case("false") => true,
+        ZOOKEEPER_SASL => config.zookeeper.sasl.is_some(),
+        _ => config.zookeeper.tls.is_some(),
     }
 }
 
+/// What a security protocol adds to TCP.
+#[derive(Clone, Copy)]
+pub(super) struct Layers {
+    tls: bool,
+    sasl: bool,
+}
+
+impl Layers {
+    const PLAINTEXT: Self = Self { tls: false, sasl: false };
+    const SASL_SSL: Self = Self { tls: true, sasl: true };
+
+    /// The layers of the protocol with this name, in any letter case.
+    pub fn of_protocol(name: &str) -> Option<Self> {
+        match name.to_ascii_uppercase().as_str() {
+            "PLAINTEXT" => Some(Self::PLAINTEXT),
+            "SSL" => Some(Self { tls: true, sasl: false }),
+            "SASL_PLAINTEXT" => Some(Self { tls: false, sasl: true }),
+            "SASL_SSL" => Some(Self::SASL_SSL),
+            _ => None,
+        }
+    }
+
+    /// Whether connections to brokers have at least these layers.
+    pub fn are_provided_by(self, config: &SecurityConfig) -> bool {
+        (!self.tls || config.tls.is_some()) && (!self.sasl || config.sasl.is_some())
+    }
+}
+
+/// Why a security property that was never read has no effect.
 fn why_unused(key: &str, config: &SecurityConfig) -> &'static str {
     if let Some(why) = keys::harmless(key) {
         why
@@ -133,6 +198,9 @@ fn why_unused(key: &str, config: &SecurityConfig) -> &'static str {
 }
 
 /// Looks up properties, and remembers which were used.
+///
+/// A lookup can fail, and the first failure is the one that is reported. So the order of the lookups decides
+/// which error a user sees, and a property that is never looked up gets a warning instead.
 struct Reader<'a> {
     values: &'a BTreeMap<&'static str, Secret>,
     providers: &'a Providers,
@@ -157,29 +225,43 @@ impl Value {
     /// Returns the text as a secret, unless it is a placeholder that a template should have replaced.
     fn secret(self) -> Read<Secret> {
         if self.text.starts_with("${") && self.text.ends_with('}') {
-            return Err(self
-                .invalid("the secret is an unresolved placeholder; write ${env:NAME} or ${file:path:key}"));
+            let why = "the secret is an unresolved placeholder; write ${env:NAME} or ${file:path:key}";
+            return Err(self.invalid(why));
         }
+
         Ok(self.text.into())
     }
 }
 
-impl Reader<'_> {
-    /// Returns a property under either of its names, even if it is empty.
+impl<'a> Reader<'a> {
+    fn new(values: &'a BTreeMap<&'static str, Secret>, providers: &'a Providers) -> Self {
+        Self { values, providers, used: BTreeSet::new() }
+    }
+
+    /// Returns a property under either of its names, even if it is empty. If both are set, they must agree.
     fn given(&mut self, key: &str) -> Read<Option<Value>> {
-        let alias = ALIASES.iter().find(|(of, _)| *of == key).map(|(_, alias)| *alias);
-        let mut found: Option<Value> = None;
-        for (&key, text) in alias.into_iter().chain([key]).filter_map(|name| self.values.get_key_value(name))
-        {
-            self.used.insert(key);
-            let text =
-                self.providers.resolve_all(text.expose()).map_err(|why| ConfigError::invalid(key, why))?;
-            if let Some(other) = found.filter(|other| other.text != text) {
-                return Err(other.invalid(format!("conflicts with {key}; set only one of them")));
+        let under_alias = match keys::alias_of(key) {
+            Some(alias) => self.resolve(alias)?,
+            None => None,
+        };
+        let under_key = self.resolve(key)?;
+
+        match (under_alias, under_key) {
+            (Some(alias), Some(value)) if alias.text != value.text => {
+                Err(alias.invalid(format!("conflicts with {key}; set only one of them")))
             }
-            found = Some(Value { key, text });
+            (under_alias, under_key) => Ok(under_key.or(under_alias)),
         }
-        Ok(found)
+    }
+
+    /// Returns the value under exactly this name with its references resolved, and marks it as used.
+    fn resolve(&mut self, name: &str) -> Read<Option<Value>> {
+        let Some((&key, given)) = self.values.get_key_value(name) else { return Ok(None) };
+        self.used.insert(key);
+
+        let text =
+            self.providers.resolve_all(given.expose()).map_err(|why| ConfigError::invalid(key, why))?;
+        Ok(Some(Value { key, text }))
     }
 
     /// Returns a property unless it is empty.
@@ -187,37 +269,53 @@ impl Reader<'_> {
         Ok(self.given(key)?.filter(|value| !value.text.is_empty()))
     }
 
+    /// Returns the text of a property unless it is empty.
     fn text(&mut self, key: &str) -> Read<Option<String>> {
         Ok(self.get(key)?.map(|value| value.text))
     }
 
+    /// Returns a boolean property. An empty value is an error.
     fn flag(&mut self, key: &str) -> Read<Option<bool>> {
         self.given(key)?.map(|value| value.parse("true or false")).transpose()
     }
 
-    fn protocol(&mut self) -> Read<(bool, bool)> {
-        let Some(value) = self.given(PROTOCOL)? else { return Ok((false, false)) };
-        layers(&value.text).ok_or_else(|| {
+    /// Returns a timeout in milliseconds. As in Java, a timeout of zero is no timeout.
+    fn millis(&mut self, key: &str) -> Read<Option<Duration>> {
+        let Some(value) = self.get(key)? else { return Ok(None) };
+        let time: Duration = value.parse("milliseconds")?;
+
+        Ok((!time.is_zero()).then_some(time))
+    }
+
+    fn protocol(&mut self) -> Read<Layers> {
+        let Some(value) = self.given(PROTOCOL)? else { return Ok(Layers::PLAINTEXT) };
+        Layers::of_protocol(&value.text).ok_or_else(|| {
             value.invalid("expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL, without quotes")
         })
     }
 
+    /// Fails at the first of these properties that has a value other than its accepted ones.
     fn refuse(&mut self, restricted: &[Restricted]) -> Read<()> {
-        for (keys, accepted, why) in restricted {
+        for (keys, accepted_values, why) in restricted {
             for key in keys.split_whitespace() {
                 let Some(value) = self.get(key)? else { continue };
-                let matches = |accepted: &str| match accepted.starts_with('.') {
-                    true => {
-                        ["org.apache.kafka.", "io.strimzi."].iter().any(|it| value.text.contains(it))
-                            && value.text.ends_with(accepted)
-                    }
-                    false => value.text.eq_ignore_ascii_case(accepted),
-                };
-                if !accepted.split_whitespace().any(matches) {
+                if !accepted_values.split_whitespace().any(|accepted| is_accepted(&value.text, accepted)) {
                     return Err(value.invalid(format!("not supported, so remove it: {why}")));
                 }
             }
         }
+
         Ok(())
     }
+}
+
+/// Whether `text` matches one accepted value of a [`Restricted`] property.
+fn is_accepted(text: &str, accepted: &str) -> bool {
+    let is_class = accepted.starts_with('.');
+    if !is_class {
+        return text.eq_ignore_ascii_case(accepted);
+    }
+
+    let is_in_known_package = text.contains("org.apache.kafka.") || text.contains("io.strimzi.");
+    is_in_known_package && text.ends_with(accepted)
 }

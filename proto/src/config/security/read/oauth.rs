@@ -1,6 +1,6 @@
 //! Reads the settings of OAUTHBEARER.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::login::{Entry, credentials};
@@ -22,53 +22,65 @@ const STRIMZI_OPTIONS: [(&str, &str); 5] = [
 const STRIMZI_GRANTS: &str = "oauth.access.token oauth.refresh.token oauth.refresh.token.location \
     oauth.password.grant.username oauth.client.assertion oauth.client.assertion.location";
 
+/// The default of `unsecuredLoginLifetimeSeconds`, as in Kafka's `OAuthBearerUnsecuredLoginCallbackHandler`.
+const UNSECURED_LIFETIME_SECONDS: u32 = 3600;
+
 impl Reader<'_> {
     pub(super) fn oauth(&mut self, mut entry: Entry) -> Read<OAuthConfig> {
         self.refuse(RESTRICTED_OAUTH)?;
+
         let is_strimzi = self.text(LOGIN_HANDLER)?.is_some_and(|class| class.ends_with(STRIMZI_HANDLER));
-        let url = if is_strimzi { translate_strimzi(&mut entry)? } else { None };
-        let entry = &entry;
-        let (source, prefix) = match self.text(URL)?.or(url) {
+        let strimzi_url = if is_strimzi { translate_strimzi(&mut entry)? } else { None };
+
+        let url = self.text(URL)?.or(strimzi_url);
+        let extension_prefix = if url.is_some() { "extension_" } else { "unsecuredLoginExtension_" };
+        let source = match url {
             Some(url) => match url.strip_prefix("file://").or(url.strip_prefix("file:")) {
-                Some(path) => (TokenSource::File(path.into()), "extension_"),
-                None => {
-                    (TokenSource::Endpoint(Box::new(self.endpoint(url, entry, is_strimzi)?)), "extension_")
-                }
+                Some(path) => TokenSource::File(path.into()),
+                None => TokenSource::Endpoint(Box::new(self.endpoint(url, &entry, is_strimzi)?)),
             },
-            None => (unsecured(entry)?, "unsecuredLoginExtension_"),
+            None => unsecured(&entry)?,
         };
+        let extensions = self.extensions(&entry, extension_prefix)?;
+
+        Ok(OAuthConfig { source, extensions })
+    }
+
+    /// Reads the SASL extensions: the JAAS options with `prefix`, and then `sasl.oauthbearer.extensions`.
+    fn extensions(&mut self, entry: &Entry, prefix: &str) -> Read<BTreeMap<String, String>> {
         let mut extensions: BTreeMap<String, String> =
             entry.prefixed(prefix).map(|(name, text)| (name.into(), text.into())).collect_tree();
+
         if let Some(list) = self.get("sasl.oauthbearer.extensions")? {
             for pair in list.text.split(',') {
-                let (name, text) = pair
-                    .trim()
-                    .split_once('=')
-                    .ok_or_else(|| list.invalid("expected name=value,name=value"))?;
+                let Some((name, text)) = pair.trim().split_once('=') else {
+                    return Err(list.invalid("expected name=value,name=value"));
+                };
                 extensions.insert(name.into(), text.into());
             }
         }
-        Ok(OAuthConfig { source, extensions })
+
+        Ok(extensions)
     }
 
     fn endpoint(&mut self, url: String, entry: &Entry, is_strimzi: bool) -> Read<TokenEndpoint> {
         const ID: &str = "sasl.oauthbearer.client.credentials.client.id";
         const SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
-        let client = credentials(
-            self.get(ID)?.or(entry.get("clientId")),
-            self.get(SECRET)?.or(entry.get("clientSecret")),
-        )?;
-        let client = client.ok_or_else(|| {
-            entry.lacks(&format!(
+
+        let client_id = self.get(ID)?.or(entry.get("clientId"));
+        let client_secret = self.get(SECRET)?.or(entry.get("clientSecret"));
+        let Some(client) = credentials(client_id, client_secret)? else {
+            return Err(entry.lacks(&format!(
                 "the token endpoint needs the options clientId and clientSecret, or {ID} and {SECRET}"
-            ))
-        })?;
+            )));
+        };
+
         Ok(TokenEndpoint {
             url,
             client_id: client.username,
             client_secret: client.password,
             scope: self.text("sasl.oauthbearer.scope")?.or(entry.text("scope")),
-            audience: entry.text("oauth.audience").filter(|_| is_strimzi),
+            audience: if is_strimzi { entry.text("oauth.audience") } else { None },
             urlencode: self.flag("sasl.oauthbearer.header.urlencode")?.unwrap_or(is_strimzi),
             tls: self.endpoint_tls(entry)?,
             connect_timeout: self.millis("sasl.login.connect.timeout.ms")?,
@@ -77,46 +89,87 @@ impl Reader<'_> {
         })
     }
 
-    /// As in Java, a timeout of zero is no timeout.
-    pub(super) fn millis(&mut self, key: &str) -> Read<Option<Duration>> {
-        let time = self.get(key)?.map(|value| value.parse::<Duration>("milliseconds")).transpose()?;
-        Ok(time.filter(|time| !time.is_zero()))
-    }
-
+    /// Reads the `ssl.*` options of the JAAS entry like properties. `https.ca.*` replace their trust store.
     fn endpoint_tls(&mut self, entry: &Entry) -> Read<TlsConfig> {
         let values = keys::names()
             .filter_map(|key| Some((key, entry.options.get(key)?.as_str().into())))
             .collect_tree();
-        let mut options = Reader { values: &values, providers: self.providers, used: BTreeSet::new() };
+        let mut options = Reader::new(&values, self.providers);
+
         let mut tls = options.tls("ssl.").map_err(|error| entry.invalid(error.to_string()))?;
         tls.prefix = "the JAAS option ssl.";
         tls.truststore = self.store("https.ca.location", "https.ca.pem")?.or(tls.truststore);
+
         Ok(tls)
     }
 }
 
 /// Adds Kafka's names for the options of Strimzi's login handler. Returns the URL of the tokens, if an option has it.
 fn translate_strimzi(entry: &mut Entry) -> Read<Option<String>> {
-    const GRANT: &str = "oauth.client.credentials.grant.type";
-    let renamed = entry.text(GRANT).filter(|grant| grant != "client_credentials").map(|_| GRANT);
-    if let Some(option) = STRIMZI_GRANTS.split_whitespace().find(|it| entry.text(it).is_some()).or(renamed) {
-        return Err(
-            entry.invalid(format!("the option {option} is not supported, so remove it: {USE_CALLBACK}"))
-        );
+    if let Some(option) = unsupported_strimzi_option(entry) {
+        let why = format!("the option {option} is not supported, so remove it: {USE_CALLBACK}");
+        return Err(entry.invalid(why));
     }
+
     for (name, text) in entry.options.clone() {
-        let translate = |(strimzi, kafka)| {
-            Some(format!("{kafka}{}", name.strip_prefix("oauth.")?.strip_prefix(strimzi)?))
-        };
-        entry.options.extend(STRIMZI_OPTIONS.into_iter().find_map(translate).zip(Some(text)));
+        if let Some(kafka_name) = kafka_name_of(&name) {
+            entry.options.insert(kafka_name, text);
+        }
     }
+
     let file = entry.text("oauth.access.token.location").map(|path| format!("file:{path}"));
     Ok(file.or(entry.text("oauth.token.endpoint.uri")))
 }
 
+/// The first option that asks Strimzi's login handler for a grant other than `client_credentials`.
+fn unsupported_strimzi_option(entry: &Entry) -> Option<&'static str> {
+    const GRANT_TYPE: &str = "oauth.client.credentials.grant.type";
+
+    let of_other_grant = STRIMZI_GRANTS.split_whitespace().find(|option| entry.text(option).is_some());
+    let has_other_type = entry.text(GRANT_TYPE).is_some_and(|grant| grant != "client_credentials");
+
+    of_other_grant.or(has_other_type.then_some(GRANT_TYPE))
+}
+
+/// Kafka's name for an option of Strimzi's login handler, such as `clientId` for `oauth.client.id`.
+fn kafka_name_of(option: &str) -> Option<String> {
+    let name = option.strip_prefix("oauth.")?;
+
+    STRIMZI_OPTIONS.into_iter().find_map(|(strimzi_prefix, kafka_prefix)| {
+        let rest = name.strip_prefix(strimzi_prefix)?;
+        Some(format!("{kafka_prefix}{rest}"))
+    })
+}
+
 /// Reads the options of Kafka's login handler for unsigned tokens.
 fn unsecured(entry: &Entry) -> Read<TokenSource> {
+    let claims = unsecured_claims(entry)?;
+
+    // Without a principal, the user probably wants real tokens and has left out their endpoint.
+    let principal_claim = entry.text("unsecuredLoginPrincipalClaimName");
+    if !claims.contains_key(principal_claim.as_deref().unwrap_or("sub")) {
+        return Err(ConfigError::invalid(
+            URL,
+            "OAUTHBEARER needs a token endpoint in this property, or OAuthConfig::callback",
+        ));
+    }
+    if claims.contains_key("iat") || claims.contains_key("exp") {
+        return Err(entry.invalid("the claims iat and exp cannot be set; use unsecuredLoginLifetimeSeconds"));
+    }
+
+    let seconds = match entry.get("unsecuredLoginLifetimeSeconds") {
+        Some(value) => value.parse("a number in unsecuredLoginLifetimeSeconds")?,
+        None => UNSECURED_LIFETIME_SECONDS,
+    };
+
+    let claims = serde_json::Value::Object(claims).to_string();
+    Ok(TokenSource::Unsecured { claims, lifetime: Duration::from_secs(seconds.into()) })
+}
+
+/// Reads the claims of unsigned tokens, which are strings, numbers or lists of strings.
+fn unsecured_claims(entry: &Entry) -> Read<serde_json::Map<String, serde_json::Value>> {
     let mut claims = serde_json::Map::new();
+
     for (name, text) in entry.prefixed("unsecuredLoginStringClaim_") {
         claims.insert(name.into(), text.into());
     }
@@ -126,22 +179,13 @@ fn unsecured(entry: &Entry) -> Read<TokenSource> {
         claims.insert(name.into(), serde_json::Value::Number(number));
     }
     for (name, text) in entry.prefixed("unsecuredLoginListClaim_") {
-        // the first character is the separator
-        let items = text.chars().take(1).flat_map(|separator| text.split(separator).skip(1));
-        claims.insert(name.into(), items.collect());
+        // The first character is the separator, as in `|read|write`.
+        let items = match text.chars().next() {
+            Some(separator) => text.split(separator).skip(1).collect(),
+            None => serde_json::Value::Array(Vec::new()),
+        };
+        claims.insert(name.into(), items);
     }
-    if !claims.contains_key(entry.text("unsecuredLoginPrincipalClaimName").as_deref().unwrap_or("sub")) {
-        return Err(ConfigError::invalid(
-            URL,
-            "OAUTHBEARER needs a token endpoint in this property, or OAuthConfig::callback",
-        ));
-    }
-    if claims.contains_key("iat") || claims.contains_key("exp") {
-        return Err(entry.invalid("the claims iat and exp cannot be set; use unsecuredLoginLifetimeSeconds"));
-    }
-    let seconds = entry.get("unsecuredLoginLifetimeSeconds");
-    let seconds: u32 =
-        seconds.map_or(Ok(3600), |it| it.parse("a number in unsecuredLoginLifetimeSeconds"))?;
-    let claims = serde_json::Value::Object(claims).to_string();
-    Ok(TokenSource::Unsecured { claims, lifetime: Duration::from_secs(seconds.into()) })
+
+    Ok(claims)
 }

@@ -1,6 +1,6 @@
 //! Reads the settings of a schema registry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 use std::num::NonZeroU16;
 use std::time::Duration;
@@ -17,68 +17,82 @@ const TOKEN: &str = "bearer.auth.token";
 const ISSUER: &str = "bearer.auth.issuer.endpoint.url";
 const CONNECT_TIMEOUT: &str = "http.connect.timeout.ms";
 const READ_TIMEOUT: &str = "http.read.timeout.ms";
-const TIMEOUT: Duration = Duration::from_secs(10);
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+const DEFAULT_CAPACITY: usize = 1000;
+
+/// The properties for Confluent Cloud, each with the header that carries its value.
+const HEADERS: [(&str, &str); 2] = [
+    ("bearer.auth.logical.cluster", "target-sr-cluster"),
+    ("bearer.auth.identity.pool.id", "Confluent-Identity-Pool-Id"),
+];
+
+/// One entry of `schema.registry.url`.
+struct Server<'a> {
+    /// The URL without credentials or a final slash.
+    url: String,
+    /// The `user:password` that the URL had, with its percent escapes.
+    user_info: Option<&'a str>,
+}
 
 impl SecurityBuilder {
     /// Reads the registry's settings. `brokers` has the credentials that the registry may inherit.
     pub fn registry(&self, providers: &Providers, brokers: &SecurityConfig) -> Read<RegistryConfig> {
-        // as in Confluent's clients, a key with the prefix overrides the same key without it
+        // As in Confluent's clients, a key with the prefix overrides the same key without it. `names` yields
+        // the prefixed keys last.
         let mut values = BTreeMap::new();
-        for (key, value) in registry::names().filter_map(|key| self.registry.get_key_value(key)) {
-            values.insert(key.strip_prefix(PREFIX).filter(|_| *key != URL).unwrap_or(key), value.clone());
+        for key in registry::names() {
+            let Some(value) = self.registry.get(key) else { continue };
+            let short_key = if key == URL { key } else { key.strip_prefix(PREFIX).unwrap_or(key) };
+            values.insert(short_key, value.clone());
         }
-        Reader { values: &values, providers, used: BTreeSet::new() }.registry(brokers.sasl.as_ref())
+
+        Reader::new(&values, providers).registry(brokers.sasl.as_ref())
     }
 }
 
 impl Reader<'_> {
     fn registry(&mut self, sasl: Option<&SaslConfig>) -> Read<RegistryConfig> {
         let list = self.get(URL)?.ok_or(ConfigError::Missing { property: URL })?;
-        let urls = list.text.split(',').map(str::trim).filter(|url| !url.is_empty()).map(split_url);
-        let urls = urls.collect::<Option<Vec<_>>>().filter(|urls| !urls.is_empty()).ok_or_else(|| {
-            list.invalid(
-                "expected URLs such as https://registry:8081, separated by commas and without quotes",
-            )
-        })?;
-        let tls = self.registry_tls()?;
-        let login = match (self.basic(urls.iter().find_map(|it| it.1), sasl)?, self.bearer(sasl, &tls)?) {
-            (Some(_), Some(_)) => {
-                return Err(ConfigError::invalid(
-                    BEARER,
-                    "set either basic or bearer authentication, not both",
-                ));
-            }
-            (basic, bearer) => basic.or(bearer),
+        let Some(servers) = parse_servers(&list.text) else {
+            let why = "expected URLs such as https://registry:8081, separated by commas and without quotes";
+            return Err(list.invalid(why));
         };
-        let mut headers = Vec::new();
-        for (key, header) in [
-            ("bearer.auth.logical.cluster", "target-sr-cluster"),
-            ("bearer.auth.identity.pool.id", "Confluent-Identity-Pool-Id"),
-        ] {
-            headers.extend(self.get(key)?.map(printable).transpose()?.map(|value| (header, value.text)));
+        let tls = self.registry_tls()?;
+
+        let user_info = servers.iter().find_map(|server| server.user_info);
+        let basic = self.basic(user_info, sasl)?;
+        let bearer = self.bearer(sasl, &tls)?;
+        if basic.is_some() && bearer.is_some() {
+            return Err(ConfigError::invalid(BEARER, "set either basic or bearer authentication, not both"));
         }
-        let capacity = self.get("max.schemas.per.subject")?.map(|value| {
-            value
-                .text
-                .parse()
-                .ok()
-                .filter(|it| *it > 0)
-                .ok_or_else(|| value.invalid("expected a positive number"))
-        });
-        let normalizes = self.get("normalize.schemas")?.map(|value| {
-            value.text.to_ascii_lowercase().parse().map_err(|_| value.invalid("expected true or false"))
-        });
+
+        let headers = self.headers()?;
+        let capacity = self.get("max.schemas.per.subject")?;
+        let normalizes = self.get("normalize.schemas")?;
+
         Ok(RegistryConfig {
-            urls: urls.into_iter().map(|it| it.0).collect(),
+            urls: servers.into_iter().map(|server| server.url).collect(),
             tls,
-            login,
+            login: basic.or(bearer),
             proxy: self.proxy()?,
             headers,
-            connect_timeout: self.millis(CONNECT_TIMEOUT)?.unwrap_or(TIMEOUT),
-            read_timeout: self.millis(READ_TIMEOUT)?.unwrap_or(TIMEOUT),
-            capacity: capacity.transpose()?.unwrap_or(1000),
-            normalizes: normalizes.transpose()?.unwrap_or(false),
+            connect_timeout: self.millis(CONNECT_TIMEOUT)?.unwrap_or(DEFAULT_TIMEOUT),
+            read_timeout: self.millis(READ_TIMEOUT)?.unwrap_or(DEFAULT_TIMEOUT),
+            capacity: capacity.map_or(Ok(DEFAULT_CAPACITY), positive_number)?,
+            normalizes: normalizes.map_or(Ok(false), true_or_false)?,
         })
+    }
+
+    fn headers(&mut self) -> Read<Vec<(&'static str, String)>> {
+        let mut headers = Vec::new();
+        for (key, header) in HEADERS {
+            if let Some(value) = self.get(key)? {
+                headers.push((header, printable(value)?.text));
+            }
+        }
+
+        Ok(headers)
     }
 
     /// Reads `schema.registry.ssl.*` like the brokers' `ssl.*`, and restores the prefix in whatever names a property.
@@ -90,13 +104,14 @@ impl Reader<'_> {
             ),
             other => other,
         })?;
+
         tls.prefix = "schema.registry.ssl.";
-        for store in
-            [&mut tls.truststore, &mut tls.keystore, &mut tls.certificate_chain].into_iter().flatten()
-        {
+        let stores = [&mut tls.truststore, &mut tls.keystore, &mut tls.certificate_chain];
+        for store in stores.into_iter().flatten() {
             let prefixed = registry::names().find(|name| name.strip_prefix(PREFIX) == Some(store.setting));
             store.setting = prefixed.unwrap_or(store.setting);
         }
+
         Ok(tls)
     }
 
@@ -107,27 +122,35 @@ impl Reader<'_> {
         if url.is_some() {
             return Err(host.invalid("conflicts with proxy; set only one of them"));
         }
+
         let host = match host.text.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
             Ok(address) => format!("[{address}]"),
             Err(_) if host.text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) => host.text,
             Err(_) => return Err(host.invalid("expected only a host; put a URL in the property proxy")),
         };
-        let port = self.text("proxy.port")?.and_then(|port| port.parse::<NonZeroU16>().ok());
-        let port = port
-            .ok_or_else(|| ConfigError::invalid("proxy.port", "proxy.host needs a port from 1 to 65535"))?;
+
+        let port = self.text("proxy.port")?.unwrap_or_default();
+        let Ok(port) = port.parse::<NonZeroU16>() else {
+            return Err(ConfigError::invalid("proxy.port", "proxy.host needs a port from 1 to 65535"));
+        };
+
         Ok(Some(format!("http://{host}:{port}").into()))
     }
 
+    /// Reads the credentials for basic authentication. `in_url` are those of the first URL that has any.
     fn basic(&mut self, in_url: Option<&str>, sasl: Option<&SaslConfig>) -> Read<Option<RegistryLogin>> {
-        let in_url = in_url.map(|it| RegistryLogin::EscapedBasic(it.into()));
-        let source = self.text(BASIC)?.unwrap_or_default().to_ascii_uppercase();
-        let user_info = match (&*source, sasl) {
-            ("URL", _) => return Ok(in_url),
-            ("", _) if self.get(USER_INFO)?.is_none() => return Ok(in_url),
-            ("" | "USER_INFO", _) => {
-                let given = self.get(USER_INFO)?.filter(|it| it.text.contains(':'));
-                given.ok_or_else(|| ConfigError::invalid(USER_INFO, "expected user:password"))?.secret()?
-            }
+        let source = match self.text(BASIC)? {
+            Some(source) => source.to_ascii_uppercase(),
+            None if self.get(USER_INFO)?.is_some() => "USER_INFO".to_owned(),
+            None => "URL".to_owned(),
+        };
+
+        let user_info = match (source.as_str(), sasl) {
+            ("URL", _) => return Ok(in_url.map(|escaped| RegistryLogin::EscapedBasic(escaped.into()))),
+            ("USER_INFO", _) => match self.get(USER_INFO)? {
+                Some(given) if given.text.contains(':') => given.secret()?,
+                _ => return Err(ConfigError::invalid(USER_INFO, "expected user:password")),
+            },
             (
                 "SASL_INHERIT",
                 Some(SaslConfig::Plain(user) | SaslConfig::ScramSha256(user) | SaslConfig::ScramSha512(user)),
@@ -138,9 +161,11 @@ impl Reader<'_> {
                 return Err(ConfigError::invalid(BASIC, why));
             }
         };
+
         Ok(Some(RegistryLogin::Basic(user_info)))
     }
 
+    /// Reads the source of bearer tokens. Without an explicit source, a token precedes a token endpoint.
     fn bearer(&mut self, sasl: Option<&SaslConfig>, tls: &TlsConfig) -> Read<Option<RegistryLogin>> {
         let source = match self.text(BEARER)? {
             Some(source) => source.to_ascii_uppercase(),
@@ -148,26 +173,13 @@ impl Reader<'_> {
             None if self.get(ISSUER)?.is_some() => "OAUTHBEARER".to_owned(),
             None => return Ok(None),
         };
-        let mut required = |key| {
-            self.get(key)?.ok_or_else(|| ConfigError::invalid(key, format!("required by {BEARER}={source}")))
-        };
-        Ok(Some(match (&*source, sasl) {
-            ("STATIC_TOKEN", _) => RegistryLogin::Token(printable(required(TOKEN)?)?.secret()?),
-            ("OAUTHBEARER", _) => {
-                let (url, id) = (required(ISSUER)?.text, required("bearer.auth.client.id")?.text);
-                let endpoint = TokenEndpoint::new(url, id, required("bearer.auth.client.secret")?.secret()?);
-                let oauth = OAuthConfig::endpoint(TokenEndpoint {
-                    scope: self.text("bearer.auth.scope")?,
-                    tls: tls.clone(),
-                    proxy: self.proxy()?,
-                    connect_timeout: self.millis(CONNECT_TIMEOUT)?,
-                    read_timeout: self.millis(READ_TIMEOUT)?,
-                    ..endpoint
-                });
-                let why = "expected an https: or http: URL without credentials";
-                oauth.check().map_err(|_| ConfigError::invalid(ISSUER, why))?;
-                RegistryLogin::OAuth(oauth, ISSUER)
+
+        let login = match (source.as_str(), sasl) {
+            ("STATIC_TOKEN", _) => {
+                let token = self.required_by_source(TOKEN, &source)?;
+                RegistryLogin::Token(printable(token)?.secret()?)
             }
+            ("OAUTHBEARER", _) => RegistryLogin::OAuth(self.registry_oauth(&source, tls)?, ISSUER),
             ("SASL_OAUTHBEARER_INHERIT", Some(SaslConfig::OAuthBearer(oauth))) => {
                 RegistryLogin::OAuth(oauth.clone(), super::super::oauth::URL)
             }
@@ -176,26 +188,77 @@ impl Reader<'_> {
                            is OAUTHBEARER";
                 return Err(ConfigError::invalid(BEARER, why));
             }
-        }))
+        };
+
+        Ok(Some(login))
     }
+
+    /// Reads the registry's own token endpoint, which shares the registry's TLS settings, proxy and timeouts.
+    fn registry_oauth(&mut self, source: &str, tls: &TlsConfig) -> Read<OAuthConfig> {
+        let url = self.required_by_source(ISSUER, source)?.text;
+        let client_id = self.required_by_source("bearer.auth.client.id", source)?.text;
+        let client_secret = self.required_by_source("bearer.auth.client.secret", source)?.secret()?;
+
+        let oauth = OAuthConfig::endpoint(TokenEndpoint {
+            scope: self.text("bearer.auth.scope")?,
+            tls: tls.clone(),
+            proxy: self.proxy()?,
+            connect_timeout: self.millis(CONNECT_TIMEOUT)?,
+            read_timeout: self.millis(READ_TIMEOUT)?,
+            ..TokenEndpoint::new(url, client_id, client_secret)
+        });
+        if oauth.check().is_err() {
+            return Err(ConfigError::invalid(ISSUER, "expected an https: or http: URL without credentials"));
+        }
+
+        Ok(oauth)
+    }
+
+    /// Returns a property that this `source` of bearer tokens needs.
+    fn required_by_source(&mut self, key: &str, source: &str) -> Read<Value> {
+        self.get(key)?.ok_or_else(|| ConfigError::invalid(key, format!("required by {BEARER}={source}")))
+    }
+}
+
+fn positive_number(value: Value) -> Read<usize> {
+    match value.text.parse::<usize>() {
+        Ok(number @ 1..) => Ok(number),
+        _ => Err(value.invalid("expected a positive number")),
+    }
+}
+
+/// Parses a boolean in any letter case, but not in librdkafka's short forms such as `1`.
+fn true_or_false(value: Value) -> Read<bool> {
+    value.text.to_ascii_lowercase().parse().map_err(|_| value.invalid("expected true or false"))
 }
 
 /// Refuses a value that could end its header.
 fn printable(value: Value) -> Read<Value> {
-    match value.text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
-        true => Ok(value),
-        false => Err(value.invalid("expected printable ASCII on one line")),
-    }
+    let is_printable = value.text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+    if is_printable { Ok(value) } else { Err(value.invalid("expected printable ASCII on one line")) }
 }
 
-/// Separates a URL from its credentials. An `@` after the host would show that a password has an unescaped `/`.
-fn split_url(url: &str) -> Option<(String, Option<&str>)> {
+/// Parses a comma-separated list of URLs. Returns `None` if it has no URL, or an invalid one.
+fn parse_servers(list: &str) -> Option<Vec<Server<'_>>> {
+    let urls = list.split(',').map(str::trim).filter(|url| !url.is_empty());
+    let servers = urls.map(parse_server).collect::<Option<Vec<_>>>()?;
+
+    (!servers.is_empty()).then_some(servers)
+}
+
+/// Separates a URL from its credentials. Returns `None` if it is no plain HTTP or HTTPS URL.
+fn parse_server(url: &str) -> Option<Server<'_>> {
     let (scheme, rest) = url.split_once("://")?;
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let (user_info, host) =
-        authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
+    let (user_info, host) = match authority.rsplit_once('@') {
+        Some((user_info, host)) => (Some(user_info), host),
+        None => (None, authority),
+    };
     let url = format!("{}://{host}{}", scheme.to_ascii_lowercase(), path.trim_end_matches('/'));
+
+    // An `@` after the host would show that a password has an unescaped `/`.
     let is_plain = url.chars().all(|c| c.is_ascii_graphic() && !"@?#\"'".contains(c));
     let is_http = url.starts_with("http://") || url.starts_with("https://");
-    (is_plain && is_http && !host.is_empty()).then_some((url, user_info))
+
+    (is_plain && is_http && !host.is_empty()).then_some(Server { url, user_info })
 }

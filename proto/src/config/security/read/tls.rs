@@ -5,45 +5,48 @@ use crate::config::security::keys::{RESTRICTED_TLS, RESTRICTED_ZOOKEEPER_TLS};
 use crate::config::{ConfigError, Store, StoreSource, TlsConfig, TlsVersion};
 use crate::secrets::sets_a_secret;
 
+/// The prefix of the TLS properties for ZooKeeper.
 pub(super) const ZOOKEEPER: &str = "zookeeper.ssl.";
 const TLS_13_SUITES: [&str; 3] =
     ["TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256", "TLS_CHACHA20_POLY1305_SHA256"];
 
 impl Reader<'_> {
+    /// Reads the TLS properties that start with `prefix`, which is `ssl.` or [`ZOOKEEPER`].
     pub(super) fn tls(&mut self, prefix: &'static str) -> Read<TlsConfig> {
         self.refuse(if prefix == ZOOKEEPER { RESTRICTED_ZOOKEEPER_TLS } else { RESTRICTED_TLS })?;
         let key = |name: &str| format!("{prefix}{name}");
+
         let keystore = self.java_store(&key("keystore"), "key")?;
         let certificate_chain =
             self.store(&key("certificate.location"), &key("keystore.certificate.chain"))?;
-        match (&keystore, &certificate_chain) {
-            (None, Some(chain)) => {
-                let why = "the private key is missing; set ssl.keystore.key or ssl.key.location";
-                return Err(ConfigError::invalid(chain.setting, why));
-            }
-            (Some(Store { source: StoreSource::Pem(pem), setting, .. }), None)
-                if !pem.expose().contains("CERTIFICATE") =>
-            {
-                let why = "the certificate is missing; set ssl.keystore.certificate.chain";
-                return Err(ConfigError::invalid(setting, why));
-            }
-            _ => {}
-        }
+        check_client_certificate(keystore.as_ref(), certificate_chain.as_ref())?;
+
+        let truststore = self.java_store(&key("truststore"), "certificates")?;
+        let key_password = self.get(&key("key.password"))?.map(Value::secret).transpose()?;
+        let verify_hostname = match self.given(&key("endpoint.identification.algorithm"))? {
+            Some(algorithm) => verifies_hostname(algorithm)?,
+            None => true,
+        };
+
+        let versions = self.versions(prefix)?;
+        let cipher_suites = match self.get(&key("cipher.suites"))? {
+            Some(list) => cipher_suites(list)?,
+            None => Vec::new(),
+        };
+
         Ok(TlsConfig {
-            truststore: self.java_store(&key("truststore"), "certificates")?,
+            truststore,
             keystore,
             certificate_chain,
-            key_password: self.get(&key("key.password"))?.map(Value::secret).transpose()?,
-            verify_hostname: self
-                .given(&key("endpoint.identification.algorithm"))?
-                .map_or(Ok(true), verifies_hostname)?,
-            versions: self.versions(prefix)?,
-            cipher_suites: self.get(&key("cipher.suites"))?.map_or(Ok(Vec::new()), cipher_suites)?,
+            key_password,
+            verify_hostname,
+            versions,
+            cipher_suites,
             prefix,
         })
     }
 
-    /// Reads the location or inline text of a store, with its type and password.
+    /// Reads the store in `<name>.location` or the PEM text in `<name>.<inline>`, with its type and password.
     fn java_store(&mut self, name: &str, inline: &str) -> Read<Option<Store>> {
         if let Some(kind) = self.get(&format!("{name}.type"))?
             && !["JKS", "PKCS12", "PEM"].iter().any(|known| kind.text.eq_ignore_ascii_case(known))
@@ -52,27 +55,36 @@ impl Reader<'_> {
                 kind.invalid("only JKS, PKCS12 and PEM are supported; convert the store with keytool")
             );
         }
+
         let store = self.store(&format!("{name}.location"), &format!("{name}.{inline}"))?;
         if store.is_none() && name == "ssl.keystore" {
-            // librdkafka ignores a password without its store
+            // librdkafka ignores a password without its store.
             return Ok(None);
         }
-        match (store, self.get(&format!("{name}.password"))?) {
+
+        let password = self.get(&format!("{name}.password"))?;
+        match (store, password) {
             (Some(store), password) => {
-                Ok(Some(Store { password: password.map(Value::secret).transpose()?, ..store }))
+                let password = password.map(Value::secret).transpose()?;
+                Ok(Some(Store { password, ..store }))
             }
             // Java refuses this too. Carrying on would trust the system's roots instead of the intended store.
-            (None, Some(password)) => Err(password
-                .invalid(format!("the store is missing; set {name}.location, or remove the password"))),
+            (None, Some(password)) => {
+                let why = format!("the store is missing; set {name}.location, or remove the password");
+                Err(password.invalid(why))
+            }
             (None, None) => Ok(None),
         }
     }
 
+    /// Reads a store from the path in the property `location`, or from the PEM text in the property `inline`.
     pub(super) fn store(&mut self, location: &str, inline: &str) -> Read<Option<Store>> {
-        // librdkafka's word for the system's roots
-        let file =
-            self.get(location)?.filter(|file| !(file.key.ends_with(".ca.location") && file.text == "probe"));
-        match (file, self.get(inline)?) {
+        // `probe` is librdkafka's word for the system's roots.
+        let is_probe = |file: &Value| file.key.ends_with(".ca.location") && file.text == "probe";
+        let file = self.get(location)?.filter(|file| !is_probe(file));
+        let pem = self.get(inline)?;
+
+        match (file, pem) {
             (Some(file), Some(pem)) => {
                 Err(pem.invalid(format!("conflicts with {}; set only one of them", file.key)))
             }
@@ -88,19 +100,27 @@ impl Reader<'_> {
         }
     }
 
+    /// Reads the allowed versions: those in `<prefix>enabled.protocols`, limited by `<prefix>protocol`.
+    ///
+    /// For brokers, `protocol` is the highest version if it is among the enabled ones. For ZooKeeper, it is
+    /// the only version, unless there is a list.
     fn versions(&mut self, prefix: &str) -> Read<Vec<TlsVersion>> {
         let mut versions = TlsConfig::default().versions;
+
         let enabled = self.get(&format!("{prefix}enabled.protocols"))?;
         if let Some(list) = &enabled {
-            versions.retain(|it| list.text.split(',').any(|name| version(name) == Some(*it)));
+            versions.retain(|known| list.text.split(',').any(|name| version(name) == Some(*known)));
             if versions.is_empty() {
                 return Err(list.invalid("the list must contain TLSv1.2 or TLSv1.3"));
             }
         }
+
         let Some(protocol) = self.get(&format!("{prefix}protocol"))? else { return Ok(versions) };
         match version(&protocol.text) {
-            Some(only) if prefix == ZOOKEEPER => versions.retain(|it| enabled.is_some() || *it == only),
-            Some(highest) if versions.contains(&highest) => versions.retain(|it| *it <= highest),
+            Some(only) if prefix == ZOOKEEPER => {
+                versions.retain(|allowed| enabled.is_some() || *allowed == only);
+            }
+            Some(highest) if versions.contains(&highest) => versions.retain(|allowed| *allowed <= highest),
             Some(_) => {}
             None if ["TLS", "SSL"].iter().any(|any| protocol.text.eq_ignore_ascii_case(any)) => {}
             None => {
@@ -109,7 +129,25 @@ impl Reader<'_> {
                 );
             }
         }
+
         Ok(versions)
+    }
+}
+
+/// Refuses certificates without their private key, and the PEM text of a key without its certificates.
+fn check_client_certificate(keystore: Option<&Store>, certificate_chain: Option<&Store>) -> Read<()> {
+    match (keystore, certificate_chain) {
+        (None, Some(chain)) => {
+            let why = "the private key is missing; set ssl.keystore.key or ssl.key.location";
+            Err(ConfigError::invalid(chain.setting, why))
+        }
+        (Some(Store { source: StoreSource::Pem(pem), setting, .. }), None)
+            if !pem.expose().contains("CERTIFICATE") =>
+        {
+            let why = "the certificate is missing; set ssl.keystore.certificate.chain";
+            Err(ConfigError::invalid(setting, why))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -122,8 +160,12 @@ fn version(name: &str) -> Option<TlsVersion> {
 }
 
 fn verifies_hostname(value: Value) -> Read<bool> {
+    // ZooKeeper's own property is a boolean, and Kafka's names an algorithm.
+    if value.key.ends_with("hostnameVerification") {
+        return value.parse("true or false");
+    }
+
     match value.text.to_ascii_lowercase().as_str() {
-        _ if value.key.ends_with("hostnameVerification") => value.parse("true or false"),
         "https" | "ldaps" => Ok(true),
         "" | "none" => Ok(false),
         _ => {
@@ -132,27 +174,44 @@ fn verifies_hostname(value: Value) -> Read<bool> {
     }
 }
 
-/// Returns IANA names. OpenSSL's names are translated as far as the supported suites need it.
+/// Returns the IANA names of a list of cipher suites, which may use IANA's names or OpenSSL's.
 fn cipher_suites(list: Value) -> Read<Vec<String>> {
     let mut suites = Vec::new();
     for name in list.text.split([',', ':']).map(str::trim).filter(|name| !name.is_empty()) {
-        let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'));
-        if !is_name || !name.contains(['_', '-']) || name.starts_with('-') {
+        if !is_suite_name(name) {
             return Err(list.invalid(
                 "expected names of cipher suites; OpenSSL's groups and operators are not supported",
             ));
         }
-        let translate = || {
-            name.replace("-AES", "-WITH-AES-").replace("CHACHA20-POLY1305", "WITH-CHACHA20-POLY1305-SHA256")
-        };
-        suites.push(if name.contains('-') {
-            format!("TLS_{}", translate().replace('-', "_"))
-        } else {
-            name.to_owned()
-        });
+        suites.push(iana_name(name));
     }
-    if !suites.is_empty() && !list.text.contains('_') {
+
+    // As in OpenSSL, a list of OpenSSL names does not restrict TLS 1.3.
+    let has_iana_names = list.text.contains('_');
+    if !suites.is_empty() && !has_iana_names {
         suites.extend(TLS_13_SUITES.map(str::to_owned));
     }
+
     Ok(suites)
+}
+
+/// Whether a word names one suite, unlike OpenSSL's groups such as `HIGH` and operators such as `-RC4-MD5`.
+fn is_suite_name(word: &str) -> bool {
+    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'));
+    is_plain && word.contains(['_', '-']) && !word.starts_with('-')
+}
+
+/// Translates an OpenSSL name as far as the supported suites need it, and returns an IANA name unchanged.
+///
+/// For example, `ECDHE-RSA-AES128-GCM-SHA256` becomes `TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256`.
+fn iana_name(name: &str) -> String {
+    if !name.contains('-') {
+        return name.to_owned();
+    }
+
+    let translated = name
+        .replace("-AES", "-WITH-AES-")
+        .replace("CHACHA20-POLY1305", "WITH-CHACHA20-POLY1305-SHA256")
+        .replace('-', "_");
+    format!("TLS_{translated}")
 }

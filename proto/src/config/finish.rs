@@ -1,0 +1,151 @@
+//! The steps that turn a builder into a configuration, once all its properties are known.
+//!
+//! Each step appends errors and warnings, so the order of the steps is the order in which a user reads them.
+
+use std::time::Duration;
+
+use super::property::{AUTO_COMMIT, JAVA_AUTO_COMMIT};
+use super::security::ZooKeeperUse;
+use super::{
+    BOOTSTRAP_SERVERS, ConfigError, ConsumerConfigBuilder, Effect, Parsed, PropertyNotice, SecurityConfig,
+    checks, coordination, explained_reference, properties,
+};
+
+/// Replaces an interval of zero, which other clients allow and which would keep a timer busy.
+const SHORT_INTERVAL: Duration = Duration::from_millis(100);
+
+impl ConsumerConfigBuilder {
+    /// Returns the configuration, which is valid only if there are no errors.
+    pub(super) fn finish(mut self) -> (Parsed, Vec<ConfigError>) {
+        let variables = self.take_variables();
+        let broker_list_alias = self.apply_broker_list();
+        let (security, unused_security) = self.read_security();
+        for (key, value) in std::mem::take(&mut self.deferred) {
+            self.set_deferred(&key, value.expose(), &security);
+        }
+        self.notices.extend(unused_security);
+
+        let mut aliases = self.coordinate();
+        aliases.extend(broker_list_alias);
+        self.apply_java_auto_commit();
+        self.replace_zero_intervals();
+        self.default_adaptive_fetching();
+
+        let mut report = std::mem::take(&mut self.notices);
+        let is_strict = self.strict;
+        let (config, mut problems) = self.resolve(security);
+        problems.extend(checks::across(&config));
+
+        coordination::name_aliases(&mut problems, &aliases);
+        if is_strict {
+            let refused = report.iter().filter(|notice| fails_strict_mode(notice));
+            problems.extend(refused.cloned().map(ConfigError::NoEffect));
+        }
+        variables.name_in(&mut problems, &mut report);
+
+        (Parsed { config, report }, problems)
+    }
+
+    /// Returns the security settings, and a notice for each security property without effect. If the settings
+    /// are invalid, records their errors and returns the defaults.
+    fn read_security(&mut self) -> (SecurityConfig, Vec<PropertyNotice>) {
+        let zookeeper =
+            if self.may_use_zookeeper() { ZooKeeperUse::Possible } else { ZooKeeperUse::RuledOut };
+
+        match self.security.build(&self.providers, zookeeper) {
+            Ok(built) => built,
+            Err(errors) => {
+                self.problems.extend(errors);
+                // A listener prefix such as `SSL://` cannot be checked without the protocol.
+                self.deferred.remove(BOOTSTRAP_SERVERS);
+
+                (SecurityConfig::default(), Vec::new())
+            }
+        }
+    }
+
+    /// Resolves and applies a deferred value.
+    fn set_deferred(&mut self, key: &str, given: &str, security: &SecurityConfig) {
+        let value = match self.providers.resolve(given) {
+            Ok(value) => value,
+            Err(_) if has_no_effect(key) => given.trim().to_owned(),
+            Err(why) => return self.record(key, Err(why)),
+        };
+
+        let explain = |why| explained_reference(given, &value, why);
+        if key != BOOTSTRAP_SERVERS {
+            return self.set(key, &value, explain);
+        }
+
+        match security.bootstrap_servers(&value) {
+            Ok(servers) => {
+                self.bootstrap_servers = Some(servers);
+                self.record(key, Ok(()));
+            }
+            Err(why) => self.record(key, Err(explain(why.to_string()))),
+        }
+    }
+
+    /// Applies `enable.auto.commit` unless `auto.commit.enable` is set.
+    fn apply_java_auto_commit(&mut self) {
+        let Some(parsed) = self.java_auto_commit.take() else { return };
+        if self.auto_commit_enable.is_some() {
+            self.notices.push(PropertyNotice::Overridden { key: JAVA_AUTO_COMMIT, by: AUTO_COMMIT });
+            return;
+        }
+
+        self.notices.push(PropertyNotice::Alias { key: JAVA_AUTO_COMMIT, property: AUTO_COMMIT });
+        match parsed {
+            Ok(enable) => {
+                self.auto_commit_enable = Some(enable);
+                self.record(JAVA_AUTO_COMMIT, Ok(()));
+            }
+            Err(why) => self.record(JAVA_AUTO_COMMIT, Err(why)),
+        }
+    }
+
+    /// Replaces intervals of zero with [`SHORT_INTERVAL`]. Warns if the user may have meant to stop commits.
+    fn replace_zero_intervals(&mut self) {
+        if self.auto_commit_interval == Some(Duration::ZERO) && self.auto_commit_enable != Some(false) {
+            let about = "0 commits every 100 ms; to turn commits off as librdkafka does, set enable.auto.commit=false";
+            self.notices.push(PropertyNotice::Differs { key: "auto.commit.interval.ms", about });
+        }
+
+        for interval in [
+            &mut self.auto_commit_interval,
+            &mut self.metadata_max_age,
+            &mut self.heartbeat_interval,
+            &mut self.refresh_leader_backoff,
+            &mut self.offsets_channel_backoff,
+        ] {
+            if *interval == Some(Duration::ZERO) {
+                *interval = Some(SHORT_INTERVAL);
+            }
+        }
+    }
+
+    /// Chooses the defaults of `troupe.fetch.adaptive.*`, so that fetching stays within the user's limits.
+    fn default_adaptive_fetching(&mut self) {
+        let has_size_limit = self.fetch_message_max_bytes.is_some()
+            || self.fetch_response_max_bytes.is_some()
+            || self.queued_max_message_chunks.is_some();
+        if has_size_limit {
+            self.fetch_adaptive_max_bytes.get_or_insert(0);
+        }
+
+        self.fetch_adaptive_connection.get_or_insert(self.num_consumer_fetchers.is_none());
+    }
+}
+
+/// Whether the table declares `key` as a property that Troupe ignores.
+fn has_no_effect(key: &str) -> bool {
+    properties().any(|property| property.key == key && property.effect == Effect::None)
+}
+
+/// Whether strict mode turns a warning into an error. It accepts those about properties that are applied.
+fn fails_strict_mode(notice: &PropertyNotice) -> bool {
+    !matches!(
+        notice,
+        PropertyNotice::Alias { .. } | PropertyNotice::Backslash { .. } | PropertyNotice::Differs { .. }
+    )
+}
