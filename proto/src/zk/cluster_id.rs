@@ -6,7 +6,8 @@ use serde_json::Value;
 
 /// Reads Kafka's node [`CLUSTER_ID`](super::paths::CLUSTER_ID). Returns `None` if it holds no id.
 pub fn of_kafka(data: &[u8]) -> Option<Arc<str>> {
-    serde_json::from_slice::<Value>(data).ok()?.get("id")?.as_str().map(Arc::from)
+    let node: Value = serde_json::from_slice(data).ok()?;
+    node.get("id")?.as_str().map(Arc::from)
 }
 
 /// Reads a group's [`cluster`](super::paths::GroupPaths::cluster) node, which holds the id as plain text.

@@ -7,6 +7,19 @@
 use bytes::{Buf, BufMut, BytesMut};
 use thiserror::Error;
 
+const PROTOCOL_VERSION: i32 = 0;
+/// ZooKeeper's `OpCode.closeSession`.
+const CLOSE_SESSION: i32 = -11;
+
+/// The length of a [`ConnectRequest`] without its prefix.
+const REQUEST_LEN: usize = 45;
+/// The length of a request to close a session, which has only an xid and an opcode.
+const CLOSE_SESSION_LEN: i32 = 8;
+/// The length of a response with a null password and without the read-only flag.
+const MIN_RESPONSE_LEN: usize = 20;
+/// A response has 37 bytes in practice. This limit leaves room for a longer password.
+const MAX_RESPONSE_LEN: usize = 128;
+
 /// Creates or resumes a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectRequest {
@@ -77,27 +90,31 @@ impl ConnectResponse {
     /// Decodes the length prefix. Fails if the length is out of range for a response.
     pub fn frame_len(prefix: [u8; 4]) -> Result<usize, ConnectFrameError> {
         let len = i32::from_be_bytes(prefix);
-        usize::try_from(len)
-            .ok()
-            .filter(|len| (MIN_RESPONSE_LEN..=MAX_RESPONSE_LEN).contains(len))
-            .ok_or(ConnectFrameError::Length(len))
+        match usize::try_from(len) {
+            Ok(valid @ MIN_RESPONSE_LEN..=MAX_RESPONSE_LEN) => Ok(valid),
+            _ => Err(ConnectFrameError::Length(len)),
+        }
     }
 
     /// Decodes a frame without its length prefix. Trailing bytes are ignored.
     pub fn decode(mut frame: &[u8]) -> Result<Self, ConnectFrameError> {
         let truncated = |field| move |_| ConnectFrameError::Truncated(field);
+
         let protocol = frame.try_get_i32().map_err(truncated("protocolVersion"))?;
         if protocol != PROTOCOL_VERSION {
             return Err(ConnectFrameError::Protocol(protocol));
         }
+
         let timeout_ms = frame.try_get_i32().map_err(truncated("timeOut"))?;
         let session_id = frame.try_get_i64().map_err(truncated("sessionId"))?;
-        let len = frame.try_get_i32().map_err(truncated("passwd"))?;
-        let password = match usize::try_from(len) {
-            // -1 is jute's null buffer
+
+        let password_len = frame.try_get_i32().map_err(truncated("passwd"))?;
+        let password = match usize::try_from(password_len) {
+            // Jute, ZooKeeper's serialization format, writes a null buffer as the length -1.
             Err(_) => Vec::new(),
             Ok(len) => frame.split_off(..len).ok_or(ConnectFrameError::Truncated("passwd"))?.to_vec(),
         };
+
         let read_only = frame.first().is_some_and(|flag| *flag != 0);
         Ok(Self { timeout_ms, session_id, password, read_only })
     }
@@ -106,20 +123,11 @@ impl ConnectResponse {
 /// Encodes the request that closes a session immediately, with its length prefix.
 pub fn close_session(xid: i32) -> [u8; 12] {
     let mut frame = [0; 12];
-    frame[..4].copy_from_slice(&8i32.to_be_bytes());
+    frame[..4].copy_from_slice(&CLOSE_SESSION_LEN.to_be_bytes());
     frame[4..8].copy_from_slice(&xid.to_be_bytes());
     frame[8..].copy_from_slice(&CLOSE_SESSION.to_be_bytes());
     frame
 }
-
-const PROTOCOL_VERSION: i32 = 0;
-/// ZooKeeper's `OpCode.closeSession`.
-const CLOSE_SESSION: i32 = -11;
-const REQUEST_LEN: usize = 45;
-/// Null password, no read-only flag.
-const MIN_RESPONSE_LEN: usize = 20;
-/// 37 in practice; room for a longer password.
-const MAX_RESPONSE_LEN: usize = 128;
 
 #[cfg(test)]
 mod tests {

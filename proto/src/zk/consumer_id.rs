@@ -19,7 +19,8 @@ impl ConsumerId {
     ///
     /// Like the old consumer, this uses the first eight digits of the UUID's unpadded hex form.
     pub fn generate(group: &str, host: &str, epoch_millis: u64, uuid_high: u64) -> Self {
-        Self(format!("{group}_{host}-{epoch_millis}-{:.8}", format!("{uuid_high:x}")).into())
+        let uuid_hex = format!("{uuid_high:x}");
+        Self(format!("{group}_{host}-{epoch_millis}-{uuid_hex:.8}").into())
     }
 
     /// An id with a fixed second part, the property `consumer.id`: `<group>_<consumer.id>`.
@@ -92,16 +93,17 @@ impl ConsumerThreadId {
 
     /// Reads the data of an owner node: the index is what follows the last dash, in plain decimal.
     pub fn parse(text: &str) -> Result<Self, ThreadIdError> {
-        let id = text.rsplit_once('-').and_then(|(consumer, digits)| Some((consumer, digits.parse().ok()?)));
-        match id {
-            // "+1" and "01" parse as well, but are not what any consumer writes
-            Some((consumer, index))
-                if !consumer.is_empty() && Self::new(consumer, index).as_str() == text =>
-            {
-                Ok(Self::new(consumer, index))
-            }
-            _ => Err(ThreadIdError(text.to_owned())),
+        let invalid = || ThreadIdError(text.to_owned());
+        let (consumer, digits) = text.rsplit_once('-').ok_or_else(invalid)?;
+        let index = digits.parse().map_err(|_| invalid())?;
+
+        // The indexes `+1` and `01` parse as well, but no consumer writes them.
+        let id = Self::new(consumer, index);
+        if consumer.is_empty() || id.as_str() != text {
+            return Err(invalid());
         }
+
+        Ok(id)
     }
 
     /// The id of the member that runs this thread.

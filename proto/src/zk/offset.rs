@@ -18,14 +18,14 @@ pub struct OffsetError {
 
 /// Reads an offset node. `None` for a negative value: the old consumer writes `-1` for "no position yet".
 pub fn parse_offset(path: &str, data: &[u8]) -> Result<Option<i64>, OffsetError> {
-    let parsed = str::from_utf8(data).ok().and_then(|text| text.parse::<i64>().ok());
-    match parsed {
-        Some(offset) => Ok(Some(offset).filter(|offset| *offset >= 0)),
-        None => Err(OffsetError {
-            path: path.to_owned(),
-            content: String::from_utf8_lossy(&data[..data.len().min(MAX_QUOTED)]).into_owned(),
-        }),
+    if let Ok(text) = str::from_utf8(data)
+        && let Ok(offset) = text.parse::<i64>()
+    {
+        return Ok((offset >= 0).then_some(offset));
     }
+
+    let quoted = &data[..data.len().min(MAX_QUOTED)];
+    Err(OffsetError { path: path.to_owned(), content: String::from_utf8_lossy(quoted).into_owned() })
 }
 
 /// Data of an offset node: plain decimal, no padding, no newline.

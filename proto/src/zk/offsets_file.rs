@@ -37,34 +37,60 @@ pub fn parse(text: &str) -> Result<Vec<OffsetLine>, LineErrors> {
 
 /// Reads a file as [`parse`] does, and also returns the title lines that were skipped.
 pub fn read(text: &str) -> Result<OffsetRows<OffsetLine>, LineErrors> {
-    let may_be_title =
-        |line: &str| !["consumers/", "/offsets"].iter().any(|part| line.to_lowercase().contains(part));
-    offset_lines::read(text, parse_line, may_be_title, |(group, key), offset| OffsetLine {
-        group,
-        key,
-        offset,
-    })
+    let to_row = |(group, key), offset| OffsetLine { group, key, offset };
+    offset_lines::read(text, parse_line, may_be_title, to_row)
 }
 
+/// Whether an invalid line may be a title. A line with a part of an offset's path is a damaged row instead.
+fn may_be_title(line: &str) -> bool {
+    let line = line.to_lowercase();
+    !line.contains("consumers/") && !line.contains("/offsets")
+}
+
+/// Parses a line into its group and partition, and their offset.
 fn parse_line(line: &str) -> Result<Line<(String, TopicPartition)>, String> {
     let line = line.trim_matches(is_filler);
-    // a spreadsheet replaces the colon with its own separator
-    let separator = line.rfind('/').and_then(|last| Some(last + line[last..].find([':', ',', ';', '\t'])?));
-    let at = separator.or_else(|| line.rfind(':')).ok_or("has no colon before an offset")?;
-    let (path, offset) = (line[..at].trim_matches(is_filler), line[at + 1..].trim_matches(is_filler));
+    let separator = find_separator(line).ok_or("has no colon before an offset")?;
+    let path = line[..separator].trim_matches(is_filler);
+    let offset = line[separator + 1..].trim_matches(is_filler);
+
     let offset = offset.parse().map_err(|_| format!("ends with {offset:?}, which is not an offset"))?;
-    let names = path.strip_prefix(CONSUMERS).and_then(|path| path.strip_prefix('/'));
-    let names: Vec<&str> = names.unwrap_or_default().split('/').collect();
+    let group_and_partition = parse_path(path)?;
+
+    Ok(Line::Row(group_and_partition, offset))
+}
+
+/// The position of the character between the path and the offset: the first separator after the last slash,
+/// or else the last colon. A spreadsheet may have replaced the colon with its own separator.
+fn find_separator(line: &str) -> Option<usize> {
+    if let Some(last_slash) = line.rfind('/')
+        && let Some(distance) = line[last_slash..].find([':', ',', ';', '\t'])
+    {
+        return Some(last_slash + distance);
+    }
+
+    line.rfind(':')
+}
+
+/// Returns the group and the partition in `/consumers/<group>/offsets/<topic>/<partition>`.
+fn parse_path(path: &str) -> Result<(String, TopicPartition), String> {
+    let below_consumers = path.strip_prefix(CONSUMERS).and_then(|rest| rest.strip_prefix('/'));
+    let names: Vec<&str> = below_consumers.unwrap_or_default().split('/').collect();
     let [group, "offsets", topic, partition] = names[..] else {
         return Err("is not /consumers/<group>/offsets/<topic>/<partition>:<offset>".to_owned());
     };
-    if let Some(odd) = [group, topic].into_iter().find(|name| matches!(*name, "" | "." | "..")) {
-        return Err(format!("names {odd:?}, which is not a valid znode name"));
+
+    if let Some(invalid) = [group, topic].into_iter().find(|name| matches!(*name, "" | "." | "..")) {
+        return Err(format!("names {invalid:?}, which is not a valid znode name"));
     }
-    let number =
-        partition.parse().ok().filter(|number: &i32| *number >= 0 && number.to_string() == partition);
-    let number = number.ok_or_else(|| format!("names {partition:?}, which is not a partition"))?;
-    Ok(Line::Row((group.to_owned(), TopicPartition::new(topic, number)), offset))
+
+    // `00` and `+0` parse as 0, but name other nodes than that of partition 0.
+    match partition.parse::<i32>() {
+        Ok(number @ 0..) if number.to_string() == partition => {
+            Ok((group.to_owned(), TopicPartition::new(topic, number)))
+        }
+        _ => Err(format!("names {partition:?}, which is not a partition")),
+    }
 }
 
 #[cfg(test)]

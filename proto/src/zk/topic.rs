@@ -24,6 +24,7 @@ pub fn partition_ids(topic: &str, data: &[u8]) -> Result<Vec<i32>, TopicError> {
     if data.is_empty() {
         return Ok(Vec::new());
     }
+
     let node: Value = serde_json::from_slice(data).map_err(|why| error(format!("not JSON: {why}")))?;
     let partitions = match node.get("partitions") {
         None | Some(Value::Null) => return Ok(Vec::new()),
@@ -31,9 +32,11 @@ pub fn partition_ids(topic: &str, data: &[u8]) -> Result<Vec<i32>, TopicError> {
             partitions.as_object().ok_or_else(|| error("`partitions` is not an object".into()))?
         }
     };
+
     let parse = |key: &String| key.parse().map_err(|_| error(format!("partition {key:?} is not a number")));
     let mut ids = partitions.keys().map(parse).collect::<Result<Vec<i32>, _>>()?;
     ids.shared_sort();
+
     Ok(ids)
 }
 

@@ -75,6 +75,7 @@ pub fn since(version: i32, mzxid: i64) -> i64 {
     if version == 0 { 0 } else { mzxid }
 }
 
+/// A topic id as the node holds it, in 32 hexadecimal digits.
 fn text(id: [u8; 16]) -> String {
     format!("{:032x}", u128::from_be_bytes(id))
 }

@@ -88,7 +88,11 @@ impl fmt::Display for BrokerEndpoint {
         } else {
             write!(f, "{}://{host}:{}", self.listener, self.port)?;
         }
-        if self.protocol != self.listener { write!(f, " ({})", self.protocol) } else { Ok(()) }
+
+        if self.protocol != self.listener {
+            write!(f, " ({})", self.protocol)?;
+        }
+        Ok(())
     }
 }
 
@@ -102,6 +106,7 @@ impl BrokerRegistration {
         let node: Value = serde_json::from_slice(data).map_err(|why| not_json(data, &why))?;
         let node = node.as_object().ok_or("not a JSON object")?;
         let rack = node.get("rack").and_then(Value::as_str).map(str::to_owned);
+
         let endpoints = match node.get("endpoints") {
             None | Some(Value::Null) => vec![host_and_port(node)?],
             Some(endpoints) => {
@@ -113,20 +118,20 @@ impl BrokerRegistration {
                     .collect::<Result<_, _>>()?
             }
         };
+
         Ok(Self { id, endpoints, rack })
     }
 
     /// The host and port of the first listener that uses `protocol` and has a complete address.
     pub fn address(&self, protocol: SecurityProtocol) -> Result<(&str, u16), BrokerError> {
         let wanted = protocol.to_string();
-        let usable = self.endpoints.iter().filter(|endpoint| endpoint.protocol == wanted);
-        usable.filter_map(BrokerEndpoint::address).next().ok_or_else(|| BrokerError::NoEndpoint {
-            id: self.id,
-            protocol,
-            offered: self.offered(),
-        })
+        let with_protocol = self.endpoints.iter().filter(|endpoint| endpoint.protocol == wanted);
+        let address = with_protocol.filter_map(BrokerEndpoint::address).next();
+
+        address.ok_or_else(|| BrokerError::NoEndpoint { id: self.id, protocol, offered: self.offered() })
     }
 
+    /// Lists all listeners for an error message.
     fn offered(&self) -> String {
         if self.endpoints.is_empty() {
             return "nothing".to_owned();
@@ -136,17 +141,22 @@ impl BrokerRegistration {
 }
 
 impl BrokerEndpoint {
+    /// The host and port, unless either is missing.
     fn address(&self) -> Option<(&str, u16)> {
         let port = u16::try_from(self.port).ok().filter(|port| *port != 0)?;
         Some((self.host.as_deref()?, port))
     }
 }
 
+/// The reason for refusing a node that is not JSON.
 fn not_json(data: &[u8], why: &serde_json::Error) -> String {
     let text = String::from_utf8_lossy(data);
-    match text.split(':').count() {
-        3 if !text.contains('{') => "written by Kafka 0.7 (creator:host:port), which is not supported".into(),
-        _ => format!("not JSON: {why}"),
+    let is_of_0_7 = text.split(':').count() == 3 && !text.contains('{');
+
+    if is_of_0_7 {
+        "written by Kafka 0.7 (creator:host:port), which is not supported".into()
+    } else {
+        format!("not JSON: {why}")
     }
 }
 
@@ -158,26 +168,30 @@ fn host_and_port(node: &serde_json::Map<String, Value>) -> Result<BrokerEndpoint
         Some(Value::Null) => None,
         _ => return Err("neither `endpoints` nor `host`".into()),
     };
+
     let port = node.get("port").and_then(Value::as_i64).and_then(|port| port.try_into().ok());
     let port = port.ok_or("`port` is not a number")?;
     Ok(BrokerEndpoint { listener: "PLAINTEXT".into(), protocol: "PLAINTEXT".into(), host, port })
 }
 
-/// `listener://host:port`, with an IPv6 host in brackets and possibly no host.
+/// Parses `listener://host:port`, with an IPv6 host in brackets and possibly no host. `protocols` is the
+/// broker's `listener_security_protocol_map`.
 fn parse_endpoint(endpoint: &Value, protocols: Option<&Value>) -> Result<BrokerEndpoint, String> {
     let text = endpoint.as_str().ok_or("an endpoint is not a string")?;
     let invalid = || format!("endpoint {text:?} is not listener://host:port");
     let (listener, address) = text.split_once("://").ok_or_else(invalid)?;
     let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
+
     let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     let host = bracketed.unwrap_or(host);
     if host.contains(['[', ']', ',', '/']) {
         return Err(invalid());
     }
+
     let listener = listener.to_uppercase();
-    let mapped = protocols.and_then(|map| map.get(&listener)).and_then(Value::as_str);
+    let mapped_protocol = protocols.and_then(|map| map.get(&listener)).and_then(Value::as_str);
     Ok(BrokerEndpoint {
-        protocol: mapped.unwrap_or(&listener).to_owned(),
+        protocol: mapped_protocol.unwrap_or(&listener).to_owned(),
         listener,
         host: Some(host.to_owned()).filter(|host| !host.is_empty()),
         port: port.parse().map_err(|_| invalid())?,

@@ -83,30 +83,38 @@ impl FromStr for ConnectString {
     type Err = ConnectStringError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let entries: Vec<&str> = text.split(',').map(str::trim).filter(|entry| !entry.is_empty()).collect();
         let mut hosts = Vec::new();
         let mut chroots = Vec::new();
-        for entry in &entries {
+        for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
             let (host, chroot) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
             hosts.push(parse_host(host.trim_end())?);
             chroots.push(parse_chroot(chroot)?);
         }
-        let Some(chroot) = chroots.last().cloned() else { return Err(ConnectStringError::NoHost) };
-        let (repeated, at_end) = (chroots.iter().all(|c| *c == chroot), &chroots[..chroots.len() - 1]);
-        let misplaced = at_end.iter().position(Option::is_some).filter(|_| !repeated);
-        let parsed = Self { hosts, chroot };
-        match misplaced {
-            None => Ok(parsed),
-            Some(at) => Err(parsed.misplaced(at, &chroots)),
-        }
+
+        let Some(last_chroot) = chroots.pop() else { return Err(ConnectStringError::NoHost) };
+        let parsed = Self { hosts, chroot: last_chroot };
+        parsed.check_earlier_chroots(&chroots)?;
+
+        Ok(parsed)
     }
 }
 
 impl ConnectString {
-    fn misplaced(&self, at: usize, chroots: &[Option<String>]) -> ConnectStringError {
-        let found = chroots[at].clone().unwrap_or_default();
-        let suggested = format!("{}{found}", self.servers());
-        ConnectStringError::Misplaced(found, self.hosts[at].to_string(), suggested)
+    /// Checks the chroots that followed the hosts before the last. Either there is none, as in `a,b/kafka`,
+    /// or every host repeats the same one, as in `a/kafka,b/kafka`.
+    fn check_earlier_chroots(&self, chroots: &[Option<String>]) -> Result<(), ConnectStringError> {
+        if chroots.iter().all(|chroot| *chroot == self.chroot) {
+            return Ok(());
+        }
+
+        for (host, chroot) in self.hosts.iter().zip(chroots) {
+            if let Some(misplaced) = chroot {
+                let suggested = format!("{}{misplaced}", self.servers());
+                return Err(ConnectStringError::Misplaced(misplaced.clone(), host.to_string(), suggested));
+            }
+        }
+
+        Ok(())
     }
 }
 
@@ -148,16 +156,20 @@ fn parse_host(entry: &str) -> Result<ServerAddress, ConnectStringError> {
 }
 
 fn parse_port(entry: &str, port: &str) -> Result<u16, ConnectStringError> {
-    let error = || ConnectStringError::Port(entry.to_owned(), port.to_owned());
-    port.trim().parse().ok().filter(|port| *port != 0).ok_or_else(error)
+    match port.trim().parse::<u16>() {
+        Ok(number @ 1..) => Ok(number),
+        _ => Err(ConnectStringError::Port(entry.to_owned(), port.to_owned())),
+    }
 }
 
+/// Parses what follows a host, which is empty or starts with a slash. Returns `None` for the root.
 fn parse_chroot(text: &str) -> Result<Option<String>, ConnectStringError> {
     let chroot = text.trim_end_matches('/');
-    let legal = |name: &str| !matches!(name, "" | "." | "..") && !name.contains(|c: char| c.is_control());
+    let is_legal = |name: &str| !matches!(name, "" | "." | "..") && !name.contains(char::is_control);
+
     match chroot.strip_prefix('/') {
         None => Ok(None),
-        Some(names) if names.split('/').all(legal) => Ok(Some(chroot.to_owned())),
+        Some(names) if names.split('/').all(is_legal) => Ok(Some(chroot.to_owned())),
         Some(_) => Err(ConnectStringError::Chroot(text.to_owned())),
     }
 }

@@ -56,6 +56,7 @@ impl Subscription {
         }
     }
 
+    /// The value of the field `pattern` in the registration.
     fn pattern(&self) -> &'static str {
         match self {
             Self::Static(_) => "static",
@@ -64,6 +65,7 @@ impl Subscription {
         }
     }
 
+    /// The fields of the object `subscription`: each topic, or the filter, with its number of streams.
     fn entries(&self) -> Vec<(&str, u32)> {
         match self {
             Self::Static(topics) => {
@@ -108,14 +110,20 @@ impl Registration {
     /// The data of the node, byte for byte what the Scala consumer would write.
     pub fn to_json(&self) -> String {
         let mut json = String::from(r#"{"version":1,"subscription":{"#);
-        for (at, (name, streams)) in self.subscription.entries().into_iter().enumerate() {
-            json.push_str(if at == 0 { "\"" } else { ",\"" });
+
+        for (index, (name, streams)) in self.subscription.entries().into_iter().enumerate() {
+            if index > 0 {
+                json.push(',');
+            }
+            json.push('"');
             escape(name, &mut json);
-            // writing to a String cannot fail
+            // Writing to a `String` cannot fail.
             let _ = write!(json, "\":{streams}");
         }
+
         let pattern = self.subscription.pattern();
         let _ = write!(json, r#"}},"pattern":"{pattern}","timestamp":"{}"}}"#, self.timestamp);
+
         json
     }
 

@@ -11,23 +11,32 @@ use super::{Registration, Subscription};
 use crate::collections::SharedSort;
 use crate::zk::topic_filter::TopicFilterError;
 
+/// Parses the data of a node. The error is the reason why no consumer can read it.
 pub(super) fn registration(data: &[u8]) -> Result<Registration, String> {
     let record = object(data)?;
     let pattern = record.get("pattern").ok_or("it has no `pattern`")?;
     let pattern = pattern.as_str().ok_or("`pattern` is not a string")?;
-    let topics = record.get("subscription").ok_or("it has no `subscription`")?;
-    let topics = topics.as_object().ok_or("`subscription` is not an object")?;
-    let mut topics: Vec<_> = topics.iter().collect();
-    if let Ok(Written { subscription: KeyOrder(order) }) = json(data) {
-        topics.shared_sort_by_key(|(name, _)| order.get(*name));
-    }
-    let topics = topics.into_iter().map(|(name, count)| Ok((name.clone(), streams(name, count)?)));
-    let subscription = subscription(pattern, topics.collect::<Result<_, String>>()?);
+    let subscription = subscription(pattern, topics_in_written_order(&record, data)?);
+
     // An unsupported filter is left to the caller, but one that Java cannot compile stops every peer.
     if let Some(Err(why @ TopicFilterError::Invalid { .. })) = subscription.topic_filter() {
         return Err(why.to_string());
     }
+
     Ok(Registration { subscription, timestamp: timestamp(&record) })
+}
+
+/// The topics or filters of `record` with their numbers of streams, in the order that they have in `data`.
+fn topics_in_written_order(record: &Map<String, Value>, data: &[u8]) -> Result<Vec<(String, u32)>, String> {
+    let topics = record.get("subscription").ok_or("it has no `subscription`")?;
+    let topics = topics.as_object().ok_or("`subscription` is not an object")?;
+
+    let mut topics: Vec<_> = topics.iter().collect();
+    if let Ok(Written { subscription: KeyOrder(order) }) = json(data) {
+        topics.shared_sort_by_key(|(name, _)| order.get(*name));
+    }
+
+    topics.into_iter().map(|(name, count)| Ok((name.clone(), streams(name, count)?))).collect()
 }
 
 /// Returns the reason if Scala consumers before 1.0 reject a registration that later ones and [`Registration::parse`]
@@ -87,22 +96,29 @@ fn json<T: DeserializeOwned>(data: &[u8]) -> Result<T, String> {
         return Err("it is empty".into());
     }
     let text = str::from_utf8(data).map_err(|why| format!("it is not UTF-8: {why}"))?;
-    // members of 0.8 may have a lone backslash in a filter; 1.1 reads them by doubling all backslashes
-    let parsed = serde_json::from_str(text).or_else(|why| {
-        if !text.contains('\\') {
-            return Err(why);
-        }
-        serde_json::from_str(&text.replace('\\', r"\\")).map_err(|_| why)
-    });
-    parsed.map_err(|why| format!("it is not JSON: {why}"))
+
+    let why = match serde_json::from_str(text) {
+        Ok(parsed) => return Ok(parsed),
+        Err(why) => why,
+    };
+
+    // A member of Kafka 0.8 may have a lone backslash in its filter. Kafka 1.1 reads such a registration by
+    // doubling all backslashes.
+    if text.contains('\\')
+        && let Ok(parsed) = serde_json::from_str(&text.replace('\\', r"\\"))
+    {
+        return Ok(parsed);
+    }
+
+    Err(format!("it is not JSON: {why}"))
 }
 
+/// Reads the number of streams for the topic or filter `name`.
 fn streams(name: &str, count: &Value) -> Result<u32, String> {
-    let count = count.as_i64().and_then(|count| i32::try_from(count).ok());
-    count
-        .and_then(|count| u32::try_from(count).ok())
-        .filter(|count| *count > 0)
-        .ok_or_else(|| format!("the number of streams for {name:?} is not a positive 32-bit integer"))
+    match count.as_i64().map(i32::try_from) {
+        Some(Ok(count @ 1..)) => Ok(count.unsigned_abs()),
+        _ => Err(format!("the number of streams for {name:?} is not a positive 32-bit integer")),
+    }
 }
 
 /// An unknown pattern or a missing filter means a static subscription. Only the first of several filters applies.
@@ -114,6 +130,7 @@ fn subscription(pattern: &str, topics: Vec<(String, u32)>) -> Subscription {
     }
 }
 
+/// The time of the registration, from a string or a number. It is 0 if it is absent or invalid.
 fn timestamp(record: &Map<String, Value>) -> i64 {
     match record.get("timestamp") {
         Some(Value::String(text)) => text.parse().unwrap_or(0),
@@ -122,6 +139,7 @@ fn timestamp(record: &Map<String, Value>) -> i64 {
     }
 }
 
+/// The first number in `value`, at any depth, that is not a 32-bit integer.
 fn large_or_fractional(value: &Value) -> Option<String> {
     match value {
         Value::Number(number) => {

@@ -98,10 +98,11 @@ impl TopicFilter {
 ///
 /// As a result, a filter cannot match a comma, and `{1,3}` is an error.
 pub fn normalise(filter: &str) -> String {
-    let is_quote = |c: char| c == '\'' || c == '"';
-    // Java trims every character up to the space
+    // Java's `String.trim` removes every character up to U+0020.
     let trimmed = filter.trim_matches(|c: char| c <= ' ');
-    trimmed.replace(',', "|").replace(' ', "").trim_matches(is_quote).to_owned()
+    let alternatives = trimmed.replace(',', "|").replace(' ', "");
+
+    alternatives.trim_matches(['\'', '"']).to_owned()
 }
 
 #[cfg(test)]
