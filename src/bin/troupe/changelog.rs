@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::exit::{Answer, Failure, Outcome};
 use crate::output::shown::shown;
 use crate::output::{Output, bytes};
-use crate::reading::{Purpose, Reading, partitions};
+use crate::reading::{Isolation, Purpose, Reading, partitions};
 use crate::servers::Servers;
 use crate::time;
 
@@ -29,8 +29,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     let partitions = partitions(&admin, "--topic", &args.topic).await?;
 
     let starts = partitions.into_iter().map(|partition| (partition, StartAt::Earliest)).collect();
-    let only_committed = true;
-    let mut reading = Reading::start(&admin, starts, Purpose::Print, only_committed).await;
+    let mut reading = Reading::start(&admin, starts, Purpose::Print, Isolation::ReadCommitted).await;
 
     let mut printed = 0_u64;
     let mut foreign = 0_u64;

@@ -19,6 +19,14 @@ pub enum Purpose {
     Process,
 }
 
+/// What is read of transactions, as with `isolation.level`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Isolation {
+    /// The records of aborted transactions are omitted, and a partition ends at its first open transaction.
+    ReadCommitted,
+    ReadUncommitted,
+}
+
 /// A reader that shows progress and counts errors.
 pub struct Reading {
     reader: PartitionReader,
@@ -29,13 +37,12 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// Starts to read the `wanted` partitions. With `read_committed`, the records of aborted transactions are
-    /// omitted, and a partition ends at its first open transaction.
+    /// Starts to read the `wanted` partitions.
     pub async fn start(
         admin: &KafkaAdmin,
         wanted: Vec<(TopicPartition, StartAt)>,
         purpose: Purpose,
-        read_committed: bool,
+        isolation: Isolation,
     ) -> Self {
         let follows = purpose == Purpose::Follow;
         let prints = purpose != Purpose::Process;
@@ -43,7 +50,7 @@ impl Reading {
         let mut options = PartitionReadOptions::default();
         options.until = if follows { ReadUntil::Forever } else { ReadUntil::LogEnd };
         options.retry_in_background = prints;
-        options.read.read_committed = read_committed;
+        options.read.read_committed = isolation == Isolation::ReadCommitted;
 
         let reader = admin.read_partitions(wanted, options).await;
         if !follows {

@@ -12,7 +12,7 @@ use crate::exit::{Outcome, outcome};
 use crate::output::bytes::{json, text};
 use crate::output::shown::shown;
 use crate::output::{Output, or_dash};
-use crate::reading::{Purpose, Reading};
+use crate::reading::{Isolation, Purpose, Reading};
 use crate::servers::Servers;
 use crate::time;
 
@@ -33,7 +33,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     let admin = args.servers.kafka().await?;
     let keys = partitions(&admin, "--topic", &args.topic).await?;
     let starts = keys.into_iter().map(|key| (key, StartAt::Earliest)).collect();
-    let mut reading = Reading::start(&admin, starts, Purpose::Print, true).await;
+    let mut reading = Reading::start(&admin, starts, Purpose::Print, Isolation::ReadCommitted).await;
 
     let mut printed = 0_u64;
     let mut non_letters = 0_u64;

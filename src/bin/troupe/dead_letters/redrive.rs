@@ -14,7 +14,7 @@ use super::plan::Plan;
 use super::{belongs_to, letter_in, of_brokers, partition_of, partitions, place, placement};
 use crate::exit::{Failure, Outcome, finish, outcome};
 use crate::output::{Output, diagnostics};
-use crate::reading::{Purpose, Reading};
+use crate::reading::{Isolation, Purpose, Reading};
 use crate::servers::Servers;
 use crate::shutdown_signals::ShutdownSignals;
 
@@ -91,7 +91,8 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     }
 
     let checkpoints = Checkpoints::load(&admin, &args.topic, &args.group).await?;
-    let mut reading = Reading::start(&admin, checkpoints.starts(), Purpose::Process, true).await;
+    let mut reading =
+        Reading::start(&admin, checkpoints.starts(), Purpose::Process, Isolation::ReadCommitted).await;
     let plan = checked_plan(&args, &admin, &checkpoints, &mut reading).await?;
 
     // The warnings must not mix with the table or the progress bar.

@@ -16,7 +16,7 @@ use kafka_troupe::{Record, TopicPartition};
 use crate::exit::{Answer, Failure, Outcome};
 use crate::output::Output;
 use crate::output::shown::shown;
-use crate::reading::{Purpose, Reading};
+use crate::reading::{Isolation, Purpose, Reading};
 use crate::servers::Servers;
 use row::{DumpedRow, Place};
 
@@ -104,7 +104,8 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         .filter(|partition| group_partition.is_none_or(|only| only == **partition))
         .map(|partition| (TopicPartition::new(OFFSETS_TOPIC, *partition), StartAt::Earliest));
     let purpose = if args.follow { Purpose::Follow } else { Purpose::Print };
-    let mut reading = Reading::start(&admin, starts.collect(), purpose, args.latest).await;
+    let isolation = if args.latest { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+    let mut reading = Reading::start(&admin, starts.collect(), purpose, isolation).await;
 
     let mut dump = Dump { kinds: &args.formatter, output, follow: args.follow, printed: 0 };
     let skipped = print_records(&args, &mut reading, &mut dump).await?;
