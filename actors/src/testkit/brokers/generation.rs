@@ -32,6 +32,10 @@ pub enum Generation {
     Kafka4_1,
     /// Kafka 0.10.2, whose records have timestamps but no headers.
     Kafka0_10,
+    /// Kafka 3.0, whose metadata has topic ids, but whose fetches have only names. Its other APIs are those
+    /// of [`Latest`](Self::Latest).
+    #[doc(hidden)]
+    Kafka3_0,
 }
 
 /// How a broker reacts to a request.
@@ -56,11 +60,12 @@ impl Generation {
             (Self::Kafka4 | Self::Kafka4_1, OffsetCommit | JoinGroup) => (api, 2, high),
             (Self::Kafka4_1, ShareFetch | ShareAcknowledge) => (api, 1, 1),
             (Self::Kafka4_1, DescribeShareGroupOffsets) => (api, 0, 0),
+            (Self::Kafka3_0, Fetch) => (api, low, 12),
             _ => (api, low, high),
         })
     }
 
-    /// Like [`Self::supported`], without the differences between Kafka 4 and [`Self::Latest`].
+    /// Like [`Self::supported`], without the differences of Kafka 3 and 4 from [`Self::Latest`].
     fn table(self) -> &'static [(ApiKey, i16, i16)] {
         use ApiKey::*;
         match self {
@@ -153,7 +158,7 @@ impl Generation {
                 (LeaveGroup, 0, 2),
                 (DescribeGroups, 0, 5),
             ],
-            Self::Latest | Self::Kafka4 | Self::Kafka4_1 => &[
+            Self::Latest | Self::Kafka3_0 | Self::Kafka4 | Self::Kafka4_1 => &[
                 (Produce, 0, 8),
                 (InitProducerId, 0, 1),
                 (Fetch, 0, 13),

@@ -28,6 +28,9 @@ pub(super) struct Lineage {
     is_id_refused: bool,
     /// Whether the metadata that named the leader had an id for the topic. If not, the leader may know none either.
     pub(super) leader_has_ids: bool,
+    /// Whether the partition was fetched by name although its topic has an id, as before Kafka 3.1. Only a
+    /// later lookup shows that such a fetch has not read a new topic of that name.
+    pub(super) needs_verification: bool,
     /// The leader epoch in the metadata.
     pub(super) leader_epoch: Option<i32>,
     /// `None` after a seek, and if the records or the metadata have no epoch.

@@ -27,6 +27,8 @@ mod change_tests;
 mod recovery_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod verification_tests;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -246,7 +248,9 @@ impl PartitionReader {
 
     /// The partitions that cannot be read at present and are being retried, each with the cause.
     pub fn unavailable(&self) -> impl Iterator<Item = (&TopicPartition, &str)> {
-        let open = self.partitions.iter().filter(|(_, state)| !state.is_over(self.options.until));
+        let is_open =
+            |state: &PartitionState| !state.is_over(self.options.until) || state.is_verification_failing();
+        let open = self.partitions.iter().filter(move |(_, state)| is_open(state));
         open.filter_map(|(key, state)| Some((key, state.retry.cause.as_deref()?)))
     }
 

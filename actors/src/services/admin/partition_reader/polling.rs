@@ -13,7 +13,7 @@ use kafka_troupe_proto::kafka::offset_for_leader_epoch::EpochPartition;
 use tokio::time::{Instant, timeout};
 
 use super::lineage::Change;
-use super::requests::{self, BoundsError, EpochEnds, Event, FetchedPartitions, Wanted};
+use super::requests::{self, BoundsError, EpochEnds, Event, Fetched, Wanted};
 use super::state::{Bounds, Failed, PartitionState};
 use super::{PartitionReadOptions, PartitionReader};
 use crate::clients::brokers::{BrokerAddress, Leaders};
@@ -124,7 +124,9 @@ impl PartitionReader {
             return true;
         }
 
-        let awaits_last_verification = self.is_unverified && self.is_over();
+        let backs_off = |state: &PartitionState| state.needs_verification() && !state.retry.is_due();
+        let awaits_last_verification =
+            self.is_unverified && self.is_over() && !self.partitions.values().any(backs_off);
         let needs_leader = |state: &PartitionState| {
             state.leader.is_none() && !state.is_over(self.options.until) && state.retry.is_due()
         };
@@ -133,8 +135,11 @@ impl PartitionReader {
 
     fn on_looked_up(&mut self, lookup: Result<Arc<Leaders>, String>) {
         self.is_looking_up = false;
-        self.is_verifying = false;
         self.looked_up_at = Instant::now();
+
+        if std::mem::take(&mut self.is_verifying) {
+            self.end_verification(lookup.as_ref().err());
+        }
 
         // A recreated topic is reported even for a partition that has reached its end.
         if let Ok(leaders) = &lookup {
@@ -156,6 +161,27 @@ impl PartitionReader {
             };
             if let Err(failed) = outcome {
                 self.errors.extend(state.fail(failed, &self.options));
+            }
+        }
+    }
+
+    /// Ends a lookup that has followed a fetch. If it has a `failure`, a fetch by name needs another.
+    ///
+    /// Suppose that offsets 0 to 2 are read, the topic is recreated, and a fetch by name returns 3 and 4 of
+    /// the new one. Without a lookup, the read would end as if it had returned one whole log.
+    fn end_verification(&mut self, failure: Option<&String>) {
+        for state in self.partitions.values_mut().filter(|state| state.needs_verification()) {
+            self.is_unverified |= failure.is_some();
+            // A fetch that has returned during this lookup needs a later one too.
+            state.lineage.needs_verification = self.is_unverified;
+
+            // Until a partition has reached its end, its fetches decide whether it is available.
+            if !state.is_over(self.options.until) {
+                continue;
+            }
+            match failure {
+                Some(why) => self.errors.extend(state.fail(Failed::Retriable(why.clone()), &self.options)),
+                None => state.retry.reset(),
             }
         }
     }
@@ -286,7 +312,7 @@ impl PartitionReader {
         }
     }
 
-    fn on_fetched(&mut self, broker: i32, asked: Vec<Wanted>, response: Result<FetchedPartitions, String>) {
+    fn on_fetched(&mut self, broker: i32, asked: Vec<Wanted>, response: Result<Fetched, String>) {
         self.busy_brokers.remove(&broker);
 
         // A partition may have moved to another leader meanwhile.
@@ -298,13 +324,13 @@ impl PartitionReader {
         }
 
         match response {
-            Ok(partitions) => {
+            Ok(Fetched { partitions, is_by_name }) => {
                 if partitions.iter().any(|(_, partition)| !partition.records.is_empty()) {
                     self.reset_quiet_periods(broker);
                 }
                 for (key, partition) in partitions {
                     if let Some(from) = asked_offsets.get(&key) {
-                        self.apply_fetched(&key, *from, partition);
+                        self.apply_fetched(&key, *from, partition, is_by_name);
                     }
                 }
             }
@@ -329,7 +355,13 @@ impl PartitionReader {
     }
 
     /// Applies one partition's part of the response to a fetch at the offset `from`.
-    fn apply_fetched(&mut self, key: &TopicPartition, from: i64, response: FetchedPartition) {
+    fn apply_fetched(
+        &mut self,
+        key: &TopicPartition,
+        from: i64,
+        response: FetchedPartition,
+        is_by_name: bool,
+    ) {
         let Some(state) = self.partitions.get_mut(key) else { return };
         // A seek or an error may have changed the position since the request.
         if state.fetch_offset(self.options.until) != Some(from) {
@@ -346,6 +378,8 @@ impl PartitionReader {
         }
 
         self.is_unverified |= state.lineage.has_id();
+        state.lineage.needs_verification |= is_by_name && state.lineage.has_id();
+
         match state.fetched(from, response, &self.options) {
             Ok(chunk) => self.chunks.extend(chunk),
             Err(error) => self.errors.push_back(error),

@@ -8,7 +8,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::fetch::{
-    FetchPartition, FetchRequest, FetchTopic, FetchedPartition, NO_SESSION_EPOCH, TopicIds,
+    FetchByIdRequest, FetchPartition, FetchRequest, FetchTopic, FetchedPartition, NO_SESSION_EPOCH, TopicIds,
 };
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
@@ -38,13 +38,18 @@ pub(super) enum Event {
     /// A leader has answered where the epochs in `asked` end.
     Validated { broker: i32, asked: Vec<(TopicPartition, EpochPartition)>, ends: Result<EpochEnds, String> },
     /// A leader has responded to a fetch of the partitions in `asked`.
-    Fetched { broker: i32, asked: Vec<Wanted>, response: Result<FetchedPartitions, String> },
+    Fetched { broker: i32, asked: Vec<Wanted>, response: Result<Fetched, String> },
 }
 
 /// One partition's part of a fetch request.
 pub(super) type Wanted = (TopicPartition, FetchPartition);
 
-pub(super) type FetchedPartitions = Vec<(TopicPartition, FetchedPartition)>;
+/// The response to a fetch.
+pub(super) struct Fetched {
+    pub(super) partitions: Vec<(TopicPartition, FetchedPartition)>,
+    /// Whether the request had the names of its topics instead of their ids.
+    pub(super) is_by_name: bool,
+}
 
 pub(super) type EpochEnds = OrderedMap<TopicPartition, EpochEnd>;
 
@@ -171,20 +176,22 @@ pub(super) async fn fetch(
         if connection.version_of::<FetchRequest>()? < FIRST_LIMITING_VERSION {
             wanted.truncate(MAX_PARTITIONS);
         }
+        let is_by_name = topic_ids.is_none() || connection.version_of::<FetchByIdRequest<'_>>().is_err();
 
         let sent = Instant::now();
         let response = connection.fetch_by_id(&fetch_request(&wanted, &options), topic_ids.as_ref()).await?;
         if response.partitions.iter().all(|(_, partition)| partition.records.is_empty()) {
             tokio::time::sleep_until(sent + MIN_EMPTY_INTERVAL).await;
         }
-        Ok::<_, ConnectionError>(response)
+
+        let outcome = match response.head.error {
+            error if error.is_ok() => Ok(Fetched { partitions: response.partitions, is_by_name }),
+            error => Err(error.to_string()),
+        };
+        Ok::<_, ConnectionError>(outcome)
     };
 
-    let response = match fetched.await {
-        Ok(response) if response.head.error.is_ok() => Ok(response.partitions),
-        Ok(response) => Err(response.head.error.to_string()),
-        Err(error) => Err(error.to_string()),
-    };
+    let response = fetched.await.unwrap_or_else(|error| Err(error.to_string()));
     Event::Fetched { broker: leader.id, asked: wanted, response }
 }
 

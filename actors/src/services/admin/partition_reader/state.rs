@@ -216,6 +216,16 @@ impl PartitionState {
         self.stopped || self.until(until).is_some_and(reached)
     }
 
+    /// Whether the read may not end before a lookup has followed the last fetch of this partition.
+    pub(super) fn needs_verification(&self) -> bool {
+        self.lineage.needs_verification && !self.stopped
+    }
+
+    /// Whether the partition has been read, but the lookup that must follow keeps failing.
+    pub(super) fn is_verification_failing(&self) -> bool {
+        self.needs_verification() && self.retry.cause.is_some()
+    }
+
     /// The offset to fetch from, if it is to be fetched.
     pub(super) fn fetch_offset(&self, until: ReadUntil) -> Option<i64> {
         let Place::At(progress) = self.place else { return None };
