@@ -13,32 +13,42 @@ use kafka_protocol::messages::{
 
 use super::super::answers::uuid;
 use super::classic::Phase;
-use super::consumer::{Consumer, Partitions, by_topic, name_of};
-use super::{Error, Group, Groups, State, Topics, text};
+use super::consumer::Consumer;
+use super::topics::{Partitions, Topics, by_topic, name_of};
+use super::{Error, Group, Groups, State, text};
 
+/// The host that is reported for every member.
 pub(super) const CLIENT_HOST: &str = "/127.0.0.1";
+
+// The ids of Kafka's `ConfigResource.Type`.
 const TOPIC_RESOURCE: i8 = 2;
 #[cfg(feature = "share")]
 const BROKER_RESOURCE: i8 = 4;
 const GROUP_RESOURCE: i8 = 32;
 
 impl Groups {
-    /// A group that is unknown or not classic is `Dead`. Only a stable group reports its assignments.
+    /// A group that is unknown or not classic is `Dead`. Only a stable group reports its protocol,
+    /// subscriptions and assignments (`GroupMetadataManager.describeGroups`).
     pub(super) fn describe_classic(&self, id: &GroupId) -> classic::DescribedGroup {
         let described = classic::DescribedGroup::default();
         let Some(Group::Classic(group)) = self.by_id.get(id.as_str()) else {
             return described.with_group_state(text("Dead"));
         };
-        let protocol = Some(&group.roster.protocol).filter(|_| group.phase == Phase::Stable);
+
+        let protocol = (group.phase == Phase::Stable).then_some(&group.roster.protocol);
         let members = group.roster.members.iter().map(|(id, member)| {
-            classic::DescribedGroupMember::default()
+            let described_member = classic::DescribedGroupMember::default()
                 .with_member_id(id.clone())
                 .with_group_instance_id(member.join.group_instance_id.clone())
                 .with_client_id(member.sender.client_id.clone())
-                .with_client_host(text(CLIENT_HOST))
-                .with_member_metadata(protocol.map(|it| member.metadata(it)).unwrap_or_default())
-                .with_member_assignment(protocol.map(|_| member.assignment.clone()).unwrap_or_default())
+                .with_client_host(text(CLIENT_HOST));
+            let Some(protocol) = protocol else { return described_member };
+
+            described_member
+                .with_member_metadata(member.metadata(protocol))
+                .with_member_assignment(member.assignment.clone())
         });
+
         described
             .with_group_state(format!("{:?}", group.phase).into())
             .with_protocol_type(group.roster.protocol_type.clone())
@@ -51,18 +61,20 @@ impl Groups {
         id: &GroupId,
         topics: &Topics,
     ) -> Result<consumer::DescribedGroup, Error> {
-        let group = self.consumer(id, false)?;
+        let group = self.consumer(id)?;
         let members = group.members.iter().map(|(id, member)| {
+            let subscribed = member.topics.iter().map(|name| TopicName(text(name)));
             consumer::Member::default()
                 .with_member_id(id.clone())
                 .with_instance_id(member.instance.as_deref().map(text))
                 .with_member_epoch(member.epoch)
                 .with_client_id(member.sender.client_id.clone())
                 .with_client_host(text(CLIENT_HOST))
-                .with_subscribed_topic_names(member.topics.iter().map(|it| TopicName(text(it))).collect())
+                .with_subscribed_topic_names(subscribed.collect())
                 .with_assignment(assignment(&member.assigned, topics))
                 .with_target_assignment(assignment(&member.target, topics))
         });
+
         Ok(consumer::DescribedGroup::default()
             .with_group_state(text(consumer_state(group)))
             .with_group_epoch(group.epoch)
@@ -78,23 +90,8 @@ impl State {
         let groups = &self.coordinator.groups().by_id;
         let with_offsets = self.offsets.stored.keys().map(|(id, _)| &**id);
         let ids = BTreeSet::from_iter(groups.keys().map(String::as_str).chain(with_offsets));
-        let listed = ids.into_iter().map(|id| {
-            let (kind, protocol, state) = match groups.get(id) {
-                None => ("classic", "", text("Empty")),
-                Some(Group::Classic(group)) => {
-                    ("classic", group.roster.protocol_type.as_str(), format!("{:?}", group.phase).into())
-                }
-                Some(Group::Consumer(group)) => ("consumer", "consumer", text(consumer_state(group))),
-                #[cfg(feature = "share")]
-                Some(Group::Share(group)) => ("share", "share", text(group.state())),
-            };
-            ListedGroup::default()
-                .with_group_id(GroupId(text(id)))
-                .with_group_type(text(kind))
-                .with_protocol_type(text(protocol))
-                .with_group_state(state)
-        });
-        listed.collect()
+
+        ids.into_iter().map(|id| listed(groups.get(id)).with_group_id(GroupId(text(id)))).collect()
     }
 
     /// Reports only the settings that Troupe reads.
@@ -105,11 +102,10 @@ impl State {
         let groups = self.coordinator.groups();
         if resource.resource_type == TOPIC_RESOURCE {
             let set = groups.topic_configs.get(resource.resource_name.as_str()).into_iter().flatten();
-            let configs = set.map(|(key, value)| {
-                DescribeConfigsResourceResult::default().with_name(text(key)).with_value(Some(text(value)))
-            });
+            let configs = set.map(|(key, value)| config_entry(key, value));
             return Ok(DescribeConfigsResult::default().with_configs(configs.collect()));
         }
+
         let all = match resource.resource_type {
             GROUP_RESOURCE => [
                 vec![
@@ -124,28 +120,60 @@ impl State {
             BROKER_RESOURCE => self.share_broker_configs(),
             _ => return Err(Error::InvalidRequest),
         };
+
         let keys = resource.configuration_keys.as_deref().unwrap_or_default();
         let asked = all.into_iter().filter(|(key, _)| keys.is_empty() || keys.contains(&text(key)));
-        let configs = asked.map(|(key, value)| {
-            DescribeConfigsResourceResult::default().with_name(text(key)).with_value(Some(value.into()))
-        });
+        let configs = asked.map(|(key, value)| config_entry(key, &value));
         Ok(DescribeConfigsResult::default().with_configs(configs.collect()))
     }
 }
 
-fn consumer_state(group: &Consumer) -> &'static str {
-    match () {
-        () if group.members.is_empty() => "Empty",
-        () if group.epoch > group.target_epoch => "Assigning",
-        () if group.is_stable() => "Stable",
-        () => "Reconciling",
+fn config_entry(key: &str, value: &str) -> DescribeConfigsResourceResult {
+    DescribeConfigsResourceResult::default().with_name(text(key)).with_value(Some(text(value)))
+}
+
+/// A group's entry in a ListGroups response, without its id. `None` is a group that has only offsets.
+fn listed(group: Option<&Group>) -> ListedGroup {
+    let entry = |group_type: &str, protocol_type: &str, state: &str| {
+        ListedGroup::default()
+            .with_group_type(text(group_type))
+            .with_protocol_type(text(protocol_type))
+            .with_group_state(text(state))
+    };
+
+    match group {
+        None => entry("classic", "", "Empty"),
+        Some(Group::Classic(group)) => {
+            entry("classic", &group.roster.protocol_type, &format!("{:?}", group.phase))
+        }
+        Some(Group::Consumer(group)) => entry("consumer", "consumer", consumer_state(group)),
+        #[cfg(feature = "share")]
+        Some(Group::Share(group)) => entry("share", "share", group.state()),
     }
 }
 
+/// The name of a KIP-848 group's state (`ConsumerGroup.maybeUpdateGroupState`).
+fn consumer_state(group: &Consumer) -> &'static str {
+    if group.members.is_empty() {
+        "Empty"
+    } else if group.epoch > group.target_epoch {
+        "Assigning"
+    } else if group.is_stable() {
+        "Stable"
+    } else {
+        "Reconciling"
+    }
+}
+
+/// Describes an assignment. Deleted topics are omitted.
 fn assignment(partitions: &Partitions, topics: &Topics) -> consumer::Assignment {
-    let topics = by_topic(partitions).into_iter().filter_map(|(id, partitions)| {
-        let topic = consumer::TopicPartitions::default().with_topic_id(uuid(id)).with_partitions(partitions);
-        Some(topic.with_topic_name(TopicName(text(name_of(id, topics)?))))
+    let topics = by_topic(partitions).into_iter().filter_map(|(id, numbers)| {
+        let name = name_of(id, topics)?;
+        let topic = consumer::TopicPartitions::default()
+            .with_topic_id(uuid(id))
+            .with_topic_name(TopicName(text(name)))
+            .with_partitions(numbers);
+        Some(topic)
     });
     consumer::Assignment::default().with_topic_partitions(topics.collect())
 }

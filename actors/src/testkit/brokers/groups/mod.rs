@@ -3,6 +3,11 @@
 //! The coordinator behaves like a broker with `group.initial.rebalance.delay.ms=0` and
 //! `group.consumer.migration.policy=disabled`, so only an empty group changes its protocol. There are no timer tasks:
 //! each access first applies the timeouts that have passed, in order.
+//!
+//! `classic`, `consumer` and `share` are the state machines of the three types of group. `requests` passes
+//! requests to them, and `describing` reports their state. Comments name the code of Apache Kafka that has
+//! each rule: `GroupCoordinator` and `GroupMetadata` are the Scala classes of Kafka 3, and
+//! `GroupMetadataManager` is the Java class of the coordinator that replaces them.
 
 mod assignors;
 mod classic;
@@ -11,6 +16,7 @@ mod describing;
 mod requests;
 #[cfg(feature = "share")]
 mod share;
+mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,6 +32,12 @@ use super::{MemoryBrokers, State};
 use classic::Classic;
 use consumer::Consumer;
 pub(super) use requests::WRITE_TIMEOUT;
+#[cfg(feature = "share")]
+pub(super) use topics::PartitionId;
+use topics::{Partitions, Topic, Topics};
+
+/// The first version of OffsetCommit that a member of a KIP-848 group may use.
+const COMMIT_WITH_MEMBER_EPOCH: i16 = 9;
 
 /// A group as its coordinator sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,8 +78,18 @@ pub(super) struct Sender {
     pub(super) process: Arc<str>,
 }
 
-/// The id and the partition count of each topic.
-type Topics = BTreeMap<Arc<str>, (u128, i32)>;
+/// What the response to a heartbeat tells a member of a KIP-848 group or a share group.
+struct HeartbeatReply {
+    epoch: i32,
+    /// `None` if the member keeps the assignment that it has.
+    assignment: Option<Partitions>,
+}
+
+impl HeartbeatReply {
+    fn without_assignment(epoch: i32) -> Self {
+        Self { epoch, assignment: None }
+    }
+}
 
 enum Group {
     Classic(Box<Classic>),
@@ -76,6 +98,7 @@ enum Group {
     Share(share::Share),
 }
 
+/// All groups of the cluster's one coordinator.
 pub(super) struct Groups {
     by_id: BTreeMap<String, Group>,
     /// Makes classic member ids unique.
@@ -90,12 +113,11 @@ pub(super) struct Groups {
 
 impl Default for Groups {
     fn default() -> Self {
-        let (session_timeout, heartbeat_interval) = (Duration::from_secs(45), Duration::from_secs(5));
         Self {
             by_id: BTreeMap::new(),
             joins: 0,
-            session_timeout,
-            heartbeat_interval,
+            session_timeout: Duration::from_secs(45),
+            heartbeat_interval: Duration::from_secs(5),
             topic_configs: BTreeMap::new(),
         }
     }
@@ -126,7 +148,8 @@ impl MemoryBrokers {
     pub fn evict(&self, group: &str, process: &str) -> bool {
         let mut state = self.state();
         let mut members = state.group(group).members;
-        members.retain(|it| &*it.process == process);
+        members.retain(|member| &*member.process == process);
+
         for member in &members {
             match state.coordinator.groups().by_id.get_mut(group) {
                 Some(Group::Classic(group)) => group.remove(&text(&member.id), Instant::now()),
@@ -149,32 +172,32 @@ impl MemoryBrokers {
     #[doc(hidden)]
     pub fn set_topic_config(&self, topic: &str, key: &str, value: &str) {
         let mut state = self.state();
-        state
-            .coordinator
-            .groups()
-            .topic_configs
-            .entry(topic.to_owned())
-            .or_default()
-            .insert(key.to_owned(), value.to_owned());
+        let configs = state.coordinator.groups().topic_configs.entry(topic.to_owned()).or_default();
+        configs.insert(key.to_owned(), value.to_owned());
     }
 
     /// Sets the session timeout and the heartbeat interval of KIP-848 groups. The defaults are 45 and 5 seconds.
     pub fn set_consumer_session(&self, timeout: Duration, heartbeat_interval: Duration) {
         let mut state = self.state();
         let groups = state.coordinator.groups();
-        (groups.session_timeout, groups.heartbeat_interval) = (timeout, heartbeat_interval);
+        groups.session_timeout = timeout;
+        groups.heartbeat_interval = heartbeat_interval;
     }
 }
 
 impl State {
-    fn group(&mut self, group: &str) -> BrokerGroup {
+    fn group(&mut self, id: &str) -> BrokerGroup {
         let topics = self.topic_table();
-        self.coordinator.groups().by_id.get(group).map(|it| it.view(&topics)).unwrap_or_default()
+        let group = self.coordinator.groups().by_id.get(id);
+        group.map(|group| group.view(&topics)).unwrap_or_default()
     }
 
     fn topic_table(&self) -> Topics {
-        let ids = self.topic_ids.iter();
-        ids.map(|(name, id)| (Arc::clone(name), ((*id).into(), self.topics[name].len() as i32))).collect()
+        let topics = self.topic_ids.iter().map(|(name, id)| {
+            let topic = Topic { id: u128::from(*id), partition_count: self.topics[name].len() as i32 };
+            (Arc::clone(name), topic)
+        });
+        topics.collect()
     }
 }
 
@@ -211,7 +234,8 @@ impl Groups {
         }
     }
 
-    /// Keeps only what the offsets topic holds, as a new coordinator does. All timeouts restart at `loaded`.
+    /// Keeps only what the offsets topic holds, as a new coordinator does. All timeouts restart at `loaded`
+    /// (`GroupMetadataManager.onLoaded`).
     pub(super) fn reload(&mut self, loaded: Instant) {
         for group in self.by_id.values_mut() {
             match group {
@@ -225,51 +249,70 @@ impl Groups {
 
     /// The generation or epoch of every member, by member id.
     pub(super) fn epochs(&self) -> BTreeMap<String, i32> {
-        let members = self.by_id.values().flat_map(|it| it.view(&Topics::new()).members);
-        members.map(|it| (it.id, it.epoch)).collect()
+        let members = self.by_id.values().flat_map(|group| group.view(&Topics::new()).members);
+        members.map(|member| (member.id, member.epoch)).collect()
     }
 
-    /// Checks the membership that a commit names. Brokers do not check its partitions.
+    /// Checks the membership that a commit names (`OffsetMetadataManager.validateOffsetCommit`). Brokers do
+    /// not check its partitions.
     pub(super) fn check_commit(
         &mut self,
         request: &wire::OffsetCommitRequest,
         version: i16,
     ) -> Result<(), Error> {
         let group = self.by_id.get_mut(request.group_id.as_str());
-        if request.generation_id_or_member_epoch < 0 && group.as_ref().is_none_or(|it| it.is_empty()) {
+
+        // A tool, or a consumer that assigns its own partitions, may commit while the group has no members.
+        let is_from_outside = request.generation_id_or_member_epoch < 0;
+        if is_from_outside && group.as_deref().is_none_or(Group::is_empty) {
             return Ok(());
         }
+
         match group {
             Some(Group::Classic(group)) => group.check_commit(request),
             Some(Group::Consumer(group)) => group.check_commit(request, version),
             #[cfg(feature = "share")]
             Some(Group::Share(_)) => Err(Error::GroupIdNotFound),
-            None if version >= 9 => Err(Error::GroupIdNotFound),
+            None if version >= COMMIT_WITH_MEMBER_EPOCH => Err(Error::GroupIdNotFound),
             None => Err(Error::IllegalGeneration),
         }
     }
 
-    fn classic(&mut self, id: &str, is_new_member: bool) -> Result<&mut Classic, Error> {
-        let is_free = |it: &Group| matches!(it, Group::Consumer(_)) && it.is_empty();
-        if is_new_member && self.by_id.get(id).is_none_or(is_free) {
-            self.by_id.insert(id.to_owned(), Group::Classic(Box::default()));
-        }
+    /// The classic group of a request that names a member id.
+    fn classic(&mut self, id: &str) -> Result<&mut Classic, Error> {
         match self.by_id.get_mut(id) {
             Some(Group::Classic(group)) => Ok(group),
-            _ if is_new_member => Err(Error::InconsistentGroupProtocol),
             _ => Err(Error::UnknownMemberId),
         }
     }
 
-    fn consumer(&mut self, id: &str, is_new_member: bool) -> Result<&mut Consumer, Error> {
-        let is_free = |it: &Group| matches!(it, Group::Classic(_)) && it.is_empty();
-        if is_new_member && self.by_id.get(id).is_none_or(is_free) {
-            self.by_id.insert(id.to_owned(), Group::Consumer(Consumer::default()));
+    /// The classic group for a new member, which is created if necessary. It replaces an empty KIP-848 group
+    /// (`GroupMetadataManager.maybeDeleteEmptyConsumerGroup`).
+    fn classic_to_join(&mut self, id: &str) -> Result<&mut Classic, Error> {
+        let is_replaceable = |group: &Group| matches!(group, Group::Consumer(_)) && group.is_empty();
+        if self.by_id.get(id).is_none_or(is_replaceable) {
+            self.by_id.insert(id.to_owned(), Group::Classic(Box::default()));
         }
+
+        self.classic(id).map_err(|_| Error::InconsistentGroupProtocol)
+    }
+
+    fn consumer(&mut self, id: &str) -> Result<&mut Consumer, Error> {
         match self.by_id.get_mut(id) {
             Some(Group::Consumer(group)) => Ok(group),
             _ => Err(Error::GroupIdNotFound),
         }
+    }
+
+    /// The KIP-848 group for a new member, which is created if necessary. It replaces an empty classic group
+    /// (`GroupMetadataManager.maybeDeleteEmptyClassicGroup`).
+    fn consumer_to_join(&mut self, id: &str) -> Result<&mut Consumer, Error> {
+        let is_replaceable = |group: &Group| matches!(group, Group::Classic(_)) && group.is_empty();
+        if self.by_id.get(id).is_none_or(is_replaceable) {
+            self.by_id.insert(id.to_owned(), Group::Consumer(Consumer::default()));
+        }
+
+        self.consumer(id)
     }
 }
 
@@ -277,6 +320,7 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
+/// Converts the milliseconds of a request. A negative count becomes zero.
 fn millis(count: i32) -> Duration {
     Duration::from_millis(count.try_into().unwrap_or(0))
 }

@@ -13,13 +13,16 @@ use super::super::TopicAccess;
 use super::super::answers::uuid;
 use super::super::{Fate, Generation, MemoryBrokers, pause_until};
 use super::classic::Delayed;
-use super::consumer::{Heartbeat, JOIN, Partitions, by_topic};
-use super::{Error, Groups, Sender, require};
+use super::consumer::{Heartbeat, JOIN};
+use super::topics::{Partitions, by_topic};
+use super::{Error, Groups, HeartbeatReply, Sender, require};
 
 /// `offsets.commit.timeout.ms`: how long a coordinator waits for a write to be replicated.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a waiting request applies the groups' timeouts.
 const TICK: Duration = Duration::from_millis(100);
+/// The first version of JoinGroup whose response may have a null protocol name (KIP-559).
+const JOIN_WITH_NULLABLE_PROTOCOL: i16 = 7;
 
 /// A group request at one broker.
 pub(super) struct Call<'a> {
@@ -31,27 +34,36 @@ pub(super) struct Call<'a> {
     fate: Fate,
 }
 
-/// Splits a result into a response and its error code.
+/// Splits a result into a response and its error code. The response of an error is empty.
 fn split<T: Default>(result: Result<T, Error>) -> (T, i16) {
-    result.map_or_else(|error| (T::default(), error.code()), |response| (response, 0))
+    match result {
+        Ok(response) => (response, 0),
+        Err(error) => (T::default(), error.code()),
+    }
 }
 
 /// The response with a member's epoch and assignment, in a KIP-848 group or a share group.
 pub(super) fn heartbeat_response(
     member: StrBytes,
     interval: Duration,
-    result: Result<(i32, Option<Partitions>), Error>,
+    result: Result<HeartbeatReply, Error>,
 ) -> wire::ConsumerGroupHeartbeatResponse {
-    let (response, code) = split(result.map(|(epoch, assigned)| {
-        let topic = |(id, all)| TopicPartitions::default().with_topic_id(uuid(id)).with_partitions(all);
-        let topics = assigned.map(|it| by_topic(&it).into_iter().map(topic).collect());
-        wire::ConsumerGroupHeartbeatResponse::default()
+    let response = wire::ConsumerGroupHeartbeatResponse::default();
+    match result {
+        Ok(reply) => response
             .with_member_id(Some(member))
-            .with_member_epoch(epoch)
+            .with_member_epoch(reply.epoch)
             .with_heartbeat_interval_ms(interval.as_millis() as i32)
-            .with_assignment(topics.map(|it| Assignment::default().with_topic_partitions(it)))
-    }));
-    response.with_error_code(code)
+            .with_assignment(reply.assignment.as_ref().map(assignment)),
+        Err(error) => response.with_error_code(error.code()),
+    }
+}
+
+fn assignment(partitions: &Partitions) -> Assignment {
+    let topics = by_topic(partitions)
+        .into_iter()
+        .map(|(id, numbers)| TopicPartitions::default().with_topic_id(uuid(id)).with_partitions(numbers));
+    Assignment::default().with_topic_partitions(topics.collect())
 }
 
 impl MemoryBrokers {
@@ -66,17 +78,19 @@ impl MemoryBrokers {
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let arrival = self.state().arrival();
         pause_until(arrival).await;
+
         let generation = self.state().generations.get(&broker).copied().unwrap_or_default();
         let call = Call { brokers: self, broker, generation, version, sender, fate };
         let body = &mut body;
-        Ok(match api {
+
+        let encoded = match api {
             ApiKey::JoinGroup => call.join(Decodable::decode(body, version)?).await.encode(out, version),
             ApiKey::SyncGroup => call.sync(Decodable::decode(body, version)?).await.encode(out, version),
             ApiKey::Heartbeat => call.heartbeat(&Decodable::decode(body, version)?).encode(out, version),
             ApiKey::LeaveGroup => call.leave(&Decodable::decode(body, version)?).encode(out, version),
-            // the responses of versions 0 and 1 have the same fields
+            // The responses of versions 0 and 1 have the same fields.
             ApiKey::ConsumerGroupHeartbeat => {
-                call.reconcile(Heartbeat::decode(body.clone())?).await.encode(out, 0)
+                call.consumer_heartbeat(Heartbeat::decode(body.clone())?).await.encode(out, 0)
             }
             ApiKey::DescribeGroups => {
                 call.describe_classic(Decodable::decode(body, version)?).encode(out, version)
@@ -92,11 +106,13 @@ impl MemoryBrokers {
             #[cfg(feature = "share")]
             ApiKey::DescribeShareGroupOffsets => Ok(call.describe_share_offsets(body.clone(), out)?),
             _ => call.describe_configs(Decodable::decode(body, version)?).encode(out, version),
-        }?)
+        };
+        Ok(encoded?)
     }
 }
 
 impl Call<'_> {
+    /// Fails with the error that the test's script has chosen for this request, if any.
     fn scripted(&self) -> Result<(), Error> {
         match self.fate {
             Fate::Refuse(code) | Fate::RefuseGroup(code) => Error::from(code).ok(),
@@ -107,12 +123,13 @@ impl Call<'_> {
     /// Runs `apply` if this broker is the coordinator and has loaded its groups.
     pub(super) fn with<T>(&self, apply: impl FnOnce(&mut Groups) -> Result<T, Error>) -> Result<T, Error> {
         self.scripted()?;
+
         let coordinator = &mut self.brokers.state().coordinator;
         coordinator.check_active(self.broker)?;
         apply(coordinator.groups())
     }
 
-    /// Like `with`, for a request that needs a write, which times out on an isolated coordinator.
+    /// Like [`Self::with`], for a request that needs a write, which times out on an isolated coordinator.
     pub(super) async fn write<T>(
         &self,
         apply: impl FnOnce(&mut Groups) -> Result<T, Error>,
@@ -127,7 +144,7 @@ impl Call<'_> {
     /// Whether this broker is an isolated coordinator that knows the member with this epoch.
     pub(super) fn remembers(&self, member: &str, epoch: i32) -> bool {
         let coordinator = &self.brokers.state().coordinator;
-        coordinator.isolated(self.broker).is_some_and(|it| it.epochs.get(member) == Some(&epoch))
+        coordinator.isolated(self.broker).is_some_and(|isolated| isolated.epochs.get(member) == Some(&epoch))
     }
 
     /// Whether an error comes from a loading coordinator, and not from the script.
@@ -135,100 +152,128 @@ impl Call<'_> {
         error == Error::CoordinatorLoadInProgress && self.scripted().is_ok()
     }
 
+    /// Waits for a delayed response. A coordinator that moves fails it (`GroupCoordinator.onGroupUnloaded`).
     async fn wait<T>(&self, delayed: Result<Delayed<T>, Error>) -> Result<T, Error> {
         let mut delayed = delayed?;
         loop {
-            match timeout(TICK, &mut delayed).await {
-                Ok(response) => return response.unwrap_or(Err(Error::NotCoordinator)),
-                Err(_) => _ = self.brokers.state().coordinator.groups(),
+            if let Ok(response) = timeout(TICK, &mut delayed).await {
+                return response.unwrap_or(Err(Error::NotCoordinator));
             }
+
+            // The access applies the timeouts that have passed, which may complete the response.
+            self.brokers.state().coordinator.groups();
         }
     }
 
+    /// Handles JoinGroup (`GroupCoordinator.handleJoinGroup`).
     async fn join(&self, mut join: wire::JoinGroupRequest) -> wire::JoinGroupResponse {
+        // Version 0 has no rebalance timeout, and uses the session timeout instead (KIP-62).
         if join.rebalance_timeout_ms <= 0 {
             join.rebalance_timeout_ms = join.session_timeout_ms;
         }
-        let (sent_id, mut id) = (join.member_id.clone(), join.member_id.clone());
-        let delayed = self.write(|groups| {
+
+        let sent_id = join.member_id.clone();
+        let mut id = sent_id.clone();
+        let apply = |groups: &mut Groups| {
             let is_allowed = self.generation.session_timeouts().contains(&join.session_timeout_ms);
             require(is_allowed, Error::InvalidSessionTimeout)?;
-            if id.is_empty() {
-                groups.joins += 1;
-                let prefix = join.group_instance_id.as_ref().unwrap_or(&self.sender.client_id);
-                id = format!("{prefix}-00000000-0000-0000-0000-{:012x}", groups.joins).into();
-            }
-            groups.classic(&join.group_id, sent_id.is_empty())?.join(
-                &id,
-                join,
-                self.version,
-                self.sender.clone(),
-            )
-        });
-        self.wait(delayed.await).await.unwrap_or_else(|error| {
-            wire::JoinGroupResponse::default()
+
+            let group = if sent_id.is_empty() {
+                id = self.new_member_id(groups, &join);
+                groups.classic_to_join(&join.group_id)?
+            } else {
+                groups.classic(&join.group_id)?
+            };
+            group.join(&id, join, self.version, self.sender.clone())
+        };
+        let delayed = self.write(apply).await;
+
+        match self.wait(delayed).await {
+            Ok(response) => response,
+            Err(error) => wire::JoinGroupResponse::default()
                 .with_error_code(error.code())
-                .with_protocol_name((self.version < 7).then(Default::default))
-                .with_member_id(if error == Error::MemberIdRequired { id } else { sent_id })
-        })
+                .with_protocol_name((self.version < JOIN_WITH_NULLABLE_PROTOCOL).then(StrBytes::default))
+                .with_member_id(if error == Error::MemberIdRequired { id } else { sent_id }),
+        }
+    }
+
+    /// A member id is the instance id or the client id, and a UUID (`GroupMetadata.generateMemberId`). Here
+    /// the UUID is a counter, so that simulations repeat.
+    fn new_member_id(&self, groups: &mut Groups, join: &wire::JoinGroupRequest) -> StrBytes {
+        groups.joins += 1;
+        let prefix = join.group_instance_id.as_ref().unwrap_or(&self.sender.client_id);
+        format!("{prefix}-00000000-0000-0000-0000-{:012x}", groups.joins).into()
     }
 
     async fn sync(&self, sync: wire::SyncGroupRequest) -> wire::SyncGroupResponse {
-        let delayed = self.write(|groups| groups.classic(&sync.group_id, false)?.sync(&sync)).await;
-        let delayed = delayed.map_err(|it| if self.is_loading(it) { Error::RebalanceInProgress } else { it });
+        let delayed = match self.write(|groups| groups.classic(&sync.group_id)?.sync(&sync)).await {
+            // A loading coordinator has lost the rebalance, so the member must rejoin
+            // (`GroupCoordinator.handleSyncGroup`).
+            Err(error) if self.is_loading(error) => Err(Error::RebalanceInProgress),
+            delayed => delayed,
+        };
+
         let (assignment, code) = split(self.wait(delayed).await);
         wire::SyncGroupResponse::default().with_assignment(assignment).with_error_code(code)
     }
 
     fn heartbeat(&self, beat: &wire::HeartbeatRequest) -> wire::HeartbeatResponse {
-        let is_old =
+        let is_old_broker =
             !matches!(self.generation, Generation::Latest | Generation::Kafka4 | Generation::Kafka4_1);
-        let error = self.with(|groups| groups.classic(&beat.group_id, false)?.heartbeat(beat, is_old)).err();
-        // a loading coordinator accepts every heartbeat unchecked
-        let error =
-            error.filter(|it| !self.is_loading(*it) && !self.remembers(&beat.member_id, beat.generation_id));
-        wire::HeartbeatResponse::default().with_error_code(error.map_or(0, Error::code))
+
+        let code = match self.with(|groups| groups.classic(&beat.group_id)?.heartbeat(beat, is_old_broker)) {
+            Ok(()) => 0,
+            // A loading coordinator accepts every heartbeat unchecked (`GroupCoordinator.handleHeartbeat`).
+            Err(error) if self.is_loading(error) => 0,
+            Err(_) if self.remembers(&beat.member_id, beat.generation_id) => 0,
+            Err(error) => error.code(),
+        };
+        wire::HeartbeatResponse::default().with_error_code(code)
     }
 
     fn leave(&self, leave: &wire::LeaveGroupRequest) -> wire::LeaveGroupResponse {
-        let ((), code) =
-            split(self.with(|groups| groups.classic(&leave.group_id, false)?.leave(&leave.member_id)));
+        let left = self.with(|groups| groups.classic(&leave.group_id)?.leave(&leave.member_id));
+        let ((), code) = split(left);
         wire::LeaveGroupResponse::default().with_error_code(code)
     }
 
-    async fn reconcile(&self, beat: Heartbeat) -> wire::ConsumerGroupHeartbeatResponse {
+    async fn consumer_heartbeat(&self, beat: Heartbeat) -> wire::ConsumerGroupHeartbeatResponse {
         let topics = self.brokers.state().topic_table();
         let interval = self.brokers.state().coordinator.groups().heartbeat_interval;
-        // only a heartbeat that lists its topics is checked
-        let is_allowed = beat
-            .topics
-            .iter()
-            .flatten()
-            .all(|it| self.brokers.state().authorize(it, TopicAccess::Describe).is_ok());
+
+        // Only a heartbeat that lists its topics is checked.
+        let may_describe = |topic: &str| self.brokers.state().authorize(topic, TopicAccess::Describe).is_ok();
+        let is_allowed = beat.topics.iter().flatten().all(|topic| may_describe(topic));
+
         let apply = |groups: &mut Groups| {
             require(is_allowed, Error::TopicAuthorizationFailed)?;
             beat.validate()?;
-            let (sender, session_timeout) = (self.sender.clone(), groups.session_timeout);
-            groups.consumer(&beat.group, beat.epoch == JOIN)?.heartbeat(
-                &beat,
-                sender,
-                session_timeout,
-                topics,
-            )
+
+            let session_timeout = groups.session_timeout;
+            let group = match beat.epoch {
+                JOIN => groups.consumer_to_join(&beat.group)?,
+                _ => groups.consumer(&beat.group)?,
+            };
+            group.heartbeat(&beat, self.sender.clone(), session_timeout, topics)
         };
-        let result = match self.remembers(&beat.member, beat.epoch) {
-            true => Ok((beat.epoch, None)),
-            false => self.write(apply).await,
+
+        let result = if self.remembers(&beat.member, beat.epoch) {
+            Ok(HeartbeatReply::without_assignment(beat.epoch))
+        } else {
+            self.write(apply).await
         };
         heartbeat_response(beat.member, interval, result)
     }
 
     /// Ignores the request's filters. Brokers other than the coordinator have no groups.
     fn list(&self) -> wire::ListGroupsResponse {
-        let (groups, code) = split(match self.with(|_| Ok(())) {
+        let listed = match self.with(|_| Ok(())) {
+            Ok(()) => Ok(self.brokers.state().list_groups()),
             Err(Error::NotCoordinator) => Ok(Vec::new()),
-            checked => checked.map(|()| self.brokers.state().list_groups()),
-        });
+            Err(error) => Err(error),
+        };
+
+        let (groups, code) = split(listed);
         wire::ListGroupsResponse::default().with_groups(groups).with_error_code(code)
     }
 

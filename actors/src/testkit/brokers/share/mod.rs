@@ -1,6 +1,10 @@
 //! The leaders' side of share groups (KIP-932), as in Kafka 4.4.0. Membership is in `groups::share`.
 //!
 //! There are no timer tasks: each access first ends the locks that have expired or have lost their leader.
+//!
+//! `sessions` handles the requests that `codec` decodes. `partition` has the rules of Kafka's
+//! `SharePartition`, and `record` the state of one offset. The state topic is not modelled as a topic: a
+//! share partition keeps what would be stored there when its leader changes, and loses the rest.
 
 mod codec;
 mod letters;
@@ -15,14 +19,12 @@ use std::sync::Arc;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::ErrorCode as Error;
 
+use super::groups::PartitionId;
 use super::{MemoryBrokers, Partition, Quota, State};
 pub(super) use codec::{write_error, write_flexible};
 use partition::SharePartition;
 pub use record::{LockEnd, ShareLock, ShareRecord, ShareState};
 use settings::Settings;
-
-/// A topic's id and a partition's number.
-type PartitionId = (u128, i32);
 
 /// Whether a cluster is set up for share groups.
 #[doc(hidden)]
@@ -38,6 +40,7 @@ pub enum ShareSupport {
     NoStateTopic,
 }
 
+/// The state of all share groups at all leaders.
 #[derive(Default)]
 pub(super) struct Shares {
     pub(super) support: ShareSupport,
@@ -45,8 +48,10 @@ pub(super) struct Shares {
     configs: BTreeMap<Arc<str>, settings::Configs>,
     /// The same settings, parsed.
     settings: BTreeMap<Arc<str>, Arc<Settings>>,
+    /// The share partitions that were ever fetched, by group and partition.
     partitions: BTreeMap<(Arc<str>, PartitionId), SharePartition>,
     sessions: BTreeMap<sessions::Key, sessions::Session>,
+    /// The error with which every write to the state topic fails.
     write_error: Option<Error>,
     /// Bytes per second.
     fetch_quota: Option<usize>,
@@ -58,13 +63,15 @@ impl MemoryBrokers {
     /// Returns the state of each offset of a partition in a share group, from where the group began to the end of the
     /// log. The list is empty until the group's first fetch, which decides where it begins.
     pub fn share_records(&self, group: &str, partition: &TopicPartition) -> Vec<ShareRecord> {
-        self.state().share_partition(group, partition).map(|(it, end)| it.records(end)).unwrap_or_default()
+        let mut state = self.state();
+        let Some((shared, log_end)) = state.share_partition(group, partition) else { return Vec::new() };
+        shared.records(log_end)
     }
 
     /// Returns a share group's start offset and lag in a partition, or `None` until the group's first fetch.
     #[doc(hidden)]
     pub fn share_progress(&self, group: &str, partition: &TopicPartition) -> Option<(i64, i64)> {
-        self.state().share_partition(group, partition).map(|(shared, end)| shared.progress(end))
+        self.state().share_partition(group, partition).map(|(shared, log_end)| shared.progress(log_end))
     }
 
     /// Sets whether the cluster is set up for share groups.
@@ -100,37 +107,45 @@ impl State {
     /// Applies expired locks, moved leaders and deleted topics, and writes the dead letters that are due.
     pub(super) fn update_shares(&mut self) {
         let mut partitions = std::mem::take(&mut self.shares.partitions);
-        partitions.retain(|(group, id), shared| {
-            let Ok((name, partition)) = self.by_id(*id) else { return false };
+        partitions.retain(|(_, id), _| self.by_id(*id).is_ok());
+
+        for ((group, id), shared) in &mut partitions {
+            let Ok((name, partition)) = self.by_id(*id) else { continue };
             let settings = self.shares.settings(group);
             shared.expire(&settings);
-            if shared.leader().is_some_and(|it| Some(it) != partition.leader) {
+
+            let has_moved = shared.leader().is_some_and(|leader| Some(leader) != partition.leader);
+            if has_moved {
                 shared.unload();
             }
+
             self.write_letters(group, &name, &shared.take_letters(), &settings);
-            true
-        });
+        }
         self.shares.partitions = partitions;
     }
 
     /// The start offset and the lag that the coordinator reports.
     pub(super) fn share_progress(&mut self, group: &str, partition: &TopicPartition) -> Option<(i64, i64)> {
-        let (shared, end) = self.share_partition(group, partition)?;
-        shared.is_stored().then(|| shared.progress(end))
+        let (shared, log_end) = self.share_partition(group, partition)?;
+        shared.is_stored().then(|| shared.progress(log_end))
     }
 
     /// A group's current state in a partition, and the end of the log.
     fn share_partition(&mut self, group: &str, partition: &TopicPartition) -> Option<(&SharePartition, i64)> {
         self.update_shares();
-        let id = (u128::from(*self.topic_ids.get(&partition.topic)?), partition.partition);
+
+        let topic = u128::from(*self.topic_ids.get(&partition.topic)?);
+        let id = PartitionId { topic, number: partition.partition };
         let (_, partition) = self.by_id(id).ok()?;
-        Some((self.shares.partitions.get(&(group.into(), id))?, partition.log.end()))
+        let shared = self.shares.partitions.get(&(group.into(), id))?;
+        Some((shared, partition.log.end()))
     }
 
-    fn by_id(&self, (topic, number): PartitionId) -> Result<(TopicPartition, &Partition), Error> {
-        let (name, _) =
-            self.topic_ids.iter().find(|(_, id)| u128::from(**id) == topic).ok_or(Error::UnknownTopicId)?;
-        let partition = self.topics[name].get(number as usize).ok_or(Error::UnknownTopicOrPartition)?;
-        Ok((TopicPartition::new(Arc::clone(name), number), partition))
+    /// Finds a partition and its name by the id of its topic.
+    fn by_id(&self, id: PartitionId) -> Result<(TopicPartition, &Partition), Error> {
+        let topic = self.topic_ids.iter().find(|(_, topic_id)| u128::from(**topic_id) == id.topic);
+        let (name, _) = topic.ok_or(Error::UnknownTopicId)?;
+        let partition = self.topics[name].get(id.number as usize).ok_or(Error::UnknownTopicOrPartition)?;
+        Ok((TopicPartition::new(Arc::clone(name), id.number), partition))
     }
 }

@@ -91,9 +91,10 @@ impl ShareRecord {
 
     /// The lock that has not ended.
     pub(super) fn lock(&self) -> Option<&ShareLock> {
-        self.locks.last().filter(|it| it.end.is_none())
+        self.locks.last().filter(|lock| lock.end.is_none())
     }
 
+    /// Locks the record, which counts as a delivery.
     pub(super) fn acquire(&mut self, lock: ShareLock) {
         self.state = ShareState::Acquired(Arc::clone(&lock.process));
         self.delivery_count += 1;
@@ -106,6 +107,7 @@ impl ShareRecord {
         }
     }
 
+    /// Ends the current lock. One that has expired keeps the time of its expiry.
     pub(super) fn unlock(&mut self, state: ShareState, end: LockEnd) {
         self.state = state;
         if let Some(lock) = self.locks.last_mut() {

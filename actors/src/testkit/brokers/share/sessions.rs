@@ -1,4 +1,6 @@
-//! Share sessions: responds to ShareFetch and ShareAcknowledge.
+//! Share sessions: responds to ShareFetch and ShareAcknowledge, like Kafka's `SharePartitionManager`.
+//!
+//! Unlike a broker, these keep any number of sessions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,17 +16,31 @@ use tokio::time::{Instant, timeout_at};
 use super::super::connection::HungUp;
 use super::super::groups::Sender;
 use super::super::{Fate, Log, MemoryBrokers, Quota, State, TopicAccess, pause_until};
-use super::codec::{Acks, Limits, Request, Response, write_flexible};
+use super::codec::{Limits, PartitionRequest, Request, Response, write_flexible};
 use super::partition::{Acquired, Demand, SharePartition};
 use super::{Error, LockEnd, PartitionId, ShareLock};
 use crate::data::decisions::{Committed, report_commit};
 
+/// The epoch of a request that opens a session (`ShareRequestMetadata.INITIAL_EPOCH`).
 const OPEN: i32 = 0;
+/// The epoch of a request that closes its session (`ShareRequestMetadata.FINAL_EPOCH`).
 const CLOSE: i32 = -1;
+/// The greatest length of a member id, which is that of a UUID as text.
 const MAX_MEMBER_ID: usize = 36;
 
-/// A broker, a group and a member id.
-pub(super) type Key = (i32, Arc<str>, Arc<str>);
+/// Identifies a session. A member has one at each broker.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    broker: i32,
+    group: Arc<str>,
+    member: Arc<str>,
+}
+
+/// The result of a fetch in one partition.
+struct Fetched {
+    id: PartitionId,
+    result: Result<Acquired, Error>,
+}
 
 pub(super) struct Session {
     /// The epoch of the next request.
@@ -34,6 +50,29 @@ pub(super) struct Session {
     connection: HungUp,
     /// The end of the last throttle time.
     muted_until: Instant,
+}
+
+impl Session {
+    /// Takes the next request of the session, and returns the partitions in the order in which to fetch them.
+    fn advance(&mut self, request: &Request) -> Result<Vec<PartitionId>, Error> {
+        if request.epoch != self.epoch {
+            return Err(Error::InvalidShareSessionEpoch);
+        }
+        // The epoch wraps to 1, because 0 would open a session (`ShareRequestMetadata.nextEpoch`).
+        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+
+        // Only a ShareFetch changes the partitions (`ShareSession.update`).
+        if request.limits.is_some() {
+            self.partitions.extend(request.partitions.iter().map(|partition| partition.id));
+            self.partitions.retain(|id| !request.forgotten.contains(id));
+        }
+
+        // The partitions take turns at being first, so that the record limit starves none of them.
+        let mut partitions = Vec::from_iter(self.partitions.iter().copied());
+        let turn = request.epoch as usize % partitions.len().max(1);
+        partitions.rotate_left(turn);
+        Ok(partitions)
+    }
 }
 
 /// A request at one broker.
@@ -56,10 +95,14 @@ impl MemoryBrokers {
         out: &mut BytesMut,
     ) -> Result<(), WireError> {
         let is_fetch = api == ApiKey::ShareFetch;
-        let call = Call { brokers: self, broker, request: Request::decode(body, is_fetch)?, sender, fate };
-        let muted_until = self.state().shares.sessions.get(&call.key()).map(|it| it.muted_until);
+        let request = Request::decode(body, is_fetch)?;
+        let call = Call { brokers: self, broker, request, sender, fate };
+
+        // A broker reads no request of a throttled client until the throttle time has passed (KIP-219).
+        let muted_until = self.state().shares.sessions.get(&call.key()).map(|session| session.muted_until);
         let arrival = self.state().arrival();
-        pause_until(muted_until.map_or(arrival, |it| it.max(arrival))).await;
+        pause_until(muted_until.map_or(arrival, |muted_until| muted_until.max(arrival))).await;
+
         let response = match call.enter_session(connection) {
             Ok(partitions) => call.respond(partitions).await,
             Err(error) => Response { error: Some(error), ..Response::default() },
@@ -70,8 +113,11 @@ impl MemoryBrokers {
     /// Ends the sessions that a connection has opened.
     pub(in super::super) fn disconnect_shares(&self, connection: &HungUp) {
         let mut state = self.state();
-        let opened = state.shares.sessions.iter().filter(|(_, it)| it.connection.is_same(connection));
-        for key in Vec::from_iter(opened.map(|(key, _)| key.clone())) {
+        let opened =
+            state.shares.sessions.iter().filter(|(_, session)| session.connection.is_same(connection));
+        let keys = Vec::from_iter(opened.map(|(key, _)| key.clone()));
+
+        for key in keys {
             state.end_session(&key, LockEnd::Disconnected);
             self.shared().changed.notify_waiters();
         }
@@ -79,25 +125,34 @@ impl MemoryBrokers {
 }
 
 impl State {
-    /// Releases the member's locks, but only in the partitions of its session.
+    /// Removes a session and releases the member's locks, but only in the partitions of the session
+    /// (`SharePartitionManager.releaseSession`). The locks stay if the state topic cannot be written.
     fn end_session(&mut self, key: &Key, end: LockEnd) {
         self.update_shares();
-        let (broker, group, member) = key;
-        let settings = self.shares.settings(group);
-        let session = self.shares.sessions.remove(key).filter(|_| self.shares.write_error.is_none());
-        for id in session.into_iter().flat_map(|it| it.partitions) {
-            if let Some(partition) = self.loaded(*broker, group, id) {
-                partition.release_all(|lock| lock.member == *member, end, &settings);
+
+        let settings = self.shares.settings(&key.group);
+        let session = self.shares.sessions.remove(key);
+        if let Some(session) = session
+            && self.shares.write_error.is_none()
+        {
+            for id in session.partitions {
+                if let Some(partition) = self.loaded(key.broker, &key.group, id) {
+                    partition.release_all(|lock| lock.member == key.member, end, &settings);
+                }
             }
         }
+
+        // A release may have dropped records, whose dead letters are now due.
         self.update_shares();
     }
 
     /// A group's state in a partition, if this broker has loaded it.
     fn loaded(&mut self, broker: i32, group: &Arc<str>, id: PartitionId) -> Option<&mut SharePartition> {
-        self.shares.partitions.get_mut(&(Arc::clone(group), id)).filter(|it| it.leader() == Some(broker))
+        let partition = self.shares.partitions.get_mut(&(Arc::clone(group), id))?;
+        (partition.leader() == Some(broker)).then_some(partition)
     }
 
+    /// The name of a partition, if it exists and clients may read it.
     fn readable(&self, id: PartitionId) -> Result<TopicPartition, Error> {
         let (name, _) = self.by_id(id)?;
         self.authorize(&name.topic, TopicAccess::Read)?;
@@ -107,78 +162,86 @@ impl State {
 
 impl Call<'_> {
     fn key(&self) -> Key {
-        (self.broker, Arc::clone(&self.request.group), Arc::clone(&self.request.member))
+        Key {
+            broker: self.broker,
+            group: Arc::clone(&self.request.group),
+            member: Arc::clone(&self.request.member),
+        }
     }
 
-    /// Checks the request as a whole, and returns the partitions of its session. Membership is not checked.
+    /// Opens or continues the request's session, and returns the partitions to fetch
+    /// (`SharePartitionManager.newContext` and `acknowledgeSessionUpdate`). Membership is not checked.
     fn enter_session(&self, connection: &HungUp) -> Result<Vec<PartitionId>, Error> {
-        let (request, shares) = (&self.request, &mut self.brokers.state().shares);
+        let shares = &mut self.brokers.state().shares;
         shares.check_support()?;
+        self.check_request()?;
+
+        // A new session replaces the member's old one, whose locks stay.
+        if self.request.epoch == OPEN {
+            let session = Session {
+                epoch: OPEN,
+                partitions: BTreeSet::new(),
+                connection: connection.clone(),
+                muted_until: Instant::now(),
+            };
+            shares.sessions.insert(self.key(), session);
+        }
+
+        let session = shares.sessions.get_mut(&self.key()).ok_or(Error::ShareSessionNotFound)?;
+        if self.request.epoch == CLOSE { Ok(Vec::new()) } else { session.advance(&self.request) }
+    }
+
+    /// Applies a scripted refusal, and checks the request by itself.
+    fn check_request(&self) -> Result<(), Error> {
         if let Fate::Refuse(code) | Fate::RefuseGroup(code) = self.fate {
             return Err(code.into());
         }
-        let renews_and_fetches = request.is_renewal && request.limits.is_some_and(|it| !it.are_zero());
-        if renews_and_fetches || !(1..=MAX_MEMBER_ID).contains(&request.member.len()) {
+
+        // A ShareFetch that renews locks must neither fetch nor wait (KIP-1222).
+        let request = &self.request;
+        let renews_and_fetches =
+            request.is_renewal && request.limits.is_some_and(|limits| !limits.are_zero());
+        let has_valid_member_id = (1..=MAX_MEMBER_ID).contains(&request.member.len());
+        if renews_and_fetches || !has_valid_member_id {
             return Err(Error::InvalidRequest);
         }
+
+        // Only a ShareFetch without acknowledgements opens a session.
         if request.epoch == OPEN {
-            request.limits.ok_or(Error::InvalidShareSessionEpoch)?;
+            if request.limits.is_none() {
+                return Err(Error::InvalidShareSessionEpoch);
+            }
             if request.acknowledged().next().is_some() {
                 return Err(Error::InvalidRequest);
             }
-            // the locks of a replaced session stay
-            let (connection, muted_until) = (connection.clone(), Instant::now());
-            shares.sessions.insert(
-                self.key(),
-                Session { epoch: OPEN, partitions: BTreeSet::new(), connection, muted_until },
-            );
         }
-        let session = shares.sessions.get_mut(&self.key()).ok_or(Error::ShareSessionNotFound)?;
-        if request.epoch == CLOSE {
-            return Ok(Vec::new());
-        }
-        if request.epoch != session.epoch {
-            return Err(Error::InvalidShareSessionEpoch);
-        }
-        session.epoch = session.epoch.checked_add(1).unwrap_or(1);
-        if request.limits.is_some() {
-            session.partitions.extend(request.partitions.iter().map(|(id, _)| *id));
-            session.partitions.retain(|id| !request.forgotten.contains(id));
-        }
-        // the partitions take turns at being first
-        let mut partitions = Vec::from_iter(session.partitions.iter().copied());
-        let turn = request.epoch as usize % partitions.len().max(1);
-        partitions.rotate_left(turn);
-        Ok(partitions)
+        Ok(())
     }
 
+    /// Applies the acknowledgements, and then fetches (`KafkaApis.handleShareFetchRequest`).
     async fn respond(&self, partitions: Vec<PartitionId>) -> Response {
-        let mut response = Response::default();
-        self.brokers.state().update_shares();
-        for (id, acks) in self.request.acknowledged() {
-            response.partitions.entry(*id).or_default().ack_error = self.acknowledge(*id, acks).err();
-        }
-        if self.request.epoch == CLOSE {
-            self.brokers.state().end_session(&self.key(), LockEnd::Closed);
-        }
-        if self.request.epoch == CLOSE || !response.partitions.is_empty() {
-            self.brokers.state().update_shares();
-            self.brokers.shared().changed.notify_waiters();
-        }
-        let mut fetched = match self.request.limits.filter(|it| it.max_records > 0 && it.max_bytes > 0) {
-            Some(limits) => self.fetch(partitions, limits).await,
-            None => Vec::new(),
+        let mut response = self.acknowledge_and_close();
+
+        let mut fetched = match self.request.limits {
+            Some(limits) if limits.max_records > 0 && limits.max_bytes > 0 => {
+                self.fetch(partitions, limits).await
+            }
+            _ => Vec::new(),
         };
+
         let state = &mut *self.brokers.state();
         response.lock = state.shares.settings(&self.request.group).lock;
         response.throttle = Duration::from_millis(state.throttle_ms as u64);
-        let bytes = fetched.iter().flat_map(|(_, result)| result).map(|it| it.batches.len()).sum();
+
+        let acquired = fetched.iter().filter_map(|partition| partition.result.as_ref().ok());
+        let bytes = acquired.map(|acquired| acquired.batches.len()).sum();
         if let Some(time) = self.throttle(state, bytes) {
-            // the records stay locked, although the member never learns of them
+            // The records stay locked, although the member never learns of them.
             fetched.clear();
             response.throttle = time;
         }
-        for (id, result) in fetched {
+
+        for Fetched { id, result } in fetched {
             match result {
                 Ok(acquired) if acquired.ranges.is_empty() => {}
                 Ok(acquired) => response.partitions.entry(id).or_default().acquired = acquired,
@@ -188,57 +251,113 @@ impl Call<'_> {
         response
     }
 
-    fn acknowledge(&self, id: PartitionId, acks: &Acks) -> Result<(), Error> {
-        let (Request { group, member, .. }, mut state) = (&self.request, self.brokers.state());
-        let name = state.readable(id)?;
-        self.fate.error_of(id.1).map_or(Ok(()), Err)?;
-        let acks = acks.as_ref().ok_or(Error::InvalidRequest)?;
-        let (settings, write_error) = (state.shares.settings(group), state.shares.write_error);
-        // a former leader does not say that it is one
-        let partition = state.loaded(self.broker, group, id).ok_or(Error::UnknownTopicOrPartition)?;
+    /// Applies the acknowledgements, and closes the session if the request asks for that. The response has
+    /// the result of each acknowledged partition.
+    fn acknowledge_and_close(&self) -> Response {
+        self.brokers.state().update_shares();
+
+        let mut response = Response::default();
+        for partition in self.request.acknowledged() {
+            let result = self.acknowledge(partition);
+            response.partitions.entry(partition.id).or_default().ack_error = result.err();
+        }
+
+        let is_closing = self.request.epoch == CLOSE;
+        if is_closing {
+            self.brokers.state().end_session(&self.key(), LockEnd::Closed);
+        }
+
+        // Waiting fetches may now get released records, or free locks.
+        if is_closing || !response.partitions.is_empty() {
+            self.brokers.state().update_shares();
+            self.brokers.shared().changed.notify_waiters();
+        }
+        response
+    }
+
+    /// Applies the acknowledgements of one partition (`SharePartitionManager.acknowledge`).
+    fn acknowledge(&self, request: &PartitionRequest) -> Result<(), Error> {
+        let Request { group, member, .. } = &self.request;
+        let mut state = self.brokers.state();
+        let name = state.readable(request.id)?;
+        if let Some(code) = self.fate.error_of(request.id.number) {
+            return Err(code.into());
+        }
+        let acks = request.acks.as_ref().ok_or(Error::InvalidRequest)?;
+
+        let settings = state.shares.settings(group);
+        let write_error = state.shares.write_error;
+        // A former leader no longer has the share partition, and so does not report that the leader has
+        // moved.
+        let partition = state.loaded(self.broker, group, request.id).ok_or(Error::UnknownTopicOrPartition)?;
         partition.acknowledge(member, acks, &settings, write_error)?;
 
-        let settled = acks.iter().filter(|(_, ack)| matches!(ack, Ack::Accept | Ack::Reject));
-        let covered = settled.map(|(offsets, _)| Committed {
+        let settled = acks.iter().filter(|range| matches!(range.ack, Ack::Accept | Ack::Reject));
+        let covered = settled.map(|range| Committed {
             group: Arc::clone(group),
             partition: name.clone(),
-            offsets: offsets.clone(),
+            offsets: range.offsets.clone(),
         });
         report_commit(|| covered.collect());
         Ok(())
     }
 
-    async fn fetch(
-        &self,
-        mut partitions: Vec<PartitionId>,
-        limits: Limits,
-    ) -> Vec<(PartitionId, Result<Acquired, Error>)> {
+    /// Waits for records, and then acquires them (`DelayedShareFetch`).
+    async fn fetch(&self, partitions: Vec<PartitionId>, limits: Limits) -> Vec<Fetched> {
         let mut results = Vec::new();
-        partitions.retain(|id| self.admit(*id).map_err(|error| results.push((*id, Err(error)))).is_ok());
+        let mut admitted = Vec::new();
+        for id in partitions {
+            match self.admit(id) {
+                Ok(()) => admitted.push(id),
+                Err(error) => results.push(Fetched { id, result: Err(error) }),
+            }
+        }
+
         let deadline = Instant::now() + Duration::from_millis(limits.wait_ms as u64);
         loop {
             let changed = self.brokers.shared().changed.notified();
-            let Some(next_look) = self.wait(&partitions, limits, deadline) else { break };
-            // either way, the fetch looks again
-            let _ = timeout_at(next_look, changed).await;
+            let Some(next_check) = self.next_check(&admitted, limits, deadline) else { break };
+            // After a change and after a timeout alike, the fetch checks again.
+            let _ = timeout_at(next_check, changed).await;
         }
+
+        results.extend(self.acquire(&admitted, limits));
+        results
+    }
+
+    /// Acquires records in each partition. The partitions get equal shares of the byte limit, and use up the
+    /// record limit in their order.
+    fn acquire(&self, partitions: &[PartitionId], limits: Limits) -> Vec<Fetched> {
         let mut state = self.brokers.state();
-        let (settings, from) = (state.shares.settings(&self.request.group), Instant::now());
-        let (process, member) = (Arc::clone(&self.sender.process), Arc::clone(&self.request.member));
+        let settings = state.shares.settings(&self.request.group);
+        let now = Instant::now();
         let mut demand = Demand {
-            lock: ShareLock { process, member, from, until: from + settings.lock, end: None },
+            lock: ShareLock {
+                process: Arc::clone(&self.sender.process),
+                member: Arc::clone(&self.request.member),
+                from: now,
+                until: now + settings.lock,
+                end: None,
+            },
             records: limits.max_records as i64,
             bytes: limits.max_bytes / partitions.len().max(1),
             is_exact: limits.is_exact,
         };
-        for id in partitions {
-            let mut acquired = self.load(&mut state, id).map(|(it, log)| it.acquire(log, &demand, &settings));
-            if let (Ok(acquired), Fate::TruncateBatches) = (&mut acquired, self.fate) {
-                acquired.batches.pop();
-            }
-            let ranges = acquired.iter().flat_map(|it| &it.ranges);
-            demand.records -= ranges.map(|(it, _)| it.end - it.start).sum::<i64>();
-            results.push((id, acquired));
+
+        let mut results = Vec::new();
+        for &id in partitions {
+            let result = match self.load(&mut state, id) {
+                Ok((partition, log)) => {
+                    let mut acquired = partition.acquire(log, &demand, &settings);
+                    demand.records -= acquired.count();
+                    if matches!(self.fate, Fate::TruncateBatches) {
+                        acquired.batches.pop();
+                    }
+                    Ok(acquired)
+                }
+                Err(error) => Err(error),
+            };
+            results.push(Fetched { id, result });
         }
         results
     }
@@ -246,33 +365,48 @@ impl Call<'_> {
     /// Counts a fetch of a partition, and applies the injected errors.
     fn admit(&self, id: PartitionId) -> Result<(), Error> {
         let name = self.brokers.state().readable(id)?;
-        self.brokers.with(&name, |it| it.fetches += 1);
+        self.brokers.with(&name, |partition| partition.fetches += 1);
+
         let mut state = self.brokers.state();
         self.load(&mut state, id)?;
-        let code =
-            self.fate.error_of(name.partition).or_else(|| state.refused.take(&name.topic, name.partition));
-        code.map_or(Ok(()), |code| Err(code.into()))
+
+        if let Some(code) = self.fate.error_of(name.partition) {
+            return Err(code.into());
+        }
+        match state.refused.take(&name.topic, name.partition) {
+            Some(code) => Err(code.into()),
+            None => Ok(()),
+        }
     }
 
-    /// When a fetch must look again, or `None` if it is due. Errors end the wait only if every partition has one.
-    fn wait(&self, partitions: &[PartitionId], limits: Limits, deadline: Instant) -> Option<Instant> {
+    /// When a waiting fetch must check again, which is at its deadline or when a lock expires. Returns `None`
+    /// if the fetch is due. Errors end the wait only if every partition has one.
+    fn next_check(&self, partitions: &[PartitionId], limits: Limits, deadline: Instant) -> Option<Instant> {
         let mut state = self.brokers.state();
         state.update_shares();
         let settings = state.shares.settings(&self.request.group);
-        let (mut bytes, mut next_look) = (0, None);
+
+        let mut is_any_loaded = false;
+        let mut bytes = 0;
+        let mut next_check = deadline;
         for id in partitions {
             let Ok((partition, log)) = self.load(&mut state, *id) else { continue };
-            bytes += partition
-                .read(log, limits.max_bytes, &settings)
-                .iter()
-                .map(|(_, it)| it.len())
-                .sum::<usize>();
-            next_look = [next_look, partition.next_expiry(), Some(deadline)].into_iter().flatten().min();
+            is_any_loaded = true;
+
+            let batches = partition.read(log, limits.max_bytes, &settings);
+            bytes += batches.iter().map(|(_, batch)| batch.len()).sum::<usize>();
+            if let Some(expiry) = partition.next_expiry() {
+                next_check = next_check.min(expiry);
+            }
         }
-        next_look.filter(|_| bytes < limits.min_bytes && Instant::now() < deadline && !state.is_hasty)
+
+        let must_wait =
+            is_any_loaded && bytes < limits.min_bytes && Instant::now() < deadline && !state.is_hasty;
+        must_wait.then_some(next_check)
     }
 
-    /// Loads the group's state at the partition's leader. The first time decides where the group begins.
+    /// Loads the group's state at the partition's leader. The first time decides where the group begins
+    /// (`SharePartition.maybeInitialize`).
     fn load<'a>(
         &self,
         state: &'a mut State,
@@ -283,22 +417,29 @@ impl Call<'_> {
         if partition.leader != Some(self.broker) {
             return Err(Error::NotLeaderOrFollower);
         }
+
         let settings = state.shares.settings(&self.request.group);
         let entry = state.shares.partitions.entry((Arc::clone(&self.request.group), id));
         let shared = entry.or_insert_with(|| SharePartition::new(settings.first_offset(&partition.log)));
+
         shared.load(self.broker);
         shared.skip_deleted(&partition.log);
         Ok((shared, &partition.log))
     }
 
-    /// The throttle time of a response with this many bytes of records.
+    /// Charges a response with this many bytes of records to the client's quota. Returns the throttle time if
+    /// the quota is exceeded, or if the script throttles the request.
     fn throttle(&self, state: &mut State, bytes: usize) -> Option<Duration> {
         if let Fate::Throttle(time) = self.fate {
             return Some(time);
         }
-        let rate = state.shares.fetch_quota.filter(|_| self.request.limits.is_some())?;
-        let quota = state.shares.quotas.entry((self.broker, self.sender.client_id.to_string()));
-        let time = quota.or_insert_with(|| Quota::new(rate)).charge_fetch(bytes)?;
+
+        let is_fetch = self.request.limits.is_some();
+        let rate = state.shares.fetch_quota.filter(|_| is_fetch)?;
+        let client = (self.broker, self.sender.client_id.to_string());
+        let quota = state.shares.quotas.entry(client).or_insert_with(|| Quota::new(rate));
+        let time = quota.charge_fetch(bytes)?;
+
         if let Some(session) = state.shares.sessions.get_mut(&self.key()) {
             session.muted_until = Instant::now() + time;
         }

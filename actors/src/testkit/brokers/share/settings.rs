@@ -32,15 +32,21 @@ pub(super) type Configs = BTreeMap<String, String>;
 
 /// The parsed settings of a group.
 pub(in super::super) struct Settings {
+    /// Where the group begins in a partition that it has never fetched.
     reset: OffsetReset,
     pub(super) is_read_committed: bool,
     pub(in super::super) session_timeout: Duration,
     pub(in super::super) heartbeat_interval: Duration,
+    /// How long an acquisition or a renewal locks a record.
     pub(super) lock: Duration,
+    /// How often a record is delivered before the broker drops it.
     pub(super) delivery_limit: i16,
+    /// How many offsets of a partition may be in flight.
     pub(super) lock_limit: i64,
     pub(super) allows_renewal: bool,
+    /// The dead-letter topic, or an empty name if the group has none.
     pub(super) letter_topic: String,
+    /// Whether a dead letter has the key and the value of its record.
     pub(super) letters_have_copies: bool,
 }
 
@@ -54,11 +60,13 @@ impl MemoryBrokers {
     pub fn set_group_config(&self, group: &str, settings: &[(&str, &str)]) {
         let shares = &mut self.state().shares;
         let mut configs = shares.configs.get(group).cloned().unwrap_or_default();
+
         let known = DEFAULTS.map(|(key, _)| key);
         for &(key, value) in settings {
             assert!(known.contains(&key), "a share group has no setting {key}: use one of {known:?}");
             configs.insert(key.to_owned(), value.to_owned());
         }
+
         shares.configure(group, configs);
     }
 
@@ -70,6 +78,7 @@ impl MemoryBrokers {
             reset @ OffsetReset::ByDuration(_) => reset.to_string(),
             _ => "latest".to_owned(),
         };
+
         let shares = &mut self.state().shares;
         let mut configs = shares.configs.get(member.group_id.as_str()).cloned().unwrap_or_default();
         configs.entry(RESET.to_owned()).or_insert(reset);
@@ -78,38 +87,50 @@ impl MemoryBrokers {
     }
 }
 
-/// A key and its value.
-type Entry<'a> = (&'static str, &'a str);
+#[derive(Clone, Copy, Debug)]
+struct Entry<'a> {
+    key: &'static str,
+    value: &'a str,
+}
 
-fn values(configs: Option<&Configs>) -> [Entry<'_>; DEFAULTS.len()] {
-    DEFAULTS.map(|(key, default)| (key, configs.and_then(|it| it.get(key)).map_or(default, String::as_str)))
+impl Entry<'_> {
+    /// Parses the value, or fails with the entry.
+    fn parse<T: FromStr>(self) -> Result<T, Self> {
+        self.value.parse().map_err(|_| self)
+    }
+}
+
+/// Every setting of a group, in the order of [`DEFAULTS`].
+fn entries(configs: Option<&Configs>) -> [Entry<'_>; DEFAULTS.len()] {
+    DEFAULTS.map(|(key, default)| {
+        let configured = configs.and_then(|configs| configs.get(key));
+        Entry { key, value: configured.map_or(default, String::as_str) }
+    })
 }
 
 impl Settings {
     /// Fails with the malformed entry.
-    fn parse(values: [Entry<'_>; DEFAULTS.len()]) -> Result<Self, Entry<'_>> {
-        fn parse<T: FromStr>(entry: Entry<'_>) -> Result<T, Entry<'_>> {
-            entry.1.parse().map_err(|_| entry)
-        }
-        let [reset, isolation, session, heartbeat, lock, deliveries, locks, renewal, topic, copies] = values;
+    fn parse(entries: [Entry<'_>; DEFAULTS.len()]) -> Result<Self, Entry<'_>> {
+        let [reset, isolation, session, heartbeat, lock, deliveries, locks, renewal, topic, copies] = entries;
         Ok(Self {
-            reset: match reset.1.split(':').next() {
-                Some("earliest" | "latest" | "by_duration") => parse(reset)?,
+            // A share group accepts fewer strategies than a consumer.
+            reset: match reset.value.split(':').next() {
+                Some("earliest" | "latest" | "by_duration") => reset.parse()?,
                 _ => return Err(reset),
             },
-            is_read_committed: match isolation.1 {
+            is_read_committed: match isolation.value {
                 "read_committed" => true,
                 "read_uncommitted" => false,
                 _ => return Err(isolation),
             },
-            session_timeout: Duration::from_millis(parse(session)?),
-            heartbeat_interval: Duration::from_millis(parse(heartbeat)?),
-            lock: Duration::from_millis(parse(lock)?),
-            delivery_limit: parse(deliveries)?,
-            lock_limit: parse(locks)?,
-            allows_renewal: parse(renewal)?,
-            letter_topic: parse(topic)?,
-            letters_have_copies: parse(copies)?,
+            session_timeout: Duration::from_millis(session.parse()?),
+            heartbeat_interval: Duration::from_millis(heartbeat.parse()?),
+            lock: Duration::from_millis(lock.parse()?),
+            delivery_limit: deliveries.parse()?,
+            lock_limit: locks.parse()?,
+            allows_renewal: renewal.parse()?,
+            letter_topic: topic.parse()?,
+            letters_have_copies: copies.parse()?,
         })
     }
 
@@ -128,16 +149,18 @@ impl Settings {
 
 impl Shares {
     pub(in super::super) fn settings(&self, group: &str) -> Arc<Settings> {
-        let defaults = || Arc::new(Settings::parse(values(None)).expect("the defaults are valid"));
+        let defaults = || Arc::new(Settings::parse(entries(None)).expect("the defaults are valid"));
         self.settings.get(group).cloned().unwrap_or_else(defaults)
     }
 
     #[track_caller]
     fn configure(&mut self, group: &str, configs: Configs) {
-        match Settings::parse(values(Some(&configs))) {
-            Ok(settings) => self.settings.insert(group.into(), Arc::new(settings)),
-            Err((key, value)) => panic!("{value:?} is not a valid value of {key}"),
+        let settings = match Settings::parse(entries(Some(&configs))) {
+            Ok(settings) => settings,
+            Err(Entry { key, value }) => panic!("{value:?} is not a valid value of {key}"),
         };
+
+        self.settings.insert(group.into(), Arc::new(settings));
         self.configs.insert(group.into(), configs);
     }
 }
@@ -145,7 +168,7 @@ impl Shares {
 impl State {
     /// What DescribeConfigs reports for a group.
     pub(in super::super) fn share_group_configs(&self, group: &str) -> Vec<(&'static str, String)> {
-        values(self.shares.configs.get(group)).map(|(key, value)| (key, value.to_owned())).into()
+        entries(self.shares.configs.get(group)).map(|entry| (entry.key, entry.value.to_owned())).into()
     }
 
     /// What DescribeConfigs reports for a broker.

@@ -6,12 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::TopicPartition;
 use tokio::time::Instant;
 
-use super::consumer::{JOIN, LEAVE, Partitions, name_of};
-use super::{BrokerGroup, BrokerGroupMember, Error, Group, Groups, MemoryBrokers, Sender, Topics, require};
+use super::consumer::{JOIN, LEAVE};
+use super::topics::{Partitions, Topics, with_names};
+use super::{
+    BrokerGroup, BrokerGroupMember, Error, Group, Groups, HeartbeatReply, MemoryBrokers, Sender, require,
+};
 
+/// The name of Kafka's `SimpleAssignor`, the only one for share groups.
 const ASSIGNOR: &str = "simple";
 /// `group.share.max.size`.
 const MAX_SIZE: usize = 200;
@@ -25,8 +28,12 @@ struct Heartbeat {
     topics: Option<Vec<Arc<str>>>,
 }
 
+/// A share group.
+///
+/// Unlike a broker, it stores no target assignment. Each heartbeat computes that of its own member.
 #[derive(Default)]
 pub(super) struct Share {
+    /// The group epoch, which every member gets with its next heartbeat.
     epoch: i32,
     members: BTreeMap<Arc<str>, Member>,
     /// Only partitions that have an entry in the state topic are assigned.
@@ -49,108 +56,147 @@ impl MemoryBrokers {
     /// Whether a member has ever joined a share group of this name.
     #[doc(hidden)]
     pub fn is_share_group(&self, group: &str) -> bool {
-        self.state().coordinator.groups().share(group, false).is_ok()
+        self.state().coordinator.groups().share(group).is_ok()
     }
 }
 
 impl Groups {
-    /// Not even an empty group of another type becomes a share group.
-    fn share(&mut self, id: &str, is_new_member: bool) -> Result<&mut Share, Error> {
-        if is_new_member {
-            self.by_id.entry(id.to_owned()).or_insert_with(|| Group::Share(Share::default()));
-        }
+    fn share(&mut self, id: &str) -> Result<&mut Share, Error> {
         match self.by_id.get_mut(id) {
             Some(Group::Share(group)) => Ok(group),
             _ => Err(Error::GroupIdNotFound),
         }
     }
+
+    /// The share group for a new member, which is created if necessary. Not even an empty group of another
+    /// type becomes a share group (`GroupMetadataManager.getOrMaybeCreatePersistedShareGroup`).
+    fn share_to_join(&mut self, id: &str) -> Result<&mut Share, Error> {
+        self.by_id.entry(id.to_owned()).or_insert_with(|| Group::Share(Share::default()));
+        self.share(id)
+    }
 }
 
 impl Share {
-    /// Returns the member's epoch, and its assignment if the response has one.
+    /// Handles ShareGroupHeartbeat (`GroupMetadataManager.shareGroupHeartbeat`). The reply has the assignment
+    /// if that has changed or the request lists its topics.
     fn heartbeat(
         &mut self,
         beat: &Heartbeat,
         sender: &Sender,
         topics: &Topics,
-    ) -> Result<(i32, Option<Partitions>), Error> {
+    ) -> Result<HeartbeatReply, Error> {
         if beat.epoch == JOIN && !self.members.contains_key(&beat.member) {
-            require(self.members.len() < MAX_SIZE, Error::GroupMaxSizeReached)?;
-            let member = Member {
-                sender: sender.clone(),
-                joined: self.epoch,
-                epoch: JOIN,
-                previous_epoch: JOIN,
-                topics: Vec::new(),
-                assigned: Partitions::new(),
-                last_heard: Instant::now(),
-            };
-            self.members.insert(Arc::clone(&beat.member), member);
+            self.add(&beat.member, sender)?;
         }
+
         let member = self.members.get_mut(&beat.member).ok_or(Error::UnknownMemberId)?;
         if beat.epoch == LEAVE {
             self.remove(&beat.member);
-            return Ok((LEAVE, None));
+            return Ok(HeartbeatReply::without_assignment(LEAVE));
         }
-        require([JOIN, member.epoch, member.previous_epoch].contains(&beat.epoch), Error::FencedMemberEpoch)?;
+
+        // The previous epoch is valid too, because the response with the current one may have been lost
+        // (`GroupMetadataManager.throwIfShareGroupMemberEpochIsInvalid`). A member may also join again.
+        let valid_epochs = [JOIN, member.epoch, member.previous_epoch];
+        require(valid_epochs.contains(&beat.epoch), Error::FencedMemberEpoch)?;
         member.last_heard = Instant::now();
-        if let Some(changed) = beat.topics.as_ref().filter(|it| **it != member.topics) {
-            member.topics.clone_from(changed);
+
+        if let Some(subscription) = &beat.topics
+            && *subscription != member.topics
+        {
+            member.topics.clone_from(subscription);
             self.epoch += 1;
         }
         if member.epoch != self.epoch {
-            member.previous_epoch = std::mem::replace(&mut member.epoch, self.epoch);
+            member.previous_epoch = member.epoch;
+            member.epoch = self.epoch;
         }
+
         let target = self.target(&self.members[&beat.member], topics);
         let member = self.members.get_mut(&beat.member).ok_or(Error::UnknownMemberId)?;
-        let is_sent = beat.topics.is_some() || member.assigned != target;
+        let needs_assignment = beat.topics.is_some() || member.assigned != target;
         member.assigned.clone_from(&target);
-        Ok((self.epoch, is_sent.then_some(target)))
+        Ok(HeartbeatReply { epoch: self.epoch, assignment: needs_assignment.then_some(target) })
     }
 
-    /// Adds the subscribed partitions to the state topic. A coordinator does this after it has responded, so a group's
-    /// first heartbeat gets an empty assignment.
+    /// Adds a member, unless the group is full (`GroupMetadataManager.throwIfShareGroupIsFull`).
+    fn add(&mut self, id: &Arc<str>, sender: &Sender) -> Result<(), Error> {
+        require(self.members.len() < MAX_SIZE, Error::GroupMaxSizeReached)?;
+
+        let member = Member {
+            sender: sender.clone(),
+            joined: self.epoch,
+            epoch: JOIN,
+            previous_epoch: JOIN,
+            topics: Vec::new(),
+            assigned: Partitions::new(),
+            last_heard: Instant::now(),
+        };
+        self.members.insert(Arc::clone(id), member);
+        Ok(())
+    }
+
+    /// Adds the subscribed partitions to the state topic (InitializeShareGroupState in KIP-932).
+    ///
+    /// A coordinator does this after it has responded, so a group's first heartbeat gets an empty assignment.
     fn initialize(&mut self, topics: &Topics) {
-        let subscribed = self.members.values().flat_map(|it| &it.topics).filter_map(|it| topics.get(it));
-        let before = self.initialized.len();
-        self.initialized
-            .extend(subscribed.flat_map(|&(id, count)| (0..count).map(move |number| (id, number))));
-        self.epoch += i32::from(self.initialized.len() > before);
+        let names = self.members.values().flat_map(|member| &member.topics);
+        let subscribed = names.filter_map(|name| topics.get(name));
+
+        let count_before = self.initialized.len();
+        self.initialized.extend(subscribed.flat_map(|topic| topic.partitions()));
+        if self.initialized.len() > count_before {
+            self.epoch += 1;
+        }
     }
 
-    /// Gives each partition of a topic to as few members as leaves none of them idle.
+    /// Computes a member's assignment. Each partition of a topic goes to as few members as leaves none idle.
+    ///
+    /// Every partition has the same number of places, and the subscribers take turns at them in the order of
+    /// their joins. With 2 partitions and 3 subscribers, the places are 0, 0, 1, 1: the first subscriber gets
+    /// both partitions, the second gets 0, and the third gets 1. Unlike Kafka's `SimpleAssignor`, this treats
+    /// each topic separately and ignores the previous assignment.
     fn target(&self, member: &Member, topics: &Topics) -> Partitions {
         let mut target = Partitions::new();
-        for (name, (id, _)) in topics.iter().filter(|(name, _)| member.topics.contains(name)) {
-            let partitions = self.initialized.iter().filter(|(topic, _)| topic == id);
-            let subscribers = Vec::from_iter(self.members.values().filter(|it| it.topics.contains(name)));
-            let rank = subscribers.iter().filter(|it| it.joined < member.joined).count();
-            let sharing = subscribers.len().div_ceil(partitions.clone().count().max(1));
-            let places = partitions.flat_map(|it| std::iter::repeat_n(*it, sharing));
+        for (name, topic) in topics.iter().filter(|(name, _)| member.topics.contains(name)) {
+            let partitions = self.initialized.iter().filter(|partition| partition.topic == topic.id);
+            let subscribers =
+                Vec::from_iter(self.members.values().filter(|other| other.topics.contains(name)));
+            let rank = subscribers.iter().filter(|other| other.joined < member.joined).count();
+
+            let places_per_partition = subscribers.len().div_ceil(partitions.clone().count().max(1));
+            let places =
+                partitions.flat_map(|partition| std::iter::repeat_n(*partition, places_per_partition));
             target.extend(places.skip(rank).step_by(subscribers.len()));
         }
         target
     }
 
+    /// Removes a member, which raises the group epoch (`GroupMetadataManager.shareGroupFenceMember`).
     pub(super) fn remove(&mut self, member: &str) {
         self.members.remove(member);
         self.epoch += 1;
     }
 
+    /// Removes the members whose sessions have expired. Each raises the group epoch.
     pub(super) fn expire(&mut self) {
-        let before = self.members.len();
-        self.members.retain(|_, it| Instant::now() < it.last_heard + self.session_timeout);
-        self.epoch += (before - self.members.len()) as i32;
+        let count_before = self.members.len();
+        self.members.retain(|_, member| Instant::now() < member.last_heard + self.session_timeout);
+        self.epoch += (count_before - self.members.len()) as i32;
     }
 
+    /// Restarts the session timeouts, as a new coordinator does.
     pub(super) fn reload(&mut self, loaded: Instant) {
-        self.members.values_mut().for_each(|it| it.last_heard = loaded);
+        for member in self.members.values_mut() {
+            member.last_heard = loaded;
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
+    /// The name of the group's state (`ShareGroup.maybeUpdateGroupState`).
     pub(super) fn state(&self) -> &'static str {
         if self.is_empty() { "Empty" } else { "Stable" }
     }
@@ -160,17 +206,17 @@ impl Share {
     }
 
     pub(super) fn view(&self, topics: &Topics) -> BrokerGroup {
-        let named = |&(id, number): &(u128, i32)| Some(TopicPartition::new(&**name_of(id, topics)?, number));
         let members = self.members.iter().map(|(id, member)| BrokerGroupMember {
             id: id.to_string(),
             process: Arc::clone(&member.sender.process),
             epoch: member.epoch,
             is_leader: false,
-            assigned: member.assigned.iter().filter_map(named).collect(),
+            assigned: with_names(&member.assigned, topics),
             revoking: BTreeSet::new(),
         });
+
         BrokerGroup {
-            is_stable: self.members.values().all(|it| it.epoch == self.epoch),
+            is_stable: self.members.values().all(|member| member.epoch == self.epoch),
             generation: self.epoch,
             assignor: ASSIGNOR.to_owned(),
             members: members.collect(),

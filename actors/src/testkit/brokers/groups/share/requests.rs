@@ -7,16 +7,59 @@ use kafka_protocol::messages as wire;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::wire::{Reader, WireError, Writer};
 
-use super::super::consumer::{JOIN, LEAVE, Partitions, by_topic, name_of};
+use super::super::consumer::{JOIN, LEAVE};
 use super::super::describing::CLIENT_HOST;
 use super::super::requests::{Call, heartbeat_response};
-use super::super::{Error, Topics, require, text};
+use super::super::topics::{Partitions, Topics, by_topic, name_of};
+use super::super::{Error, Groups, HeartbeatReply, require, text};
 use super::{ASSIGNOR, Heartbeat, Share};
-use crate::testkit::brokers::TopicAccess;
 use crate::testkit::brokers::share::{ShareSupport, write_error, write_flexible};
+use crate::testkit::brokers::{State, TopicAccess};
 
-/// The name of each topic, with partition numbers.
-type Named = Vec<(Arc<str>, Vec<i32>)>;
+/// The start offset or the lag of a partition whose state was never stored.
+const UNKNOWN: i64 = -1;
+
+/// Some partitions of a topic.
+#[derive(Clone)]
+struct TopicPartitions {
+    name: Arc<str>,
+    numbers: Vec<i32>,
+}
+
+/// One group of a DescribeShareGroupOffsets request.
+struct OffsetsQuery {
+    group: Arc<str>,
+    /// `None` asks for all partitions that the group has in the state topic.
+    topics: Option<Vec<TopicPartitions>>,
+}
+
+impl Heartbeat {
+    fn decode(body: Bytes) -> Result<Self, WireError> {
+        let mut body = Reader::new(body).flexible(true);
+        let group = body.string("group id")?;
+        let member = body.string("member id")?;
+        let epoch = body.i32("epoch")?;
+        body.nullable_string("rack id")?;
+        let topics = body.nullable_array("topics", 1, |topic| topic.string("topic"))?;
+        body.tagged_fields("heartbeat")?;
+        body.finish("heartbeat")?;
+        Ok(Self { group, member, epoch, topics })
+    }
+}
+
+impl OffsetsQuery {
+    fn decode(body: &mut Reader) -> Result<Self, WireError> {
+        let group = body.string("group id")?;
+        let topics = body.nullable_array("topics", 3, |topic| {
+            let name = topic.string("topic")?;
+            let numbers = topic.array("partitions", 4, |partition| partition.i32("partition"))?;
+            topic.tagged_fields("topic")?;
+            Ok(TopicPartitions { name, numbers })
+        })?;
+        body.tagged_fields("group")?;
+        Ok(Self { group, topics })
+    }
+}
 
 impl Call<'_> {
     /// The response has the fields of that to a ConsumerGroupHeartbeat.
@@ -24,54 +67,64 @@ impl Call<'_> {
         &self,
         body: Bytes,
     ) -> Result<wire::ConsumerGroupHeartbeatResponse, WireError> {
-        let mut body = Reader::new(body).flexible(true);
-        let (group, member, epoch) =
-            (body.string("group id")?, body.string("member id")?, body.i32("epoch")?);
-        body.nullable_string("rack id")?;
-        let topics = body.nullable_array("topics", 1, |it| it.string("topic"))?;
-        body.tagged_fields("heartbeat")?;
-        body.finish("heartbeat")?;
-        let beat = Heartbeat { group, member, epoch, topics };
+        let beat = Heartbeat::decode(body)?;
         let interval = self.brokers.state().shares.settings(&beat.group).heartbeat_interval;
-        Ok(heartbeat_response(text(&beat.member), interval, self.apply_heartbeat(&beat).await))
+        let result = self.apply_heartbeat(&beat).await;
+        Ok(heartbeat_response(text(&beat.member), interval, result))
     }
 
-    async fn apply_heartbeat(&self, beat: &Heartbeat) -> Result<(i32, Option<Partitions>), Error> {
+    async fn apply_heartbeat(&self, beat: &Heartbeat) -> Result<HeartbeatReply, Error> {
         let subscribed = beat.topics.as_deref().unwrap_or_default();
         let (topics, support, settings) = {
             let state = self.brokers.state();
             state.shares.check_support()?;
-            subscribed.iter().try_for_each(|it| state.authorize(it, TopicAccess::Describe))?;
+            for topic in subscribed {
+                state.authorize(topic, TopicAccess::Describe)?;
+            }
             (state.topic_table(), state.shares.support, state.shares.settings(&beat.group))
         };
-        let is_valid = if beat.epoch == JOIN { !subscribed.is_empty() } else { beat.epoch >= LEAVE };
-        require(is_valid && !beat.member.is_empty(), Error::InvalidRequest)?;
+
+        // A member must subscribe when it joins
+        // (`GroupMetadataManager.throwIfShareGroupHeartbeatRequestIsInvalid`).
+        let suits_epoch = if beat.epoch == JOIN { !subscribed.is_empty() } else { beat.epoch >= LEAVE };
+        require(suits_epoch && !beat.member.is_empty(), Error::InvalidRequest)?;
+
         if self.remembers(&beat.member, beat.epoch) {
-            return Ok((beat.epoch, None));
+            return Ok(HeartbeatReply::without_assignment(beat.epoch));
         }
-        let written = self.write(|groups| {
-            let group = groups.share(&beat.group, beat.epoch == JOIN)?;
+
+        let apply = |groups: &mut Groups| {
+            let group = match beat.epoch {
+                JOIN => groups.share_to_join(&beat.group)?,
+                _ => groups.share(&beat.group)?,
+            };
             group.session_timeout = settings.session_timeout;
+
             let result = group.heartbeat(beat, &self.sender, &topics);
             if support == ShareSupport::On {
                 group.initialize(&topics);
             }
             result
-        });
-        written.await
+        };
+        self.write(apply).await
     }
 
     pub(in super::super) fn describe_share(&self, body: Bytes, out: &mut BytesMut) -> Result<(), WireError> {
-        let ids = Reader::new(body).flexible(true).array("group ids", 1, |it| it.string("group id"))?;
+        let ids = Reader::new(body).flexible(true).array("group ids", 1, |id| id.string("group id"))?;
         let topics = self.brokers.state().topic_table();
         let supported = self.brokers.state().shares.check_support();
+
+        let describe = |id: &str, out: &mut Writer| {
+            supported?;
+            self.with(|groups| {
+                groups.share(id)?.describe(id, None, &topics, out);
+                Ok(())
+            })
+        };
         write_flexible(out, |out| {
             out.i32(0); // throttle time
             out.array("groups", &ids, |out, id| {
-                let described = supported.and_then(|()| {
-                    self.with(|groups| groups.share(id, false).map(|it| it.describe(id, None, &topics, out)))
-                });
-                if let Err(error) = described {
+                if let Err(error) = describe(id, out) {
                     Share::default().describe(id, Some(error), &topics, out);
                 }
             });
@@ -83,58 +136,66 @@ impl Call<'_> {
         body: Bytes,
         out: &mut BytesMut,
     ) -> Result<(), WireError> {
-        let groups = Reader::new(body).flexible(true).array("groups", 3, |group| {
-            let id = group.string("group id")?;
-            let asked = group.nullable_array("topics", 3, |topic| {
-                let asked = (topic.string("topic")?, topic.array("partitions", 4, |it| it.i32("partition"))?);
-                topic.tagged_fields("topic").map(|()| asked)
-            })?;
-            group.tagged_fields("group").map(|()| (id, asked))
-        })?;
+        let queries = Reader::new(body).flexible(true).array("groups", 3, OffsetsQuery::decode)?;
         write_flexible(out, |out| {
             out.i32(0); // throttle time
-            out.array("groups", &groups, |out, (id, asked)| self.write_offsets(id, asked.clone(), out));
+            out.array("groups", &queries, |out, query| self.write_offsets(query, out));
         })
     }
 
-    /// An unknown group has no partitions, and no error.
-    fn write_offsets(&self, group: &str, asked: Option<Named>, out: &mut Writer) {
+    /// Writes one group of a DescribeShareGroupOffsets response. An unknown group has no partitions, and no
+    /// error.
+    fn write_offsets(&self, query: &OffsetsQuery, out: &mut Writer) {
+        let group = &*query.group;
         let topics = self.brokers.state().topic_table();
-        let all =
-            self.with(|groups| Ok(groups.share(group, false).map(|it| named(&it.initialized, &topics))));
+        let initialized = self.with(|groups| match groups.share(group) {
+            Ok(share) => Ok(named(&share.initialized, &topics)),
+            Err(_) => Ok(Vec::new()),
+        });
+
         let mut state = self.brokers.state();
-        let listed = state.shares.check_support().and(all).map(|all| asked.or(all.ok()).unwrap_or_default());
+        let initialized = state.shares.check_support().and(initialized);
+        let listed = initialized.map(|initialized| query.topics.clone().unwrap_or(initialized));
+
         out.string("group id", group);
-        out.array("topics", listed.as_deref().unwrap_or_default(), |out, (topic, partitions)| {
-            out.string("topic", topic);
-            out.uuid(topics.get(topic).map_or(0, |(id, _)| *id).to_be_bytes());
-            out.array("partitions", partitions, |out, number| {
-                let progress = state.share_progress(group, &TopicPartition::new(&**topic, *number));
-                let (start, lag) = progress.unwrap_or((-1, -1));
-                out.i32(*number);
-                out.i64(start);
-                out.i32(0); // leader epoch
-                if self.version >= 1 {
-                    out.i64(lag);
-                }
-                write_error(out, None);
-                out.no_tagged_fields();
+        out.array("topics", listed.as_deref().unwrap_or_default(), |out, topic| {
+            let id = topics.get(&topic.name).map_or(0, |known| known.id);
+            out.string("topic", &topic.name);
+            out.uuid(id.to_be_bytes());
+            out.array("partitions", &topic.numbers, |out, number| {
+                self.write_progress(&mut state, group, &TopicPartition::new(&*topic.name, *number), out);
             });
             out.no_tagged_fields();
         });
         write_error(out, listed.err());
         out.no_tagged_fields();
     }
+
+    /// Writes one partition of a DescribeShareGroupOffsets response. Version 1 adds the lag (KIP-1226).
+    fn write_progress(&self, state: &mut State, group: &str, partition: &TopicPartition, out: &mut Writer) {
+        let (start, lag) = state.share_progress(group, partition).unwrap_or((UNKNOWN, UNKNOWN));
+
+        out.i32(partition.partition);
+        out.i64(start);
+        out.i32(0); // leader epoch
+        if self.version >= 1 {
+            out.i64(lag);
+        }
+        write_error(out, None);
+        out.no_tagged_fields();
+    }
 }
 
 impl Share {
+    /// Writes one group of a ShareGroupDescribe response. With an error, it has no state and no assignor.
     fn describe(&self, id: &str, error: Option<Error>, topics: &Topics, out: &mut Writer) {
         write_error(out, error);
         out.string("group id", id);
-        out.string("state", error.map_or(self.state(), |_| ""));
+        out.string("state", if error.is_none() { self.state() } else { "" });
         out.i32(self.epoch);
         out.i32(self.epoch); // of the assignment
-        out.string("assignor", error.map_or(ASSIGNOR, |_| ""));
+        out.string("assignor", if error.is_none() { ASSIGNOR } else { "" });
+
         out.array("members", &Vec::from_iter(&self.members), |out, (id, member)| {
             out.string("member id", id);
             out.nullable_string("rack id", None);
@@ -142,22 +203,23 @@ impl Share {
             out.string("client id", &member.sender.client_id);
             out.string("client host", CLIENT_HOST);
             out.array("topics", &member.topics, |out, topic| out.string("topic", topic));
-            out.array("assignment", &named(&member.assigned, topics), |out, (topic, partitions)| {
-                out.uuid(topics[topic].0.to_be_bytes());
-                out.string("topic", topic);
-                out.array("partitions", partitions, |out, number| out.i32(*number));
+            out.array("assignment", &named(&member.assigned, topics), |out, topic| {
+                out.uuid(topics[&topic.name].id.to_be_bytes());
+                out.string("topic", &topic.name);
+                out.array("partitions", &topic.numbers, |out, number| out.i32(*number));
                 out.no_tagged_fields();
             });
             out.no_tagged_fields(); // of the assignment
             out.no_tagged_fields();
         });
+
         out.i32(i32::MIN); // no authorized operations
         out.no_tagged_fields();
     }
 }
 
-/// Omits deleted topics.
-fn named(partitions: &Partitions, topics: &Topics) -> Named {
-    let name = |(id, numbers)| Some((Arc::clone(name_of(id, topics)?), numbers));
-    by_topic(partitions).into_iter().filter_map(name).collect()
+/// Groups partitions by the names of their topics. Deleted topics are omitted.
+fn named(partitions: &Partitions, topics: &Topics) -> Vec<TopicPartitions> {
+    let with_name = |(id, numbers)| Some(TopicPartitions { name: Arc::clone(name_of(id, topics)?), numbers });
+    by_topic(partitions).into_iter().filter_map(with_name).collect()
 }
