@@ -5,6 +5,8 @@
 use super::error::{Error, Result};
 use super::layout::{Kind, Layout, Node};
 
+pub(super) const ADVICE: &str = "give each variant the name of its branch, for example with #[serde(rename)]";
+
 /// A union, or another type as the only branch of one.
 #[derive(Clone, Copy)]
 pub(super) struct Branches<'l> {
@@ -12,97 +14,133 @@ pub(super) struct Branches<'l> {
     pub(super) node: &'l Node,
 }
 
-/// A branch with its position.
-pub(super) type Branch<'l> = (usize, &'l Node);
+/// A type with its position in a union.
+#[derive(Clone, Copy)]
+pub(super) struct Branch<'l> {
+    pub(super) position: usize,
+    pub(super) node: &'l Node,
+}
+
+/// How the name of a variant or a struct matches a type. The best match is the least.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    FullName,
+    SimpleName,
+    /// The name differs from one of those only in case and separators.
+    Alike,
+    /// The name is like an alias of the type, or like its logical type.
+    OtherName,
+}
 
 impl<'l> Branches<'l> {
     pub(super) fn iter(self) -> impl Iterator<Item = Branch<'l>> + Clone {
-        self.layout.branches(self.node).enumerate()
+        self.layout.branches(self.node).enumerate().map(|(position, node)| Branch { position, node })
+    }
+
+    pub(super) fn at(self, position: usize) -> Option<Branch<'l>> {
+        let node = self.layout.branches(self.node).nth(position)?;
+        Some(Branch { position, node })
     }
 
     /// The branch that satisfies `is_wanted`, if exactly one does.
     pub(super) fn only(self, is_wanted: impl Fn(&Node) -> bool) -> Option<Branch<'l>> {
-        let mut wanted = self.iter().filter(|(_, branch)| is_wanted(branch));
-        wanted.next().filter(|_| wanted.next().is_none())
+        let mut wanted = self.iter().filter(|branch| is_wanted(branch.node));
+        let first = wanted.next()?;
+        wanted.next().is_none().then_some(first)
     }
 
     /// The only branch besides null.
     pub(super) fn only_value(self) -> Option<Branch<'l>> {
-        self.only(|branch| !branch.is_null())
+        self.only(|node| !node.is_null())
     }
 
     /// The branch that a variant or a struct names, unless it names two equally well.
     pub(super) fn named(self, name: &str) -> Option<Branch<'l>> {
-        let best = self.iter().filter_map(|(_, branch)| rank(branch, name)).min()?;
-        self.only(|branch| rank(branch, name) == Some(best))
+        let best = self.iter().filter_map(|branch| rank(branch.node, name)).min()?;
+        self.only(|node| rank(node, name) == Some(best))
     }
 
-    /// The variant that names a branch best.
+    /// The variant that names a branch best. A variant that names another branch as well or better is
+    /// ignored.
     pub(super) fn variant_naming(
         self,
-        (position, branch): Branch<'_>,
+        branch: Branch<'_>,
         variants: &[&'static str],
     ) -> Option<&'static str> {
-        let ranked = variants.iter().filter_map(|variant| Some((rank(branch, variant)?, *variant)));
-        let is_ours = |variant| self.named(variant).is_some_and(|(at, _)| at == position);
-        ranked
-            .filter(|(_, variant)| is_ours(variant))
-            .min_by_key(|(rank, _)| *rank)
-            .map(|(_, variant)| variant)
+        let ranked = variants.iter().filter_map(|variant| Some((rank(branch.node, variant)?, *variant)));
+        let names_branch =
+            |variant| self.named(variant).is_some_and(|named| named.position == branch.position);
+
+        let (_, best) = ranked.filter(|(_, variant)| names_branch(variant)).min_by_key(|(rank, _)| *rank)?;
+        Some(best)
     }
 
-    pub(super) fn has_symbol(self, variant: &str) -> bool {
-        self.iter().any(|(_, branch)| branch.symbols().iter().any(|symbol| is_alike(symbol, variant)))
+    /// Whether a variant is like a symbol of any branch.
+    fn has_symbol(self, variant: &str) -> bool {
+        self.iter().any(|branch| branch.node.symbols().iter().any(|symbol| is_alike(symbol, variant)))
     }
 
-    /// Whether a variant without data means null, and not a value. A variant in null's position does if its name says so,
-    /// or if the union needs a Rust enum for its other branches and has no symbols that the variant could mean.
+    /// Whether a variant without data means null, and not a value.
+    ///
+    /// A variant in null's position does if its name says so, or if the union needs a Rust enum for its other
+    /// branches and has no symbols that the variant could mean.
     pub(super) fn means_null(self, position: usize, variant: &str) -> bool {
         if self.has_symbol(variant) {
             return false;
         }
-        if let Some((_, branch)) = self.named(variant) {
-            return branch.is_null();
+        if let Some(branch) = self.named(variant) {
+            return branch.node.is_null();
         }
+
+        let is_in_place_of_null = self.at(position).is_some_and(|branch| branch.node.is_null());
+        if !is_in_place_of_null {
+            return false;
+        }
+
         let is_called = |names: &[&str]| names.iter().any(|name| is_alike(name, variant));
-        let has_enum = self.iter().any(|(_, branch)| matches!(branch.kind, Kind::Enum { .. }));
-        self.iter().nth(position).is_some_and(|(_, branch)| branch.is_null())
-            && (is_called(&["none", "nil", "nothing"])
-                || (self.iter().count() > 2 && (!has_enum || is_called(&["empty", "absent", "missing"]))))
+        if is_called(&["none", "nil", "nothing"]) {
+            return true;
+        }
+
+        let needs_rust_enum = self.iter().count() > 2;
+        let has_avro_enum = self.iter().any(|branch| matches!(branch.node.kind, Kind::Enum { .. }));
+        needs_rust_enum && (!has_avro_enum || is_called(&["empty", "absent", "missing"]))
     }
 
     /// Whether an enum may list its variants in the order of the branches: no name says otherwise.
     pub(super) fn is_mirrored_by(self, variants: &[&str]) -> bool {
-        let is_in_place =
-            |(position, variant): (usize, &&str)| self.named(variant).is_none_or(|(at, _)| at == position);
+        let is_in_place = |(position, variant): (usize, &&str)| {
+            self.named(variant).is_none_or(|branch| branch.position == position)
+        };
         self.node.is_union() && variants.iter().enumerate().all(is_in_place)
     }
 
     /// Fails if the struct in a variant that was matched by position names another record of the union.
-    pub(super) fn check_struct(self, name: &str, branch: &Node) -> Result {
-        match self.named(name) {
-            Some((_, other)) if other.is_record() && !std::ptr::eq(other, branch) => Err(Error::new(
-                format_args!("the variant in this branch's position holds the struct {name}; {ADVICE}"),
-            )),
-            _ => Ok(()),
+    pub(super) fn check_struct(self, name: &str, matched: &Node) -> Result {
+        let is_other_record =
+            |named: Branch<'_>| named.node.is_record() && !std::ptr::eq(named.node, matched);
+        if self.named(name).is_some_and(is_other_record) {
+            return Err(Error::new(format_args!(
+                "the variant in this branch's position holds the struct {name}; {ADVICE}"
+            )));
         }
+        Ok(())
     }
 }
 
-pub(super) const ADVICE: &str = "give each variant the name of its branch, for example with #[serde(rename)]";
-
-/// How well a name matches a type; lower is better.
-pub(super) fn rank(node: &Node, name: &str) -> Option<u8> {
-    let aliases = node.name.iter().flat_map(|it| &it.aliases);
+/// How a name matches a type, if it does.
+pub(super) fn rank(node: &Node, name: &str) -> Option<Rank> {
     if name == node.full_name() {
-        Some(0)
+        Some(Rank::FullName)
     } else if name == node.simple_name() {
-        Some(1)
+        Some(Rank::SimpleName)
     } else if is_alike(name, node.simple_name()) || is_alike(name, node.full_name()) {
-        Some(2)
+        Some(Rank::Alike)
     } else {
-        let others = aliases.filter_map(|alias| alias.rsplit('.').next());
-        others.chain(node.logical.name()).any(|other| is_alike(name, other)).then_some(3)
+        let aliases = node.name.iter().flat_map(|type_name| &type_name.aliases);
+        let simple_aliases = aliases.filter_map(|alias| alias.rsplit('.').next());
+        let mut other_names = simple_aliases.chain(node.logical.name());
+        other_names.any(|other| is_alike(name, other)).then_some(Rank::OtherName)
     }
 }
 

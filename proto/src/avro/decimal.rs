@@ -1,4 +1,8 @@
 //! Reads and writes decimals with their scale. Nothing is rounded.
+//!
+//! By "Decimal" in the Avro specification, a `decimal` is its unscaled number in big-endian two's complement,
+//! and the schema has the scale. A `big-decimal` holds that number as `bytes`, followed by its own scale, as
+//! Java's `Conversions.BigDecimalConversion` writes it.
 
 use apache_avro::{BigDecimal, Decimal};
 
@@ -8,13 +12,20 @@ use super::layout::{Kind, Logical, Node};
 
 /// Converts the content of a `decimal` or a `big-decimal`.
 pub(super) fn read(node: &Node, bytes: &[u8]) -> Result<BigDecimal> {
-    let mut input = Input::new(bytes);
     let (unscaled, scale) = match node.logical {
         Logical::Decimal { scale, .. } => (bytes, scale as i64),
-        _ => (input.sized()?, input.long()?),
+        _ => {
+            let mut content = Input::new(bytes);
+            let unscaled = content.sized()?;
+            let scale = content.long()?;
+            (unscaled, scale)
+        }
     };
-    check(unscaled.len(), scale)?;
-    Ok(BigDecimal::new(Decimal::new(unscaled).map_err(Error::new)?.into(), scale))
+    check_length(unscaled.len())?;
+    check_scale(scale)?;
+
+    let unscaled = Decimal::new(unscaled).map_err(Error::new)?;
+    Ok(BigDecimal::new(unscaled.into(), scale))
 }
 
 /// The digits without an exponent. The library would print a zero with a negative scale as several zeros.
@@ -23,23 +34,20 @@ pub(super) fn text(number: &BigDecimal) -> String {
 }
 
 pub(super) fn parse(text: &str) -> Result<BigDecimal> {
-    // a byte has fewer than three digits, and the scale may add zeros
-    check(text.len() / 4, 0)?;
+    // A byte has fewer than three digits, and the scale may add zeros.
+    check_length(text.len() / 4)?;
     text.parse().map_err(|_| Error::new(format_args!("the text {text:?} is not a decimal number")))
 }
 
 /// Appends a number as a `decimal` or a `big-decimal`.
 pub(super) fn put(out: &mut Vec<u8>, node: &Node, number: &BigDecimal) -> Result {
-    let unscaled = |number: &BigDecimal| number.as_bigint_and_scale().0.to_signed_bytes_be();
-    check(0, number.fractional_digit_count())?;
+    check_scale(number.fractional_digit_count())?;
     let Logical::Decimal { precision, scale } = node.logical else {
-        let mut content = Vec::new();
-        put_sized(&mut content, &unscaled(number));
-        put_long(&mut content, number.fractional_digit_count());
-        put_sized(out, &content);
+        put_big_decimal(out, number);
         return Ok(());
     };
-    check(0, scale as i64)?;
+
+    check_scale(scale as i64)?;
     let scaled = number.with_scale(scale as i64);
     let misfit = |what| Err(Error::new(format_args!("{} has too many {what}", number.to_plain_string())));
     if scaled != *number {
@@ -48,7 +56,20 @@ pub(super) fn put(out: &mut Vec<u8>, node: &Node, number: &BigDecimal) -> Result
     if scaled.digits() > precision as u64 {
         return misfit("digits for the precision");
     }
-    put_unscaled(out, node, &unscaled(&scaled))
+
+    put_unscaled(out, node, &unscaled_bytes(&scaled))
+}
+
+fn put_big_decimal(out: &mut Vec<u8>, number: &BigDecimal) {
+    let mut content = Vec::new();
+    put_sized(&mut content, &unscaled_bytes(number));
+    put_long(&mut content, number.fractional_digit_count());
+    put_sized(out, &content);
+}
+
+fn unscaled_bytes(number: &BigDecimal) -> Vec<u8> {
+    let (unscaled, _) = number.as_bigint_and_scale();
+    unscaled.to_signed_bytes_be()
 }
 
 /// Appends a big-endian number in two's complement, whose sign is extended to fill a `fixed`.
@@ -58,22 +79,26 @@ pub(super) fn put_unscaled(out: &mut Vec<u8>, node: &Node, mut bytes: &[u8]) -> 
         put_sized(out, bytes);
         return Ok(());
     };
+
+    // A leading byte that only repeats the sign of the next one is not needed.
     while let [0, ..0x80, ..] | [0xff, 0x80..=0xff, ..] = bytes {
         bytes = &bytes[1..];
     }
-    let padding = size.checked_sub(bytes.len());
-    let padding =
-        padding.ok_or_else(|| Error::new(format_args!("the number needs more than {size} bytes")))?;
-    check(padding, 0)?;
-    out.resize(out.len() + padding, if first < 0x80 { 0 } else { 0xff });
+
+    let too_large = || Error::new(format_args!("the number needs more than {size} bytes"));
+    let padding = size.checked_sub(bytes.len()).ok_or_else(too_large)?;
+    check_length(padding)?;
+
+    let sign_extension = if first < 0x80 { 0 } else { 0xff };
+    out.resize(out.len() + padding, sign_extension);
     out.extend_from_slice(bytes);
     Ok(())
 }
 
-fn check(length: usize, scale: i64) -> Result<(), Flaw> {
-    if length > MAX_DECIMAL || scale.unsigned_abs() > MAX_DECIMAL as u64 {
-        Err(Flaw::Decimal)
-    } else {
-        Ok(())
-    }
+fn check_length(length: usize) -> Result<(), Flaw> {
+    if length > MAX_DECIMAL { Err(Flaw::Decimal) } else { Ok(()) }
+}
+
+fn check_scale(scale: i64) -> Result<(), Flaw> {
+    if scale.unsigned_abs() > MAX_DECIMAL as u64 { Err(Flaw::Decimal) } else { Ok(()) }
 }

@@ -67,7 +67,9 @@ impl Display for Error {
         let Details { why, path, avro_type } = &*self.0;
         let path: String = path.iter().rev().map(String::as_str).collect();
         let path = excerpt(path.strip_prefix('.').unwrap_or(&path), MAX_TEXT);
-        match (&*path, avro_type.as_deref().map(|it| excerpt(it, MAX_TEXT))) {
+        let avro_type = avro_type.as_deref().map(|avro_type| excerpt(avro_type, MAX_TEXT));
+
+        match (&*path, avro_type) {
             ("", None) => f.write_str(why),
             ("", Some(avro_type)) => write!(f, "Avro {avro_type}: {why}"),
             (_, None) => write!(f, "field {path}: {why}"),

@@ -81,7 +81,8 @@ impl<'de> Visitor<'de> for EssentialsVisitor {
         let mut kept = Map::new();
         while let Some(key) = attributes.next_key::<String>()? {
             if NEEDED.contains(&key.as_str()) {
-                kept.insert(key, attributes.next_value::<Essentials>()?.0);
+                let Essentials(value) = attributes.next_value()?;
+                kept.insert(key, value);
             } else {
                 attributes.next_value::<IgnoredAny>()?;
             }

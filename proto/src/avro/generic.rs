@@ -22,9 +22,11 @@ pub(super) fn read(layout: &Layout, data: &[u8]) -> Result<Value> {
     Builder { layout, input: Input::new(data), memory_left: *MAX_MEMORY }.value(layout.root())
 }
 
+/// Builds a generic value from its data.
 struct Builder<'a> {
     layout: &'a Layout,
     input: Input<'a>,
+    /// How many more bytes of [`MAX_MEMORY`] the value may take.
     memory_left: usize,
 }
 
@@ -37,7 +39,8 @@ impl Builder<'_> {
             Kind::Map(item) => self.map(&layout[*item]),
             Kind::Union(branches) => {
                 let (position, branch) = self.input.choose(branches)?;
-                Ok(Value::Union(position as u32, Box::new(self.value(&layout[*branch])?)))
+                let value = self.value(&layout[*branch])?;
+                Ok(Value::Union(position as u32, Box::new(value)))
             }
             _ => self.simple(node).map_err(|error| error.of_type(node)),
         }
@@ -59,7 +62,8 @@ impl Builder<'_> {
             self.reserve(count.saturating_mul(size_of::<Value>()))?;
             items.reserve(count);
             for _ in 0..count {
-                items.push(self.value(item).map_err(|error| error.in_item(items.len(), None))?);
+                let value = self.value(item).map_err(|error| error.in_item(items.len(), None))?;
+                items.push(value);
             }
         }
         Ok(Value::Array(items))
@@ -84,16 +88,20 @@ impl Builder<'_> {
         let input = &mut self.input;
         Ok(match &node.kind {
             Kind::Boolean => Value::Boolean(input.boolean()?),
-            Kind::Int => int(node)(input.int()?),
-            Kind::Long => long(node)(input.long()?),
+            Kind::Int => int_variant(node)(input.int()?),
+            Kind::Long => long_variant(node)(input.long()?),
             Kind::Float => Value::Float(f32::from_le_bytes(input.array()?)),
             Kind::Double => Value::Double(f64::from_le_bytes(input.array()?)),
             Kind::String => {
                 let text = input.string()?;
-                // by default, Java does not check a UUID
-                let uuid =
-                    matches!(node.logical, Logical::Uuid).then(|| Uuid::try_parse(text).ok()).flatten();
-                uuid.map_or_else(|| Value::String(text.to_owned()), Value::Uuid)
+                // By default, Java does not check a UUID, so an invalid one stays a string.
+                if matches!(node.logical, Logical::Uuid)
+                    && let Ok(uuid) = Uuid::try_parse(text)
+                {
+                    Value::Uuid(uuid)
+                } else {
+                    Value::String(text.to_owned())
+                }
             }
             Kind::Bytes | Kind::Fixed(_) => binary(node, input.bytes(node)?),
             Kind::Enum { symbols, .. } => {
@@ -105,6 +113,7 @@ impl Builder<'_> {
         })
     }
 
+    /// Counts memory that the value is about to take.
     fn reserve(&mut self, bytes: usize) -> Result {
         let exceeded =
             || Error::new(format_args!("the generic value needs over {} bytes of memory", *MAX_MEMORY));
@@ -113,7 +122,8 @@ impl Builder<'_> {
     }
 }
 
-fn int(node: &Node) -> fn(i32) -> Value {
+/// The variant of [`Value`] for an `int` with the logical type of `node`.
+fn int_variant(node: &Node) -> fn(i32) -> Value {
     match node.logical.name() {
         Some("date") => Value::Date,
         Some("time-millis") => Value::TimeMillis,
@@ -121,7 +131,8 @@ fn int(node: &Node) -> fn(i32) -> Value {
     }
 }
 
-fn long(node: &Node) -> fn(i64) -> Value {
+/// The variant of [`Value`] for a `long` with the logical type of `node`.
+fn long_variant(node: &Node) -> fn(i64) -> Value {
     match node.logical.name() {
         Some("time-micros") => Value::TimeMicros,
         Some("timestamp-millis") => Value::TimestampMillis,
@@ -143,6 +154,7 @@ fn binary(node: &Node, bytes: &[u8]) -> Value {
         Logical::Duration => <[u8; 12]>::try_from(bytes).ok().map(|bytes| Value::Duration(bytes.into())),
         _ => None,
     };
+
     logical.unwrap_or_else(|| match node.kind {
         Kind::Fixed(size) => Value::Fixed(size, bytes.to_vec()),
         _ => Value::Bytes(bytes.to_vec()),
@@ -163,13 +175,12 @@ pub(super) fn write(layout: &Layout, node: &Node, value: &Value, out: &mut Vec<u
         (Value::Union(_, value), ..) => write(layout, node, value, out),
         (_, Kind::Union(_), _) => write_branch(layout, node, value, out),
         (Value::Array(items), Kind::Array(item), _) => {
-            put_items(out, items.iter().map(|it| (None, it)), |it, out| {
-                write(layout, &layout[*item], it, out)
-            })
+            let items = items.iter().map(|value| (None, value));
+            put_items(out, items, |value, out| write(layout, &layout[*item], value, out))
         }
         (Value::Map(entries), Kind::Map(item), _) => {
-            let entries = entries.iter().map(|(key, it)| (Some(key), it));
-            put_items(out, entries, |it, out| write(layout, &layout[*item], it, out))
+            let entries = entries.iter().map(|(key, value)| (Some(key), value));
+            put_items(out, entries, |value, out| write(layout, &layout[*item], value, out))
         }
         (Value::Record(values), Kind::Record(fields), _) => write_record(layout, fields, values, out),
         _ => write_logical(layout, node, value, out),
@@ -193,7 +204,8 @@ fn scalar(value: &Value) -> Option<Scalar<'_>> {
 
 /// Writes a value that does not name its branch, in the only one that holds it.
 fn write_branch(layout: &Layout, union: &Node, value: &Value, out: &mut Vec<u8>) -> Result {
-    let (mut fitting, mut last_error) = (Vec::new(), None);
+    let mut fitting = Vec::new();
+    let mut last_error = None;
     for (position, branch) in layout.branches(union).enumerate().filter(|(_, branch)| !branch.is_null()) {
         let mut data = Vec::new();
         put_size(&mut data, position);
@@ -202,13 +214,15 @@ fn write_branch(layout: &Layout, union: &Node, value: &Value, out: &mut Vec<u8>)
             Err(error) => last_error = Some(error),
         }
     }
-    // a record that needs no default comes first
+
+    // A record that needs no default comes first.
     if let Value::Record(values) = value {
         let is_complete = |record: &Node| record.fields().is_some_and(|fields| fields.len() == values.len());
         if fitting.iter().any(|(branch, _)| is_complete(branch)) {
             fitting.retain(|(branch, _)| is_complete(branch));
         }
     }
+
     match &fitting[..] {
         [] => Err(last_error.unwrap_or_else(|| misfit("the value"))),
         [(_, data)] => {
@@ -221,19 +235,24 @@ fn write_branch(layout: &Layout, union: &Node, value: &Value, out: &mut Vec<u8>)
     }
 }
 
+/// Writes values in the order of the schema's fields. A field without a value gets its default.
 fn write_record(layout: &Layout, fields: &[Field], values: &[(String, Value)], out: &mut Vec<u8>) -> Result {
     let mut ordered = vec![None; fields.len()];
     for (index, (name, value)) in values.iter().enumerate() {
         let is_in_order = fields.get(index).is_some_and(|field| field.name == *name);
         let position = if is_in_order { index } else { Field::find(fields, name)? };
-        if ordered[position].replace(value).is_some() {
+
+        let earlier = ordered[position].replace(value);
+        if earlier.is_some() {
             return Err(Error::new("the field has two values").in_field(name));
         }
     }
+
     for (field, value) in fields.iter().zip(ordered) {
         match value {
             Some(value) => {
-                write(layout, &layout[field.node], value, out).map_err(|it| it.in_field(&field.name))?;
+                write(layout, &layout[field.node], value, out)
+                    .map_err(|error| error.in_field(&field.name))?;
             }
             None => put_default(layout, field, out)?,
         }
@@ -249,10 +268,11 @@ fn write_logical(layout: &Layout, node: &Node, value: &Value, out: &mut Vec<u8>)
         (Value::Uuid(uuid), Logical::Uuid) => put(Scalar::Bytes(uuid.as_bytes())),
         (Value::Duration(duration), Logical::Duration) => put(Scalar::Bytes(&<[u8; 12]>::from(duration))),
         (Value::Decimal(number), Logical::Decimal { .. }) => {
-            put(Scalar::Bytes(&Vec::try_from(number).map_err(Error::new)?))
+            let unscaled = Vec::try_from(number).map_err(Error::new)?;
+            put(Scalar::Bytes(&unscaled))
         }
         (Value::BigDecimal(number), _) if node.is_decimal() => decimal::put(out, node, number),
-        (Value::Date(count) | Value::TimeMillis(count), _) if int(node)(*count) == *value => {
+        (Value::Date(count) | Value::TimeMillis(count), _) if int_variant(node)(*count) == *value => {
             put(Scalar::Int(*count))
         }
         (
@@ -264,7 +284,7 @@ fn write_logical(layout: &Layout, node: &Node, value: &Value, out: &mut Vec<u8>)
             | Value::LocalTimestampMicros(count)
             | Value::LocalTimestampNanos(count),
             _,
-        ) if long(node)(*count) == *value => put(Scalar::Long((*count).into())),
+        ) if long_variant(node)(*count) == *value => put(Scalar::Long((*count).into())),
         _ => Err(misfit(format_args!("a Value::{:?}", apache_avro::types::ValueKind::from(value)))),
     }
 }

@@ -1,4 +1,6 @@
 //! Avro's binary encoding, and a check of its lengths and depth that allocates nothing.
+//!
+//! The formats are those of "Binary Encoding" in the Avro specification.
 
 use super::error::Error;
 use super::layout::{Kind, Layout, Logical, Node};
@@ -8,6 +10,12 @@ const MAX_EMPTY: usize = 1 << 16;
 /// The most bytes and the largest scale of a decimal. The time to print one grows faster than its length.
 pub(super) const MAX_DECIMAL: usize = 1024;
 
+/// The count of zero that ends the blocks of an array or a map.
+pub(super) const END_OF_BLOCKS: u8 = 0;
+/// The bit of each byte of a number that says that another byte follows.
+const CONTINUES: u8 = 0x80;
+
+/// Why data is not a value of its schema, or exceeds a limit.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(super) enum Flaw {
     #[error("a length, a count or a field exceeds the data")]
@@ -44,21 +52,26 @@ pub(super) fn check(layout: &Layout, bytes: &[u8]) -> Result<(), Flaw> {
 /// one byte. The answer is `false` for a recursive schema, and for a very large one.
 pub(super) fn is_bounded(layout: &Layout) -> bool {
     const MAX_VISITS: usize = 10_000;
-    let (mut pending, mut visits) = (vec![(layout.root, 0)], 0);
+
+    let mut pending = vec![(layout.root, 0)];
+    let mut visits = 0;
     while let Some((node, depth)) = pending.pop() {
         visits += 1;
         if depth >= layout.max_depth || visits + pending.len() > MAX_VISITS {
             return false;
         }
-        let inner = |node: &usize| (*node, depth + 1);
+
+        let one_deeper = |node: &usize| (*node, depth + 1);
         match &layout[node].kind {
             Kind::Record(fields) if !fields.is_empty() => {
-                pending.extend(fields.iter().map(|it| inner(&it.node)));
+                pending.extend(fields.iter().map(|field| one_deeper(&field.node)));
             }
+            // These types take no bytes.
             Kind::Null | Kind::Fixed(0) | Kind::Record(_) => return false,
-            Kind::Array(item) | Kind::Map(item) => pending.push(inner(item)),
+            Kind::Array(item) | Kind::Map(item) => pending.push(one_deeper(item)),
+            // A null in a union has the byte of its position.
             Kind::Union(branches) => {
-                pending.extend(branches.iter().filter(|it| !layout[**it].is_null()).map(inner));
+                pending.extend(branches.iter().filter(|branch| !layout[**branch].is_null()).map(one_deeper));
             }
             _ => {}
         }
@@ -70,6 +83,8 @@ pub(super) fn is_bounded(layout: &Layout) -> bool {
 #[derive(Clone, Copy)]
 pub(super) struct Input<'a> {
     pub(super) rest: &'a [u8],
+    /// How many more values that take no bytes may be skipped. Without this limit, an array of a few bytes
+    /// could hold billions of nulls.
     empty_left: usize,
 }
 
@@ -108,14 +123,18 @@ impl<'a> Input<'a> {
         self.long()?.try_into().map_err(|_| Flaw::Invalid)
     }
 
+    /// Reads a number in variable-length zig-zag coding: seven bits in each byte, the lowest first, and the
+    /// sign in the lowest bit. So the bytes 0, 1, 2 and 3 mean 0, -1, 1 and -2.
     #[inline(always)]
     pub(super) fn long(&mut self) -> Result<i64, Flaw> {
         let mut zigzag = 0;
         for shift in (0..64).step_by(7) {
             let byte = *self.rest.split_off_first().ok_or(Flaw::Short)?;
-            zigzag |= u64::from(byte & 0x7f) << shift;
-            // the tenth byte has room for one bit
-            if byte < if shift == 63 { 2 } else { 0x80 } {
+            zigzag |= u64::from(byte & !CONTINUES) << shift;
+
+            // The tenth byte has room for only one bit.
+            let last_byte_limit = if shift == 63 { 2 } else { CONTINUES };
+            if byte < last_byte_limit {
                 return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
             }
         }
@@ -138,7 +157,11 @@ impl<'a> Input<'a> {
     pub(super) fn bytes(&mut self, node: &Node) -> Result<&'a [u8], Flaw> {
         match node.kind {
             Kind::Fixed(size) => self.take(size),
-            _ => self.sized().and_then(|bytes| check_decimal(node, bytes).map(|()| bytes)),
+            _ => {
+                let bytes = self.sized()?;
+                check_decimal(node, bytes)?;
+                Ok(bytes)
+            }
         }
     }
 
@@ -149,7 +172,9 @@ impl<'a> Input<'a> {
         Ok((position, choices.get(position).ok_or(Flaw::Invalid)?))
     }
 
-    /// Reads the number of items in the next block of an array or a map. A negative one is followed by the block's size.
+    /// Reads the number of items in the next block of an array or a map, which is zero after the last block.
+    ///
+    /// The specification lets a writer negate the count, and then add the block's size in bytes.
     #[inline(always)]
     pub(super) fn block(&mut self) -> Result<usize, Flaw> {
         let count = self.long()?;
@@ -179,15 +204,18 @@ impl<'a> Input<'a> {
             Kind::Double => self.take(8).map(drop),
             Kind::Fixed(size) => self.take(size).map(drop),
             Kind::Array(_) | Kind::Map(_) | Kind::Union(_) | Kind::Record(_) => {
-                // passing `self` would keep it out of the caller's registers
+                let inner_depth = depth.checked_sub(1).ok_or(Flaw::Deep)?;
+
+                // Passing `self` would keep it out of the caller's registers.
                 let mut nested = *self;
-                nested.skip_nested(layout, node, depth.checked_sub(1).ok_or(Flaw::Deep)?)?;
+                nested.skip_nested(layout, node, inner_depth)?;
                 *self = nested;
                 Ok(())
             }
         }
     }
 
+    /// Skips a record, a union, an array or a map, whose parts may have `depth` levels.
     #[inline(never)]
     fn skip_nested(&mut self, layout: &Layout, node: &Node, depth: usize) -> Result<(), Flaw> {
         let mut input = *self;
@@ -211,21 +239,31 @@ impl<'a> Input<'a> {
                     }
                 }
             }
+            // A record without fields takes no bytes.
             _ => input.empty()?,
         }
+
         *self = input;
         Ok(())
     }
 
-    /// Skips a number without a branch for each of its bytes.
+    /// Skips a number. If it ends within the next eight bytes, that takes no branch for each of them.
     #[inline(always)]
     fn skip_long(&mut self) -> Result<(), Flaw> {
-        match self.rest.first_chunk().map(|word| !u64::from_le_bytes(*word) & 0x8080_8080_8080_8080) {
-            Some(ends @ 1..) => self.take(ends.trailing_zeros() as usize / 8 + 1).map(drop),
+        const CONTINUES_IN_EACH_BYTE: u64 = u64::from_le_bytes([CONTINUES; 8]);
+
+        // This has a bit set in each byte that ends a number.
+        let ends = self.rest.first_chunk().map(|word| !u64::from_le_bytes(*word) & CONTINUES_IN_EACH_BYTE);
+        match ends {
+            Some(ends @ 1..) => {
+                let length = ends.trailing_zeros() as usize / 8 + 1;
+                self.take(length).map(drop)
+            }
             _ => self.long().map(drop),
         }
     }
 
+    /// Counts a value that takes no bytes.
     #[inline(always)]
     fn empty(&mut self) -> Result<(), Flaw> {
         self.empty_left = self.empty_left.checked_sub(1).ok_or(Flaw::Empty)?;
@@ -233,10 +271,15 @@ impl<'a> Input<'a> {
     }
 }
 
+/// Checks the content of a `bytes` value against [`MAX_DECIMAL`], if its type is a decimal.
 fn check_decimal(node: &Node, bytes: &[u8]) -> Result<(), Flaw> {
-    let mut number = Input::new(bytes);
     let size = match node.logical {
-        Logical::BigDecimal => (number.sized()?.len() as u64).max(number.long()?.unsigned_abs()),
+        Logical::BigDecimal => {
+            let mut content = Input::new(bytes);
+            let length = content.sized()?.len() as u64;
+            let scale = content.long()?.unsigned_abs();
+            length.max(scale)
+        }
         Logical::Decimal { .. } => bytes.len() as u64,
         _ => 0,
     };
@@ -246,7 +289,8 @@ fn check_decimal(node: &Node, bytes: &[u8]) -> Result<(), Flaw> {
 /// Appends an Avro `long`.
 #[inline]
 pub(super) fn put_long(out: &mut Vec<u8>, number: i64) {
-    prost::encoding::encode_varint(((number << 1) ^ (number >> 63)) as u64, out);
+    let zigzag = (number << 1) ^ (number >> 63);
+    prost::encoding::encode_varint(zigzag as u64, out);
 }
 
 /// Appends a length, a count or a position.
@@ -261,7 +305,7 @@ pub(super) fn put_sized(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Appends an array, or a map if the items have keys.
+/// Appends an array, or a map if the items have keys. All items are in one block.
 pub(super) fn put_items<'k, T>(
     out: &mut Vec<u8>,
     items: impl ExactSizeIterator<Item = (Option<&'k String>, T)>,
@@ -270,10 +314,15 @@ pub(super) fn put_items<'k, T>(
     if items.len() > 0 {
         put_size(out, items.len());
     }
+
     for (index, (key, item)) in items.enumerate() {
-        let key = key.map(String::as_bytes).inspect(|key| put_sized(out, key));
+        let key = key.map(String::as_bytes);
+        if let Some(key) = key {
+            put_sized(out, key);
+        }
         put(item, out).map_err(|error| error.in_item(index, key))?;
     }
-    out.push(0);
+
+    out.push(END_OF_BLOCKS);
     Ok(())
 }

@@ -23,7 +23,9 @@ pub(super) struct Typed<'v> {
 impl Serialize for Typed<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         let typed = |value, node: usize| Self { value, node: &self.layout[node], ..*self };
-        let special = |number: f64| number.to_string().replace("inf", "Infinity");
+        // JSON has no numbers for these, so they become the strings `NaN`, `Infinity` and `-Infinity`.
+        let non_finite = |number: f64| number.to_string().replace("inf", "Infinity");
+
         match (self.value, &self.node.kind, self.node.logical) {
             (Value::Record(values), Kind::Record(fields), _) if values.len() == fields.len() => {
                 let pairs = values.iter().zip(fields);
@@ -33,30 +35,34 @@ impl Serialize for Typed<'_> {
                 typed(value, nodes[*branch as usize]).serialize(out)
             }
             (Value::Array(items), Kind::Array(node), _) => {
-                out.collect_seq(items.iter().map(|it| typed(it, *node)))
+                out.collect_seq(items.iter().map(|item| typed(item, *node)))
             }
             (Value::Map(entries), Kind::Map(node), _) => {
                 let sorted: BTreeMap<_, _> =
-                    entries.iter().map(|(key, it)| (key, typed(it, *node))).collect();
+                    entries.iter().map(|(key, value)| (key, typed(value, *node))).collect();
                 sorted.serialize(out)
             }
-            (Value::Decimal(number), _, Logical::Decimal { scale, .. }) if scale <= MAX_DECIMAL => {
-                out.serialize_str(&BigDecimal::new(number.clone().into(), scale as i64).to_plain_string())
+            (Value::Decimal(unscaled), _, Logical::Decimal { scale, .. }) => {
+                let number = BigDecimal::new(unscaled.clone().into(), scale as i64);
+                let text = if scale <= MAX_DECIMAL {
+                    number.to_plain_string()
+                } else {
+                    number.to_scientific_notation()
+                };
+                out.serialize_str(&text)
             }
-            (Value::Decimal(number), _, Logical::Decimal { scale, .. }) => out.serialize_str(
-                &BigDecimal::new(number.clone().into(), scale as i64).to_scientific_notation(),
-            ),
             (Value::BigDecimal(number), ..) => out.serialize_str(&decimal::text(number)),
             (Value::Bytes(bytes) | Value::Fixed(_, bytes), ..) => out.serialize_str(&STANDARD.encode(bytes)),
             (Value::Float(number), ..) if number.is_finite() => out.serialize_f32(*number),
-            (Value::Float(number), ..) => out.serialize_str(&special((*number).into())),
-            (Value::Double(number), ..) if !number.is_finite() => out.serialize_str(&special(*number)),
+            (Value::Float(number), ..) => out.serialize_str(&non_finite((*number).into())),
+            (Value::Double(number), ..) if !number.is_finite() => out.serialize_str(&non_finite(*number)),
             (Value::Duration(time), ..) => {
                 let parts = [time.months().into(), time.days().into(), u32::from(time.millis())];
                 out.collect_map(["months", "days", "millis"].into_iter().zip(parts))
             }
             (other, ..) => {
-                serde_json::Value::try_from(other.clone()).map_err(S::Error::custom)?.serialize(out)
+                let json = serde_json::Value::try_from(other.clone()).map_err(S::Error::custom)?;
+                json.serialize(out)
             }
         }
     }

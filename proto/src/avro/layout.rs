@@ -12,6 +12,8 @@ use super::time::Time;
 /// The attributes of a type or a field that have no effect on its data, such as `doc`.
 pub(super) type Attributes = BTreeMap<String, Json>;
 
+/// All types of a schema and its references. A named type is one node, however often it is used, so a
+/// recursive schema is a cycle of positions.
 pub(super) struct Layout {
     pub(super) nodes: Vec<Node>,
     pub(super) root: usize,
@@ -24,11 +26,15 @@ pub(super) struct Layout {
 pub(super) struct Node {
     pub(super) kind: Kind,
     pub(super) logical: Logical,
+    /// The name of a record, an enum or a fixed. Other types have none.
     pub(super) name: Option<Box<Name>>,
     pub(super) attributes: Attributes,
 }
 
 /// What decides the encoding of a type.
+///
+/// A `Fixed` has its size in bytes, and the default of an `Enum` is an index of its symbols. The other
+/// numbers are positions in the [`Layout`].
 #[derive(Clone, PartialEq)]
 pub(super) enum Kind {
     Null,
@@ -69,9 +75,21 @@ pub(super) enum Logical {
     Newtype,
 }
 
-/// The type of every map's keys.
+/// Which serde form a Rust type is to use, where the Avro type allows two.
+///
+/// Serde does not reveal which form a type expects. So a value that fails in the usual forms is tried again
+/// in the compact ones: an address as its octets, for example, or the bytes of a decimal inside
+/// `#[serde(flatten)]`.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Form {
+    Usual,
+    Compact,
+}
+
+/// The type of every map's keys, which the specification defines as strings.
 pub(super) static KEY: Node = Node::new(Kind::String, Logical::Key);
 
+/// The name of a record, an enum or a fixed ("Names" in the specification).
 #[derive(Clone)]
 pub(super) struct Name {
     pub(super) full: String,
@@ -144,6 +162,7 @@ impl Node {
         if let Kind::Record(fields) = &self.kind { Some(fields) } else { None }
     }
 
+    /// The symbols of an enum. Other types have none.
     pub(super) fn symbols(&self) -> &[String] {
         if let Kind::Enum { symbols, .. } = &self.kind { symbols } else { &[] }
     }
@@ -174,10 +193,16 @@ impl Node {
         matches!(self.kind, Kind::Bytes | Kind::Fixed(_)) && !self.is_decimal()
     }
 
-    /// Whether a Rust type with two serde forms, such as a UUID, uses its readable one. Where the Avro type does not
-    /// decide, `is_compact` does.
-    pub(super) fn is_readable(&self, is_compact: bool) -> bool {
-        matches!(self.kind, Kind::String) || self.is_decimal() || !(is_compact || self.is_binary())
+    /// Whether the type is a string or an enum, whose values are read as text.
+    #[inline]
+    pub(super) fn is_text(&self) -> bool {
+        matches!(self.kind, Kind::String | Kind::Enum { .. })
+    }
+
+    /// Whether a Rust type with two serde forms, such as a UUID, uses its readable one. Where the Avro type
+    /// does not decide, `form` does.
+    pub(super) fn is_readable(&self, form: Form) -> bool {
+        matches!(self.kind, Kind::String) || self.is_decimal() || (form == Form::Usual && !self.is_binary())
     }
 }
 

@@ -19,93 +19,120 @@ pub(super) fn convert(layout: &Layout) -> AvroResult<Schema> {
 
 struct Converter<'l> {
     layout: &'l Layout,
+    /// For each position, whether its named type was already converted. Later uses only refer to it.
     is_defined: Vec<bool>,
 }
 
 impl Converter<'_> {
     fn schema(&mut self, position: usize, depth: usize) -> AvroResult<Schema> {
-        let (node, inner) = (&self.layout[position], depth + 1);
+        let node = &self.layout[position];
         if let Some(name) = &node.name {
-            if depth > MAX_DEPTH || (depth > 0 && name.is_imported) || self.is_defined[position] {
+            let is_defined_elsewhere = (depth > 0 && name.is_imported) || self.is_defined[position];
+            if depth > MAX_DEPTH || is_defined_elsewhere {
                 return Ok(Schema::Ref { name: valid_name(&name.full)? });
             }
             self.is_defined[position] = true;
         }
-        let attributes = || node.attributes.clone();
+
+        let inner_depth = depth + 1;
         match &node.kind {
-            Kind::Array(item) => Ok(Schema::Array(ArraySchema {
-                items: self.schema(*item, inner)?.into(),
-                attributes: attributes(),
-            })),
-            Kind::Map(item) => Ok(Schema::Map(MapSchema {
-                types: self.schema(*item, inner)?.into(),
-                attributes: attributes(),
-            })),
+            Kind::Array(item) => {
+                let items = self.schema(*item, inner_depth)?.into();
+                Ok(Schema::Array(ArraySchema { items, attributes: node.attributes.clone() }))
+            }
+            Kind::Map(item) => {
+                let types = self.schema(*item, inner_depth)?.into();
+                Ok(Schema::Map(MapSchema { types, attributes: node.attributes.clone() }))
+            }
             Kind::Union(branches) => {
-                let branches = branches.iter().map(|branch| self.schema(*branch, inner));
-                UnionSchema::new(branches.collect::<AvroResult<_>>()?).map(Schema::Union)
+                let mut schemas = Vec::new();
+                for branch in branches {
+                    schemas.push(self.schema(*branch, inner_depth)?);
+                }
+                UnionSchema::new(schemas).map(Schema::Union)
             }
             Kind::Record(fields) => {
-                named(node, fields.iter().map(|field| self.field(field, inner)).collect::<AvroResult<_>>()?)
+                let mut converted = Vec::new();
+                for field in fields {
+                    converted.push(self.field(field, inner_depth)?);
+                }
+                named(node, converted)
             }
             Kind::Enum { .. } | Kind::Fixed(_) => named(node, Vec::new()),
-            primitive => {
-                let mut schema = json!({ "type": primitive.name() });
-                if let Some(name) = node.logical.name() {
-                    schema["logicalType"] = name.into();
-                }
-                if let Logical::Decimal { precision, scale } = node.logical {
-                    (schema["precision"], schema["scale"]) = (precision.into(), scale.into());
-                }
-                Schema::parse(schema)
-            }
+            _ => primitive(node),
         }
     }
 
     fn field(&mut self, field: &Field, depth: usize) -> AvroResult<RecordField> {
         let Field { name, node, aliases, default, mut attributes } = field.clone();
-        let (doc, schema) = (take_doc(&mut attributes), self.schema(node, depth)?);
+        let doc = take_doc(&mut attributes);
+        let schema = self.schema(node, depth)?;
         Ok(RecordField { name, doc, aliases, default, schema, custom_attributes: attributes })
     }
 }
 
+/// Converts a primitive type through JSON, so that the library chooses the variant for its logical type.
+fn primitive(node: &Node) -> AvroResult<Schema> {
+    let mut schema = json!({ "type": node.kind.name() });
+    if let Some(name) = node.logical.name() {
+        schema["logicalType"] = name.into();
+    }
+    if let Logical::Decimal { precision, scale } = node.logical {
+        schema["precision"] = precision.into();
+        schema["scale"] = scale.into();
+    }
+    Schema::parse(schema)
+}
+
+/// Converts an enum, a fixed, or a record whose fields are already converted.
 fn named(node: &Node, fields: Vec<RecordField>) -> AvroResult<Schema> {
-    let (name, mut attributes) = (valid_name(node.full_name())?, node.attributes.clone());
-    let aliases = node.name.iter().flat_map(|name| &name.aliases);
-    let aliases: Vec<_> =
-        aliases.map(|it| Alias::new(valid_name(it)?.to_string())).collect::<AvroResult<_>>()?;
-    let (aliases, doc) = (Some(aliases).filter(|it| !it.is_empty()), take_doc(&mut attributes));
+    let name = valid_name(node.full_name())?;
+    let aliases = aliases(node)?;
+
+    let mut attributes = node.attributes.clone();
+    let doc = take_doc(&mut attributes);
     if node.logical.name().is_some() {
         attributes.remove("logicalType");
     }
+
     Ok(match &node.kind {
         Kind::Enum { symbols, default } => {
             let default = default.map(|position| symbols[position].clone());
             Schema::Enum(EnumSchema { name, aliases, doc, symbols: symbols.to_vec(), default, attributes })
         }
         &Kind::Fixed(size) => {
-            let fixed = FixedSchema { name, aliases, doc, size, attributes };
-            match node.logical {
-                Logical::Decimal { precision, scale } => {
-                    let precision = std::num::NonZero::<usize>::MIN.saturating_add(precision - 1);
-                    Schema::Decimal(DecimalSchema {
-                        precision,
-                        scale,
-                        inner: InnerDecimalSchema::Fixed(fixed),
-                    })
-                }
-                Logical::Uuid => Schema::Uuid(UuidSchema::Fixed(fixed)),
-                Logical::Duration => Schema::Duration(fixed),
-                _ => Schema::Fixed(fixed),
-            }
+            with_logical_type(FixedSchema { name, aliases, doc, size, attributes }, node.logical)
         }
         _ => {
-            let names = |field: &RecordField| [vec![field.name.clone()], field.aliases.clone()].concat();
-            let lookup =
-                fields.iter().zip(0..).flat_map(|(it, at)| names(it).into_iter().map(move |it| (it, at)));
+            let lookup = fields.iter().enumerate().flat_map(|(position, field)| {
+                let names = std::iter::once(&field.name).chain(&field.aliases);
+                names.map(move |name| (name.clone(), position))
+            });
             Schema::Record(RecordSchema { name, aliases, doc, lookup: lookup.collect(), fields, attributes })
         }
     })
+}
+
+/// The aliases of a named type, or `None` if it has none.
+fn aliases(node: &Node) -> AvroResult<Option<Vec<Alias>>> {
+    let mut aliases = Vec::new();
+    for alias in node.name.iter().flat_map(|name| &name.aliases) {
+        aliases.push(Alias::new(valid_name(alias)?.to_string())?);
+    }
+    Ok(if aliases.is_empty() { None } else { Some(aliases) })
+}
+
+fn with_logical_type(fixed: FixedSchema, logical: Logical) -> Schema {
+    match logical {
+        Logical::Decimal { precision, scale } => {
+            // The parser accepts only a positive precision.
+            let precision = std::num::NonZero::<usize>::MIN.saturating_add(precision - 1);
+            Schema::Decimal(DecimalSchema { precision, scale, inner: InnerDecimalSchema::Fixed(fixed) })
+        }
+        Logical::Uuid => Schema::Uuid(UuidSchema::Fixed(fixed)),
+        Logical::Duration => Schema::Duration(fixed),
+        _ => Schema::Fixed(fixed),
+    }
 }
 
 fn take_doc(attributes: &mut Attributes) -> Option<String> {
@@ -114,13 +141,22 @@ fn take_doc(attributes: &mut Attributes) -> Option<String> {
 
 /// Replaces each character that the library rejects in a name, as Debezium's mode `avro_unicode` does: `-` becomes `_u002d`.
 fn valid_name(full: &str) -> AvroResult<Name> {
-    let escape = |part: &str| -> String {
-        let escaped = part.char_indices().map(|(at, letter)| match letter {
-            'a'..='z' | 'A'..='Z' | '_' => letter.to_string(),
-            '0'..='9' if at > 0 => letter.to_string(),
-            _ => format!("_u{:04x}", u32::from(letter)),
-        });
-        if part.is_empty() { "_u".to_owned() } else { escaped.collect() }
-    };
-    Name::new(full).or_else(|_| Name::new(full.split('.').map(escape).collect::<Vec<_>>().join(".")))
+    Name::new(full).or_else(|_| {
+        let parts: Vec<_> = full.split('.').map(escape).collect();
+        Name::new(parts.join("."))
+    })
+}
+
+/// Makes one part of a full name match `[A-Za-z_][A-Za-z0-9_]*`, as "Names" in the specification requires.
+fn escape(part: &str) -> String {
+    if part.is_empty() {
+        return "_u".to_owned();
+    }
+
+    let escaped = part.char_indices().map(|(index, letter)| match letter {
+        'a'..='z' | 'A'..='Z' | '_' => letter.to_string(),
+        '0'..='9' if index > 0 => letter.to_string(),
+        _ => format!("_u{:04x}", u32::from(letter)),
+    });
+    escaped.collect()
 }

@@ -15,7 +15,9 @@ use super::{de, generic};
 /// Checks data against its writer's schema, resolves it to the reader's if there is one, and converts it.
 pub struct Reader {
     writer: Arc<Schema>,
+    /// The reader's schema, or else the writer's.
     schema: Arc<Schema>,
+    /// `None` if the two schemas are the same.
     resolution: Option<Resolution>,
     /// The deserializer can check the data while it reads.
     is_one_pass: bool,
@@ -25,8 +27,8 @@ impl Reader {
     /// Plans the resolution. A mismatch between the schemas fails only the data that reaches it.
     pub fn new(writer: Arc<Schema>, reader: Option<&Arc<Schema>>) -> Self {
         let schema = Arc::clone(reader.unwrap_or(&writer));
-        let resolution =
-            (schema.text != writer.text).then(|| Resolution::new(&writer.layout, &schema.layout));
+        let do_schemas_differ = schema.text != writer.text;
+        let resolution = do_schemas_differ.then(|| Resolution::new(&writer.layout, &schema.layout));
         let is_one_pass = resolution.is_none() && !writer.is_raw() && is_bounded(&writer.layout);
         Self { writer, schema, resolution, is_one_pass }
     }
@@ -44,6 +46,7 @@ impl Reader {
         {
             return Ok(value);
         }
+
         de::from_slice(&self.schema.layout, &self.resolve(payload)?)
     }
 
@@ -54,14 +57,20 @@ impl Reader {
 
     /// Checks a payload, and returns it in the encoding of [`schema`](Self::schema).
     fn resolve<'p>(&self, payload: &'p [u8]) -> Result<Cow<'p, [u8]>> {
-        let (writer, reader, mut data) = (&self.writer.layout, &self.schema.layout, Cow::Borrowed(payload));
+        let writer = &self.writer.layout;
+        let reader = &self.schema.layout;
+
+        // A payload of plain bytes lacks the length that Avro's encoding has.
+        let mut data = Cow::Borrowed(payload);
         if self.writer.is_raw() {
             let mut sized = Vec::with_capacity(payload.len() + 5);
             put_sized(&mut sized, payload);
             data = sized.into();
         }
+
         let mismatch = |flaw| Error::new(format_args!("the data does not match the writer's schema: {flaw}"));
         check(writer, &data).map_err(mismatch)?;
+
         if let Some(resolution) = &self.resolution {
             data = resolution.apply(writer, reader, &data)?.into();
             check(reader, &data)?;

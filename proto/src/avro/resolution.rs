@@ -3,12 +3,13 @@
 //! `apache-avro` resolves a decoded value, without the writer's schema. It therefore ignores the aliases of fields, and
 //! chooses among the records of a union by their fields instead of their names. Both misread data without an error.
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 
 use super::decimal;
 use super::defaults::put_default;
 use super::error::{Error, Result};
-use super::input::{Input, put_size, put_sized};
+use super::input::{END_OF_BLOCKS, Input, put_size, put_sized};
 use super::layout::{Field, Kind, Layout, Logical, Node};
 
 /// How to read data that a registry has allowed and the reader's schema does not fit.
@@ -23,6 +24,7 @@ enum Step {
     Items(usize),
     /// A step for each branch of the writer's union.
     FromUnion(Vec<usize>),
+    /// The position of a branch of the reader's union, and the step for that branch.
     IntoUnion {
         branch: usize,
         then: usize,
@@ -33,6 +35,7 @@ enum Step {
     Mismatch(Error),
 }
 
+/// How a value without parts is rewritten.
 enum Conversion {
     /// The encodings are the same.
     Copy,
@@ -41,13 +44,40 @@ enum Conversion {
     FloatToDouble,
     /// Converts a decimal, if the reader's precision and scale hold it.
     Decimal,
-    /// The reader's position of each of the writer's symbols.
+    /// The reader's position of each of the writer's symbols, or `None` if the reader cannot hold it.
     Symbols(Vec<Option<usize>>),
 }
 
+/// Where a field of the reader's record gets its value.
 enum Source {
+    /// The position of a field in the writer's record, and the step for its value.
     Written { field: usize, step: usize },
+    /// The encoded default.
     Default(Vec<u8>),
+}
+
+/// How a branch of the reader's union suits a written type. The best is the least.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// The branch has the same kind, and the same full name if it has a name.
+    Same,
+    /// The written name is an alias of the branch.
+    Alias,
+    /// Only the namespaces differ.
+    Moved,
+    /// Both are records, with different names.
+    Renamed,
+    /// The written type can be promoted to the branch.
+    Promoted,
+}
+
+/// In what the name of a branch may differ from the written one without an alias.
+#[derive(Clone, Copy)]
+struct Leeway {
+    /// The namespace may differ, because only one branch has the written kind and simple name.
+    may_move: bool,
+    /// A record's name may differ, because neither schema has several records here.
+    may_rename: bool,
 }
 
 /// A type of the writer and one of the reader.
@@ -59,52 +89,74 @@ struct Pair {
     is_name_significant: bool,
 }
 
-/// The steps for one pair of schemas. The first is the root's.
-pub(super) struct Resolution(Vec<(Pair, Step)>);
+/// A step with the types that it converts.
+struct Planned {
+    pair: Pair,
+    step: Step,
+}
+
+/// The plan for rewriting data from one schema to another.
+///
+/// It has one step for each pair of types that the data can reach. Steps refer to each other by position, so
+/// a recursive schema has a finite plan.
+pub(super) struct Resolution {
+    /// The first is the root's.
+    steps: Vec<Planned>,
+}
 
 impl Resolution {
     pub(super) fn new(writer: &Layout, reader: &Layout) -> Self {
         let mut planner = Planner { writer, reader, pairs: Vec::new(), positions: HashMap::new() };
         planner.later(writer.root, reader.root);
+
+        // Planning a step may add the pairs of its parts.
         let mut steps = Vec::new();
         while let Some(&pair) = planner.pairs.get(steps.len()) {
-            steps.push((pair, planner.step(pair).unwrap_or_else(Step::Mismatch)));
+            let step = planner.step(pair).unwrap_or_else(Step::Mismatch);
+            steps.push(Planned { pair, step });
         }
-        Self(steps)
+        Self { steps }
     }
 
     /// Rewrites data that has passed the check of `writer`.
     pub(super) fn apply(&self, writer: &Layout, reader: &Layout, bytes: &[u8]) -> Result<Vec<u8>> {
         let out = Vec::with_capacity(bytes.len() + 64);
-        let mut rewriter = Rewriter { steps: &self.0, writer, reader, out, fields: Vec::with_capacity(32) };
+        let mut rewriter =
+            Rewriter { steps: &self.steps, writer, reader, out, fields: Vec::with_capacity(32) };
         rewriter.run(0, &mut Input::new(bytes))?;
         Ok(rewriter.out)
     }
 }
 
+/// Applies the steps to one value.
 struct Rewriter<'r> {
-    steps: &'r [(Pair, Step)],
+    steps: &'r [Planned],
     writer: &'r Layout,
     reader: &'r Layout,
     out: Vec<u8>,
-    /// Where each field of the records in progress begins.
+    /// Where each field of the records in progress begins. The fields of the innermost record are last.
     fields: Vec<Input<'r>>,
 }
 
 impl<'r> Rewriter<'r> {
     fn run(&mut self, step: usize, input: &mut Input<'r>) -> Result {
-        let (pair, step) = &self.steps[step];
-        let (written, read) = (&self.writer[pair.written], &self.reader[pair.read]);
+        let Planned { pair, step } = &self.steps[step];
+        let written = &self.writer[pair.written];
+        let read = &self.reader[pair.read];
+
         match step {
             Step::Items(each) => self.items(*each, matches!(written.kind, Kind::Map(_)), input),
-            Step::FromUnion(branches) => self.run(*input.choose(branches)?.1, input),
+            Step::FromUnion(branches) => {
+                let (_, branch_step) = input.choose(branches)?;
+                self.run(*branch_step, input)
+            }
             Step::IntoUnion { branch, then } => {
                 put_size(&mut self.out, *branch);
                 self.run(*then, input)
             }
             Step::Fields(sources) => self.record(written, read, sources, input),
             Step::Simple(conversion) => {
-                self.convert(conversion, written, read, input).map_err(|it| it.of_type(read))
+                self.convert(conversion, written, read, input).map_err(|error| error.of_type(read))
             }
             Step::Mismatch(error) => Err(error.clone()),
         }
@@ -123,12 +175,16 @@ impl<'r> Rewriter<'r> {
             Conversion::IntegerToFloat => out.extend((input.long()? as f32).to_le_bytes()),
             Conversion::IntegerToDouble => out.extend((input.long()? as f64).to_le_bytes()),
             Conversion::FloatToDouble => {
-                out.extend(f64::from(f32::from_le_bytes(input.array()?)).to_le_bytes());
+                let number = f32::from_le_bytes(input.array()?);
+                out.extend(f64::from(number).to_le_bytes());
             }
-            Conversion::Decimal => decimal::put(out, read, &decimal::read(written, input.bytes(written)?)?)?,
+            Conversion::Decimal => {
+                let number = decimal::read(written, input.bytes(written)?)?;
+                decimal::put(out, read, &number)?;
+            }
             Conversion::Symbols(positions) => {
-                let (at, position) = input.choose(positions)?;
-                let symbol = &written.symbols()[at];
+                let (written_position, position) = input.choose(positions)?;
+                let symbol = &written.symbols()[written_position];
                 let unknown =
                     || Error::new(format_args!("the reader's enum has neither {symbol} nor a default"));
                 put_size(out, position.ok_or_else(unknown)?);
@@ -137,27 +193,34 @@ impl<'r> Rewriter<'r> {
         Ok(())
     }
 
+    /// Rewrites an array or a map block by block, with the step `each` for its items.
     fn items(&mut self, each: usize, has_keys: bool, input: &mut Input<'r>) -> Result {
         let mut done = 0;
         while let count @ 1.. = input.block()? {
             put_size(&mut self.out, count);
             for index in done..done + count {
-                let key =
-                    has_keys.then(|| input.sized()).transpose()?.inspect(|key| put_sized(&mut self.out, key));
+                let key = if has_keys { Some(input.sized()?) } else { None };
+                if let Some(key) = key {
+                    put_sized(&mut self.out, key);
+                }
                 self.run(each, input).map_err(|error| error.in_item(index, key))?;
             }
             done += count;
         }
-        self.out.push(0);
+
+        self.out.push(END_OF_BLOCKS);
         Ok(())
     }
 
+    /// Rewrites a record. The reader may order its fields differently, or omit some, so this first finds
+    /// where each written field begins.
     fn record(&mut self, written: &Node, read: &Node, sources: &[Source], input: &mut Input<'r>) -> Result {
         let first = self.fields.len();
         for field in written.fields().unwrap_or_default() {
             self.fields.push(*input);
             input.skip(self.writer, &self.writer[field.node])?;
         }
+
         for (source, target) in sources.iter().zip(read.fields().unwrap_or_default()) {
             match source {
                 Source::Written { field, step } => {
@@ -167,16 +230,19 @@ impl<'r> Rewriter<'r> {
                 Source::Default(bytes) => self.out.extend_from_slice(bytes),
             }
         }
+
         self.fields.truncate(first);
         Ok(())
     }
 }
 
+/// Finds the step for each pair of types.
 struct Planner<'p> {
     writer: &'p Layout,
     reader: &'p Layout,
     /// The types of each step.
     pairs: Vec<Pair>,
+    /// The position of each pair in `pairs`.
     positions: HashMap<Pair, usize>,
 }
 
@@ -187,98 +253,151 @@ impl Planner<'_> {
     }
 
     fn position(&mut self, pair: Pair) -> usize {
-        *self.positions.entry(pair).or_insert_with(|| {
-            self.pairs.push(pair);
-            self.pairs.len() - 1
-        })
+        match self.positions.entry(pair) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(new) => {
+                self.pairs.push(pair);
+                *new.insert(self.pairs.len() - 1)
+            }
+        }
     }
 
     fn step(&mut self, pair: Pair) -> Result<Step> {
-        let (writer, reader) = (self.writer, self.reader);
-        let (written, read) = (&writer[pair.written], &reader[pair.read]);
-        let records = |layout: &Layout, union| layout.branches(union).filter(|it| it.is_record()).count();
-        let mismatch = || {
-            let read = reader.describe(read);
-            Error::new(format_args!(
-                "the value is written as {written}, which the reader's {read} cannot hold"
-            ))
-            .with_advice(FOR_OTHER_TYPE)
-        };
+        let written = &self.writer[pair.written];
+        let read = &self.reader[pair.read];
+
         Ok(match (&written.kind, &read.kind) {
+            // Whatever the reader's type is, the written branch is resolved against it.
             (Kind::Union(branches), _) => {
-                let pair = Pair { is_name_significant: records(writer, written) > 1, ..pair };
-                Step::FromUnion(
-                    branches.iter().map(|&written| self.position(Pair { written, ..pair })).collect(),
-                )
+                let is_name_significant = count_records(self.writer, written) > 1;
+                let mut steps = Vec::with_capacity(branches.len());
+                for &branch in branches {
+                    steps.push(self.position(Pair { written: branch, read: pair.read, is_name_significant }));
+                }
+                Step::FromUnion(steps)
             }
             (_, Kind::Union(branches)) => {
-                // Java takes the first record whose fields suit, which can read a withdrawal as a deposit
-                let may_rename = !pair.is_name_significant && records(reader, read) == 1;
-                let is_namesake = |it: &&Node| {
-                    it.kind.name() == written.kind.name() && it.simple_name() == written.simple_name()
-                };
-                let may_move = reader.branches(read).filter(is_namesake).count() == 1;
-                let ranks = reader.branches(read).map(|branch| rank(written, branch, may_move, may_rename));
-                let best = ranks.enumerate().filter_map(|(branch, rank)| Some((rank?, branch))).min();
-                let (_, branch) = best.ok_or_else(mismatch)?;
+                let branch = self.best_branch(pair).ok_or_else(|| self.mismatch(written, read))?;
                 Step::IntoUnion { branch, then: self.later(pair.written, branches[branch]) }
             }
             (Kind::Record(from), Kind::Record(to)) => Step::Fields(self.sources(from, to)?),
             (Kind::Array(from), Kind::Array(to)) | (Kind::Map(from), Kind::Map(to)) => {
                 Step::Items(self.later(*from, *to))
             }
-            _ => Step::Simple(conversion(written, read).ok_or_else(mismatch)?),
+            _ => Step::Simple(conversion(written, read).ok_or_else(|| self.mismatch(written, read))?),
         })
     }
 
+    fn mismatch(&self, written: &Node, read: &Node) -> Error {
+        let read = self.reader.describe(read);
+        Error::new(format_args!("the value is written as {written}, which the reader's {read} cannot hold"))
+            .with_advice(FOR_OTHER_TYPE)
+    }
+
+    /// The position of the branch of the reader's union that takes the written type: the first of the best
+    /// rank.
+    ///
+    /// Java takes the first record whose fields suit (`Resolver.ReaderUnion.firstMatchingBranch`), which can
+    /// read a withdrawal as a deposit. Here, a name may differ only where there is nothing to confuse.
+    fn best_branch(&self, pair: Pair) -> Option<usize> {
+        let written = &self.writer[pair.written];
+        let union = &self.reader[pair.read];
+
+        let is_namesake = |branch: &&Node| {
+            branch.kind.name() == written.kind.name() && branch.simple_name() == written.simple_name()
+        };
+        let leeway = Leeway {
+            may_move: self.reader.branches(union).filter(is_namesake).count() == 1,
+            may_rename: !pair.is_name_significant && count_records(self.reader, union) == 1,
+        };
+
+        let branches = self.reader.branches(union).enumerate();
+        let ranked =
+            branches.filter_map(|(position, branch)| Some((rank(written, branch, leeway)?, position)));
+        let (_, best) = ranked.min()?;
+        Some(best)
+    }
+
+    /// The source of each of the reader's fields. One that the writer lacks takes its default, and fails the
+    /// record if it has none.
     fn sources(&mut self, written: &[Field], read: &[Field]) -> Result<Vec<Source>> {
         let renamed = renamed(written, read);
-        let source = |field: &Field| {
-            let mut names = std::iter::once(&field.name).chain(&field.aliases);
-            let position = match renamed.as_ref().map(|names| names.iter().position(|it| *it == field.name)) {
-                Some(position) if position.is_some() || field.default.is_some() => position,
-                // Java fails here
-                _ => names.find_map(|name| written.iter().position(|it| it.name == *name)),
-            };
-            if let Some(at) = position {
-                return Ok(Source::Written { field: at, step: self.later(written[at].node, field.node) });
+
+        let mut sources = Vec::with_capacity(read.len());
+        for field in read {
+            if let Some(position) = find_written(field, written, renamed.as_deref()) {
+                let step = self.later(written[position].node, field.node);
+                sources.push(Source::Written { field: position, step });
+            } else {
+                let mut bytes = Vec::new();
+                put_default(self.reader, field, &mut bytes)
+                    .map_err(|error| error.with_advice(FOR_MISSING_FIELD))?;
+                sources.push(Source::Default(bytes));
             }
-            let mut bytes = Vec::new();
-            put_default(self.reader, field, &mut bytes)
-                .map_err(|error| error.with_advice(FOR_MISSING_FIELD))?;
-            Ok(Source::Default(bytes))
-        };
-        read.iter().map(source).collect()
+        }
+        Ok(sources)
     }
 }
 
-/// The names of the writer's fields after the reader's aliases have renamed them, as in Java, unless two are then equal.
-fn renamed<'f>(written: &'f [Field], read: &'f [Field]) -> Option<Vec<&'f str>> {
-    // a writer that declares the same aliases has renamed its field already
-    let is_new =
-        |field: &Field| !written.iter().any(|it| it.name == field.name && it.aliases == field.aliases);
-    let rename =
-        |old: &'f Field| read.iter().rfind(|it| it.aliases.contains(&old.name) && is_new(it)).unwrap_or(old);
-    let names: Vec<_> = written.iter().map(|field| rename(field).name.as_str()).collect();
-    (names.iter().collect::<HashSet<_>>().len() == names.len()).then_some(names)
+fn count_records(layout: &Layout, union: &Node) -> usize {
+    layout.branches(union).filter(|branch| branch.is_record()).count()
 }
 
-/// How well a branch of the reader's union suits a written type; lower is better. As in Java, the same type comes before
-/// a promotion. Names decide only here: elsewhere a record may be renamed without an alias, which Java accepts too.
-fn rank(written: &Node, read: &Node, may_move: bool, may_rename: bool) -> Option<usize> {
-    let is_same_kind = written.kind.name() == read.kind.name();
-    match (&written.name, &read.name) {
-        (Some(theirs), Some(ours)) if is_same_kind => {
-            let matches = [
-                theirs.full == ours.full,
-                ours.aliases.contains(&theirs.full),
-                may_move && theirs.simple == ours.simple,
-                may_rename && read.is_record(),
-            ];
-            matches.iter().position(|is_match| *is_match)
+/// The position of the written field that supplies a field of the reader. `renamed` is the result of
+/// [`renamed`].
+fn find_written(field: &Field, written: &[Field], renamed: Option<&[&str]>) -> Option<usize> {
+    if let Some(names) = renamed {
+        let position = names.iter().position(|name| *name == field.name);
+        if position.is_some() || field.default.is_some() {
+            return position;
         }
-        _ if is_same_kind => Some(0),
-        _ => promotion(&written.kind, &read.kind).map(|_| 1),
+    }
+
+    // Java fails here. The field's own name or one of its aliases may still be among the written names.
+    let mut names = std::iter::once(&field.name).chain(&field.aliases);
+    names.find_map(|name| written.iter().position(|candidate| candidate.name == *name))
+}
+
+/// The names of the writer's fields after the reader's aliases have renamed them, unless two are then equal.
+///
+/// "Aliases" in the specification rewrites the writer's schema in this way, as does Java's
+/// `Schema.applyAliases`.
+fn renamed<'f>(written: &'f [Field], read: &'f [Field]) -> Option<Vec<&'f str>> {
+    // A writer that declares the same aliases has renamed its field already.
+    let is_known_to_writer = |field: &Field| {
+        written.iter().any(|theirs| theirs.name == field.name && theirs.aliases == field.aliases)
+    };
+    let new_name = |old: &'f Field| {
+        let successor =
+            read.iter().rfind(|field| field.aliases.contains(&old.name) && !is_known_to_writer(field));
+        successor.unwrap_or(old).name.as_str()
+    };
+
+    let names: Vec<_> = written.iter().map(new_name).collect();
+    let are_unique = names.iter().collect::<HashSet<_>>().len() == names.len();
+    are_unique.then_some(names)
+}
+
+/// How a branch of the reader's union suits a written type, if it does.
+///
+/// As in Java's `Resolver.ReaderUnion.firstMatchingBranch`, the same type comes before a promotion. Names
+/// decide only here: elsewhere a record may be renamed without an alias, which Java accepts too.
+fn rank(written: &Node, read: &Node, leeway: Leeway) -> Option<Rank> {
+    if written.kind.name() != read.kind.name() {
+        return promotion(&written.kind, &read.kind).map(|_| Rank::Promoted);
+    }
+    let Some((theirs, ours)) = written.name.as_ref().zip(read.name.as_ref()) else { return Some(Rank::Same) };
+
+    if theirs.full == ours.full {
+        Some(Rank::Same)
+    } else if ours.aliases.contains(&theirs.full) {
+        Some(Rank::Alias)
+    } else if leeway.may_move && theirs.simple == ours.simple {
+        Some(Rank::Moved)
+    } else if leeway.may_rename && read.is_record() {
+        Some(Rank::Renamed)
+    } else {
+        None
     }
 }
 
@@ -286,16 +405,24 @@ fn rank(written: &Node, read: &Node, may_move: bool, may_rename: bool) -> Option
 fn conversion(written: &Node, read: &Node) -> Option<Conversion> {
     let promotion = promotion(&written.kind, &read.kind);
     match (written.logical, read.logical) {
-        (Logical::Decimal { precision, scale }, Logical::Decimal { precision: room, scale: read_scale }) => {
-            promotion.filter(|_| scale == read_scale && precision <= room).or(Some(Conversion::Decimal))
+        // The specification matches decimals only if precision and scale are equal. Here each value decides.
+        (
+            Logical::Decimal { precision, scale },
+            Logical::Decimal { precision: read_precision, scale: read_scale },
+        ) => {
+            let always_fits = scale == read_scale && precision <= read_precision;
+            promotion.filter(|_| always_fits).or(Some(Conversion::Decimal))
         }
         (Logical::Time(from), Logical::Time(to)) => promotion.filter(|_| from.agrees_with(to)),
         (Logical::InvalidDecimal, Logical::Decimal { .. }) => None,
-        (from, to) => promotion.filter(|_| from == to || from.name().is_none() || to.name().is_none()),
+        (from, to) => {
+            let keeps_meaning = from == to || from.name().is_none() || to.name().is_none();
+            promotion.filter(|_| keeps_meaning)
+        }
     }
 }
 
-/// The conversion between two simple kinds, if they are equal or the first can be promoted.
+/// The conversion between two simple kinds, if they are equal or the specification promotes the first.
 fn promotion(from: &Kind, to: &Kind) -> Option<Conversion> {
     match (from, to) {
         (Kind::Int | Kind::Long, Kind::Float) => Some(Conversion::IntegerToFloat),
@@ -304,8 +431,9 @@ fn promotion(from: &Kind, to: &Kind) -> Option<Conversion> {
         (Kind::Int, Kind::Long) | (Kind::String | Kind::Bytes, Kind::String | Kind::Bytes) => {
             Some(Conversion::Copy)
         }
+        // A symbol that the reader lacks becomes the default of the reader's enum.
         (Kind::Enum { symbols: written, .. }, Kind::Enum { symbols, default }) => {
-            let position = |symbol| symbols.iter().position(|it| it == symbol).or(*default);
+            let position = |symbol| symbols.iter().position(|known| known == symbol).or(*default);
             Some(Conversion::Symbols(written.iter().map(position).collect()))
         }
         _ => (from == to).then_some(Conversion::Copy),

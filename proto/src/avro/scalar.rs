@@ -9,6 +9,7 @@ use super::error::{Error, Result};
 use super::input::{put_long, put_size, put_sized};
 use super::layout::{Kind, Layout, Logical, Node};
 
+/// A value without parts.
 #[derive(Clone, Copy)]
 pub(super) enum Scalar<'v> {
     Null,
@@ -23,28 +24,42 @@ pub(super) enum Scalar<'v> {
     Bytes(&'v [u8]),
 }
 
+/// How much a branch of a union differs from a value's own type.
+#[derive(Clone, Copy, PartialEq)]
+enum Distance {
+    Same,
+    /// A number of another width, or an enum for a text.
+    Near,
+    /// Any other branch, which may still hold the value: a decimal holds a text of digits, for example.
+    Far,
+}
+
 impl Scalar<'_> {
     /// Appends the value. A union takes it in the most similar branch that holds it.
     pub(super) fn put(self, layout: &Layout, node: &Node, out: &mut Vec<u8>) -> Result {
         if !node.is_union() {
             return self.put_as(node, out);
         }
-        let (start, mut first_error) = (out.len(), None);
-        for distance in 0..3 {
+
+        let start = out.len();
+        let mut first_error = None;
+        for distance in [Distance::Same, Distance::Near, Distance::Far] {
             for (position, branch) in layout.branches(node).enumerate() {
-                if self.distance(branch) == Some(distance) {
-                    put_size(out, position);
-                    let Err(error) = self.put_as(branch, out) else { return Ok(()) };
-                    first_error.get_or_insert(error);
-                    out.truncate(start);
+                if self.distance(branch) != Some(distance) {
+                    continue;
                 }
+
+                put_size(out, position);
+                let Err(error) = self.put_as(branch, out) else { return Ok(()) };
+                first_error.get_or_insert(error);
+                out.truncate(start);
             }
         }
         Err(first_error.unwrap_or_else(|| self.misfit()))
     }
 
-    /// How much a branch differs from the value's own type.
-    fn distance(self, branch: &Node) -> Option<u8> {
+    /// The distance to a branch, or `None` if only one of the two is null.
+    fn distance(self, branch: &Node) -> Option<Distance> {
         match (self, &branch.kind) {
             (Self::Null, Kind::Null)
             | (Self::Boolean(_), Kind::Boolean)
@@ -53,17 +68,18 @@ impl Scalar<'_> {
             | (Self::Float(_), Kind::Float)
             | (Self::Double(_), Kind::Double)
             | (Self::Text(_), Kind::String)
-            | (Self::Bytes(_), Kind::Bytes) => Some(0),
-            (Self::Bytes(bytes), Kind::Fixed(size)) if bytes.len() == *size => Some(0),
+            | (Self::Bytes(_), Kind::Bytes) => Some(Distance::Same),
+            (Self::Bytes(bytes), Kind::Fixed(size)) if bytes.len() == *size => Some(Distance::Same),
             (Self::Int(_), Kind::Long)
             | (Self::Long(_), Kind::Int)
             | (Self::Float(_), Kind::Double)
-            | (Self::Text(_), Kind::Enum { .. }) => Some(1),
+            | (Self::Text(_), Kind::Enum { .. }) => Some(Distance::Near),
             (Self::Null, _) | (_, Kind::Null) => None,
-            _ => Some(2),
+            _ => Some(Distance::Far),
         }
     }
 
+    /// Appends the value as a type that is not a union.
     fn put_as(self, node: &Node, out: &mut Vec<u8>) -> Result {
         match (self, &node.kind, node.logical) {
             (Self::Null, Kind::Null, _) => {}
@@ -104,12 +120,13 @@ impl Scalar<'_> {
             (Self::Text(text), Kind::Enum { symbols, .. }, _) => {
                 let unknown =
                     || Error::new(format_args!("{text:?} is not one of the symbols {}", symbols.join(", ")));
-                put_size(out, symbols.iter().position(|symbol| symbol == text).ok_or_else(unknown)?);
+                let position = symbols.iter().position(|symbol| symbol == text).ok_or_else(unknown)?;
+                put_size(out, position);
             }
             (Self::Text(text), _, Logical::Time(time)) => Self::Long(time.parse(text)?).put_as(node, out)?,
             (Self::Text(text), _, Logical::Uuid) => {
-                Scalar::Bytes(Uuid::try_parse(text).map_err(|_| self.misfit())?.as_bytes())
-                    .put_as(node, out)?;
+                let uuid = Uuid::try_parse(text).map_err(|_| self.misfit())?;
+                Scalar::Bytes(uuid.as_bytes()).put_as(node, out)?;
             }
 
             (Self::Bytes(bytes), _, Logical::Decimal { .. }) => decimal::put_unscaled(out, node, bytes)?,
@@ -118,7 +135,8 @@ impl Scalar<'_> {
                 out.extend_from_slice(bytes);
             }
             (Self::Bytes(bytes), Kind::String, Logical::Uuid) => {
-                put_sized(out, Uuid::from_slice(bytes).map_err(|_| self.misfit())?.to_string().as_bytes());
+                let uuid = Uuid::from_slice(bytes).map_err(|_| self.misfit())?;
+                put_sized(out, uuid.to_string().as_bytes());
             }
             _ => return Err(self.misfit()),
         }
@@ -135,7 +153,8 @@ pub(super) fn misfit(value: impl fmt::Display) -> Error {
     Error::new(format_args!("{value} does not fit the type"))
 }
 
-/// Whether a floating-point type with this mantissa holds an integer.
+/// Whether a floating-point type holds an integer exactly: the bits from its highest one to its lowest one
+/// fit the mantissa.
 fn is_exact(number: i128, mantissa_bits: u32) -> bool {
     let magnitude = number.unsigned_abs();
     magnitude.leading_zeros() + magnitude.trailing_zeros() + mantissa_bits >= u128::BITS

@@ -26,6 +26,7 @@ pub struct Schema {
     pub(super) layout: Layout,
     /// The JSON without white space, for recognising the same schema.
     pub(super) text: String,
+    /// The same schema as a type of `apache-avro`, converted at its first use.
     library: OnceLock<apache_avro::Schema>,
 }
 
@@ -44,7 +45,8 @@ impl Schema {
     fn parse_as(texts: &[impl AsRef<str>], role: Role) -> Result<Self> {
         let schemas: Vec<_> = texts.iter().map(|text| json_of(text.as_ref(), role)).collect::<Result<_>>()?;
         let text = serde_json::to_string(&schemas).map_err(Error::new)?;
-        Ok(Self { layout: parser::parse(schemas, role, *MAX_DEPTH)?, text, library: OnceLock::new() })
+        let layout = parser::parse(schemas, role, *MAX_DEPTH)?;
+        Ok(Self { layout, text, library: OnceLock::new() })
     }
 
     /// Appends a serde value. Returns a variant that only its position has matched with a record, if there is one.
@@ -61,9 +63,11 @@ impl Schema {
         self.write_with(out, |out| generic::write(&self.layout, self.layout.root(), value, out))
     }
 
+    /// Appends a value with `write`. If the schema [is raw](Self::is_raw), this removes the value's length.
     fn write_with<T>(&self, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<T>) -> Result<T> {
         let start = out.len();
         let written = write(out)?;
+
         if self.is_raw() {
             let length = Input::new(&out[start..]).sized()?.len();
             out.drain(start..out.len() - length);
@@ -86,13 +90,15 @@ impl Schema {
         self.library.get_or_init(|| library::convert(&self.layout).unwrap_or(apache_avro::Schema::Null))
     }
 
-    /// Confluent's serializers write a schema of plain bytes without a length.
+    /// Whether the schema is plain `bytes`, which Confluent's serializers write without a length
+    /// (`AbstractKafkaAvroSerializer`).
     #[inline]
     pub(super) fn is_raw(&self) -> bool {
         matches!(self.layout.root().kind, Kind::Bytes)
     }
 }
 
+/// Parses a schema's text. If serde_json refuses a writer's schema, only its [`Essentials`] are read.
 fn json_of(text: &str, role: Role) -> Result<serde_json::Value> {
     let text = compact(text).map_err(Error::new)?;
 

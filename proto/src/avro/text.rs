@@ -13,10 +13,12 @@ pub fn compact(text: &str) -> Result<String, String> {
     let mut bytes = text.as_bytes().to_vec();
     json_strip_comments::strip_slice(&mut bytes)
         .map_err(|_| "a `/` outside a string must begin a comment")?;
-    // comments have become spaces, and an error needs their line breaks to name its line
-    for (at, _) in text.match_indices('\n') {
-        bytes[at] = b'\n';
+
+    // Comments have become spaces, and an error needs their line breaks to name its line.
+    for (index, _) in text.match_indices('\n') {
+        bytes[index] = b'\n';
     }
+
     let json = String::from_utf8_lossy(&bytes);
     serde_json::from_str::<IgnoredAny>(&json).map_err(|error| error.to_string())?;
     Ok(without_white_space(&json))

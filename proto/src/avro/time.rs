@@ -33,6 +33,7 @@ pub(super) enum Meaning {
     Local,
 }
 
+/// The dates and times of "Logical Types" in the Avro specification.
 pub(super) static STANDARD: [Time; 9] = [
     Time::new("date", "int", Meaning::Date, DAY),
     Time::new("time-millis", "int", Meaning::TimeOfDay, MILLI),
@@ -70,23 +71,35 @@ impl Time {
         self == other || (self.unit == other.unit && (DEBEZIUM.contains(self) || DEBEZIUM.contains(other)))
     }
 
+    /// The text of a count of the type's unit.
     pub(super) fn format(&self, count: i64) -> Result<String> {
-        let nanos = i128::from(count) * self.unit;
-        let at = i64::try_from(nanos / SECOND)
-            .ok()
-            .and_then(|seconds| EPOCH.checked_add(SignedDuration::new(seconds, (nanos % SECOND) as i32)).ok())
-            .filter(|_| self.meaning != Meaning::TimeOfDay || (0..DAY).contains(&nanos))
-            .ok_or_else(|| {
-                Error::new(format_args!("{count} is outside the range of such times; read it as an i64"))
-            })?;
+        let Some(moment) = self.moment(count) else {
+            return Err(Error::new(format_args!(
+                "{count} is outside the range of such times; read it as an i64"
+            )));
+        };
+
         Ok(match self.meaning {
-            Meaning::Date => at.date().to_string(),
-            Meaning::TimeOfDay => at.time().to_string(),
-            Meaning::Instant => format!("{at}Z"),
-            Meaning::Local => at.to_string(),
+            Meaning::Date => moment.date().to_string(),
+            Meaning::TimeOfDay => moment.time().to_string(),
+            Meaning::Instant => format!("{moment}Z"),
+            Meaning::Local => moment.to_string(),
         })
     }
 
+    /// The date and time that lies `count` units after the epoch. A time of day must be on the epoch's day.
+    fn moment(&self, count: i64) -> Option<civil::DateTime> {
+        let nanos = i128::from(count) * self.unit;
+        if self.meaning == Meaning::TimeOfDay && !(0..DAY).contains(&nanos) {
+            return None;
+        }
+
+        let seconds = i64::try_from(nanos / SECOND).ok()?;
+        let since_epoch = SignedDuration::new(seconds, (nanos % SECOND) as i32);
+        EPOCH.checked_add(since_epoch).ok()
+    }
+
+    /// The count of the type's unit that a text means.
     pub(super) fn parse(&self, text: &str) -> Result<i128> {
         match self.nanos_in(text) {
             Some(nanos) => self.count(nanos),
@@ -102,20 +115,25 @@ impl Time {
         Ok(nanos / self.unit)
     }
 
-    /// The text must have exactly the parts of the type, because jiff would drop any other.
+    /// The nanoseconds from the epoch to the time in a text. The text must have exactly the parts of the
+    /// type, because jiff would drop any other.
     fn nanos_in(&self, text: &str) -> Option<i128> {
-        // jiff reads a leap second as the second before it
+        // jiff would read a leap second as the second before it.
         if text.contains(":60") {
             return None;
         }
+
+        // The parser needs a date, so a time of day gets that of the epoch.
         let dated = (self.meaning == Meaning::TimeOfDay).then(|| format!("{}T{text}", EPOCH.date()));
         let pieces = Pieces::parse(dated.as_deref().unwrap_or(text)).ok()?;
-        let (time, offset) = match (self.meaning, pieces.time(), pieces.to_numeric_offset()) {
+        let (time, offset_seconds) = match (self.meaning, pieces.time(), pieces.to_numeric_offset()) {
             (Meaning::Date, None, None) => (EPOCH.time(), 0),
             (Meaning::TimeOfDay | Meaning::Local, Some(time), None) => (time, 0),
             (Meaning::Instant, Some(time), Some(offset)) => (time, offset.seconds()),
             _ => return None,
         };
-        Some(pieces.date().to_datetime(time).duration_since(EPOCH).as_nanos() - i128::from(offset) * SECOND)
+
+        let local_nanos = pieces.date().to_datetime(time).duration_since(EPOCH).as_nanos();
+        Some(local_nanos - i128::from(offset_seconds) * SECOND)
     }
 }

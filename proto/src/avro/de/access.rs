@@ -6,8 +6,9 @@ use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use super::{Cursor, Data, Value};
 use crate::avro::error::{Error, Result};
 use crate::avro::input::{Flaw, Input};
-use crate::avro::layout::{Field, KEY, Logical, Node};
+use crate::avro::layout::{Field, Form, KEY, Logical, Node};
 
+/// The fields of a record, as a map by their names or as a sequence.
 pub(super) struct Fields<'c, 'de> {
     cursor: &'c mut Cursor<'de>,
     unread: &'de [Field],
@@ -40,28 +41,30 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        // a visitor may take names without their values
-        if std::mem::replace(&mut self.is_named, true)
-            && let Some(field) = self.unread.split_off_first()
-        {
+        // A visitor may take names without their values.
+        let was_named = std::mem::replace(&mut self.is_named, true);
+        if was_named && let Some(field) = self.unread.split_off_first() {
             self.cursor.skip_from(self.cursor.input.rest, &self.cursor.layout[field.node])?;
         }
-        self.unread
-            .first()
-            .map(|field| seed.deserialize(BorrowedStrDeserializer::new(&field.name)))
-            .transpose()
+
+        let Some(field) = self.unread.first() else { return Ok(None) };
+        seed.deserialize(BorrowedStrDeserializer::new(&field.name)).map(Some)
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
         self.is_named = false;
         let field = self.unread.split_off_first().ok_or(Flaw::Short)?;
+
+        // A record that only wraps a newtype has the same encoding as its field.
         let mut node = &self.cursor.layout[field.node];
-        if let (Logical::Newtype, Some([inner]), false) =
-            (node.logical, node.fields(), self.cursor.is_compact)
+        if let Logical::Newtype = node.logical
+            && let Some([inner]) = node.fields()
+            && self.cursor.form == Form::Usual
         {
             node = &self.cursor.layout[inner.node];
         }
+
         self.cursor.read(node, seed).map_err(|error| error.in_field(&field.name))
     }
 }
@@ -74,11 +77,13 @@ impl<'de> SeqAccess<'de> for Fields<'_, 'de> {
     }
 }
 
+/// The items of an array or the entries of a map, across all blocks.
 pub(super) struct Items<'c, 'de> {
     cursor: &'c mut Cursor<'de>,
     item: &'de Node,
     /// The unread items of the current block, which is zero only after the last block.
     left: usize,
+    /// The index of the next item, for errors.
     index: usize,
     /// The key whose value is next.
     key: Option<&'de [u8]>,
@@ -87,7 +92,9 @@ pub(super) struct Items<'c, 'de> {
 impl<'c, 'de> Items<'c, 'de> {
     #[inline]
     pub(super) fn new(cursor: &'c mut Cursor<'de>, item: usize) -> Result<Self> {
-        Ok(Self { item: &cursor.layout[item], left: cursor.block()?, cursor, index: 0, key: None })
+        let item = &cursor.layout[item];
+        let left = cursor.block()?;
+        Ok(Self { cursor, item, left, index: 0, key: None })
     }
 
     #[inline]
@@ -104,6 +111,7 @@ impl<'c, 'de> Items<'c, 'de> {
                 self.index
             )));
         }
+
         self.cursor.is_consumed = true;
         Ok(value)
     }
@@ -119,21 +127,30 @@ impl<'de> MapAccess<'de> for Items<'_, 'de> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        // A visitor may take keys without their values.
         if self.key.is_some() && !self.has_ended() {
             self.next_value::<serde::de::IgnoredAny>()?;
         }
         if self.has_ended() {
             return Ok(None);
         }
-        self.key = Some(Input::new(self.cursor.input.rest).sized().map_err(|flaw| self.cursor.note(flaw))?);
+
+        // The key is also kept as bytes, for the path of an error.
+        let mut lookahead = Input::new(self.cursor.input.rest);
+        let key = lookahead.sized().map_err(|flaw| self.cursor.note(flaw))?;
+        self.key = Some(key);
+
         self.cursor.read(&KEY, seed).map(Some).map_err(|error| error.in_item(self.index, self.key))
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
         self.left = self.left.checked_sub(1).ok_or(Flaw::Short)?;
-        let (index, key) = (self.index, self.key.take());
+        let index = self.index;
+        let key = self.key.take();
         let result = self.cursor.read(self.item, seed);
+
+        // The input moves on even after an error, which the visitor may ignore.
         self.index += 1;
         if self.left == 0 {
             self.left = self.cursor.block()?;
@@ -167,6 +184,7 @@ impl<'de> SeqAccess<'de> for Single<'_, 'de> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        self.0.take().map(|value| seed.deserialize(value)).transpose()
+        let Some(value) = self.0.take() else { return Ok(None) };
+        seed.deserialize(value).map(Some)
     }
 }

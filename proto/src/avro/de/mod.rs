@@ -9,18 +9,18 @@ use apache_avro::Uuid;
 use serde::de::value::SeqDeserializer;
 use serde::de::{self, Deserialize, DeserializeSeed, Unexpected, Visitor};
 
-use super::branches::{Branches, rank};
+use super::branches::{Branch, Branches, rank};
 use super::decimal;
 use super::error::{Error, Result};
 use super::input::{Flaw, Input};
-use super::layout::{Kind, Layout, Logical, Node};
+use super::layout::{Form, Kind, Layout, Logical, Node};
 use super::time::{Meaning, SECOND};
 use access::{Fields, Items, Single};
 
-/// Reads data that has passed the check of `layout`.
+/// Reads data that has passed the check of `layout`. If both forms fail, the error is that of the usual one.
 pub(super) fn from_slice<'de, T: Deserialize<'de>>(layout: &'de Layout, data: &'de [u8]) -> Result<T> {
-    let read = |is_compact| Cursor { is_compact, ..Cursor::new(layout, data, Data::Checked) }.root();
-    read(false).or_else(|error| read(true).map_err(|_| error))
+    let read = |form| Cursor { form, ..Cursor::new(layout, data, Data::Checked) }.root();
+    read(Form::Usual).or_else(|usual_error| read(Form::Compact).map_err(|_| usual_error))
 }
 
 /// Checks and reads the data of a [bounded](super::input::is_bounded) layout in one pass. After any failure, the
@@ -28,9 +28,13 @@ pub(super) fn from_slice<'de, T: Deserialize<'de>>(layout: &'de Layout, data: &'
 #[inline]
 pub(super) fn from_unchecked<'de, T: Deserialize<'de>>(layout: &'de Layout, data: &'de [u8]) -> Option<T> {
     let mut cursor = Cursor::new(layout, data, Data::Unchecked);
-    cursor.root().ok().filter(|_| cursor.data != Data::Flawed && cursor.input.rest.is_empty())
+    let value = cursor.root().ok();
+
+    let is_valid = cursor.data != Data::Flawed && cursor.input.rest.is_empty();
+    value.filter(|_| is_valid)
 }
 
+/// What is known about the validity of the data.
 #[derive(Clone, Copy, PartialEq)]
 enum Data {
     Checked,
@@ -39,21 +43,23 @@ enum Data {
     Flawed,
 }
 
+/// A position in the data, which all deserializers of one value share.
+///
+/// A Rust type may read all of a value, a part of it or nothing. Code that reads a value to its end sets
+/// `is_consumed`. If none has, [`Self::read`] returns to the start of the value and skips it.
 struct Cursor<'de> {
     layout: &'de Layout,
     input: Input<'de>,
     data: Data,
     /// The input is exactly at the end of the current value.
     is_consumed: bool,
-    /// Serde does not reveal which of two forms a type expects, so a type that rejects the usual forms is offered the
-    /// compact ones: an address as its octets, for example, or the bytes of a decimal inside `#[serde(flatten)]`.
-    is_compact: bool,
+    form: Form,
 }
 
 impl<'de> Cursor<'de> {
     #[inline]
     fn new(layout: &'de Layout, bytes: &'de [u8], data: Data) -> Self {
-        Self { layout, input: Input::uncounted(bytes), data, is_consumed: false, is_compact: false }
+        Self { layout, input: Input::uncounted(bytes), data, is_consumed: false, form: Form::Usual }
     }
 
     fn root<T: Deserialize<'de>>(&mut self) -> Result<T> {
@@ -67,7 +73,9 @@ impl<'de> Cursor<'de> {
         let value = self.enter(declared)?;
         let node = value.node;
         let result = seed.deserialize(value);
-        if !std::mem::take(&mut self.is_consumed) {
+
+        let is_consumed = std::mem::take(&mut self.is_consumed);
+        if !is_consumed {
             self.skip_from(start, declared)?;
         }
         result.map_err(|error| error.of_type(node))
@@ -76,24 +84,31 @@ impl<'de> Cursor<'de> {
     /// Moves to the end of the value at `start`.
     fn skip_from(&mut self, start: &'de [u8], node: &Node) -> Result {
         self.input.rest = start;
-        Ok(self.input.skip(self.layout, node).map(drop).map_err(|flaw| self.note(flaw))?)
+        self.input.skip(self.layout, node).map_err(|flaw| self.note(flaw))?;
+        Ok(())
     }
 
     /// Reads the number of items in the next block, for which a type may reserve memory.
+    ///
+    /// Unchecked data has a bounded layout, in which every item takes a byte. So its count must not exceed
+    /// the remaining bytes.
     #[inline]
     fn block(&mut self) -> Result<usize, Flaw> {
         match self.input.block() {
             Ok(count) if count <= self.input.rest.len() || self.data == Data::Checked => Ok(count),
-            other => Err(self.note(other.err().unwrap_or(Flaw::Short))),
+            Ok(_) => Err(self.note(Flaw::Short)),
+            Err(flaw) => Err(self.note(flaw)),
         }
     }
 
+    /// Remembers that the data has a flaw, and returns the flaw.
     #[cold]
     fn note(&mut self, flaw: Flaw) -> Flaw {
         self.data = Data::Flawed;
         flaw
     }
 
+    /// Begins a value of the type `declared`. If that is a union, this reads the position of the branch.
     #[inline(always)]
     fn enter(&mut self, declared: &'de Node) -> Result<Value<'_, 'de>, Flaw> {
         let (position, node) = match &declared.kind {
@@ -109,7 +124,9 @@ impl<'de> Cursor<'de> {
     /// Reads the rest of a simple value.
     #[inline(always)]
     fn consume<T>(&mut self, read: impl FnOnce(&mut Input<'de>) -> Result<T, Flaw>) -> Result<T, Flaw> {
-        read(&mut self.input).inspect(|_| self.is_consumed = true)
+        let value = read(&mut self.input)?;
+        self.is_consumed = true;
+        Ok(value)
     }
 }
 
@@ -118,8 +135,9 @@ struct Value<'c, 'de> {
     cursor: &'c mut Cursor<'de>,
     /// The type in the schema, which may be a union.
     declared: &'de Node,
-    /// The value's own type, with its position in that union.
+    /// The value's own type, which is never a union.
     node: &'de Node,
+    /// The position of `node` in the declared union, or else zero.
     position: u32,
     within: Within,
 }
@@ -128,10 +146,12 @@ struct Value<'c, 'de> {
 #[derive(Clone, Copy, PartialEq)]
 enum Within {
     Nothing,
+    /// The value is inside the `Some` of an `Option`.
     Some,
-    /// The variant in the branch's position.
+    /// The value is inside the variant that has the branch's position.
     Position,
-    /// The same, although other variants match by name, so a struct in this one must have the branch's name.
+    /// Like `Position`, although other variants match by name. So a struct in this variant must have the
+    /// branch's name.
     DoubtfulPosition,
 }
 
@@ -140,16 +160,24 @@ impl<'de> Value<'_, 'de> {
         Branches { layout: self.cursor.layout, node: self.declared }
     }
 
+    fn branch(&self) -> Branch<'de> {
+        Branch { position: self.position as usize, node: self.node }
+    }
+
     fn bytes(&mut self) -> Result<&'de [u8], Flaw> {
         self.cursor.consume(|input| input.bytes(self.node))
     }
 
     /// The text of a value other than a string or a symbol, if it has one.
     fn text(&mut self) -> Result<Option<String>> {
-        Ok(Some(match self.node.logical {
-            Logical::Time(time) => time.format(self.cursor.consume(Input::long)?)?,
+        let text = match self.node.logical {
+            Logical::Time(time) => {
+                let count = self.cursor.consume(Input::long)?;
+                time.format(count)?
+            }
             Logical::Decimal { .. } | Logical::BigDecimal => {
-                decimal::text(&decimal::read(self.node, self.bytes()?)?)
+                let number = decimal::read(self.node, self.bytes()?)?;
+                decimal::text(&number)
             }
             Logical::Uuid => Uuid::from_slice(self.bytes()?).map_err(Error::new)?.to_string(),
             Logical::None if self.node.is_binary() => {
@@ -159,13 +187,15 @@ impl<'de> Value<'_, 'de> {
                 return Err(Error::new("the decimal's precision or scale is invalid; read its bytes"));
             }
             _ => return Ok(None),
-        }))
+        };
+        Ok(Some(text))
     }
 
     /// Reads the integer in a decimal or in a map's key. The visitor checks its range.
     #[cold]
     fn integer_in_text<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
         let Some(digits) = self.digits()? else { return de::Deserializer::deserialize_any(self, visitor) };
+
         if let Ok(number) = digits.parse() {
             visitor.visit_i64(number)
         } else if let Ok(number) = digits.parse() {
@@ -191,6 +221,7 @@ impl<'de> Value<'_, 'de> {
             Kind::Long => self.cursor.consume(Input::long)?,
             _ => return self.integer_in_text(visitor),
         };
+
         match number.try_into() {
             Ok(number) => visit(visitor, number),
             Err(_) => visitor.visit_i64(number),
@@ -202,7 +233,8 @@ impl<'de> Value<'_, 'de> {
         Ok(match self.node.logical {
             Logical::Key => Some(self.cursor.consume(Input::string)?.to_owned()),
             _ if self.node.is_decimal() => {
-                Some(decimal::read(self.node, self.bytes()?)?.normalized().to_plain_string())
+                let number = decimal::read(self.node, self.bytes()?)?;
+                Some(number.normalized().to_plain_string())
             }
             _ => None,
         })
@@ -211,7 +243,8 @@ impl<'de> Value<'_, 'de> {
     /// Whether the value is a plain `fixed` of this size, in which `apache-avro` stores wide integers.
     #[inline]
     fn is_fixed(&self, size: usize) -> bool {
-        matches!((&self.node.kind, self.node.logical), (Kind::Fixed(it), Logical::None) if *it == size)
+        matches!(self.node.kind, Kind::Fixed(own_size) if own_size == size)
+            && matches!(self.node.logical, Logical::None)
     }
 
     /// Fails if a variant was matched by position, and the name of its struct speaks against that.
@@ -231,6 +264,7 @@ fn float<F: std::str::FromStr + ToString>(digits: &str, expected: &dyn de::Expec
     number.ok_or_else(|| de::Error::invalid_value(Unexpected::Other(digits), expected))
 }
 
+/// Defines the methods for integers. A type after `or fixed` is also read from a `fixed` of its size.
 macro_rules! integers {
     ($($method:ident: $visit:ident $(or fixed $wide:ty)?,)*) => {$(
         #[inline]
@@ -258,7 +292,7 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
             Kind::String | Kind::Enum { .. } => self.deserialize_str(visitor),
             Kind::Bytes | Kind::Fixed(_) => {
                 let has_text = self.node.is_decimal() || self.node.logical == Logical::Uuid;
-                if has_text && !cursor.is_compact {
+                if has_text && cursor.form == Form::Usual {
                     self.deserialize_str(visitor)
                 } else {
                     visitor.visit_borrowed_bytes(self.bytes()?)
@@ -270,7 +304,7 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
                 Fields::new(cursor, fields).visit_seq(visitor)
             }
             Kind::Record(fields) => Fields::new(cursor, fields).visit_map(visitor),
-            // the parser rejects a union in a union
+            // The parser rejects a union in a union, as the specification requires.
             Kind::Union(_) => Err(Flaw::Invalid.into()),
         }
     }
@@ -292,13 +326,19 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
 
     fn deserialize_f32<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
         if matches!(self.node.kind, Kind::Double) {
-            let number = f64::from_le_bytes({ self.cursor.input }.array()?);
+            // Serde would turn a double that is too large into infinity.
+            let mut lookahead = self.cursor.input;
+            let number = f64::from_le_bytes(lookahead.array()?);
             if number.is_finite() && (number as f32).is_infinite() {
                 return Err(de::Error::invalid_value(Unexpected::Float(number), &visitor));
             }
         }
+
         match self.digits()? {
-            Some(digits) => float(&digits, &visitor).and_then(|number| visitor.visit_f32(number)),
+            Some(digits) => {
+                let number = float(&digits, &visitor)?;
+                visitor.visit_f32(number)
+            }
             None => self.deserialize_any(visitor),
         }
     }
@@ -308,16 +348,20 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
         if matches!(self.node.kind, Kind::Double) {
             return visitor.visit_f64(f64::from_le_bytes(self.cursor.consume(Input::array)?));
         }
+
         match self.digits()? {
-            Some(digits) => float(&digits, &visitor).and_then(|number| visitor.visit_f64(number)),
+            Some(digits) => {
+                let number = float(&digits, &visitor)?;
+                visitor.visit_f64(number)
+            }
             None => self.deserialize_any(visitor),
         }
     }
 
     fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if self.is_fixed(4) {
-            let point = u32::from_le_bytes(self.cursor.consume(Input::array)?);
-            return visitor.visit_char(char::from_u32(point).ok_or(Flaw::Text)?);
+        if self.is_fixed(size_of::<char>()) {
+            let code_point = u32::from_le_bytes(self.cursor.consume(Input::array)?);
+            return visitor.visit_char(char::from_u32(code_point).ok_or(Flaw::Text)?);
         }
         self.deserialize_str(visitor)
     }
@@ -327,7 +371,8 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
         match &self.node.kind {
             Kind::String => visitor.visit_borrowed_str(self.cursor.consume(Input::string)?),
             Kind::Enum { symbols, .. } => {
-                visitor.visit_borrowed_str(self.cursor.consume(|it| it.choose(symbols))?.1)
+                let (_, symbol) = self.cursor.consume(|input| input.choose(symbols))?;
+                visitor.visit_borrowed_str(symbol)
             }
             _ => match self.text()? {
                 Some(text) => visitor.visit_string(text),
@@ -355,7 +400,8 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
     fn deserialize_byte_buf<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
         match (&self.node.kind, self.node.logical) {
             (Kind::String, Logical::Uuid) => {
-                visitor.visit_byte_buf(Uuid::try_parse_ascii(self.bytes()?).map_err(Error::new)?.into())
+                let uuid = Uuid::try_parse_ascii(self.bytes()?).map_err(Error::new)?;
+                visitor.visit_byte_buf(uuid.into())
             }
             (Kind::Bytes | Kind::String | Kind::Fixed(_), _) => {
                 visitor.visit_byte_buf(self.bytes()?.to_vec())
@@ -385,8 +431,8 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
     #[inline]
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
         match self.node.fields() {
-            // `apache-avro` derives such a record from a newtype
-            Some([field]) if self.node.simple_name() == name && !self.cursor.is_compact => {
+            // `apache-avro` derives such a record from a newtype.
+            Some([field]) if self.node.simple_name() == name && self.cursor.form == Form::Usual => {
                 let inner = self.cursor.enter(&self.cursor.layout[field.node])?;
                 visitor.visit_newtype_struct(inner).map_err(|error| error.in_field(&field.name))
             }
@@ -398,6 +444,7 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
     fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
         let bytes = match self.node.kind {
             Kind::Array(item) => return Items::new(self.cursor, item)?.visit_seq(visitor),
+            // A Rust sequence that is not optional takes null as empty.
             Kind::Null if self.within == Within::Nothing => &[],
             _ if self.node.is_binary() => self.bytes()?,
             _ => return self.deserialize_any(visitor),
@@ -406,10 +453,11 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
-        // `apache-avro` derives the element's own type from a tuple with one element
-        if length == 1 && !self.cursor.is_compact {
+        // `apache-avro` derives the element's own type from a tuple with one element.
+        if length == 1 && self.cursor.form == Form::Usual {
             return visitor.visit_seq(Single(Some(self)));
         }
+
         match self.node.fields() {
             Some(fields) if fields.len() == length => Fields::new(self.cursor, fields).visit_seq(visitor),
             _ => self.deserialize_seq(visitor),
@@ -441,12 +489,15 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
         visitor: V,
     ) -> Result<V::Value> {
         self.check_position(name)?;
+
         match (&self.node.kind, self.node.logical) {
             (Kind::Record(fields), _) => Fields::new(self.cursor, fields).visit_map(visitor),
             (Kind::Map(item), _) => Items::new(self.cursor, *item)?.visit_map(visitor),
+            // A struct that is not optional takes null as a record without fields.
             (Kind::Null, _) if self.within == Within::Nothing => {
                 Fields::new(self.cursor, &[]).visit_map(visitor)
             }
+            // Serde reads a `SystemTime` from its seconds and its nanoseconds.
             (_, Logical::Time(time)) if name == "SystemTime" && time.meaning == Meaning::Instant => {
                 let nanos = i128::from(self.cursor.consume(Input::long)?) * time.unit;
                 let parts = [nanos.div_euclid(SECOND) as i64, nanos.rem_euclid(SECOND) as i64];
@@ -468,10 +519,11 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
 
     #[inline]
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        // The value is not consumed, so `Cursor::read` skips it.
         visitor.visit_unit()
     }
 
     fn is_human_readable(&self) -> bool {
-        self.node.is_readable(self.cursor.is_compact)
+        self.node.is_readable(self.cursor.form)
     }
 }

@@ -4,10 +4,10 @@ use serde::de::value::{BorrowedStrDeserializer, U32Deserializer};
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, VariantAccess, Visitor};
 
 use super::{Value, Within};
-use crate::avro::branches::{ADVICE, is_alike};
+use crate::avro::branches::{ADVICE, Branches, is_alike};
 use crate::avro::error::{Error, Result};
 use crate::avro::input::{Flaw, Input};
-use crate::avro::layout::{Field, Kind, Logical, Node};
+use crate::avro::layout::{Field, Form, Kind, Logical, Node};
 
 /// How a value selects its variant.
 #[derive(Clone, Copy)]
@@ -24,88 +24,139 @@ enum Choice<'de> {
     Other,
 }
 
+/// Reads a value as an enum with these variants.
 #[inline]
 pub(super) fn visit<'de, V: Visitor<'de>>(
     value: Value<'_, 'de>,
     variants: &'static [&'static str],
     visitor: V,
 ) -> Result<V::Value> {
-    let choice = if has_text(value.declared) { Choice::Text } else { choose(&value, variants)? };
+    let choice = if value.declared.is_text() { Choice::Text } else { choose(&value, variants)? };
     if let Choice::Text = choice {
         let text = value.cursor.consume(|input| text(value.node, input))?;
         return visitor.visit_enum(BorrowedStrDeserializer::new(text));
     }
+
+    // A tagged record may have more fields after the variant's data, so its end must be found by skipping.
     let is_consumable = !matches!(choice, Choice::Tag(_));
     let result = visitor.visit_enum(Variant { value: Value { cursor: &mut *value.cursor, ..value }, choice });
     value.cursor.is_consumed &= is_consumable;
     result
 }
 
+/// Decides how a value selects its variant. The first rule that applies wins: null, the value's own text, a
+/// tag, the name of the type, and the position of the branch.
 fn choose<'de>(value: &Value<'_, 'de>, variants: &'static [&'static str]) -> Result<Choice<'de>> {
-    let (branches, node, position) = (value.branches(), value.node, value.position as usize);
-    let is_whole = value.within == Within::Nothing;
-    let null = || variants.iter().enumerate().find(|(at, variant)| branches.means_null(*at, variant));
-    if node.is_null() {
+    if value.node.is_null() {
         let missing =
             || Error::new("no variant of the enum means null; use an Option, or a variant called Null");
-        return null().map(|(_, variant)| Choice::Name(variant)).ok_or_else(missing);
+        return null_variant(value.branches(), variants).map(Choice::Name).ok_or_else(missing);
     }
-    if has_text(node) {
-        let is_like_option = is_whole && variants.len() == 2 && null().is_some();
-        let is_in_variant = matches!(value.within, Within::Position | Within::DoubtfulPosition);
-        if is_in_variant || (branches.only_value().is_some() && !is_like_option) {
-            return Ok(Choice::Text);
-        }
+    if value.node.is_text() && is_chosen_by_text(value, variants) {
+        return Ok(Choice::Text);
     }
-    let named = branches.variant_naming((position, node), variants);
-    if let Some([tag, rest @ ..]) = node.fields()
-        && tag.name == "type"
-        && has_text(&branches.layout[tag.node])
-        && !(is_whole && value.declared.is_union())
-        && (named.is_none() || matches!(rest, [data] if data.name == "value"))
-    {
-        let tag = text(&branches.layout[tag.node], &mut { value.cursor.input })?;
-        if named.is_none() || (variants.contains(&tag) && branches.only_value().is_some()) {
-            return Ok(Choice::Tag(tag));
-        }
+
+    let named = value.branches().variant_naming(value.branch(), variants);
+    if let Some(tag) = deciding_tag(value, variants, named)? {
+        return Ok(Choice::Tag(tag));
     }
-    if let Some(variant) = named {
-        return Ok(Choice::Name(variant));
+
+    Ok(match named {
+        Some(variant) => Choice::Name(variant),
+        None => choose_by_position(value, variants),
+    })
+}
+
+/// The first variant that means null.
+fn null_variant(branches: Branches<'_>, variants: &[&'static str]) -> Option<&'static str> {
+    let (_, variant) =
+        variants.iter().enumerate().find(|(position, variant)| branches.means_null(*position, variant))?;
+    Some(variant)
+}
+
+/// Whether the variants stand for the texts of a string or an enum in a union, and not for the branches.
+///
+/// They do if an outer enum has already chosen the branch, or if the only other branch is null. The exception
+/// is an enum like `Option`, with one variant for null and one for the value.
+fn is_chosen_by_text(value: &Value<'_, '_>, variants: &[&'static str]) -> bool {
+    let branches = value.branches();
+    let is_like_option =
+        value.within == Within::Nothing && variants.len() == 2 && null_variant(branches, variants).is_some();
+    let is_in_variant = matches!(value.within, Within::Position | Within::DoubtfulPosition);
+    is_in_variant || (branches.only_value().is_some() && !is_like_option)
+}
+
+/// The text of a record's first field `type`, if that selects the variant. `named` is the variant that names
+/// the record itself.
+fn deciding_tag<'de>(
+    value: &Value<'_, 'de>,
+    variants: &[&str],
+    named: Option<&str>,
+) -> Result<Option<&'de str>, Flaw> {
+    let branches = value.branches();
+    let Some([tag, rest @ ..]) = value.node.fields() else { return Ok(None) };
+    if tag.name != "type" || !branches.layout[tag.node].is_text() {
+        return Ok(None);
     }
-    let in_position = variants.get(position).filter(|variant| {
-        is_whole
-            && !node.symbols().iter().any(|symbol| symbol == *variant)
+
+    // An enum that reads a whole union selects among its branches.
+    if value.within == Within::Nothing && value.declared.is_union() {
+        return Ok(None);
+    }
+
+    // If a variant names the record, the tag wins only in a record of just `type` and `value`, only if it is
+    // a variant too, and only if the record is the one branch besides null.
+    if named.is_some() && !matches!(rest, [data] if data.name == "value") {
+        return Ok(None);
+    }
+    let mut lookahead = value.cursor.input;
+    let tag = text(&branches.layout[tag.node], &mut lookahead)?;
+    let decides = named.is_none() || (variants.contains(&tag) && branches.only_value().is_some());
+    Ok(decides.then_some(tag))
+}
+
+/// The choice for a value whose type no variant names.
+fn choose_by_position<'de>(value: &Value<'_, 'de>, variants: &'static [&'static str]) -> Choice<'de> {
+    let branches = value.branches();
+    let symbols = value.node.symbols();
+
+    // A position counts only for a whole union that the enum mirrors, and not for a variant that is a symbol.
+    let in_position = variants.get(value.position as usize).filter(|variant| {
+        value.within == Within::Nothing
+            && !symbols.iter().any(|symbol| symbol == *variant)
             && branches.is_mirrored_by(variants)
     });
-    let lists_symbols = || node.symbols().iter().all(|symbol| variants.contains(&&**symbol));
-    let names_record = |variant: &&str| branches.named(variant).is_some_and(|(_, branch)| branch.is_record());
-    Ok(match (in_position, &node.kind) {
+
+    let lists_symbols = || symbols.iter().all(|symbol| variants.contains(&symbol.as_str()));
+    let names_record = |variant: &&str| branches.named(variant).is_some_and(|branch| branch.node.is_record());
+    match (in_position, &value.node.kind) {
         (_, Kind::Enum { .. }) if in_position.is_none() || lists_symbols() => Choice::Text,
         (Some(variant), Kind::Record(_)) if variants.iter().any(names_record) => {
             Choice::Position(variant, Within::DoubtfulPosition)
         }
         (Some(variant), _) => Choice::Position(variant, Within::Position),
         (None, _) => Choice::Other,
-    })
+    }
 }
 
-#[inline]
-fn has_text(node: &Node) -> bool {
-    matches!(node.kind, Kind::String | Kind::Enum { .. })
-}
-
+/// Reads a symbol or a string.
 #[inline]
 fn text<'de>(node: &'de Node, input: &mut Input<'de>) -> Result<&'de str, Flaw> {
     match &node.kind {
-        Kind::Enum { symbols, .. } => Ok(input.choose(symbols)?.1),
+        Kind::Enum { symbols, .. } => {
+            let (_, symbol) = input.choose(symbols)?;
+            Ok(symbol)
+        }
         _ => input.string(),
     }
 }
 
+/// The error of a value whose type matches no variant.
 pub(super) fn unnamed() -> Error {
     Error::new(format_args!("no variant has the name of this type; {ADVICE}"))
 }
 
+/// A value whose variant is chosen.
 struct Variant<'c, 'de> {
     value: Value<'c, 'de>,
     choice: Choice<'de>,
@@ -114,7 +165,9 @@ struct Variant<'c, 'de> {
 impl<'c, 'de> Variant<'c, 'de> {
     /// The variant's data.
     fn data(self) -> Result<Value<'c, 'de>> {
-        let (layout, value) = (self.value.cursor.layout, self.value);
+        let value = self.value;
+        let layout = value.cursor.layout;
+
         match (self.choice, value.node.fields()) {
             (Choice::Tag(_), Some([tag, data, ..])) => {
                 value.cursor.input.skip(layout, &layout[tag.node])?;
@@ -122,7 +175,7 @@ impl<'c, 'de> Variant<'c, 'de> {
             }
             (Choice::Tag(_), _) => Err(Error::new("the record has no field for the variant's data")),
             (Choice::Position(_, within), _) => Ok(Value { within, ..value }),
-            // the data must not take null for an empty list or struct
+            // The data must not take null for an empty list or struct.
             _ if value.node.is_null() => Ok(Value { within: Within::Position, ..value }),
             _ => Ok(Value { declared: value.node, position: 0, within: Within::Nothing, ..value }),
         }
@@ -151,18 +204,21 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
 
     fn unit_variant(self) -> Result {
         let Value { node, cursor, .. } = self.value;
-        let is_text =
-            |variant| has_text(node) && text(node, &mut { cursor.input }).is_ok_and(|it| it == variant);
+        let has_own_text = |variant| {
+            let mut lookahead = cursor.input;
+            node.is_text() && text(node, &mut lookahead).is_ok_and(|text| text == variant)
+        };
+
         match self.choice {
-            // a variant may omit all the fields of a record, as a struct may
-            Choice::Name(variant) if !node.is_null() && !node.is_record() && !is_text(variant) => {
+            // A variant may omit all the fields of a record, as a struct may.
+            Choice::Name(variant) if !node.is_null() && !node.is_record() && !has_own_text(variant) => {
                 Err(Error::new(format_args!("the variant {variant} has no field for the value")))
             }
             Choice::Position(variant, within) => {
                 let is_empty = within == Within::Position && node.fields().is_some_and(<[Field]>::is_empty);
-                // serde does not reveal whether a variant has `#[serde(other)]`
+                // Serde does not reveal whether a variant has `#[serde(other)]`.
                 let is_other = is_alike(variant, "other") || is_alike(variant, "unknown");
-                if is_empty || is_other || is_text(variant) { Ok(()) } else { Err(unnamed()) }
+                if is_empty || is_other || has_own_text(variant) { Ok(()) } else { Err(unnamed()) }
             }
             _ => Ok(()),
         }
@@ -172,8 +228,9 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
         let data = self.data()?;
         match (data.node.logical, data.node.fields()) {
             (Logical::Newtype, _) if data.within == Within::DoubtfulPosition => Err(unnamed()),
-            (Logical::Newtype, Some([field])) if !data.cursor.is_compact => {
-                seed.deserialize(data.cursor.enter(&data.cursor.layout[field.node])?)
+            (Logical::Newtype, Some([field])) if data.cursor.form == Form::Usual => {
+                let inner = data.cursor.enter(&data.cursor.layout[field.node])?;
+                seed.deserialize(inner)
             }
             _ => seed.deserialize(data),
         }

@@ -1,24 +1,29 @@
 //! Writes the parts of a struct, a sequence or a map.
 
+use std::ops::Range;
+
 use serde::ser::{self, Serialize};
 
 use super::Output;
 use crate::avro::defaults::put_default;
 use crate::avro::error::{Error, Result};
-use crate::avro::input::{Input, put_size};
+use crate::avro::input::{END_OF_BLOCKS, Input, put_size};
 use crate::avro::layout::{Field, KEY, Kind, Logical, Node};
 use crate::avro::scalar::{Scalar, misfit};
 use crate::avro::time::{SECOND, Time};
 
+/// The serializer of a value that serde supplies in parts.
 pub(super) struct Compound<'o, 'l> {
     out: &'o mut Output<'l>,
     node: &'l Node,
     parts: Parts<'l>,
 }
 
+/// What the parts become, which the Avro type decides.
 enum Parts<'l> {
     Record(Record<'l>),
     Items(Items<'l>),
+    /// The content of `bytes` or a `fixed`, whose parts are single bytes.
     Bytes(Vec<u8>),
     /// A `SystemTime`, whose parts are its seconds and then its nanoseconds.
     Instant {
@@ -30,6 +35,7 @@ enum Parts<'l> {
 }
 
 impl<'o, 'l> Compound<'o, 'l> {
+    /// Begins a value of the type `node`. `length` is the number of parts, if serde knows it.
     pub(super) fn new(out: &'o mut Output<'l>, node: &'l Node, length: Option<usize>) -> Self {
         let parts = match (&node.kind, node.logical) {
             (Kind::Record(fields), _) => {
@@ -45,10 +51,12 @@ impl<'o, 'l> Compound<'o, 'l> {
         Self { out, node, parts }
     }
 
+    /// Begins a value whose only part is written as the type `node`.
     pub(super) fn single(out: &'o mut Output<'l>, node: &'l Node) -> Self {
         Self { out, node, parts: Parts::Single }
     }
 
+    /// Takes the name of the next part: a field of a record, or a key of a map.
     fn name(&mut self, name: &str) -> Result {
         match &mut self.parts {
             Parts::Record(record) => record.select(name),
@@ -58,22 +66,23 @@ impl<'o, 'l> Compound<'o, 'l> {
     }
 
     fn value(&mut self, value: &(impl Serialize + ?Sized)) -> Result {
-        let natural = || serde_json::to_value(value).ok().and_then(|json| json.as_u64());
+        let as_unsigned = || serde_json::to_value(value).ok().and_then(|json| json.as_u64());
         match &mut self.parts {
             Parts::Record(record) => {
-                let (field, start) = (record.current()?, self.out.bytes.len());
-                self.out
-                    .write(&self.out.layout[field.node], value)
-                    .map_err(|error| error.in_field(&field.name))?;
+                let field = record.current()?;
+                let start = self.out.bytes.len();
+                let node = &self.out.layout[field.node];
+                self.out.write(node, value).map_err(|error| error.in_field(&field.name))?;
                 record.place(&mut self.out.bytes, start);
             }
             Parts::Items(items) => items.value(self.out, value)?,
             Parts::Bytes(bytes) => {
-                let byte = natural().and_then(|number| number.try_into().ok());
+                let byte = as_unsigned().and_then(|number| number.try_into().ok());
                 bytes.push(byte.ok_or_else(|| misfit("a sequence of anything but bytes"))?);
             }
             Parts::Instant { nanos, .. } => {
-                let sum = natural().and_then(|part| nanos.checked_mul(SECOND)?.checked_add(part.into()));
+                // The second part shifts the first, so the result is `seconds * SECOND + nanoseconds`.
+                let sum = as_unsigned().and_then(|part| nanos.checked_mul(SECOND)?.checked_add(part.into()));
                 *nanos = sum.ok_or_else(|| misfit("a struct"))?;
             }
             Parts::Single => self.out.write(self.node, value)?,
@@ -81,6 +90,7 @@ impl<'o, 'l> Compound<'o, 'l> {
         Ok(())
     }
 
+    /// Completes the value. The fields of a record that got no value get their defaults.
     pub(super) fn finish(self) -> Result {
         let Output { layout, bytes: out, .. } = self.out;
         match self.parts {
@@ -117,6 +127,7 @@ struct Record<'l> {
 }
 
 impl<'l> Record<'l> {
+    /// Makes the field with this name or alias the current one.
     fn select(&mut self, name: &str) -> Result {
         if self.fields.get(self.current).is_none_or(|field| field.name != name) {
             self.current = Field::find(self.fields, name)?;
@@ -124,9 +135,13 @@ impl<'l> Record<'l> {
         Ok(())
     }
 
+    /// The field whose value is next. Fails if it already has one.
     fn current(&self) -> Result<&'l Field> {
         let field = self.fields.get(self.current).ok_or_else(|| misfit("a longer tuple"))?;
-        if self.current < self.written || self.early.get(self.current).is_some_and(Option::is_some) {
+
+        let has_value =
+            self.current < self.written || self.early.get(self.current).is_some_and(Option::is_some);
+        if has_value {
             return Err(Error::new("the field has two values").in_field(&field.name));
         }
         Ok(field)
@@ -156,8 +171,11 @@ impl<'l> Record<'l> {
 /// Writes an array or a map as one block.
 struct Items<'l> {
     item: &'l Node,
-    /// The count that serde has announced, and where it is in the output.
-    announced: (usize, std::ops::Range<usize>),
+    /// The count that serde has announced, or zero if it has not.
+    announced: usize,
+    /// Where that count is in the output.
+    announced_at: Range<usize>,
+    /// How many items are written.
     count: usize,
     /// Where the last key is in the output.
     key: Option<usize>,
@@ -167,7 +185,7 @@ impl<'l> Items<'l> {
     fn new(out: &mut Vec<u8>, item: &'l Node, length: usize) -> Self {
         let start = out.len();
         put_size(out, length);
-        Self { item, announced: (length, start..out.len()), count: 0, key: None }
+        Self { item, announced: length, announced_at: start..out.len(), count: 0, key: None }
     }
 
     fn key(&mut self, out: &mut Output<'l>, key: &(impl Serialize + ?Sized)) -> Result {
@@ -176,26 +194,32 @@ impl<'l> Items<'l> {
     }
 
     fn value(&mut self, out: &mut Output<'l>, value: &(impl Serialize + ?Sized)) -> Result {
-        out.write(self.item, value).map_err(|error| {
-            error.in_item(self.count, self.key.and_then(|at| Input::new(&out.bytes[at..]).sized().ok()))
-        })?;
+        if let Err(error) = out.write(self.item, value) {
+            let key = self.key.and_then(|start| Input::new(&out.bytes[start..]).sized().ok());
+            return Err(error.in_item(self.count, key));
+        }
+
         self.count += 1;
         Ok(())
     }
 
+    /// Corrects the block's count if necessary, and ends the array or the map.
     fn finish(self, out: &mut Vec<u8>) {
-        let (announced, place) = self.announced;
-        if self.count != announced {
+        if self.count != self.announced {
             let mut count = Vec::new();
             put_size(&mut count, self.count);
-            out.splice(place, count);
+            out.splice(self.announced_at, count);
         }
+
+        // Without items, the count of zero is already the end.
         if self.count > 0 {
-            out.push(0);
+            out.push(END_OF_BLOCKS);
         }
     }
 }
 
+/// Implements serde's traits for sequences, tuples and structs, which differ only in whether parts have
+/// names.
 macro_rules! compounds {
     ($($serde:ident::$method:ident($($name:ident)?),)*) => {$(
         impl ser::$serde for Compound<'_, '_> {
@@ -231,8 +255,11 @@ impl ser::SerializeMap for Compound<'_, '_> {
         if let Parts::Items(items) = &mut self.parts {
             return items.key(self.out, key);
         }
+
+        // A map is written as a record, so its key names a field.
         let key = serde_json::to_value(key).map_err(Error::new)?;
-        self.name(key.as_str().ok_or_else(|| misfit("a map whose keys are not strings"))?)
+        let name = key.as_str().ok_or_else(|| misfit("a map whose keys are not strings"))?;
+        self.name(name)
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {

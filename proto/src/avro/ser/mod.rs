@@ -8,7 +8,7 @@ use super::branches::{ADVICE, Branch, Branches, rank};
 use super::decimal;
 use super::error::{Error, Result};
 use super::input::put_size;
-use super::layout::{Kind, Layout, Logical, Node};
+use super::layout::{Form, Kind, Layout, Logical, Node};
 use super::scalar::{Scalar, misfit};
 use super::time::Meaning;
 use compound::Compound;
@@ -22,28 +22,30 @@ pub struct ByPosition<'l> {
     pub record: &'l str,
 }
 
-/// Appends a value.
+/// Appends a value. If both forms fail, the error is that of the usual one.
 pub(super) fn to_vec<'l>(
     layout: &'l Layout,
     value: &(impl Serialize + ?Sized),
     bytes: &mut Vec<u8>,
 ) -> Result<Option<ByPosition<'l>>> {
     let start = bytes.len();
-    let mut write = |is_compact| {
+    let mut write = |form| {
         bytes.truncate(start);
-        let mut out = Output { layout, bytes: std::mem::take(bytes), is_compact, by_position: None };
+        let mut out = Output { layout, bytes: std::mem::take(bytes), form, by_position: None };
         let result = out.write(layout.root(), value);
         *bytes = out.bytes;
         result.map(|()| out.by_position)
     };
-    write(false).or_else(|error| write(true).map_err(|_| error))
+
+    write(Form::Usual).or_else(|usual_error| write(Form::Compact).map_err(|_| usual_error))
 }
 
+/// The data so far, which all serializers of one value share.
 struct Output<'l> {
     layout: &'l Layout,
     bytes: Vec<u8>,
-    /// A type whose usual form does not fit is asked for its compact one, such as the octets of an address.
-    is_compact: bool,
+    form: Form,
+    /// The first variant that only its position has matched with one of several records.
     by_position: Option<ByPosition<'l>>,
 }
 
@@ -73,45 +75,56 @@ impl<'o, 'l> Target<'o, 'l> {
         scalar.put(self.out.layout, self.node, &mut self.out.bytes)
     }
 
-    fn enter(self, (position, node): Branch<'l>) -> Self {
+    /// Narrows the target to a branch. In a union, this writes the branch's position.
+    fn enter(self, branch: Branch<'l>) -> Self {
         if self.node.is_union() {
-            put_size(&mut self.out.bytes, position);
+            put_size(&mut self.out.bytes, branch.position);
         }
-        Self { node, ..self }
+        Self { node: branch.node, ..self }
     }
 
-    /// Enters the branch of a variant with data.
+    /// Enters the branch of a variant with data: the one that it names, or else the one in its position.
     fn enter_variant(self, position: u32, variant: &'static str) -> Result<Self> {
         let branches = self.branches();
         if let Some(branch) = branches.named(variant) {
             return Ok(self.enter(branch));
         }
-        let branch = branches.iter().nth(position as usize).filter(|_| self.node.is_union() && !self.is_some);
+
+        let may_use_position = self.node.is_union() && !self.is_some;
+        let branch = branches.at(position as usize).filter(|_| may_use_position);
         let branch = branch.ok_or_else(|| unnamed(variant))?;
-        if branch.1.is_record() && branches.only(Node::is_record).is_none() {
-            self.out.by_position.get_or_insert(ByPosition { variant, record: branch.1.full_name() });
+
+        let is_one_of_several_records = branch.node.is_record() && branches.only(Node::is_record).is_none();
+        if is_one_of_several_records {
+            self.out.by_position.get_or_insert(ByPosition { variant, record: branch.node.full_name() });
         }
         Ok(Self { positioned_in: Some(branches), ..self.enter(branch) })
     }
 
     /// Like [`enter_variant`](Self::enter_variant), for a variant with fields, which must name its branch.
     fn enter_named(self, position: u32, variant: &'static str) -> Result<Self> {
-        // records in two namespaces may have the same name
-        let in_position =
-            || self.branches().iter().nth(position as usize).filter(|it| it.1.simple_name() == variant);
-        let branch = self.branches().named(variant).or_else(|| in_position().filter(|_| !self.is_some));
-        Ok(self.enter(branch.ok_or_else(|| unnamed(variant))?))
+        let branches = self.branches();
+        if let Some(branch) = branches.named(variant) {
+            return Ok(self.enter(branch));
+        }
+
+        // Records in two namespaces may have the same name. The position then decides between them.
+        match branches.at(position as usize) {
+            Some(branch) if branch.node.simple_name() == variant && !self.is_some => Ok(self.enter(branch)),
+            _ => Err(unnamed(variant)),
+        }
     }
 
-    /// The record that a struct names, or else the only record.
+    /// The only record, or else the record that a struct names. Returns `None` if no branch is a record.
     fn record(&self, name: &str) -> Result<Option<Branch<'l>>> {
         if let Some(union) = self.positioned_in {
             union.check_struct(name, self.node)?;
         }
+
         let branches = self.branches();
-        let record =
-            branches.only(Node::is_record).or_else(|| branches.named(name).filter(|it| it.1.is_record()));
-        if record.is_none() && branches.iter().any(|(_, branch)| branch.is_record()) {
+        let named_record = || branches.named(name).filter(|branch| branch.node.is_record());
+        let record = branches.only(Node::is_record).or_else(named_record);
+        if record.is_none() && branches.iter().any(|branch| branch.node.is_record()) {
             return Err(Error::new(format_args!(
                 "the struct {name} names no single record of the union; rename it with #[serde(rename)]"
             )));
@@ -119,18 +132,18 @@ impl<'o, 'l> Target<'o, 'l> {
         Ok(record)
     }
 
-    /// The first branch that satisfies `is_wanted`, unless another record has the same fields and would serve as well.
+    /// The first branch that satisfies `is_wanted`. Fails if another record has the same fields and would
+    /// serve as well.
     fn first(&self, is_wanted: impl Fn(&Node) -> bool) -> Result<Option<Branch<'l>>> {
-        let names = |node: &'l Node| node.fields().into_iter().flatten().map(|field| &field.name);
-        let mut wanted = self.branches().iter().filter(|(_, branch)| is_wanted(branch));
-        let Some((position, first)) = wanted.next() else { return Ok(None) };
-        match wanted
-            .find(|(_, other)| first.is_record() && other.is_record() && names(first).eq(names(other)))
-        {
-            Some((_, other)) => Err(Error::new(format_args!(
-                "the value fits both {first} and {other}; put it in a variant with the name of its branch"
+        let mut wanted = self.branches().iter().filter(|branch| is_wanted(branch.node));
+        let Some(first) = wanted.next() else { return Ok(None) };
+
+        match wanted.find(|other| have_same_fields(first.node, other.node)) {
+            Some(other) => Err(Error::new(format_args!(
+                "the value fits both {} and {}; put it in a variant with the name of its branch",
+                first.node, other.node
             ))),
-            None => Ok(Some((position, first))),
+            None => Ok(Some(first)),
         }
     }
 
@@ -141,27 +154,42 @@ impl<'o, 'l> Target<'o, 'l> {
         length: Option<usize>,
         what: &str,
     ) -> Result<Compound<'o, 'l>> {
-        let Self { out, node, .. } = self.enter(branch.ok_or_else(|| misfit(what))?);
+        let branch = branch.ok_or_else(|| misfit(what))?;
+        let Self { out, node, .. } = self.enter(branch);
         Ok(Compound::new(out, node, length))
     }
 
-    /// Writes an integer that may exceed a `long`. `apache-avro` derives a `fixed` with this name for its type.
+    /// Writes an integer that may exceed a `long`.
+    ///
+    /// `fixed` is the name of the type that `apache-avro` derives for it, which takes `bytes`. Otherwise
+    /// `number` is written. If that exceeds even an `i128`, it is given as digits, which only a decimal
+    /// holds.
     fn wide(self, fixed: &str, bytes: &[u8], number: Result<i128, String>) -> Result {
-        match (self.branches().only(|branch| branch.full_name() == fixed), number) {
+        match (self.branches().only(|node| node.full_name() == fixed), number) {
             (Some(branch), _) => self.enter(branch).put(Scalar::Bytes(bytes)),
             (None, Ok(number)) => self.put(Scalar::Long(number)),
             (None, Err(digits)) => {
                 let branch = self.branches().only(Node::is_decimal).ok_or_else(|| misfit(&digits))?;
-                decimal::put(&mut self.enter(branch).out.bytes, branch.1, &decimal::parse(&digits)?)
+                let target = self.enter(branch);
+                decimal::put(&mut target.out.bytes, branch.node, &decimal::parse(&digits)?)
             }
         }
     }
 }
 
+/// The error of a variant that matches nothing in its Avro type.
 fn unnamed(variant: &str) -> Error {
     Error::new(format_args!("the variant {variant} names no branch or symbol; {ADVICE}"))
 }
 
+/// Whether both types are records whose fields have the same names in the same order.
+fn have_same_fields(first: &Node, second: &Node) -> bool {
+    let Some(first) = first.fields() else { return false };
+    let Some(second) = second.fields() else { return false };
+    first.iter().map(|field| &field.name).eq(second.iter().map(|field| &field.name))
+}
+
+/// Whether the type is a record with this many fields.
 fn has_fields(node: &Node, count: usize) -> bool {
     node.fields().is_some_and(|fields| fields.len() == count)
 }
@@ -240,33 +268,46 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
         }
     }
 
+    /// The first rule that applies wins: a symbol or a string, a record without data, null, and a symbol or a
+    /// string in the one branch that can hold it.
     fn serialize_unit_variant(self, name: &'static str, position: u32, variant: &'static str) -> Result {
-        let branches = self.branches();
-        let has_symbol = |branch: &Node| branch.symbols().iter().any(|symbol| symbol == variant);
-        let is_record = |branch: &Node| branch.is_record() && rank(branch, variant).is_some();
-        let own_enum = || branches.named(name).filter(|(_, branch)| has_symbol(branch));
-        if matches!(self.node.kind, Kind::String | Kind::Enum { .. }) {
-            self.put(Scalar::Text(variant))
-        } else if let Some(branch) = own_enum() {
-            self.enter(branch).put(Scalar::Text(variant))
-        } else if branches.iter().any(|(_, branch)| is_record(branch)) {
-            self.enter_named(position, variant)?.serialize_unit_struct(variant)
-        } else if !self.is_some
-            && self.positioned_in.is_none()
-            && branches.means_null(position as usize, variant)
-        {
-            self.put(Scalar::Null)
-        } else if !self.is_some && branches.named(variant).is_some_and(|(_, branch)| branch.is_null()) {
-            Err(Error::new(format_args!("the variant {variant} may mean null or a symbol; use an Option")))
-        } else {
-            let has_text = |(_, branch): &Branch<'_>| matches!(branch.kind, Kind::String | Kind::Enum { .. });
-            let branch = branches.only(has_symbol).or_else(|| branches.only_value().filter(has_text));
-            self.enter(branch.ok_or_else(|| unnamed(variant))?).put(Scalar::Text(variant))
+        if self.node.is_text() {
+            return self.put(Scalar::Text(variant));
         }
+
+        // The Rust enum itself may name an Avro enum that has the variant as a symbol.
+        let branches = self.branches();
+        let has_symbol = |node: &Node| node.symbols().iter().any(|symbol| symbol == variant);
+        if let Some(own_enum) = branches.named(name)
+            && has_symbol(own_enum.node)
+        {
+            return self.enter(own_enum).put(Scalar::Text(variant));
+        }
+
+        let names_record =
+            branches.iter().any(|branch| branch.node.is_record() && rank(branch.node, variant).is_some());
+        if names_record {
+            return self.enter_named(position, variant)?.serialize_unit_struct(variant);
+        }
+
+        if !self.is_some {
+            if self.positioned_in.is_none() && branches.means_null(position as usize, variant) {
+                return self.put(Scalar::Null);
+            }
+            if branches.named(variant).is_some_and(|branch| branch.node.is_null()) {
+                return Err(Error::new(format_args!(
+                    "the variant {variant} may mean null or a symbol; use an Option"
+                )));
+            }
+        }
+
+        let only_text = || branches.only_value().filter(|branch| branch.node.is_text());
+        let branch = branches.only(has_symbol).or_else(only_text).ok_or_else(|| unnamed(variant))?;
+        self.enter(branch).put(Scalar::Text(variant))
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Result {
-        // `apache-avro` derives such a record from a newtype
+        // `apache-avro` derives such a record from a newtype.
         match self.branches().only(|branch| has_fields(branch, 1) && branch.simple_name() == name) {
             None => value.serialize(self),
             record => self.begin(record, None, "a newtype")?.finish_with(value),
@@ -281,9 +322,13 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
         value: &T,
     ) -> Result {
         let target = self.enter_variant(position, variant)?;
+
+        // `apache-avro` wraps the variant's data in a record with the variant's name.
         if target.node.logical == Logical::Newtype && rank(target.node, variant).is_some() {
             return Compound::new(target.out, target.node, None).finish_with(value);
         }
+
+        // A variant that is merely in null's position may hold only data that is null itself.
         if target.node.is_null() && target.positioned_in.is_some() {
             return value.serialize(Self { is_some: true, ..target }).map_err(|_| unnamed(variant));
         }
@@ -296,27 +341,30 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
             Kind::Fixed(size) if length.is_some_and(|length| length != size) => false,
             _ => branch.is_binary(),
         };
-        let array = branches.only(|branch| matches!(branch.kind, Kind::Array(_)));
-        let bytes =
-            || branches.only(Node::is_binary).or_else(|| branches.iter().find(|it| holds_bytes(it.1)));
-        self.begin(array.or_else(bytes), length, "a sequence")
+
+        // An array comes first. Otherwise the items must be bytes.
+        let array = branches.only(|node| matches!(node.kind, Kind::Array(_)));
+        let first_for_bytes = || branches.iter().find(|branch| holds_bytes(branch.node));
+        let branch = array.or_else(|| branches.only(Node::is_binary)).or_else(first_for_bytes);
+        self.begin(branch, length, "a sequence")
     }
 
     fn serialize_tuple(self, length: usize) -> Result<Compound<'o, 'l>> {
-        // `apache-avro` derives the element's own type from a tuple with one element, and null from an empty one
-        if length == 1 && !self.out.is_compact {
+        // `apache-avro` derives the element's own type from a tuple with one element, and null from an empty
+        // one.
+        if length == 1 && self.out.form == Form::Usual {
             return Ok(Compound::single(self.out, self.node));
         }
-        match self.first(|branch| {
-            has_fields(branch, length) || (length == 0 && branch.is_null() && !self.is_some)
-        })? {
+
+        let may_be_null = length == 0 && !self.is_some;
+        match self.first(|node| has_fields(node, length) || (may_be_null && node.is_null()))? {
             None => self.serialize_seq(Some(length)),
             record => self.begin(record, None, "a tuple"),
         }
     }
 
     fn serialize_tuple_struct(self, name: &'static str, length: usize) -> Result<Compound<'o, 'l>> {
-        match self.record(name)?.filter(|(_, record)| has_fields(record, length)) {
+        match self.record(name)?.filter(|record| has_fields(record.node, length)) {
             None => self.serialize_seq(Some(length)),
             record => self.begin(record, None, "a tuple"),
         }
@@ -333,16 +381,19 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
     }
 
     fn serialize_map(self, length: Option<usize>) -> Result<Compound<'o, 'l>> {
-        let branch = match self.branches().only(|branch| is_map(branch) || branch.is_record()) {
-            None => self.first(|branch| is_map(branch) || length.is_some_and(|it| has_fields(branch, it)))?,
+        // Among several candidates, a record must have as many fields as the map has entries.
+        let has_length = |node: &Node| length.is_some_and(|length| has_fields(node, length));
+        let branch = match self.branches().only(|node| is_map(node) || node.is_record()) {
+            None => self.first(|node| is_map(node) || has_length(node))?,
             only => only,
         };
         self.begin(branch, length, "a map")
     }
 
     fn serialize_struct(self, name: &'static str, length: usize) -> Result<Compound<'o, 'l>> {
+        // Serde writes a `SystemTime` as a struct of its seconds and its nanoseconds.
         let is_instant =
-            |it: &Node| matches!(it.logical, Logical::Time(time) if time.meaning == Meaning::Instant);
+            |node: &Node| matches!(node.logical, Logical::Time(time) if time.meaning == Meaning::Instant);
         let branch = match self.branches().only(|branch| is_instant(branch) && name == "SystemTime") {
             None => self.record(name)?.or_else(|| self.branches().only(is_map)),
             instant => instant,
@@ -361,6 +412,6 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
     }
 
     fn is_human_readable(&self) -> bool {
-        self.branches().iter().any(|(_, branch)| !branch.is_null() && branch.is_readable(self.out.is_compact))
+        self.branches().iter().any(|branch| !branch.node.is_null() && branch.node.is_readable(self.out.form))
     }
 }
