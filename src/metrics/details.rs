@@ -1,4 +1,4 @@
-//! Maps the fields of a status that its snapshot lacks to series.
+//! The series of those fields of a status that are not in its snapshot.
 
 use super::emitter::Emitter;
 use super::member::one_if;
@@ -6,7 +6,7 @@ use super::{actors, catalog};
 use crate::proto::config::Coordination;
 use crate::{FaultKind, GroupMembership, OutputStatus, Status, TableStatus};
 
-/// Emits the series of one member, but not of its added members.
+/// Emits one member's series that its snapshot lacks, but not those of its added members.
 pub(super) fn emit(details: &Status, to: &Emitter) {
     to.counter(catalog::SKIPPING_RESETS_TOTAL, &[], details.skipping_resets);
     to.counter(catalog::RESET_SKIPPED_RECORDS_TOTAL, &[], details.records_skipped_by_reset);

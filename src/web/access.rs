@@ -146,7 +146,7 @@ impl Access {
                 return None;
             }
 
-            // After a 401, a browser would forget the reader's login and ask for it again.
+            // This is a 403, because after a 401 a browser would forget the reader's login and ask for it again.
             return Some(error(StatusCode::FORBIDDEN, "the token is not that of Dashboard::with_actions"));
         }
 

@@ -39,7 +39,7 @@ struct Step {
 
 /// Sends the full state, then changes. A page that falls behind gets the full state again.
 fn stream_of(dashboard: Dashboard) -> impl Stream<Item = Result<Bytes, Infallible>> {
-    // A signal ends the stream, which would delay the server's graceful stop.
+    // A signal ends the stream, because an open one would delay the server's graceful stop.
     let signal = Box::pin(async { Signals::already_handled().next().await });
 
     stream::unfold((dashboard, signal, Next::Picture), |(dashboard, mut signal, next)| async move {

@@ -196,7 +196,9 @@ async fn health(dashboard: &Dashboard, is_well: fn(&Health) -> bool, with_detail
         let health = observation.as_ref().map_or(Health::Ended, Observation::health);
         let status = observation.map(|observation| observation.status).unwrap_or_default();
 
-        systems.push(describe_system(&health, &status));
+        if with_details {
+            systems.push(describe_system(&health, &status));
+        }
         states.push(health);
     }
 

@@ -21,8 +21,8 @@ const SUBJECT_NOT_FOUND: u32 = 40401;
 const VERSION_NOT_FOUND: u32 = 40402;
 const SCHEMA_NOT_FOUND: u32 = 40403;
 
-/// A subject that stands for the default context, because it names no other.
-const DEFAULT_CONTEXT: &str = "";
+/// A subject without a context prefix, which selects the default context.
+const UNQUALIFIED_SUBJECT: &str = "";
 
 /// A schema registry in memory, for tests. Clones share its content. It holds Avro, Protobuf and JSON schemas. Requires the
 /// feature `testkit`, and `registry` or a format that includes it.
@@ -129,11 +129,11 @@ impl State {
                 let id = id.parse().unwrap_or(0);
                 let in_subject =
                     self.search(subject_hint, SCHEMA_NOT_FOUND, |_, ids| ids.contains(&id).then_some(id));
-                in_subject.or_else(|_| self.version(DEFAULT_CONTEXT, id))
+                in_subject.or_else(|_| self.version(UNQUALIFIED_SUBJECT, id))
             }
             (["schemas", "guids", guid], None) => {
                 let id = usize::from_str_radix(&guid.replace('-', ""), 16).unwrap_or(0);
-                self.version(DEFAULT_CONTEXT, id)
+                self.version(UNQUALIFIED_SUBJECT, id)
             }
             // This registers a schema.
             (["subjects", subject, "versions"], Some(schema)) => {

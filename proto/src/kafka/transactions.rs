@@ -10,6 +10,8 @@ use super::offset_commit::{MemberCommitRequest, OffsetCommitResponse};
 use super::wire::{Reader, WireError, Writer};
 use crate::TopicPartition;
 
+/// The version of OffsetCommit whose response equals that of AddPartitionsToTxn 1.
+const ADD_PARTITIONS_LAYOUT: i16 = 3;
 /// The version of OffsetCommit that TxnOffsetCommit 3 equals, in its response and from the generation on.
 const TXN_COMMIT_LAYOUT: i16 = 8;
 
@@ -49,7 +51,7 @@ impl Request for AddPartitionsToTxn<'_> {
     const API: ApiKey = ApiKey::AddPartitionsToTxn;
     const NAME: &'static str = "AddPartitionsToTxnRequest";
     const VERSIONS: VersionRange = VersionRange::new(1, 1);
-    type Response = ByPartition<3>;
+    type Response = ByPartition<ADD_PARTITIONS_LAYOUT>;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
         let Self(producer, partitions) = self;
@@ -81,7 +83,7 @@ impl Request for TxnOffsetCommit<'_> {
     const NAME: &'static str = "TxnOffsetCommitRequest";
     const VERSIONS: VersionRange = VersionRange::new(3, 3);
     const FLEXIBLE_FROM: i16 = 3;
-    type Response = ByPartition<8>;
+    type Response = ByPartition<TXN_COMMIT_LAYOUT>;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
         let Self(producer, MemberCommitRequest { commit, instance, epochs }) = self;

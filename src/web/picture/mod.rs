@@ -422,7 +422,7 @@ impl Group {
         let lags = self.partitions().map(|partition| partition.lag);
         self.totals.lag = total_lag(lags).unwrap_or(0);
 
-        // Only an owner in this process has an acknowledged position so far.
+        // Only the partitions that this process owns have an acknowledged position.
         let lags_here = self.partitions().map(|partition| partition.acked.and(partition.lag));
         self.totals.lag_here = total_lag(lags_here).unwrap_or(0);
     }

@@ -60,35 +60,35 @@ impl Collector<'_> {
     fn add_listed_errors(&mut self) {
         let status = self.status;
 
-        self.listed("group".into(), &status.failing);
+        self.add_listed("group".into(), &status.failing);
         for waiting in &status.waiting {
-            self.listed(format!("{} {}", waiting.topic, waiting.partition), &waiting.why);
+            self.add_listed(format!("{} {}", waiting.topic, waiting.partition), &waiting.why);
         }
 
         // The message of an unreadable batch already contains the offset.
         for halt in status.halted.iter().filter(|halt| halt.reason == "unreadable") {
-            self.listed(format!("{} {}", halt.topic, halt.partition), &halt.why);
+            self.add_listed(format!("{} {}", halt.topic, halt.partition), &halt.why);
         }
         for halt in status.halted.iter().filter(|halt| halt.reason == "failed") {
             let text = format!("stopped at offset {}: {}", halt.offset, halt.why);
-            self.listed(format!("{} {}, handler", halt.topic, halt.partition), &text);
+            self.add_listed(format!("{} {}, handler", halt.topic, halt.partition), &text);
         }
 
         for record in &status.retried {
             let verb = if record.attempts == 0 { "waiting at" } else { "retrying" };
             let text = format!("{verb} offset {}: {}", record.offset, record.why);
-            self.listed(format!("{} {}, handler", record.topic, record.partition), &text);
+            self.add_listed(format!("{} {}, handler", record.topic, record.partition), &text);
         }
         for record in &status.stuck {
             let text = format!("the handler is stuck at offset {}", record.offset);
-            self.listed(format!("{} {}, handler", record.topic, record.partition), &text);
+            self.add_listed(format!("{} {}, handler", record.topic, record.partition), &text);
         }
 
         for owned in &status.partitions {
-            self.listed(format!("{} {}, fetching", owned.topic, owned.partition), &owned.unfetched);
+            self.add_listed(format!("{} {}, fetching", owned.topic, owned.partition), &owned.unfetched);
         }
         for letter in status.dead_letters.iter().flat_map(|letters| &letters.unwritten) {
-            self.listed(format!("{} {}, dead letter", letter.topic, letter.partition), &letter.why);
+            self.add_listed(format!("{} {}, dead letter", letter.topic, letter.partition), &letter.why);
         }
     }
 
@@ -98,25 +98,29 @@ impl Collector<'_> {
 
         for broker in &status.brokers {
             let place = format!("broker {} ({}), connection {}", broker.id, broker.address, broker.fetcher);
-            self.last(place, &broker.last_error, !broker.connected);
+            self.add_last_error(place, &broker.last_error, !broker.connected);
         }
 
         for stream in &status.streams {
-            self.last(format!("stream {}", stream.name), &stream.last_error, !stream.unreadable.is_empty());
+            self.add_last_error(
+                format!("stream {}", stream.name),
+                &stream.last_error,
+                !stream.unreadable.is_empty(),
+            );
 
             if let Some(skipped) = &stream.last_skipped {
-                self.past(format!("stream {}, skipped records", stream.name), &skipped.why);
+                self.add_past(format!("stream {}, skipped records", stream.name), &skipped.why);
             }
             if let Some(letter) = &stream.last_dead_letter {
-                self.past(format!("stream {}, dead-lettered records", stream.name), &letter.why);
+                self.add_past(format!("stream {}, dead-lettered records", stream.name), &letter.why);
             }
         }
 
         if let Some(commits) = &status.commits {
-            self.last("commits".into(), &commits.last_error, !commits.failing.is_empty());
+            self.add_last_error("commits".into(), &commits.last_error, !commits.failing.is_empty());
         }
         if let Some(listener) = &status.listener {
-            self.last("listener".into(), &listener.last_error, !listener.failing.is_empty());
+            self.add_last_error("listener".into(), &listener.last_error, !listener.failing.is_empty());
         }
     }
 
@@ -125,16 +129,16 @@ impl Collector<'_> {
         if let Some(output) = &details.output
             && let Some(error) = &output.last_error
         {
-            self.last("writer".into(), error, output.unstored_records > 0);
+            self.add_last_error("writer".into(), error, output.unstored_records > 0);
         }
 
         for (key, warning) in &details.ended_pauses {
-            self.past(format!("{} {}, pause", key.topic, key.partition), warning);
+            self.add_past(format!("{} {}, pause", key.topic, key.partition), warning);
         }
 
         for actor in &details.actor_metrics {
             if let Some(panic) = &actor.last_panic {
-                self.past(format!("actor {}", actor.name), &format!("panicked: {}", panic.message));
+                self.add_past(format!("actor {}", actor.name), &format!("panicked: {}", panic.message));
             }
         }
     }
@@ -144,9 +148,9 @@ impl Collector<'_> {
         for fault in faults {
             match (fault.kind, &fault.partition) {
                 (FaultKind::ChangelogLost, Some(key)) => {
-                    self.current(format!("{} {}, changelog", key.topic, key.partition), &fault.cause);
+                    self.add_current(format!("{} {}, changelog", key.topic, key.partition), &fault.cause);
                 }
-                (FaultKind::SourceStalled, _) => self.current("timers".into(), &fault.cause),
+                (FaultKind::SourceStalled, _) => self.add_current("timers".into(), &fault.cause),
                 _ => {}
             }
         }
@@ -156,41 +160,41 @@ impl Collector<'_> {
         let status = self.status;
 
         for failing in status.commits.iter().flat_map(|commits| &commits.failing) {
-            self.current(format!("{} {}, commits", failing.topic, failing.partition), &failing.why);
+            self.add_current(format!("{} {}, commits", failing.topic, failing.partition), &failing.why);
         }
 
         for stream in &status.streams {
-            self.current(format!("stream {}, stopped", stream.name), &stream.stopped);
+            self.add_current(format!("stream {}, stopped", stream.name), &stream.stopped);
 
             if let Some(ending) = &stream.handler_ending {
                 let text = format!("the handler fails to start: {}", ending.why);
-                self.current(format!("stream {}, handler", stream.name), &text);
+                self.add_current(format!("stream {}, handler", stream.name), &text);
             }
         }
 
         for peer in &status.peers {
-            self.current(format!("member {}", peer.member), &peer.why);
+            self.add_current(format!("member {}", peer.member), &peer.why);
         }
         if let Some(topics) = &status.topic_metadata {
-            self.current("topic metadata".into(), &topics.last_error);
+            self.add_current("topic metadata".into(), &topics.last_error);
         }
     }
 
     /// Adds a current error that the page shows elsewhere too.
-    fn listed(&mut self, place: String, text: &str) {
+    fn add_listed(&mut self, place: String, text: &str) {
         self.insert(place, Reported { text: shown(text), lasts: true, is_listed: true });
     }
 
-    fn current(&mut self, place: String, text: &str) {
-        self.last(place, text, true);
+    fn add_current(&mut self, place: String, text: &str) {
+        self.add_last_error(place, text, true);
     }
 
-    fn past(&mut self, place: String, text: &str) {
-        self.last(place, text, false);
+    fn add_past(&mut self, place: String, text: &str) {
+        self.add_last_error(place, text, false);
     }
 
     /// Adds the last error of a place, which may have cleared.
-    fn last(&mut self, place: String, text: &str, lasts: bool) {
+    fn add_last_error(&mut self, place: String, text: &str, lasts: bool) {
         let is_listed = self.listed_causes.contains(text);
         self.insert(place, Reported { text: shown(text), lasts, is_listed });
     }

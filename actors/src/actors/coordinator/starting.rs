@@ -26,7 +26,7 @@ use crate::services::rebalance_listener::{
 };
 use crate::services::topic_metadata::PollNow;
 
-/// Whether a bridge claims a partition under a grant of the broker group. No other member has one.
+/// Whether a bridge claims a partition under a grant of the broker group. A member that is no bridge never has one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum BridgeGrant {
     Held,

@@ -76,10 +76,8 @@ impl ClusterClient {
     /// The brokers in the order in which to ask them: each list of [`Cluster::brokers`] from its turn. A rotation stays
     /// within the first list that has any, so it does not return to seeds that may be silent.
     pub(crate) fn candidates(&self) -> Vec<BrokerAddress> {
-        let turn = lock(&self.turn);
-        let Turn { last, is_over } = turn.clone();
+        let Turn { last, is_over } = lock(&self.turn).clone();
         let mut lists = self.cluster.brokers();
-        drop(turn);
 
         let is_last = |broker: &BrokerAddress| last.as_ref().is_some_and(|last| last.is_at(broker));
         for list in &mut lists {
@@ -88,7 +86,8 @@ impl ClusterClient {
         }
         let mut candidates = lists.concat();
 
-        let has_connection = |broker: &BrokerAddress| !broker.is_seed() && self.cluster.pool.has(broker);
+        let has_connection =
+            |broker: &BrokerAddress| !broker.is_bootstrap_server() && self.cluster.pool.has(broker);
         let keeps_to_open_connections = self.is_routine
             && candidates.iter().filter(|broker| has_connection(broker)).count() >= ENOUGH_BROKERS;
         if keeps_to_open_connections {

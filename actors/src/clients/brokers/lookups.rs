@@ -202,7 +202,7 @@ impl ClusterClient {
         // An isolated former coordinator keeps naming itself, and a seed may be an alias of it. So the other
         // brokers are asked first, then the last coordinator, and then the seeds.
         brokers.shared_sort_by_key(|broker| {
-            let may_be_alias = last_id.is_some() && broker.is_seed();
+            let may_be_alias = last_id.is_some() && broker.is_bootstrap_server();
             let is_last_coordinator = Some(broker.id) == last_id;
             (may_be_alias, is_last_coordinator)
         });

@@ -100,8 +100,8 @@ impl BrokerAddress {
         Some(Self { id, host: host.to_owned(), port })
     }
 
-    /// Whether this is a bootstrap server, whose id was made up by [`Self::seeds`].
-    fn is_seed(&self) -> bool {
+    /// Whether the id was made up by [`Self::seeds`].
+    fn is_bootstrap_server(&self) -> bool {
         self.id < 0
     }
 

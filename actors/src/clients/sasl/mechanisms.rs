@@ -65,7 +65,7 @@ impl SessionCallback for Login {
                 let password = password.expose().as_bytes();
                 request.satisfy::<AuthId>(username)?.satisfy::<Password>(password)?;
 
-                // The context has these only when SCRAM asks for the salted password.
+                // The context has these only once the broker's first SCRAM message has arrived.
                 let Some(salt) = context.get_ref::<Salt>() else { return Ok(()) };
                 let Some(&iterations) = context.get_ref::<Iterations>() else { return Ok(()) };
 

@@ -73,6 +73,7 @@ fn trusted_for_servers(der: &[u8]) -> Result<Option<CertificateDer<'static>>, Pr
     /// The encoded OIDs of serverAuth and anyExtendedKeyUsage.
     const SERVERS: [&[u8]; 2] = [b"\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x01", b"\x06\x04\x55\x1d\x25\x00"];
 
+    // `from_der` returns the remaining bytes first, and then the value.
     let (settings, _certificate) = Any::from_der(der).map_err(|_| DAMAGED)?;
     let mut fields = settings;
     if !settings.is_empty() {

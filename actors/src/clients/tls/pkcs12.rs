@@ -75,7 +75,7 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKey
 
 /// Encodes a tag, length and value.
 fn der(tag: u8, value: &[u8]) -> Vec<u8> {
-    /// Marks a first length byte that counts the bytes of the length. A smaller length is written as it is.
+    /// A length below this takes one byte. For any other, the first byte is this flag plus the number of length bytes that follow.
     const LONG_FORM: u8 = 0x80;
 
     let size = value.len();

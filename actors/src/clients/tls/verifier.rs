@@ -106,7 +106,7 @@ impl Verifier {
         verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, issuers, now, self.algorithms.all)
     }
 
-    /// Checks that an authority in the trust store, which has no name constraints, has signed `leaf` itself.
+    /// Checks that an authority of the trust store without name constraints has signed `leaf` directly, and that `leaf` is valid at `now`.
     fn verify_version_1(&self, leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
         let mut issuers: Vec<_> =
             self.trusted.iter().filter_map(|der| x509(der)).filter(is_authority).collect();

@@ -49,7 +49,7 @@ const EMPTY_METADATA_WAIT: Duration = Duration::from_secs(3);
 
 /// Why an attempt failed.
 pub(super) enum AttemptError {
-    /// The call tries again until its timeout.
+    /// The call tries again until its timeout, unless retries are disabled.
     Retriable(String),
     /// The call ends with [`AdminError::Refused`].
     Permanent(String),

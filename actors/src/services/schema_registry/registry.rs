@@ -133,7 +133,7 @@ enum State {
     Cached,
     /// The registry does not know the id.
     Unknown,
-    /// The schema is invalid or past a limit.
+    /// The schema cannot be used, for example because it is invalid, of another format or past a limit.
     Refused,
 }
 

@@ -68,8 +68,7 @@ impl Partition {
             EARLIEST => Some(self.log.start()),
             LATEST if isolation_level == READ_COMMITTED => Some(self.log.stable_end()),
             LATEST => Some(self.log.end()),
-            // Version 0 searches by the times of segments (`UnifiedLog.legacyFetchOffsetsBefore`). This log
-            // has no segments, and reports its start for no time after 0.
+            // Version 0 searches by the times of segments (`UnifiedLog.legacyFetchOffsetsBefore`). This log counts as one segment with the time 0, so a later time finds nothing.
             time if version == 0 => (time <= 0).then(|| self.log.start()),
             time => first_since(&self.log, time),
         })

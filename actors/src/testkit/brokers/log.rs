@@ -194,7 +194,7 @@ impl Log {
         self.open.values().copied().fold(self.end, i64::min)
     }
 
-    /// Cuts the batches from the last stable offset on from a record set of this log.
+    /// Returns the batches of `records`, a record set of this log, that start before the last stable offset.
     pub(super) fn stable(&self, records: Bytes) -> Bytes {
         if self.open.is_empty() {
             return records;

@@ -325,8 +325,8 @@ impl Ensemble {
 
     /// Brings a session's server up to date, and fires the watches on what it has missed.
     ///
-    /// This compares two trees, whereas a real server applies each missed transaction. So the events come in
-    /// the order of their paths, and a node that was created and deleted again has none.
+    /// This compares two trees, whereas a real server applies each missed transaction. So the events of data watches come before
+    /// those of child watches, each in the order of their paths, and a node that was created and deleted again has none.
     fn catch_up(&mut self, id: i64) {
         let arrives = self.arrival();
         let Some(session) = self.sessions.get_mut(&id) else { return };

@@ -199,7 +199,7 @@ fn print_warnings(notices: &[PropertyNotice]) {
     let mut warnings: Vec<_> = notices.iter().map(warning).collect();
 
     if warnings.len() > MAX_WARNINGS {
-        // The application's own keys come last, so that they do not hide a misspelled key.
+        // A warning with this ending suggests no other key, so its key is probably the application's own. Those come last, so that they do not hide a misspelled key.
         warnings.sort_by_key(|warning| warning.ends_with("is not valid"));
 
         let omitted = warnings.len() - MAX_WARNINGS;

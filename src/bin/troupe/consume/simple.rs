@@ -101,7 +101,7 @@ fn read_options(args: &Args, settings: &Settings, config: &ConsumerConfig) -> Pa
         options.max_wait = config.fetch_wait_max;
     }
 
-    // By default a fetch may grow without limit, because this process does nothing else with its memory.
+    // Unless the property is set, a fetch may grow to the reader's 100 MiB, because this process does nothing else with its memory.
     options.fetch_bytes = saturated(config.fetch_message_max_bytes);
     if is_set("troupe.fetch.message.max.bytes.limit") {
         options.most_fetch_bytes = saturated(config.fetch_message_max_bytes_limit);

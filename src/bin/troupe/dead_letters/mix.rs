@@ -46,8 +46,10 @@ impl Mix {
         }
     }
 
-    /// Refuses a target that would mix several topics or is another group's retry topic, unless `--force` is
-    /// given. Any other target that gets unrelated letters causes only a warning.
+    /// Checks a target that would get letters of a source whose records the group does not retry there.
+    ///
+    /// Such a target is refused if it would mix several topics or is another group's retry topic, and
+    /// otherwise causes a warning. `--force` skips the check.
     pub fn check(&self, args: &Args) -> Result<(), Failure> {
         let Some(to) = &args.to else { return Ok(()) };
         if args.force || self.unrelated_sources.is_subset(&self.retried_sources) {

@@ -89,6 +89,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
                 let kafka_failure = keep_first(incomplete, listing.first_error.map(Failure::from));
                 failure = keep_first(failure, kafka_failure);
             }
+            // This failure determines the exit code, and an earlier one is only reported.
             Err(why) => failure = keep_first(Some(why.into()), failure),
         }
     }

@@ -188,8 +188,7 @@ fn planned_row(line: &OffsetLine, nodes: &Nodes) -> OffsetRow {
     row
 }
 
-/// Pipelines the writes, and starts none after a failure. Notes in each row if its offset was not set, and
-/// returns the first failure.
+/// Pipelines the writes, and starts none after a failure. Adds a note to each row whose offset was not set, and returns the first failure.
 async fn write(
     zookeeper: &ZooKeeperAdmin,
     force: bool,

@@ -107,7 +107,7 @@ fn escaped_cells<R: Row>(row: &R) -> Vec<String> {
     R::COLUMNS.iter().map(|(_, cell)| shown::shown(&cell(row)).into_owned()).collect()
 }
 
-/// Whether a column has an integer, and otherwise only unknown values.
+/// Whether all known cells of a column are integers, and at least one is known.
 fn are_numbers<'a>(cells: impl Iterator<Item = &'a String>) -> bool {
     let known: Vec<_> = cells.filter(|cell| *cell != "-").collect();
     !known.is_empty() && known.iter().all(|cell| cell.parse::<i128>().is_ok())

@@ -248,7 +248,7 @@ impl Handler<Loaded> for StreamQueue {
         entry.loading = None;
 
         let delivered = self.delivered();
-        self.report.lock().endings.note_created(delivered);
+        self.report.lock().endings.note_creation_without_panic(delivered);
 
         match offset.zip(start) {
             Some((offset, Start::Move)) => return self.seek_to_start(claim, offset),

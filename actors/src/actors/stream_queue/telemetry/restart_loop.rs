@@ -59,7 +59,7 @@ impl Endings {
     }
 
     /// Notes that a handler was created without a panic.
-    pub(crate) fn note_created(&mut self, delivered: u64) {
+    pub(crate) fn note_creation_without_panic(&mut self, delivered: u64) {
         self.note_creation(delivered, None);
     }
 

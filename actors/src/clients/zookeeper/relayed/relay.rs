@@ -179,8 +179,7 @@ impl Relay {
     ) {
         self.shared.negotiation.begin(probed.granted);
 
-        // The previous connection ends first. Earlier calls of `leave` referred to its server, so this one
-        // subscribes only now.
+        // The previous connection ends first. Earlier calls of `leave` referred to its server, so the new connection subscribes only now.
         self.disconnect();
         let mut left = self.left.subscribe();
 

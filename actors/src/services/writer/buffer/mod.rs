@@ -58,7 +58,7 @@ const METADATA_PROPAGATION: Duration = Duration::from_secs(1);
 /// From when the caller that queues a record counts as waiting for it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Awaited {
-    /// This spares the writer a message.
+    /// From the start, because it awaits the [`Delivery`] at once. This spares the writer a message.
     AtOnce,
     /// When it first polls the [`Delivery`], if it ever does.
     WhenPolled,

@@ -189,7 +189,7 @@ async fn describe(places: &Places, brokers: Option<&KafkaAdmin>, group: &str) ->
         }
     }
 
-    // The snapshot of a group that has moved already covers the group in Kafka.
+    // If the group has moved, its snapshot from ZooKeeper covers the group in Kafka too.
     let is_moved = stage.is_some_and(MoveStage::is_moved);
     if !is_moved && let Some(kafka) = &places.kafka {
         match Snapshot::read_kafka(kafka, group).await {
