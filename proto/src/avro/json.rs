@@ -23,7 +23,7 @@ pub(super) struct Typed<'v> {
 impl Serialize for Typed<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         let typed = |value, node: usize| Self { value, node: &self.layout[node], ..*self };
-        // JSON has no numbers for these, so they become the strings `NaN`, `Infinity` and `-Infinity`.
+        // JSON has no NaN or infinity, so they become the strings `NaN`, `Infinity` and `-Infinity`.
         let non_finite = |number: f64| number.to_string().replace("inf", "Infinity");
 
         match (self.value, &self.node.kind, self.node.logical) {

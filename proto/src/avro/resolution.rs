@@ -297,7 +297,7 @@ impl Planner<'_> {
     /// The position of the branch of the reader's union that takes the written type: the first of the best
     /// rank.
     ///
-    /// Java takes the first record whose fields suit (`Resolver.ReaderUnion.firstMatchingBranch`), which can
+    /// If no name matches, Java takes the first record whose fields suit (`Resolver.ReaderUnion.firstMatchingBranch`), which can
     /// read a withdrawal as a deposit. Here, a name may differ only where there is nothing to confuse.
     fn best_branch(&self, pair: Pair) -> Option<usize> {
         let written = &self.writer[pair.written];
@@ -353,7 +353,7 @@ fn find_written(field: &Field, written: &[Field], renamed: Option<&[&str]>) -> O
         }
     }
 
-    // Java fails here. The field's own name or one of its aliases may still be among the written names.
+    // Java fails if two renamed fields collide, or if this field has neither a source nor a default. Its own name or one of its aliases may still be among the written names.
     let mut names = std::iter::once(&field.name).chain(&field.aliases);
     names.find_map(|name| written.iter().position(|candidate| candidate.name == *name))
 }

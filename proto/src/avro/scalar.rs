@@ -28,7 +28,7 @@ pub(super) enum Scalar<'v> {
 #[derive(Clone, Copy, PartialEq)]
 enum Distance {
     Same,
-    /// A number of another width, or an enum for a text.
+    /// An integer of the other width, a `double` for a `float`, or an enum for a text.
     Near,
     /// Any other branch, which may still hold the value: a decimal holds a text of digits, for example.
     Far,

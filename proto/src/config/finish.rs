@@ -1,6 +1,6 @@
 //! The steps that turn a builder into a configuration, once all its properties are known.
 //!
-//! Each step appends errors and warnings, so the order of the steps is the order in which a user reads them.
+//! Errors and warnings are reported in the order in which they are added, so the order of the steps matters.
 
 use std::time::Duration;
 

@@ -169,8 +169,10 @@ impl ConsumerConfigBuilder {
         // The providers and the security protocol, on which these values depend, may be set later.
         let has_reference = value.contains("${");
         let has_listener_prefix = key == BOOTSTRAP_SERVERS && value.contains("://");
-        let is_parsed_by_set = matches!(known, Known::Property(_) | Known::JavaAutoCommit);
-        if is_parsed_by_set && (has_reference || has_listener_prefix) {
+
+        // Security properties are kept as text, and resolve their own references.
+        let is_parsed_at_once = matches!(known, Known::Property(_) | Known::JavaAutoCommit);
+        if is_parsed_at_once && (has_reference || has_listener_prefix) {
             self.deferred.insert(key.to_owned(), value.into());
         } else {
             self.deferred.remove(key);

@@ -131,7 +131,7 @@ pub(super) enum Known {
     External,
     /// `enable.auto.commit`.
     JavaAutoCommit,
-    /// A property of TLS, SASL or the schema registry.
+    /// A property of security or the schema registry, or another spelling of a switch for TLS or SASL.
     Security,
     /// `config.providers` or one of its options.
     Provider,

@@ -32,7 +32,7 @@ impl Previous {
         }
 
         let value = value.trim();
-        let is_shown = self.may_precede(key, value) || is_recognised(key);
+        let is_shown = self.is_plausible_next(key, value) || is_recognised(key);
 
         let has_secret = is_secret(key) || sets_a_secret(value);
         *self = if has_secret && is_unfinished(value) {
@@ -47,7 +47,7 @@ impl Previous {
     }
 
     /// Whether the next line has the form of a property. The test is stricter after a secret.
-    fn may_precede(self, key: &str, value: &str) -> bool {
+    fn is_plausible_next(self, key: &str, value: &str) -> bool {
         let is_name = key.starts_with(char::is_alphabetic)
             && key.chars().all(|c| c.is_alphanumeric() || matches!(c, '.' | '_' | '-'));
         // A line of Base64 such as `c2VjcmV0cw==` has only its padding as a value.

@@ -256,7 +256,7 @@ impl ser::SerializeMap for Compound<'_, '_> {
             return items.key(self.out, key);
         }
 
-        // A map is written as a record, so its key names a field.
+        // Otherwise the Avro type is a record, so the key names a field.
         let key = serde_json::to_value(key).map_err(Error::new)?;
         let name = key.as_str().ok_or_else(|| misfit("a map whose keys are not strings"))?;
         self.name(name)

@@ -22,8 +22,7 @@ const NO_ZOOKEEPER: &str = "zookeeper.invalid";
 /// The approximate number of bytes to which an error shortens a key that the user wrote.
 const MAX_KEY_BYTES: usize = 100;
 
-// These repeat defaults of the table, because the limits of other properties need them before the table
-// fills them in.
+// These repeat defaults that the table documents, because some limits are applied before the table's defaults.
 const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 const DEFAULT_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 const DEFAULT_MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);

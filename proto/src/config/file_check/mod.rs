@@ -334,7 +334,7 @@ fn with_defaults(property: CheckedProperty, coordination: Coordination) -> Check
     CheckedProperty { default, old_default, ..property }
 }
 
-/// Troupe's default for `key` under a coordination, or `None` if the key has no effect there.
+/// Troupe's default for `key` under a coordination, if it declares one. The properties of a group have none under a coordination that does not use them.
 fn default_under(coordination: Coordination, key: &str) -> Option<&'static str> {
     match coordination {
         Coordination::None if MEMBERSHIP.contains(&key) || OF_GROUPS.contains(&key) => None,

@@ -22,8 +22,9 @@ fn capped(text: &str, unit: u64) -> Result<u32, String> {
 pub fn linger(builder: &mut ConsumerConfigBuilder, text: &str) -> Outcome {
     let invalid = || format!("{text:?} is not a number of milliseconds from 0 to {MAX}");
     let millis: f64 = text.parse().map_err(|_| invalid())?;
-    let as_seconds = Duration::try_from_secs_f64(millis).map_err(|_| invalid())?;
 
+    // `Duration` has no constructor for fractions of milliseconds, so the number is first read as seconds.
+    let as_seconds = Duration::try_from_secs_f64(millis).map_err(|_| invalid())?;
     builder.output_linger = Some(as_seconds / 1000);
     Ok(())
 }

@@ -63,7 +63,7 @@ impl OAuthConfig {
     }
 }
 
-/// Whether a SASL extension has the syntax of RFC 7628, section 3.1, where `auth` holds the token itself.
+/// Whether a SASL extension has the syntax of RFC 7628, section 3.1, where `auth` holds the token itself. As in Kafka, the value must not be empty.
 fn is_valid_extension(name: &str, value: &str) -> bool {
     let is_valid_name = !matches!(name, "" | "auth") && name.chars().all(|c| c.is_ascii_alphabetic());
     let is_printable = value.chars().all(|c| matches!(c, ' '..='~' | '\t' | '\r' | '\n'));

@@ -3,8 +3,8 @@
 //! There are no timer tasks: each access first ends the locks that have expired or have lost their leader.
 //!
 //! `sessions` handles the requests that `codec` decodes. `partition` has the rules of Kafka's
-//! `SharePartition`, and `record` the state of one offset. The state topic is not modelled as a topic: a
-//! share partition keeps what would be stored there when its leader changes, and loses the rest.
+//! `SharePartition`, and `record` the state of one offset. The state topic is not modelled as a topic:
+//! when its leader changes, a share partition keeps only what that topic would hold.
 
 mod codec;
 mod letters;

@@ -377,6 +377,8 @@ impl SharePartition {
         // The fetch stops before a last delivery, or after it if it comes first.
         let last_delivery = counts.position(|count| count == limit - 1);
         let until_last = last_delivery.map_or(available.len(), |index| index.max(1));
+
+        // The halved number applies only if the first throttled record lies within it.
         Some(if first_throttled < halved { halved.min(until_last) } else { until_last })
     }
 

@@ -199,8 +199,8 @@ fn why_unused(key: &str, config: &SecurityConfig) -> &'static str {
 
 /// Looks up properties, and remembers which were used.
 ///
-/// A lookup can fail, and the first failure is the one that is reported. So the order of the lookups decides
-/// which error a user sees, and a property that is never looked up gets a warning instead.
+/// Each part (TLS, SASL, ZooKeeper, the registry) stops at its first error, so the order of its steps decides
+/// which error a user sees. `SecurityBuilder::build` warns about each property that its reader has not used.
 struct Reader<'a> {
     values: &'a BTreeMap<&'static str, Secret>,
     providers: &'a Providers,
@@ -279,7 +279,7 @@ impl<'a> Reader<'a> {
         self.given(key)?.map(|value| value.parse("true or false")).transpose()
     }
 
-    /// Returns a timeout in milliseconds. As in Java, a timeout of zero is no timeout.
+    /// Returns a timeout in milliseconds, or `None` if it is absent or zero. In Java, zero means no timeout.
     fn millis(&mut self, key: &str) -> Read<Option<Duration>> {
         let Some(value) = self.get(key)? else { return Ok(None) };
         let time: Duration = value.parse("milliseconds")?;

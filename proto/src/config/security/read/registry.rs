@@ -68,6 +68,8 @@ impl Reader<'_> {
         }
 
         let headers = self.headers()?;
+
+        // These two are parsed last, so that an error in the proxy or a timeout is reported first.
         let capacity = self.get("max.schemas.per.subject")?;
         let normalizes = self.get("normalize.schemas")?;
 
@@ -165,7 +167,7 @@ impl Reader<'_> {
         Ok(Some(RegistryLogin::Basic(user_info)))
     }
 
-    /// Reads the source of bearer tokens. Without an explicit source, a token precedes a token endpoint.
+    /// Reads the source of bearer tokens. Without an explicit source, a static token takes precedence over a token endpoint.
     fn bearer(&mut self, sasl: Option<&SaslConfig>, tls: &TlsConfig) -> Read<Option<RegistryLogin>> {
         let source = match self.text(BEARER)? {
             Some(source) => source.to_ascii_uppercase(),

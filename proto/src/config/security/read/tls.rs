@@ -117,9 +117,8 @@ impl Reader<'_> {
 
         let Some(protocol) = self.get(&format!("{prefix}protocol"))? else { return Ok(versions) };
         match version(&protocol.text) {
-            Some(only) if prefix == ZOOKEEPER => {
-                versions.retain(|allowed| enabled.is_some() || *allowed == only);
-            }
+            Some(_) if prefix == ZOOKEEPER && enabled.is_some() => {}
+            Some(only) if prefix == ZOOKEEPER => versions.retain(|allowed| *allowed == only),
             Some(highest) if versions.contains(&highest) => versions.retain(|allowed| *allowed <= highest),
             Some(_) => {}
             None if ["TLS", "SSL"].iter().any(|any| protocol.text.eq_ignore_ascii_case(any)) => {}
