@@ -308,6 +308,22 @@ impl Log {
         self.batches.retain(|batch| batch.end <= offset);
         self.end = self.batches.back().map_or(self.start, |last| last.end);
         self.producers.truncate(self.end);
+        self.truncate_transactions();
+    }
+
+    /// Forgets the transactions that begin at or after the log end, and reopens one that has lost only its
+    /// later records or its abort marker (`UnifiedLog.rebuildProducerState`, `TransactionIndex.truncateTo`).
+    ///
+    /// Kafka also reopens a transaction that has lost its commit marker. Here it stays committed.
+    fn truncate_transactions(&mut self) {
+        let end = self.end;
+        self.open.retain(|_, first_offset| *first_offset < end);
+
+        for unmarked in self.aborted.extract_if(.., |aborted| aborted.offsets.end >= end) {
+            if unmarked.offsets.start < end {
+                self.open.insert(unmarked.producer_id, unmarked.offsets.start);
+            }
+        }
     }
 }
 

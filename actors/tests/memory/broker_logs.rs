@@ -1,0 +1,60 @@
+//! Transactions in the logs of the in-memory brokers.
+
+use kafka_troupe_actors::testkit::StoredRecord;
+use kafka_troupe_proto::kafka::records::NewRecord;
+
+use super::*;
+
+const COMMIT: bool = true;
+const ABORT: bool = false;
+
+fn orders() -> TopicPartition {
+    key("orders", 0)
+}
+
+fn record(value: &str) -> NewRecord<'_> {
+    NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() }
+}
+
+fn committed_values(brokers: &MemoryBrokers) -> Vec<String> {
+    let records = brokers.records(&orders()).unwrap();
+    records.iter().map(StoredRecord::text).collect()
+}
+
+#[test]
+fn a_truncated_abort_does_not_hide_later_records_at_its_offsets() {
+    let brokers = brokers_with(1, "orders", 1);
+    brokers.append_in_transaction(&orders(), &record("aborted"));
+    brokers.append_marker(&orders(), ABORT);
+
+    brokers.truncate(&orders(), 0);
+    brokers.append_in_transaction(&orders(), &record("committed"));
+    brokers.append_marker(&orders(), COMMIT);
+
+    assert_eq!(committed_values(&brokers), ["committed"]);
+}
+
+#[test]
+fn a_truncated_open_transaction_does_not_hold_back_later_records() {
+    let brokers = brokers_with(1, "orders", 1);
+    brokers.append_in_transaction(&orders(), &record("open"));
+
+    brokers.truncate(&orders(), 0);
+    brokers.append(&orders(), &["plain"]);
+
+    assert_eq!(committed_values(&brokers), ["plain"]);
+}
+
+#[test]
+fn a_transaction_that_loses_its_abort_marker_is_open_again() {
+    let brokers = brokers_with(1, "orders", 1);
+    brokers.append_in_transaction(&orders(), &record("aborted"));
+    brokers.append_marker(&orders(), ABORT);
+
+    brokers.truncate(&orders(), 1);
+    brokers.append(&orders(), &["plain"]);
+    assert!(committed_values(&brokers).is_empty());
+
+    brokers.append_marker(&orders(), ABORT);
+    assert_eq!(committed_values(&brokers), ["plain"]);
+}
