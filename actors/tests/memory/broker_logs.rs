@@ -1,6 +1,8 @@
 //! Transactions in the logs of the in-memory brokers.
 
 use kafka_troupe_actors::testkit::StoredRecord;
+use kafka_troupe_proto::kafka::frame::Extended;
+use kafka_troupe_proto::kafka::list_offsets::{ListOffsetsRequest, ListOffsetsTopic};
 use kafka_troupe_proto::kafka::records::NewRecord;
 
 use super::*;
@@ -57,4 +59,24 @@ fn a_transaction_that_loses_its_abort_marker_is_open_again() {
 
     brokers.append_marker(&orders(), ABORT);
     assert_eq!(committed_values(&brokers), ["plain"]);
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn a_search_by_time_finds_aborted_records_and_withholds_open_ones_only_from_read_committed() {
+    let brokers = brokers_with(1, "orders", 1);
+    brokers.append_in_transaction(&orders(), &NewRecord { timestamp: 100, ..record("aborted") });
+    brokers.append_marker(&orders(), ABORT);
+    brokers.append_record(&orders(), &NewRecord { timestamp: 200, ..record("plain") });
+    brokers.append_in_transaction(&orders(), &NewRecord { timestamp: 300, ..record("open") });
+
+    let mut broker = BrokerConnection::connect("broker-0", 9092, brokers.options()).await.unwrap();
+    for (time, read_committed, expected) in
+        [(100, false, Some(0)), (100, true, Some(0)), (300, false, Some(3)), (300, true, None)]
+    {
+        let topics = vec![ListOffsetsTopic { topic: "orders".into(), partitions: vec![(0, time)] }];
+        let response = broker.call(&Extended(ListOffsetsRequest { read_committed, topics })).await.unwrap();
+
+        let listed = &response.topics[0].partitions[0];
+        assert_eq!(listed.offset, expected, "at {time}, read_committed: {read_committed}");
+    }
 }

@@ -64,13 +64,16 @@ impl Partition {
             return Err(if version >= 5 { OFFSET_NOT_AVAILABLE } else { LEADER_NOT_AVAILABLE });
         }
 
+        let visible_end =
+            if isolation_level == READ_COMMITTED { self.log.stable_end() } else { self.log.end() };
+
         Ok(match asked.timestamp {
             EARLIEST => Some(self.log.start()),
-            LATEST if isolation_level == READ_COMMITTED => Some(self.log.stable_end()),
-            LATEST => Some(self.log.end()),
+            LATEST => Some(visible_end),
             // Version 0 searches by the times of segments (`UnifiedLog.legacyFetchOffsetsBefore`). This log counts as one segment with the time 0, so a later time finds nothing.
             time if version == 0 => (time <= 0).then(|| self.log.start()),
-            time => first_since(&self.log, time),
+            // A match that the client may not fetch yet counts as none (`ReplicaManager.fetchOffset`).
+            time => first_since(&self.log, time).filter(|offset| *offset < visible_end),
         })
     }
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
-use kafka_troupe_proto::kafka::records::{DecodeOptions, NewRecord, RawRecord, RecordBatches, RecordsError};
+use kafka_troupe_proto::kafka::records::{
+    DecodeOptions, NewRecord, RawRecord, RecordBatch, RecordBatches, RecordsError,
+};
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::{TopicPartition, letters};
 use prost::Message;
@@ -166,13 +168,23 @@ impl MemoryBrokers {
 /// Decodes the records that a reader with `read_committed` sees, and labels them with `partition`.
 pub(super) fn records_of(partition: i32, log: &Log) -> Result<Vec<StoredRecord>, RecordsError> {
     let stable = log.stable(log.read(log.start(), usize::MAX));
-    let mut batches = RecordBatches::new(stable, log.start(), DecodeOptions::default());
+    decode(partition, stable, log.start(), |batch| log.is_committed(batch))
+}
+
+/// Decodes the records from the offset `start` on, in those batches of a record set that are `wanted`.
+fn decode(
+    partition: i32,
+    record_set: Bytes,
+    start: i64,
+    wanted: impl Fn(&RecordBatch) -> bool,
+) -> Result<Vec<StoredRecord>, RecordsError> {
+    let mut batches = RecordBatches::new(record_set, start, DecodeOptions::default());
     let mut decompressor = Decompressor::default();
     let mut records = Vec::new();
 
     while let Some(batch) = batches.next_batch(&mut decompressor) {
         let batch = batch?;
-        if !log.is_committed(&batch) {
+        if !wanted(&batch) {
             continue;
         }
 
@@ -187,8 +199,12 @@ pub(super) fn records_of(partition: i32, log: &Log) -> Result<Vec<StoredRecord>,
 
 /// The offset of the first record with a timestamp of at least `time`. A damaged log yields its start.
 ///
-/// This finds only committed records, whereas `UnifiedLog.fetchOffsetByTimestamp` also finds aborted ones.
+/// The record may be part of an aborted or open transaction (`FileRecords.searchForTimestamp`). Kafka can
+/// also find a marker, which has no timestamp here.
 pub(super) fn first_since(log: &Log, time: i64) -> Option<i64> {
-    let Ok(records) = records_of(0, log) else { return Some(log.start()) };
+    let record_set = log.read(log.start(), usize::MAX);
+    let Ok(records) = decode(0, record_set, log.start(), |batch| !batch.is_control) else {
+        return Some(log.start());
+    };
     records.iter().find(|record| record.timestamp >= time).map(|record| record.offset)
 }
