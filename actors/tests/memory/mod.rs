@@ -1,6 +1,7 @@
 //! The tests of the `in_memory` binary.
 
 mod admin;
+mod broker_acls;
 mod broker_logs;
 mod conformance;
 mod dead_letters;

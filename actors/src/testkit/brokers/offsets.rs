@@ -275,7 +275,8 @@ impl State {
         let mut accepted = Vec::new();
 
         // The errors of a topic or partition take precedence, because a broker finds them before it asks the
-        // group coordinator (`KafkaApis.handleOffsetCommitRequest`).
+        // group coordinator. Authorization comes first, so that the error does not reveal whether a topic
+        // exists (`KafkaApis.handleOffsetCommitRequest`).
         for topic in &commit.request.topics {
             let denial = self.authorize(&topic.name, TopicAccess::Read).err();
             let mut topic_response = OffsetCommitResponseTopic::default().with_name(topic.name.clone());
@@ -283,11 +284,8 @@ impl State {
             for asked in &topic.partitions {
                 let partition = TopicPartition::new(topic.name.as_str(), asked.partition_index);
                 let is_unknown = self.partition(&topic.name, asked.partition_index).is_none();
-                let error = if is_unknown && !is_0_8_2 {
-                    Some(UNKNOWN_TOPIC_OR_PARTITION)
-                } else {
-                    denial.or(group_error).or(commit.injected_error(&partition))
-                };
+                let unknown = (is_unknown && !is_0_8_2).then_some(UNKNOWN_TOPIC_OR_PARTITION);
+                let error = denial.or(unknown).or(group_error).or(commit.injected_error(&partition));
 
                 if error.is_none() {
                     accepted.push(OffsetStored {
