@@ -2,6 +2,7 @@
 
 use kafka_troupe_actors::testkit::TopicAccess;
 use kafka_troupe_proto::kafka::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRequest};
+use kafka_troupe_proto::kafka::offset_fetch::OffsetFetchRequest;
 
 use super::*;
 
@@ -20,4 +21,27 @@ async fn a_commit_does_not_reveal_that_a_denied_topic_is_missing() {
     let response = connect(&brokers).await.call(&request).await.unwrap();
 
     assert_eq!(response.topics[0].partitions, [(0, ErrorCode::TopicAuthorizationFailed)]);
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn reading_an_offset_needs_the_permission_to_describe_its_topic() {
+    let brokers = brokers_with(1, "orders", 1);
+    brokers.store_offset("g", &key("orders", 0), 7);
+    let mut broker = connect(&brokers).await;
+    let by_name = OffsetFetchRequest { group: "g".into(), topics: Some(vec![("orders".into(), vec![0])]) };
+    let of_all_topics = OffsetFetchRequest { group: "g".into(), topics: None };
+
+    brokers.set_topic_access("orders", TopicAccess::Describe);
+    for request in [&by_name, &of_all_topics] {
+        let response = broker.call(request).await.unwrap();
+        assert_eq!(response.topics[0].partitions[0].offset, Some(7));
+    }
+
+    brokers.set_topic_access("orders", TopicAccess::Nothing);
+    let response = broker.call(&by_name).await.unwrap();
+    let refused = &response.topics[0].partitions[0];
+    assert_eq!((refused.error, refused.offset), (ErrorCode::TopicAuthorizationFailed, None));
+
+    let response = broker.call(&of_all_topics).await.unwrap();
+    assert!(response.topics.is_empty());
 }

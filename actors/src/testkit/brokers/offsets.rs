@@ -360,9 +360,17 @@ impl State {
         }
 
         let group = request.group_id.as_str();
+        let wants_all_topics = request.topics.is_none();
         let topics = request.topics.unwrap_or_else(|| self.offsets.all_of(group));
 
         for topic in topics {
+            // A topic that the client may not describe is refused if the request names it, and is otherwise
+            // left out (`KafkaApis.fetchOffsetsForGroup`, `KafkaApis.fetchAllOffsetsForGroup`).
+            let denial = self.authorize(&topic.name, TopicAccess::Describe).err();
+            if denial.is_some() && wants_all_topics {
+                continue;
+            }
+
             let mut partitions = Vec::new();
             for index in topic.partition_indexes {
                 if fate == Fate::OmitPartition(index) {
@@ -377,7 +385,8 @@ impl State {
 
                 // A queued fault is used up even if another error takes precedence.
                 let fault = self.offsets.take_fetch_fault(&partition);
-                let code = group_error.or(fate.error_of(index)).or(unstable).or(fault).unwrap_or(0);
+                let error = group_error.or(denial).or(fate.error_of(index)).or(unstable).or(fault);
+                let code = error.unwrap_or(0);
 
                 let committed = if code == 0 { self.offset_seen_by(broker, group, partition) } else { None };
                 partitions.push(fetched_offset(index, committed).with_error_code(code));
