@@ -1,6 +1,7 @@
 //! How the in-memory brokers refuse a topic whose ACLs are withdrawn.
 
 use kafka_troupe_actors::testkit::TopicAccess;
+use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic, NO_SESSION_EPOCH};
 use kafka_troupe_proto::kafka::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRequest};
 use kafka_troupe_proto::kafka::offset_fetch::OffsetFetchRequest;
 
@@ -44,4 +45,28 @@ async fn reading_an_offset_needs_the_permission_to_describe_its_topic() {
 
     let response = broker.call(&of_all_topics).await.unwrap();
     assert!(response.topics.is_empty());
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn a_denied_fetch_is_not_redirected_to_a_follower() {
+    let brokers = brokers_with(2, "orders", 1);
+    brokers.prefer_follower(&key("orders", 0), 1);
+    brokers.set_topic_access("orders", TopicAccess::Describe);
+
+    let partition = FetchPartition { partition: 0, leader_epoch: -1, offset: 0, max_bytes: 1024 };
+    let request = FetchRequest {
+        max_wait_ms: 0,
+        min_bytes: 1,
+        max_bytes: 1024,
+        read_committed: false,
+        session_id: 0,
+        session_epoch: NO_SESSION_EPOCH,
+        topics: vec![FetchTopic { topic: "orders".into(), partitions: vec![partition] }],
+        forgotten: Vec::new(),
+        rack: "near".into(),
+    };
+    let response = connect(&brokers).await.fetch(&request).await.unwrap();
+
+    let (_, refused) = &response.partitions[0];
+    assert_eq!((refused.error, refused.preferred_read_replica), (ErrorCode::TopicAuthorizationFailed, None));
 }

@@ -127,6 +127,9 @@ impl State {
         asked: &FetchPartition,
     ) -> Result<PartitionData, i16> {
         self.check_topic_id(topic)?;
+
+        // A denied partition never reaches the choice of a replica (`KafkaApis.handleFetchRequest`).
+        self.authorize(&topic.topic, TopicAccess::Read)?;
         if let Some(follower) = self.redirect(reading.broker, reading.request, &topic.topic, asked.partition)
         {
             return Ok(without_records(asked).with_preferred_read_replica(BrokerId(follower)));
@@ -144,8 +147,6 @@ impl State {
 
     /// Returns the partition if `broker` may serve it from the requested offset, or else an error code.
     fn fetchable(&self, broker: i32, topic: &TopicName, asked: &FetchPartition) -> Result<&Partition, i16> {
-        self.authorize(topic, TopicAccess::Read)?;
-
         let partition = match self.partition(topic, asked.partition) {
             Some(partition) if partition.follower == Some(broker) => partition,
             _ => self.led(broker, topic, asked.partition)?,
