@@ -161,6 +161,9 @@ impl MemoryBrokers {
     }
 
     /// Responds to EndTxn.
+    ///
+    /// It succeeds without an open transaction. Kafka allows that only for a retry, and otherwise reports
+    /// `INVALID_TXN_STATE` (`TransactionCoordinator.endTransaction`). Troupe ends only what it has opened.
     pub(super) fn end_txn(
         &self,
         broker: i32,
@@ -272,6 +275,10 @@ impl State {
 
     /// Responds to TxnOffsetCommit. Validates the offsets like those of a plain commit (KIP-447), and keeps
     /// them until the transaction ends.
+    ///
+    /// The transaction must be open, as the group coordinator verifies (KIP-890,
+    /// `GroupCoordinator.handleTxnCommitOffsets`). Otherwise no marker would settle the offsets of a request
+    /// that arrives after EndTxn.
     pub(super) fn commit_in_transaction(
         &mut self,
         broker: i32,
@@ -280,7 +287,8 @@ impl State {
     ) -> wire::TxnOffsetCommitResponse {
         let id = request.transactional_id.as_str().to_owned();
         let fate = match self.check_producer(&id, request.producer_epoch) {
-            Ok(_) => fate,
+            Ok(transactional) if transactional.is_open() => fate,
+            Ok(_) => Fate::Refuse(Error::InvalidTxnState.code()),
             Err(code) => Fate::Refuse(code),
         };
 

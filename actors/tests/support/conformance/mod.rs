@@ -106,6 +106,7 @@ pub async fn conform(brokers: &Brokers<'_>) {
     produce::conform(brokers).await;
     offsets::conform_on_topic(brokers).await;
     transactions::conform(brokers).await;
+    transactions::offsets_need_an_open_transaction(brokers).await;
     versions::conform(brokers).await;
 }
 

@@ -66,3 +66,34 @@ pub(super) async fn conform(brokers: &Brokers<'_>) {
         assert_eq!(settled(async || stable(&mut group).await).await, Some(stored));
     }
 }
+
+/// Registers a transactional id. Returns its producer, and a connection to its coordinator.
+async fn new_producer(brokers: &Brokers<'_>, id: &str) -> (TxnProducer, BrokerConnection) {
+    let mut first = brokers.first().await;
+    let key = CoordinatorKey::Transaction(id.into());
+    let found = settled(async || first.call(&key).await.map(|found| (found.error, found)).unwrap()).await;
+    let mut coordinator = brokers.dial(&found.host, found.port as u16).await;
+
+    let request = InitProducerIdRequest(Some((id.into(), 60_000)));
+    let assigned = settled(async || {
+        let response = coordinator.call(&request).await.unwrap();
+        (response.error, response)
+    })
+    .await;
+
+    let producer =
+        TxnProducer { transactional_id: id.into(), id: assigned.producer_id, epoch: assigned.epoch };
+    (producer, coordinator)
+}
+
+pub(super) async fn offsets_need_an_open_transaction(brokers: &Brokers<'_>) {
+    let (producer, _) = new_producer(brokers, "without-transaction").await;
+    let mut group = brokers.coordinator(ID).await;
+    let before = stable(&mut group).await;
+
+    let request = offset(9);
+    let response = group.call(&TxnOffsetCommit(&producer, &request)).await.unwrap();
+
+    assert_eq!(response.0.topics[0].partitions, [(0, ErrorCode::InvalidTxnState)]);
+    assert_eq!(stable(&mut group).await, before);
+}
