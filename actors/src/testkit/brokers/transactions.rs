@@ -19,7 +19,7 @@ use wire::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffs
 use super::entries::Producer;
 use super::log::Marker;
 use super::offsets::Commit;
-use super::{Fate, MemoryBrokers, OffsetStored, State, TopicAccess};
+use super::{Fate, MemoryBrokers, OffsetStored, State, TopicAccess, UNKNOWN_TOPIC_OR_PARTITION};
 
 /// The version of OffsetCommit as which a TxnOffsetCommit is validated. It is the first that a member of the
 /// consumer protocol (KIP-848) may use.
@@ -111,8 +111,9 @@ impl MemoryBrokers {
         Ok(Producer { id: transactional.producer_id, epoch: transactional.epoch })
     }
 
-    /// Responds to AddPartitionsToTxn. Each topic succeeds or fails alone, whereas a real broker adds all
-    /// partitions or none (`KafkaApis.handleAddPartitionsToTxnRequest`).
+    /// Responds to AddPartitionsToTxn. A partition must be authorized and must exist
+    /// (`KafkaApis.handleAddPartitionsToTxnRequest`). Each succeeds or fails alone, whereas a real broker
+    /// adds all or none.
     pub(super) fn add_partitions_to_txn(
         &self,
         broker: i32,
@@ -125,20 +126,21 @@ impl MemoryBrokers {
 
         for topic in request.v3_and_below_topics {
             let denial = self.state().authorize(&topic.name, TopicAccess::Describe).err();
-            let refusal = refusal.or(denial);
-            if refusal.is_none() {
-                let added =
-                    topic.partitions.iter().map(|index| TopicPartition::new(topic.name.as_str(), *index));
-                self.add_to_transaction(id, added.collect());
+            let mut results = Vec::new();
+
+            for index in topic.partitions {
+                let is_unknown = self.state().partition(&topic.name, index).is_none();
+                let error = refusal.or(denial).or(is_unknown.then_some(UNKNOWN_TOPIC_OR_PARTITION));
+                if error.is_none() {
+                    self.add_to_transaction(id, vec![TopicPartition::new(topic.name.as_str(), index)]);
+                }
+
+                let result = AddPartitionsToTxnPartitionResult::default().with_partition_index(index);
+                results.push(result.with_partition_error_code(error.unwrap_or(0)));
             }
 
-            let results = topic.partitions.iter().map(|index| {
-                AddPartitionsToTxnPartitionResult::default()
-                    .with_partition_index(*index)
-                    .with_partition_error_code(refusal.unwrap_or(0))
-            });
             let result = AddPartitionsToTxnTopicResult::default()
-                .with_results_by_partition(results.collect())
+                .with_results_by_partition(results)
                 .with_name(topic.name);
             response.results_by_topic_v3_and_below.push(result);
         }

@@ -107,6 +107,7 @@ pub async fn conform(brokers: &Brokers<'_>) {
     offsets::conform_on_topic(brokers).await;
     transactions::conform(brokers).await;
     transactions::offsets_need_an_open_transaction(brokers).await;
+    transactions::a_missing_partition_is_not_added(brokers).await;
     versions::conform(brokers).await;
 }
 

@@ -6,7 +6,9 @@ use kafka_troupe_proto::kafka::offset_commit::{
     CommitPartition, CommitTopic, MemberCommitRequest, OffsetCommitRequest,
 };
 use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, StableOffsetFetchRequest};
-use kafka_troupe_proto::kafka::transactions::{AddOffsetsToTxn, EndTxn, TxnOffsetCommit, TxnProducer};
+use kafka_troupe_proto::kafka::transactions::{
+    AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, TxnOffsetCommit, TxnProducer,
+};
 
 use super::*;
 
@@ -96,4 +98,18 @@ pub(super) async fn offsets_need_an_open_transaction(brokers: &Brokers<'_>) {
 
     assert_eq!(response.0.topics[0].partitions, [(0, ErrorCode::InvalidTxnState)]);
     assert_eq!(stable(&mut group).await, before);
+}
+
+pub(super) async fn a_missing_partition_is_not_added(brokers: &Brokers<'_>) {
+    let (producer, mut coordinator) = new_producer(brokers, "with-missing-partitions").await;
+
+    for missing in [key(TOPIC, 7), key("never-created", 0)] {
+        let request = AddPartitionsToTxn(&producer, std::slice::from_ref(&missing));
+        let response = coordinator.call(&request).await.unwrap();
+
+        assert_eq!(
+            response.0.topics[0].partitions,
+            [(missing.partition, ErrorCode::UnknownTopicOrPartition)]
+        );
+    }
 }
