@@ -95,7 +95,8 @@ impl MemoryZooKeeper {
         self.state().tree.children(path)
     }
 
-    /// Sets a node's data. Missing nodes on the path are created as persistent nodes.
+    /// Sets a node's data. Missing nodes on the path are created as persistent nodes. Does nothing below an
+    /// ephemeral node, which cannot have children.
     pub fn put(&self, path: &str, data: &[u8]) {
         let mut state = self.state();
         let call = || ZkCall::new("put", path);
@@ -114,7 +115,7 @@ impl MemoryZooKeeper {
     }
 
     /// Creates an ephemeral node owned by `session`, which need not be a live session. Does nothing if the node exists
-    /// or its parent is missing.
+    /// or its parent is missing or ephemeral.
     pub fn put_ephemeral(&self, path: &str, data: &[u8], session: i64) {
         let mut state = self.state();
         let created = state.tree.create(path, data.to_vec(), session, ZkCall::new("put", path));

@@ -81,7 +81,7 @@ impl Tree {
         self.zxid
     }
 
-    /// Creates a node under an existing parent (`PrepRequestProcessor.pRequest2TxnCreate`).
+    /// Creates a node under an existing, persistent parent (`PrepRequestProcessor.pRequest2TxnCreate`).
     pub(super) fn create(
         &mut self,
         full: &str,
@@ -94,6 +94,9 @@ impl Tree {
         }
         if !self.exists(parent(full)) {
             return Err(ZkError::NoNode(call));
+        }
+        if self.get(parent(full)).is_some_and(|node| node.stat.ephemeral_owner != NO_OWNER) {
+            return Err(ZkError::Protocol { call, what: "refused: NoChildrenForEphemerals".to_owned() });
         }
 
         let zxid = self.next_zxid();

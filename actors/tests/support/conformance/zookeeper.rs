@@ -11,6 +11,7 @@ pub async fn conform(connector: &dyn ZkConnector, connect: &str) {
     let (mut us, mut them) = (Client::open(connector, &rooted).await, Client::open(connector, &rooted).await);
     nodes_are_created_set_and_deleted(&*us.client).await;
     a_multi_applies_all_or_nothing(&mut us).await;
+    an_ephemeral_node_has_no_children(&*us.client).await;
     watches_fire_once(&mut us, &mut them).await;
     heartbeats_leave_no_trace(&mut us, &mut them).await;
     ephemeral_nodes_end_with_their_session(&mut us, them).await;
@@ -96,6 +97,15 @@ async fn a_multi_applies_all_or_nothing(us: &mut Client) {
 
     assert_eq!(on_both(delete(1), delete(1)).await, nothing_set);
     assert_eq!(client.children("/parent", false).await, Ok(Vec::new()));
+}
+
+async fn an_ephemeral_node_has_no_children(client: &dyn ZkClient) {
+    client.create("/ephemeral", Vec::new(), NodeMode::Ephemeral).await.unwrap();
+
+    let created = client.create("/ephemeral/child", Vec::new(), NodeMode::Persistent).await;
+    assert!(matches!(created, Err(ZkError::Protocol { .. })), "{created:?}");
+
+    client.delete("/ephemeral", None).await.unwrap();
 }
 
 async fn watches_fire_once(us: &mut Client, them: &mut Client) {
