@@ -12,6 +12,9 @@ use crate::clients::zookeeper::{ZkCall, ZkError};
 /// The ephemeral owner of a persistent node.
 pub(super) const NO_OWNER: i64 = 0;
 
+/// The expected version that every node has (`PrepRequestProcessor.checkAndIncVersion`).
+const ANY_VERSION: i32 = -1;
+
 /// A snapshot of a ZooKeeper node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -44,10 +47,9 @@ pub(super) struct AppliedMulti {
 }
 
 impl Znode {
-    /// Whether a conditional write applies. `None` matches any version
-    /// (`PrepRequestProcessor.checkAndIncVersion`).
+    /// Whether a conditional write applies. A client sends `None` as [`ANY_VERSION`].
     fn has_version(&self, expected: Option<i32>) -> bool {
-        expected.is_none_or(|expected| expected == self.stat.version)
+        expected.is_none_or(|expected| expected == ANY_VERSION || expected == self.stat.version)
     }
 }
 
@@ -192,7 +194,7 @@ impl Tree {
                 }
                 MultiAction::Delete { version } => applied.changes.extend(self.delete(&path, version, call)?),
                 MultiAction::Check { version } => match self.stat(&path) {
-                    Some(stat) if stat.version == version => {}
+                    Some(stat) if version == ANY_VERSION || version == stat.version => {}
                     Some(_) => return Err(ZkError::BadVersion(call)),
                     None => return Err(ZkError::NoNode(call)),
                 },

@@ -12,6 +12,7 @@ pub async fn conform(connector: &dyn ZkConnector, connect: &str) {
     nodes_are_created_set_and_deleted(&*us.client).await;
     a_multi_applies_all_or_nothing(&mut us).await;
     an_ephemeral_node_has_no_children(&*us.client).await;
+    version_minus_one_matches_any(&*us.client).await;
     watches_fire_once(&mut us, &mut them).await;
     heartbeats_leave_no_trace(&mut us, &mut them).await;
     ephemeral_nodes_end_with_their_session(&mut us, them).await;
@@ -106,6 +107,18 @@ async fn an_ephemeral_node_has_no_children(client: &dyn ZkClient) {
     assert!(matches!(created, Err(ZkError::Protocol { .. })), "{created:?}");
 
     client.delete("/ephemeral", None).await.unwrap();
+}
+
+async fn version_minus_one_matches_any(client: &dyn ZkClient) {
+    client.create("/any", Vec::new(), NodeMode::Persistent).await.unwrap();
+
+    let stat = client.set_data("/any", Vec::new(), Some(-1)).await.unwrap();
+    assert_eq!(stat.version, 1);
+
+    let check = MultiOp { path: "/any".to_owned(), action: MultiAction::Check { version: -1 } };
+    assert_eq!(client.multi(vec![check]).await, Ok(MultiOutcome::Applied(Vec::new())));
+
+    client.delete("/any", Some(-1)).await.unwrap();
 }
 
 async fn watches_fire_once(us: &mut Client, them: &mut Client) {
