@@ -346,6 +346,9 @@ impl Log {
     /// An epoch ends where the next one starts, and the current one at the log end. If epoch 2 starts at
     /// offset 0 and epoch 5 at 10, the result for 3 is epoch 2 with offset 10. The result for 1 is epoch 1
     /// with offset 0.
+    ///
+    /// Kafka has no result for the undefined epoch -1, which here is just an early one. Troupe never asks
+    /// for it.
     pub(super) fn epoch_end(&self, asked: i32) -> Option<EpochEnd> {
         let first_later = self.epochs.partition_point(|start| start.epoch <= asked);
         let latest_up_to_asked = self.epochs[..first_later].last().map(|start| start.epoch);

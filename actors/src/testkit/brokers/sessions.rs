@@ -69,6 +69,7 @@ impl Sessions {
         uses_topic_ids: bool,
     ) -> Result<FetchContext, i16> {
         match request.session_epoch {
+            // Kafka also closes the session that such a fetch names. Troupe names none.
             NO_SESSION_EPOCH => Ok(FetchContext { session_id: NO_SESSION, is_incremental: false }),
             NEW_SESSION_EPOCH => Ok(self.open(broker, request, uses_topic_ids)),
             _ => self.resume(broker, request, uses_topic_ids),

@@ -222,7 +222,8 @@ impl MemoryBrokers {
     /// Writes the markers of an open transaction, and stores its offsets if it commits.
     ///
     /// Every abort raises the epoch. Before KIP-890, Kafka does that only for an abort that the coordinator
-    /// starts (`TransactionMetadata.prepareFenceProducerEpoch`).
+    /// starts (`TransactionMetadata.prepareFenceProducerEpoch`). Troupe causes no other, because it aborts
+    /// with InitProducerId and never with EndTxn.
     fn end_transaction(&self, id: &str, marker: Marker) {
         let mut state = self.state();
         let Some(transactional) = state.transactions.get_mut(id) else { return };
