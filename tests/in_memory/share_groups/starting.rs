@@ -184,3 +184,15 @@ fn the_start_warns_of_each_default_that_loses_records_until_its_advice_is_follow
         }
     });
 }
+
+#[test]
+fn a_share_group_takes_no_commit_after_its_members_have_left() {
+    run(async |cluster| {
+        let member = plain(builder(cluster, "a", &[])).start().await.unwrap();
+        member.shutdown().await;
+
+        let results = cluster.admin().await.commit("g", &[(orders(0), 1)]).await.unwrap();
+        let refusal = results[&orders(0)].clone().unwrap_err();
+        assert!(refusal.contains("GroupIdNotFound"), "{refusal}");
+    });
+}

@@ -261,18 +261,17 @@ impl Groups {
         version: i16,
     ) -> Result<(), Error> {
         let group = self.by_id.get_mut(request.group_id.as_str());
-
-        // A tool, or a consumer that assigns its own partitions, may commit while the group has no members.
         let is_from_outside = request.generation_id_or_member_epoch < 0;
-        if is_from_outside && group.as_deref().is_none_or(Group::is_empty) {
-            return Ok(());
-        }
+        let is_empty = group.as_deref().is_none_or(Group::is_empty);
 
         match group {
-            Some(Group::Classic(group)) => group.check_commit(request),
-            Some(Group::Consumer(group)) => group.check_commit(request, version),
+            // A share group has no offsets, even without members (`ShareGroup.validateOffsetCommit`).
             #[cfg(feature = "share")]
             Some(Group::Share(_)) => Err(Error::GroupIdNotFound),
+            // A tool, or a consumer that assigns its own partitions, may commit to a group without members.
+            _ if is_from_outside && is_empty => Ok(()),
+            Some(Group::Classic(group)) => group.check_commit(request),
+            Some(Group::Consumer(group)) => group.check_commit(request, version),
             None if version >= COMMIT_WITH_MEMBER_EPOCH => Err(Error::GroupIdNotFound),
             None => Err(Error::IllegalGeneration),
         }
