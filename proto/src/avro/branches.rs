@@ -1,13 +1,15 @@
 //! Matches the variants of a Rust enum with the branches of a union, for reading and writing.
 //!
-//! Names decide. Programs written for release 0.1.1 match by position, which therefore applies where no name does.
+//! A variant matches the branch that it names. If no name matches, the variant's position in the enum selects
+//! the branch, because programs written for Troupe 0.1.1 rely on that.
 
 use super::error::{Error, Result};
 use super::layout::{Kind, Layout, Node};
 
+/// The end of each error about a variant that does not match its branch.
 pub(super) const ADVICE: &str = "give each variant the name of its branch, for example with #[serde(rename)]";
 
-/// A union, or another type as the only branch of one.
+/// The branches of a union. Any other type counts as a union with one branch.
 #[derive(Clone, Copy)]
 pub(super) struct Branches<'l> {
     pub(super) layout: &'l Layout,
@@ -21,14 +23,14 @@ pub(super) struct Branch<'l> {
     pub(super) node: &'l Node,
 }
 
-/// How the name of a variant or a struct matches a type. The best match is the least.
+/// How the name of a variant or a struct matches a type. A better match compares as less.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
     FullName,
     SimpleName,
-    /// The name differs from one of those only in case and separators.
+    /// The name differs from the full or the simple name only in case and separators.
     Alike,
-    /// The name is like an alias of the type, or like its logical type.
+    /// Apart from case and separators, the name is an alias of the type, or its logical type.
     OtherName,
 }
 
@@ -54,14 +56,14 @@ impl<'l> Branches<'l> {
         self.only(|node| !node.is_null())
     }
 
-    /// The branch that a variant or a struct names, unless it names two equally well.
+    /// The branch that best matches the name of a variant or a struct; `None` if there is none, or a tie.
     pub(super) fn named(self, name: &str) -> Option<Branch<'l>> {
         let best = self.iter().filter_map(|branch| rank(branch.node, name)).min()?;
         self.only(|node| rank(node, name) == Some(best))
     }
 
-    /// The variant that names a branch best. A variant that names another branch as well or better is
-    /// ignored.
+    /// The variant whose name matches `branch` best. A variant that matches another branch equally well or
+    /// better is ignored.
     pub(super) fn variant_naming(
         self,
         branch: Branch<'_>,
@@ -75,15 +77,21 @@ impl<'l> Branches<'l> {
         Some(best)
     }
 
-    /// Whether a variant is like a symbol of any branch.
+    /// Whether any branch has a symbol with the variant's name, apart from case and separators.
     fn has_symbol(self, variant: &str) -> bool {
         self.iter().any(|branch| branch.node.symbols().iter().any(|symbol| is_alike(symbol, variant)))
     }
 
     /// Whether a variant without data means null, and not a value.
     ///
-    /// A variant in null's position does if its name says so, or if the union needs a Rust enum for its other
-    /// branches and has no symbols that the variant could mean.
+    /// It never does if it matches a symbol. If it names a branch, that branch decides. Otherwise it must be
+    /// in the position of the null branch, and its name decides:
+    ///
+    /// | name | means null |
+    /// |---|---|
+    /// | `None`, `Nil`, `Nothing` | always |
+    /// | `Empty`, `Absent`, `Missing` | in a union of three or more branches |
+    /// | any other | in a union of three or more branches, none of which is an Avro enum |
     pub(super) fn means_null(self, position: usize, variant: &str) -> bool {
         if self.has_symbol(variant) {
             return false;
@@ -107,7 +115,8 @@ impl<'l> Branches<'l> {
         needs_rust_enum && (!has_avro_enum || is_called(&["empty", "absent", "missing"]))
     }
 
-    /// Whether an enum may list its variants in the order of the branches: no name says otherwise.
+    /// Whether the variants of a Rust enum may be in the order of this union's branches: none of them names a
+    /// branch in another position.
     pub(super) fn is_mirrored_by(self, variants: &[&str]) -> bool {
         let is_in_place = |(position, variant): (usize, &&str)| {
             self.named(variant).is_none_or(|branch| branch.position == position)

@@ -7,7 +7,7 @@
 use apache_avro::{BigDecimal, Decimal};
 
 use super::error::{Error, Result};
-use super::input::{Flaw, Input, MAX_DECIMAL, put_long, put_sized};
+use super::input::{Flaw, Input, MAX_DECIMAL, put_length_prefixed, put_long};
 use super::layout::{Kind, Logical, Node};
 
 /// Converts the content of a `decimal` or a `big-decimal`.
@@ -16,7 +16,7 @@ pub(super) fn read(node: &Node, bytes: &[u8]) -> Result<BigDecimal> {
         Logical::Decimal { scale, .. } => (bytes, scale as i64),
         _ => {
             let mut content = Input::new(bytes);
-            let unscaled = content.sized()?;
+            let unscaled = content.length_prefixed()?;
             let scale = content.long()?;
             (unscaled, scale)
         }
@@ -28,13 +28,14 @@ pub(super) fn read(node: &Node, bytes: &[u8]) -> Result<BigDecimal> {
     Ok(BigDecimal::new(unscaled.into(), scale))
 }
 
-/// The digits without an exponent. The library would print a zero with a negative scale as several zeros.
+/// The digits without an exponent. `BigDecimal` would print a zero with a negative scale as several zeros.
 pub(super) fn text(number: &BigDecimal) -> String {
     number.with_scale(number.fractional_digit_count().max(0)).to_plain_string()
 }
 
 pub(super) fn parse(text: &str) -> Result<BigDecimal> {
-    // A byte has fewer than three digits, and the scale may add zeros.
+    // Refuses a huge text before parsing it. The limit is four characters for each allowed byte: fewer than
+    // three for the byte's digits, and one for the zeros that the scale may add.
     check_length(text.len() / 4)?;
     text.parse().map_err(|_| Error::new(format_args!("the text {text:?} is not a decimal number")))
 }
@@ -62,9 +63,9 @@ pub(super) fn put(out: &mut Vec<u8>, node: &Node, number: &BigDecimal) -> Result
 
 fn put_big_decimal(out: &mut Vec<u8>, number: &BigDecimal) {
     let mut content = Vec::new();
-    put_sized(&mut content, &unscaled_bytes(number));
+    put_length_prefixed(&mut content, &unscaled_bytes(number));
     put_long(&mut content, number.fractional_digit_count());
-    put_sized(out, &content);
+    put_length_prefixed(out, &content);
 }
 
 fn unscaled_bytes(number: &BigDecimal) -> Vec<u8> {
@@ -76,7 +77,7 @@ fn unscaled_bytes(number: &BigDecimal) -> Vec<u8> {
 pub(super) fn put_unscaled(out: &mut Vec<u8>, node: &Node, mut bytes: &[u8]) -> Result {
     let first = *bytes.first().ok_or_else(|| Error::new("a decimal needs at least one byte"))?;
     let Kind::Fixed(size) = node.kind else {
-        put_sized(out, bytes);
+        put_length_prefixed(out, bytes);
         return Ok(());
     };
 
@@ -96,9 +97,9 @@ pub(super) fn put_unscaled(out: &mut Vec<u8>, node: &Node, mut bytes: &[u8]) -> 
 }
 
 fn check_length(length: usize) -> Result<(), Flaw> {
-    if length > MAX_DECIMAL { Err(Flaw::Decimal) } else { Ok(()) }
+    if length > MAX_DECIMAL { Err(Flaw::DecimalTooLarge) } else { Ok(()) }
 }
 
 fn check_scale(scale: i64) -> Result<(), Flaw> {
-    if scale.unsigned_abs() > MAX_DECIMAL as u64 { Err(Flaw::Decimal) } else { Ok(()) }
+    if scale.unsigned_abs() > MAX_DECIMAL as u64 { Err(Flaw::DecimalTooLarge) } else { Ok(()) }
 }

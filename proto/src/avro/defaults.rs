@@ -4,11 +4,12 @@
 use serde_json::Value as Json;
 
 use super::error::{Error, Result};
-use super::input::{Flaw, put_items, put_size, put_sized};
+use super::input::{Flaw, put_items, put_length_prefixed, put_size};
 use super::layout::{Field, Kind, Layout, Logical, Node};
 use super::scalar::{Scalar, misfit};
 
-/// The most values and characters of a default. Records that take the defaults of their fields can multiply them.
+/// The most values and characters of a default. A short schema can describe a huge one, because a record's
+/// default includes the defaults of the fields that it omits.
 const MAX_SIZE: usize = 1 << 18;
 
 /// Appends the default of a field that has no value. The error has the field in its path.
@@ -28,14 +29,14 @@ pub(super) fn put_default(layout: &Layout, field: &Field, out: &mut Vec<u8>) -> 
 /// Writes one default, with the defaults of any fields that it omits.
 struct Defaults<'l> {
     layout: &'l Layout,
-    /// What remains of [`MAX_SIZE`]. Attempts at a branch that fail count too.
+    /// What remains of [`MAX_SIZE`]. Failed attempts at the branches of a union count too.
     size_left: usize,
 }
 
 impl Defaults<'_> {
     /// Appends `json` as the type `node`. The value may have `depth` levels.
     fn put(&mut self, node: &Node, json: &Json, depth: usize, out: &mut Vec<u8>) -> Result {
-        let depth = depth.checked_sub(1).ok_or(Flaw::Deep)?;
+        let depth = depth.checked_sub(1).ok_or(Flaw::TooDeep)?;
         self.size_left = self.size_left.saturating_sub(own_size(json));
         if self.size_left == 0 {
             return Err(Error::new(format_args!("it has over {MAX_SIZE} values and characters")));
@@ -80,7 +81,7 @@ impl Defaults<'_> {
             return Err(error);
         }
 
-        // A default in another form, such as "NaN", may still mean the first branch.
+        // No branch has the default's JSON type. The first may still take it, as a `double` takes "NaN".
         let first = layout.branches(union).next().ok_or_else(|| misfit("the value"))?;
         put_size(out, 0);
         self.put(first, json, depth, out)
@@ -125,7 +126,7 @@ fn put_simple(layout: &Layout, node: &Node, json: &Json, out: &mut Vec<u8>) -> R
 
     // Bytes are written as they are, whatever their logical type.
     match (&node.kind, bytes(json)) {
-        (Kind::Bytes, Some(bytes)) => put_sized(out, &bytes),
+        (Kind::Bytes, Some(bytes)) => put_length_prefixed(out, &bytes),
         (Kind::Fixed(size), Some(bytes)) if bytes.len() == *size => out.extend(bytes),
         _ => return Err(misfit(json)),
     }
@@ -134,7 +135,7 @@ fn put_simple(layout: &Layout, node: &Node, json: &Json, out: &mut Vec<u8>) -> R
 
 /// The value of a default, unless it consists of bytes or does not suit the type.
 fn scalar<'j>(node: &Node, json: &'j Json) -> Option<Scalar<'j>> {
-    let number = || json.as_f64().or_else(|| real(json.as_str()?));
+    let number = || json.as_f64().or_else(|| parse_java_double(json.as_str()?));
     match (&node.kind, json) {
         (Kind::Null, Json::Null) => Some(Scalar::Null),
         (Kind::Boolean, Json::Bool(value)) => Some(Scalar::Boolean(*value)),
@@ -160,12 +161,13 @@ fn scalar<'j>(node: &Node, json: &'j Json) -> Option<Scalar<'j>> {
 
 /// Parses a number in a string like Java's `Double.parseDouble`, which allows the letter of a type, as in
 /// `2.5f`.
-fn real(text: &str) -> Option<f64> {
+fn parse_java_double(text: &str) -> Option<f64> {
     let text = text.trim();
     text.parse().ok().or_else(|| text.strip_suffix(['f', 'F', 'd', 'D'])?.parse().ok())
 }
 
-/// Each code point of a string is one byte. `apache-avro` also accepts an array of numbers.
+/// The bytes of a default. Each code point of a string is one byte. `apache-avro` also accepts an array of
+/// numbers.
 fn bytes(json: &Json) -> Option<Vec<u8>> {
     match json {
         Json::String(text) => text.chars().map(|point| u8::try_from(point).ok()).collect(),

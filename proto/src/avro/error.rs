@@ -51,7 +51,7 @@ impl Error {
         self
     }
 
-    /// Adds an entry of a map if there is a key, and otherwise an item of an array.
+    /// Adds a step to the path: the entry of a map if there is a `key`, and otherwise the item of an array.
     #[cold]
     pub(super) fn in_item(mut self, index: usize, key: Option<&[u8]>) -> Self {
         self.0.path.push(match key {
@@ -80,7 +80,8 @@ impl Display for Error {
 
 impl std::error::Error for Error {}
 
-/// A registry lets a writer remove a field, add a symbol or add bytes, so those errors say how to read such data.
+/// A registry lets a writer's new schema remove a field, add a symbol or add a field of bytes. The errors
+/// that these changes cause therefore say how to read such data.
 impl serde::de::Error for Error {
     fn custom<T: Display>(why: T) -> Self {
         Self::new(why)

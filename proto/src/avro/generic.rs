@@ -14,10 +14,11 @@ use super::input::{Input, put_items, put_size};
 use super::layout::{Field, Kind, Layout, Logical, Node};
 use super::scalar::{Scalar, misfit};
 
-/// The most memory of a value, which copies the names of its fields. The application may have set it in the library.
+/// The most memory of a generic value, which the application may have set in `apache-avro`. A value can be
+/// far larger than its data, because each record has its own copy of the names of its fields.
 static MAX_MEMORY: LazyLock<usize> = LazyLock::new(|| max_allocation_bytes(DEFAULT_MAX_ALLOCATION_BYTES));
 
-/// Reads data that has passed the check of `layout`.
+/// Reads data that has passed the [check](super::input::check) against `layout`.
 pub(super) fn read(layout: &Layout, data: &[u8]) -> Result<Value> {
     Builder { layout, input: Input::new(data), memory_left: *MAX_MEMORY }.value(layout.root())
 }
@@ -49,7 +50,7 @@ impl Builder<'_> {
     fn record(&mut self, fields: &[Field]) -> Result<Value> {
         let mut values = Vec::with_capacity(fields.len());
         for field in fields {
-            self.reserve(size_of::<(String, Value)>() + field.name.len())?;
+            self.count_memory(size_of::<(String, Value)>() + field.name.len())?;
             let value = self.value(&self.layout[field.node]).map_err(|error| error.in_field(&field.name))?;
             values.push((field.name.clone(), value));
         }
@@ -58,8 +59,8 @@ impl Builder<'_> {
 
     fn array(&mut self, item: &Node) -> Result<Value> {
         let mut items = Vec::new();
-        while let count @ 1.. = self.input.block()? {
-            self.reserve(count.saturating_mul(size_of::<Value>()))?;
+        while let count @ 1.. = self.input.block_count()? {
+            self.count_memory(count.saturating_mul(size_of::<Value>()))?;
             items.reserve(count);
             for _ in 0..count {
                 let value = self.value(item).map_err(|error| error.in_item(items.len(), None))?;
@@ -71,8 +72,8 @@ impl Builder<'_> {
 
     fn map(&mut self, item: &Node) -> Result<Value> {
         let mut entries = HashMap::new();
-        while let count @ 1.. = self.input.block()? {
-            self.reserve(count.saturating_mul(size_of::<(String, Value)>()))?;
+        while let count @ 1.. = self.input.block_count()? {
+            self.count_memory(count.saturating_mul(size_of::<(String, Value)>()))?;
             entries.reserve(count);
             for _ in 0..count {
                 let key = self.input.string()?;
@@ -83,6 +84,7 @@ impl Builder<'_> {
         Ok(Value::Map(entries))
     }
 
+    /// Reads a value without parts.
     #[inline]
     fn simple(&mut self, node: &Node) -> Result<Value> {
         let input = &mut self.input;
@@ -90,8 +92,8 @@ impl Builder<'_> {
             Kind::Boolean => Value::Boolean(input.boolean()?),
             Kind::Int => int_variant(node)(input.int()?),
             Kind::Long => long_variant(node)(input.long()?),
-            Kind::Float => Value::Float(f32::from_le_bytes(input.array()?)),
-            Kind::Double => Value::Double(f64::from_le_bytes(input.array()?)),
+            Kind::Float => Value::Float(f32::from_le_bytes(input.byte_array()?)),
+            Kind::Double => Value::Double(f64::from_le_bytes(input.byte_array()?)),
             Kind::String => {
                 let text = input.string()?;
                 // By default, Java does not check a UUID, so an invalid one stays a string.
@@ -106,15 +108,15 @@ impl Builder<'_> {
             Kind::Bytes | Kind::Fixed(_) => binary(node, input.bytes(node)?),
             Kind::Enum { symbols, .. } => {
                 let (position, symbol) = input.choose(symbols)?;
-                self.reserve(symbol.len())?;
+                self.count_memory(symbol.len())?;
                 Value::Enum(position as u32, symbol.clone())
             }
             _ => Value::Null,
         })
     }
 
-    /// Counts memory that the value is about to take.
-    fn reserve(&mut self, bytes: usize) -> Result {
+    /// Counts memory that the value is about to take. Fails beyond [`MAX_MEMORY`].
+    fn count_memory(&mut self, bytes: usize) -> Result {
         let exceeded =
             || Error::new(format_args!("the generic value needs over {} bytes of memory", *MAX_MEMORY));
         self.memory_left = self.memory_left.checked_sub(bytes).ok_or_else(exceeded)?;
@@ -145,7 +147,8 @@ fn long_variant(node: &Node) -> fn(i64) -> Value {
     }
 }
 
-/// Bytes that are invalid for their logical type stay bytes, as they do in Java.
+/// The value of `bytes` or a `fixed`. Bytes that are invalid for their logical type stay bytes, as they do in
+/// Java.
 fn binary(node: &Node, bytes: &[u8]) -> Value {
     let logical = match node.logical {
         Logical::Decimal { .. } => Decimal::new(bytes).ok().map(Value::Decimal),
@@ -215,7 +218,7 @@ fn write_branch(layout: &Layout, union: &Node, value: &Value, out: &mut Vec<u8>)
         }
     }
 
-    // A record that needs no default comes first.
+    // If several records fit, those that need no default are preferred.
     if let Value::Record(values) = value {
         let is_complete = |record: &Node| record.fields().is_some_and(|fields| fields.len() == values.len());
         if fitting.iter().any(|(branch, _)| is_complete(branch)) {
@@ -272,6 +275,7 @@ fn write_logical(layout: &Layout, node: &Node, value: &Value, out: &mut Vec<u8>)
             put(Scalar::Bytes(&unscaled))
         }
         (Value::BigDecimal(number), _) if node.is_decimal() => decimal::put(out, node, number),
+        // These guards hold if reading the type `node` would give the same variant of `Value`.
         (Value::Date(count) | Value::TimeMillis(count), _) if int_variant(node)(*count) == *value => {
             put(Scalar::Int(*count))
         }

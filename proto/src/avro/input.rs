@@ -7,7 +7,8 @@ use super::layout::{Kind, Layout, Logical, Node};
 
 /// How many values that take no bytes, such as nulls, the data may have in addition to one for each of its bytes.
 const MAX_EMPTY: usize = 1 << 16;
-/// The most bytes and the largest scale of a decimal. The time to print one grows faster than its length.
+/// The most bytes and the largest scale of a decimal. They are limited because the time to print a decimal
+/// grows faster than its length.
 pub(super) const MAX_DECIMAL: usize = 1024;
 
 /// The count of zero that ends the blocks of an array or a map.
@@ -19,19 +20,19 @@ const CONTINUES: u8 = 0x80;
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(super) enum Flaw {
     #[error("a length, a count or a field exceeds the data")]
-    Short,
+    Truncated,
     #[error("bytes remain after the last field")]
-    Long,
+    TrailingBytes,
     #[error("a number, a length, a symbol or the branch of a union is invalid")]
     Invalid,
     #[error("the string is not UTF-8")]
-    Text,
+    NotUtf8,
     #[error("the nesting exceeds its limit, which apache_avro::util::max_decode_recursion_depth can raise")]
-    Deep,
+    TooDeep,
     #[error("the data has over {MAX_EMPTY} more empty values than bytes")]
-    Empty,
+    TooManyEmpty,
     #[error("a decimal has over {MAX_DECIMAL} bytes, or a scale beyond {MAX_DECIMAL}")]
-    Decimal,
+    DecimalTooLarge,
 }
 
 impl From<Flaw> for Error {
@@ -41,11 +42,11 @@ impl From<Flaw> for Error {
     }
 }
 
-/// Checks that `bytes` is exactly one value.
+/// Checks that `bytes` is exactly one value of the layout's root type.
 pub(super) fn check(layout: &Layout, bytes: &[u8]) -> Result<(), Flaw> {
     let mut input = Input::new(bytes);
     input.skip(layout, layout.root())?;
-    if input.rest.is_empty() { Ok(()) } else { Err(Flaw::Long) }
+    if input.rest.is_empty() { Ok(()) } else { Err(Flaw::TrailingBytes) }
 }
 
 /// Whether the schema alone keeps its data within the limits on depth and empty values. Every value then has at least
@@ -102,17 +103,17 @@ impl<'a> Input<'a> {
 
     #[inline(always)]
     pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], Flaw> {
-        self.rest.split_off(..length).ok_or(Flaw::Short)
+        self.rest.split_off(..length).ok_or(Flaw::Truncated)
     }
 
     #[inline(always)]
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Flaw> {
-        self.take(N)?.try_into().map_err(|_| Flaw::Short)
+    pub(super) fn byte_array<const N: usize>(&mut self) -> Result<[u8; N], Flaw> {
+        self.take(N)?.try_into().map_err(|_| Flaw::Truncated)
     }
 
     #[inline]
     pub(super) fn boolean(&mut self) -> Result<bool, Flaw> {
-        match self.array()? {
+        match self.byte_array()? {
             [byte @ (0 | 1)] => Ok(byte == 1),
             _ => Err(Flaw::Invalid),
         }
@@ -129,7 +130,7 @@ impl<'a> Input<'a> {
     pub(super) fn long(&mut self) -> Result<i64, Flaw> {
         let mut zigzag = 0;
         for shift in (0..64).step_by(7) {
-            let byte = *self.rest.split_off_first().ok_or(Flaw::Short)?;
+            let byte = *self.rest.split_off_first().ok_or(Flaw::Truncated)?;
             zigzag |= u64::from(byte & !CONTINUES) << shift;
 
             // The tenth byte has room for only one bit.
@@ -143,14 +144,14 @@ impl<'a> Input<'a> {
 
     /// Reads a length and that many bytes.
     #[inline(always)]
-    pub(super) fn sized(&mut self) -> Result<&'a [u8], Flaw> {
+    pub(super) fn length_prefixed(&mut self) -> Result<&'a [u8], Flaw> {
         let length = usize::try_from(self.long()?).map_err(|_| Flaw::Invalid)?;
         self.take(length)
     }
 
     #[inline(always)]
     pub(super) fn string(&mut self) -> Result<&'a str, Flaw> {
-        str::from_utf8(self.sized()?).map_err(|_| Flaw::Text)
+        str::from_utf8(self.length_prefixed()?).map_err(|_| Flaw::NotUtf8)
     }
 
     /// Reads the content of `bytes`, a `string` or a `fixed`.
@@ -158,14 +159,14 @@ impl<'a> Input<'a> {
         match node.kind {
             Kind::Fixed(size) => self.take(size),
             _ => {
-                let bytes = self.sized()?;
+                let bytes = self.length_prefixed()?;
                 check_decimal(node, bytes)?;
                 Ok(bytes)
             }
         }
     }
 
-    /// Reads the position of a branch or a symbol, and returns it with that choice.
+    /// Reads the position of a branch or a symbol, and returns it with the element of `choices` there.
     #[inline(always)]
     pub(super) fn choose<'c, T>(&mut self, choices: &'c [T]) -> Result<(usize, &'c T), Flaw> {
         let position = usize::try_from(self.long()?).map_err(|_| Flaw::Invalid)?;
@@ -176,12 +177,12 @@ impl<'a> Input<'a> {
     ///
     /// The specification lets a writer negate the count, and then add the block's size in bytes.
     #[inline(always)]
-    pub(super) fn block(&mut self) -> Result<usize, Flaw> {
+    pub(super) fn block_count(&mut self) -> Result<usize, Flaw> {
         let count = self.long()?;
         if count < 0 {
             self.long()?;
         }
-        count.unsigned_abs().try_into().map_err(|_| Flaw::Short)
+        count.unsigned_abs().try_into().map_err(|_| Flaw::Truncated)
     }
 
     /// Skips one value, and returns its encoding.
@@ -196,17 +197,18 @@ impl<'a> Input<'a> {
     fn skip_within(&mut self, layout: &Layout, node: &Node, depth: usize) -> Result<(), Flaw> {
         match node.kind {
             Kind::Int | Kind::Long | Kind::Enum { .. } => self.skip_long(),
-            Kind::String => self.sized().map(drop),
-            Kind::Bytes => check_decimal(node, self.sized()?),
-            Kind::Null | Kind::Fixed(0) => self.empty(),
+            Kind::String => self.length_prefixed().map(drop),
+            Kind::Bytes => check_decimal(node, self.length_prefixed()?),
+            Kind::Null | Kind::Fixed(0) => self.count_empty(),
             Kind::Boolean => self.take(1).map(drop),
             Kind::Float => self.take(4).map(drop),
             Kind::Double => self.take(8).map(drop),
             Kind::Fixed(size) => self.take(size).map(drop),
             Kind::Array(_) | Kind::Map(_) | Kind::Union(_) | Kind::Record(_) => {
-                let inner_depth = depth.checked_sub(1).ok_or(Flaw::Deep)?;
+                let inner_depth = depth.checked_sub(1).ok_or(Flaw::TooDeep)?;
 
-                // Passing `self` would keep it out of the caller's registers.
+                // The call gets a copy. Passing `self` to a function that is not inlined would keep `self`
+                // out of the caller's registers.
                 let mut nested = *self;
                 nested.skip_nested(layout, node, inner_depth)?;
                 *self = nested;
@@ -230,24 +232,24 @@ impl<'a> Input<'a> {
                 input.skip_within(layout, &layout[*branch], depth)?;
             }
             Kind::Array(item) | Kind::Map(item) => {
-                while let count @ 1.. = input.block()? {
+                while let count @ 1.. = input.block_count()? {
                     for _ in 0..count {
                         if matches!(node.kind, Kind::Map(_)) {
-                            input.sized()?;
+                            input.length_prefixed()?;
                         }
                         input.skip_within(layout, &layout[*item], depth)?;
                     }
                 }
             }
             // A record without fields takes no bytes.
-            _ => input.empty()?,
+            _ => input.count_empty()?,
         }
 
         *self = input;
         Ok(())
     }
 
-    /// Skips a number. If it ends within the next eight bytes, that takes no branch for each of them.
+    /// Skips a number. If it ends within the next eight bytes, one test of all eight finds its end.
     #[inline(always)]
     fn skip_long(&mut self) -> Result<(), Flaw> {
         const CONTINUES_IN_EACH_BYTE: u64 = u64::from_le_bytes([CONTINUES; 8]);
@@ -265,8 +267,8 @@ impl<'a> Input<'a> {
 
     /// Counts a value that takes no bytes.
     #[inline(always)]
-    fn empty(&mut self) -> Result<(), Flaw> {
-        self.empty_left = self.empty_left.checked_sub(1).ok_or(Flaw::Empty)?;
+    fn count_empty(&mut self) -> Result<(), Flaw> {
+        self.empty_left = self.empty_left.checked_sub(1).ok_or(Flaw::TooManyEmpty)?;
         Ok(())
     }
 }
@@ -276,14 +278,14 @@ fn check_decimal(node: &Node, bytes: &[u8]) -> Result<(), Flaw> {
     let size = match node.logical {
         Logical::BigDecimal => {
             let mut content = Input::new(bytes);
-            let length = content.sized()?.len() as u64;
+            let length = content.length_prefixed()?.len() as u64;
             let scale = content.long()?.unsigned_abs();
             length.max(scale)
         }
         Logical::Decimal { .. } => bytes.len() as u64,
         _ => 0,
     };
-    if size > MAX_DECIMAL as u64 { Err(Flaw::Decimal) } else { Ok(()) }
+    if size > MAX_DECIMAL as u64 { Err(Flaw::DecimalTooLarge) } else { Ok(()) }
 }
 
 /// Appends an Avro `long`.
@@ -300,7 +302,7 @@ pub(super) fn put_size(out: &mut Vec<u8>, size: usize) {
 }
 
 /// Appends bytes after their length.
-pub(super) fn put_sized(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(super) fn put_length_prefixed(out: &mut Vec<u8>, bytes: &[u8]) {
     put_size(out, bytes.len());
     out.extend_from_slice(bytes);
 }
@@ -318,7 +320,7 @@ pub(super) fn put_items<'k, T>(
     for (index, (key, item)) in items.enumerate() {
         let key = key.map(String::as_bytes);
         if let Some(key) = key {
-            put_sized(out, key);
+            put_length_prefixed(out, key);
         }
         put(item, out).map_err(|error| error.in_item(index, key))?;
     }

@@ -12,7 +12,7 @@ use super::decimal;
 use super::input::MAX_DECIMAL;
 use super::layout::{Kind, Layout, Logical, Node};
 
-/// A value with its type, which has the scale of a decimal.
+/// A value with its type. The type is needed because only it has the scale of a decimal.
 #[derive(Clone, Copy)]
 pub(super) struct Typed<'v> {
     pub(super) value: &'v Value,

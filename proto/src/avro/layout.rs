@@ -75,14 +75,17 @@ pub(super) enum Logical {
     Newtype,
 }
 
-/// Which serde form a Rust type is to use, where the Avro type allows two.
+/// Which of its two serde forms a Rust type is to use, where the Avro type allows both.
 ///
 /// Serde does not reveal which form a type expects. So a value that fails in the usual forms is tried again
 /// in the compact ones: an address as its octets, for example, or the bytes of a decimal inside
 /// `#[serde(flatten)]`.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Form {
+    /// The first attempt. It prefers readable forms, and unwraps the types that `apache-avro` derives from
+    /// newtypes and from tuples with one element.
     Usual,
+    /// The second attempt.
     Compact,
 }
 
@@ -95,7 +98,7 @@ pub(super) struct Name {
     pub(super) full: String,
     /// The name without its namespace.
     pub(super) simple: String,
-    /// Full names.
+    /// The aliases, as full names.
     pub(super) aliases: Vec<String>,
     /// Whether one of the schema's references defines the type.
     pub(super) is_imported: bool,

@@ -9,10 +9,13 @@ use serde_json::json;
 
 use super::layout::{Attributes, Field, Kind, Layout, Logical, Node};
 
-/// Below this depth a named type is only referred to. No JSON is deeper, but a chain of uses before definitions can be.
+/// A named type that is nested deeper than this becomes a `Schema::Ref`, which bounds the recursion.
+/// serde_json parses no deeper JSON, but types that are used before their definitions can form a longer
+/// chain.
 const MAX_DEPTH: usize = 128;
 
-/// Fails only if two branches have the same name after its invalid characters are replaced.
+/// Converts the root type. Fails only if two branches have the same name after its invalid characters are
+/// replaced.
 pub(super) fn convert(layout: &Layout) -> AvroResult<Schema> {
     Converter { layout, is_defined: vec![false; layout.nodes.len()] }.schema(layout.root, 0)
 }

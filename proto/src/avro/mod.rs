@@ -2,6 +2,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
+//! | `schema`, `reader` | The entry points: parse a schema, write values and read them |
 //! | `text`, `essentials`, `parser`, `layout` | From a schema's JSON to its types |
 //! | `input` | The binary encoding, and the check of its lengths |
 //! | `resolution`, `defaults` | From the writer's schema to the reader's |
@@ -9,7 +10,8 @@
 //! | `scalar`, `decimal`, `time` | The conversions of simple values |
 //! | `generic`, `json`, `library` | The values and schemas of `apache-avro` |
 //!
-//! No crate serves for the mapping. `apache-avro` 0.23 matches branches by position, writes the bytes of a default as UTF-8
+//! The mapping is Troupe's own, because the existing crates do not suffice.
+//! `apache-avro` 0.23 matches branches by position, writes the bytes of a default as UTF-8
 //! and rejects names that Java accepts. `serde_avro_fast` 2.1 writes no defaults and limits decimals to 96 bits.
 
 mod branches;

@@ -9,7 +9,8 @@ use super::error::{Error, Result};
 use super::layout::{Attributes, Field, Kind, Layout, Logical, Name, Node};
 use super::time::{DEBEZIUM, STANDARD, Time};
 
-/// The longest full name. Each type copies the namespace around it.
+/// The most bytes of a full name. It is limited because each named type has a copy of the enclosing
+/// namespace.
 const MAX_NAME: usize = 1024;
 
 /// Whose schema is parsed.
@@ -18,7 +19,8 @@ pub(super) enum Role {
     /// The application reads or writes with it, so a mistake is an error.
     #[default]
     Application,
-    /// Another program has written data with it. Python's library, which Karapace uses, does not check aliases.
+    /// Another program has written data with it. Invalid aliases are ignored, because Python's Avro library,
+    /// which the registry Karapace uses, does not check them.
     Writer,
 }
 
@@ -78,8 +80,8 @@ impl Parser {
     /// may mean a type without a namespace.
     fn refer(&mut self, name: &str, namespace: &str) -> Result<usize> {
         let full = full_name(name, namespace)?;
-        let is_outside = !self.defined.contains(&full) && self.defined.contains(name);
-        Ok(self.position(if is_outside { name } else { &full }))
+        let has_no_namespace = !self.defined.contains(&full) && self.defined.contains(name);
+        Ok(self.position(if has_no_namespace { name } else { &full }))
     }
 
     /// The position of a named type, which is reserved if the name is new.
@@ -162,9 +164,9 @@ impl Parser {
         self.defined.insert(full.clone());
 
         let kind = match type_name {
-            "enum" => symbols(&mut attributes),
-            "fixed" => size(&mut attributes),
-            _ => self.fields(&mut attributes, namespace),
+            "enum" => enum_kind(&mut attributes),
+            "fixed" => fixed_kind(&mut attributes),
+            _ => self.record_kind(&mut attributes, namespace),
         };
         let kind = kind.map_err(|error| error.of_type(&full))?;
         let node = Node { logical: logical(&kind, &attributes), kind, name, attributes };
@@ -178,7 +180,7 @@ impl Parser {
         Ok(position)
     }
 
-    fn fields(&mut self, record: &mut Attributes, namespace: &str) -> Result<Kind> {
+    fn record_kind(&mut self, record: &mut Attributes, namespace: &str) -> Result<Kind> {
         let mut fields = Vec::new();
         for field in list(required(record, "fields")?)? {
             let Json::Object(attributes) = field else {
@@ -316,7 +318,7 @@ fn primitive(name: &str) -> Option<Kind> {
 }
 
 /// Parses an enum. A default that is not one of its symbols is ignored.
-fn symbols(attributes: &mut Attributes) -> Result<Kind> {
+fn enum_kind(attributes: &mut Attributes) -> Result<Kind> {
     let symbols = list(required(attributes, "symbols")?)?;
     let symbols: Box<[_]> = symbols.into_iter().map(string).collect::<Result<_>>()?;
     check_unique("symbol", symbols.iter().map(String::as_str))?;
@@ -326,7 +328,7 @@ fn symbols(attributes: &mut Attributes) -> Result<Kind> {
     Ok(Kind::Enum { symbols, default })
 }
 
-fn size(attributes: &mut Attributes) -> Result<Kind> {
+fn fixed_kind(attributes: &mut Attributes) -> Result<Kind> {
     let size = required(attributes, "size")?;
     natural(&size).map(Kind::Fixed).ok_or_else(|| Error::new(format_args!("{size} is not a number of bytes")))
 }
@@ -352,6 +354,8 @@ fn logical(kind: &Kind, attributes: &Attributes) -> Logical {
     }
 }
 
+/// Parses the attributes of a decimal.
+///
 /// By "Decimal" in the specification, the precision is positive, and the scale is at most the precision and
 /// zero by default.
 fn decimal(attributes: &Attributes) -> Logical {
@@ -411,7 +415,7 @@ fn string(json: Json) -> Result<String> {
     }
 }
 
-/// A Java `int` that is not negative.
+/// Reads a number from 0 to the largest Java `int`.
 fn natural(json: &Json) -> Option<usize> {
     i32::try_from(json.as_i64()?).ok()?.try_into().ok()
 }

@@ -7,7 +7,7 @@ use apache_avro::types::Value;
 use serde::de::DeserializeOwned;
 
 use super::error::{Error, Result};
-use super::input::{check, is_bounded, put_sized};
+use super::input::{check, is_bounded, put_length_prefixed};
 use super::resolution::Resolution;
 use super::schema::Schema;
 use super::{de, generic};
@@ -19,7 +19,7 @@ pub struct Reader {
     schema: Arc<Schema>,
     /// `None` if the two schemas are the same.
     resolution: Option<Resolution>,
-    /// The deserializer can check the data while it reads.
+    /// Whether the deserializer can check the data while it reads, which saves the separate check.
     is_one_pass: bool,
 }
 
@@ -60,11 +60,11 @@ impl Reader {
         let writer = &self.writer.layout;
         let reader = &self.schema.layout;
 
-        // A payload of plain bytes lacks the length that Avro's encoding has.
+        // Confluent's serializers write plain `bytes` without the length that Avro's encoding needs.
         let mut data = Cow::Borrowed(payload);
         if self.writer.is_raw() {
             let mut sized = Vec::with_capacity(payload.len() + 5);
-            put_sized(&mut sized, payload);
+            put_length_prefixed(&mut sized, payload);
             data = sized.into();
         }
 

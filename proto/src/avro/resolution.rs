@@ -9,15 +9,16 @@ use std::collections::{HashMap, HashSet};
 use super::decimal;
 use super::defaults::put_default;
 use super::error::{Error, Result};
-use super::input::{END_OF_BLOCKS, Input, put_size, put_sized};
+use super::input::{END_OF_BLOCKS, Input, put_length_prefixed, put_size};
 use super::layout::{Field, Kind, Layout, Logical, Node};
 
-/// How to read data that a registry has allowed and the reader's schema does not fit.
+// The advice in errors about data that a registry has allowed, and that does not fit the reader's schema.
 const FOR_MISSING_FIELD: &str =
     "in the reader's schema, give it its new name as an alias if it was renamed, or else a default";
 const FOR_OTHER_TYPE: &str = "update the reader's schema, or read without one";
 
-/// What to do with a value of one of the writer's types, to get one of the reader's. Other steps are named by position.
+/// How to rewrite a value from one of the writer's types to one of the reader's. A step refers to other steps
+/// by their positions in [`Resolution::steps`].
 enum Step {
     Simple(Conversion),
     /// The step for the items of an array or the values of a map.
@@ -56,7 +57,7 @@ enum Source {
     Default(Vec<u8>),
 }
 
-/// How a branch of the reader's union suits a written type. The best is the least.
+/// How a branch of the reader's union suits a written type. A better match compares as less.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     /// The branch has the same kind, and the same full name if it has a name.
@@ -71,7 +72,7 @@ enum Rank {
     Promoted,
 }
 
-/// In what the name of a branch may differ from the written one without an alias.
+/// How the name of a reader's branch may differ from that of the written type, without an alias.
 #[derive(Clone, Copy)]
 struct Leeway {
     /// The namespace may differ, because only one branch has the written kind and simple name.
@@ -80,7 +81,7 @@ struct Leeway {
     may_rename: bool,
 }
 
-/// A type of the writer and one of the reader.
+/// A type of the writer and one of the reader, as positions in their layouts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Pair {
     written: usize,
@@ -100,19 +101,19 @@ struct Planned {
 /// It has one step for each pair of types that the data can reach. Steps refer to each other by position, so
 /// a recursive schema has a finite plan.
 pub(super) struct Resolution {
-    /// The first is the root's.
+    /// The first step converts the root types.
     steps: Vec<Planned>,
 }
 
 impl Resolution {
     pub(super) fn new(writer: &Layout, reader: &Layout) -> Self {
         let mut planner = Planner { writer, reader, pairs: Vec::new(), positions: HashMap::new() };
-        planner.later(writer.root, reader.root);
+        planner.step_position(writer.root, reader.root);
 
         // Planning a step may add the pairs of its parts.
         let mut steps = Vec::new();
         while let Some(&pair) = planner.pairs.get(steps.len()) {
-            let step = planner.step(pair).unwrap_or_else(Step::Mismatch);
+            let step = planner.plan(pair).unwrap_or_else(Step::Mismatch);
             steps.push(Planned { pair, step });
         }
         Self { steps }
@@ -122,7 +123,7 @@ impl Resolution {
     pub(super) fn apply(&self, writer: &Layout, reader: &Layout, bytes: &[u8]) -> Result<Vec<u8>> {
         let out = Vec::with_capacity(bytes.len() + 64);
         let mut rewriter =
-            Rewriter { steps: &self.steps, writer, reader, out, fields: Vec::with_capacity(32) };
+            Rewriter { steps: &self.steps, writer, reader, out, field_starts: Vec::with_capacity(32) };
         rewriter.run(0, &mut Input::new(bytes))?;
         Ok(rewriter.out)
     }
@@ -135,7 +136,7 @@ struct Rewriter<'r> {
     reader: &'r Layout,
     out: Vec<u8>,
     /// Where each field of the records in progress begins. The fields of the innermost record are last.
-    fields: Vec<Input<'r>>,
+    field_starts: Vec<Input<'r>>,
 }
 
 impl<'r> Rewriter<'r> {
@@ -175,7 +176,7 @@ impl<'r> Rewriter<'r> {
             Conversion::IntegerToFloat => out.extend((input.long()? as f32).to_le_bytes()),
             Conversion::IntegerToDouble => out.extend((input.long()? as f64).to_le_bytes()),
             Conversion::FloatToDouble => {
-                let number = f32::from_le_bytes(input.array()?);
+                let number = f32::from_le_bytes(input.byte_array()?);
                 out.extend(f64::from(number).to_le_bytes());
             }
             Conversion::Decimal => {
@@ -196,12 +197,12 @@ impl<'r> Rewriter<'r> {
     /// Rewrites an array or a map block by block, with the step `each` for its items.
     fn items(&mut self, each: usize, has_keys: bool, input: &mut Input<'r>) -> Result {
         let mut done = 0;
-        while let count @ 1.. = input.block()? {
+        while let count @ 1.. = input.block_count()? {
             put_size(&mut self.out, count);
             for index in done..done + count {
-                let key = if has_keys { Some(input.sized()?) } else { None };
+                let key = if has_keys { Some(input.length_prefixed()?) } else { None };
                 if let Some(key) = key {
-                    put_sized(&mut self.out, key);
+                    put_length_prefixed(&mut self.out, key);
                 }
                 self.run(each, input).map_err(|error| error.in_item(index, key))?;
             }
@@ -215,23 +216,23 @@ impl<'r> Rewriter<'r> {
     /// Rewrites a record. The reader may order its fields differently, or omit some, so this first finds
     /// where each written field begins.
     fn record(&mut self, written: &Node, read: &Node, sources: &[Source], input: &mut Input<'r>) -> Result {
-        let first = self.fields.len();
+        let first = self.field_starts.len();
         for field in written.fields().unwrap_or_default() {
-            self.fields.push(*input);
+            self.field_starts.push(*input);
             input.skip(self.writer, &self.writer[field.node])?;
         }
 
         for (source, target) in sources.iter().zip(read.fields().unwrap_or_default()) {
             match source {
                 Source::Written { field, step } => {
-                    let mut value = self.fields[first + field];
+                    let mut value = self.field_starts[first + field];
                     self.run(*step, &mut value).map_err(|error| error.in_field(&target.name))?;
                 }
                 Source::Default(bytes) => self.out.extend_from_slice(bytes),
             }
         }
 
-        self.fields.truncate(first);
+        self.field_starts.truncate(first);
         Ok(())
     }
 }
@@ -247,8 +248,8 @@ struct Planner<'p> {
 }
 
 impl Planner<'_> {
-    /// Returns the position that the step for two types has or will have.
-    fn later(&mut self, written: usize, read: usize) -> usize {
+    /// Returns the position of the step for two types. A new pair is queued, and its step is planned later.
+    fn step_position(&mut self, written: usize, read: usize) -> usize {
         self.position(Pair { written, read, is_name_significant: false })
     }
 
@@ -262,7 +263,7 @@ impl Planner<'_> {
         }
     }
 
-    fn step(&mut self, pair: Pair) -> Result<Step> {
+    fn plan(&mut self, pair: Pair) -> Result<Step> {
         let written = &self.writer[pair.written];
         let read = &self.reader[pair.read];
 
@@ -278,11 +279,11 @@ impl Planner<'_> {
             }
             (_, Kind::Union(branches)) => {
                 let branch = self.best_branch(pair).ok_or_else(|| self.mismatch(written, read))?;
-                Step::IntoUnion { branch, then: self.later(pair.written, branches[branch]) }
+                Step::IntoUnion { branch, then: self.step_position(pair.written, branches[branch]) }
             }
             (Kind::Record(from), Kind::Record(to)) => Step::Fields(self.sources(from, to)?),
             (Kind::Array(from), Kind::Array(to)) | (Kind::Map(from), Kind::Map(to)) => {
-                Step::Items(self.later(*from, *to))
+                Step::Items(self.step_position(*from, *to))
             }
             _ => Step::Simple(conversion(written, read).ok_or_else(|| self.mismatch(written, read))?),
         })
@@ -321,12 +322,12 @@ impl Planner<'_> {
     /// The source of each of the reader's fields. One that the writer lacks takes its default, and fails the
     /// record if it has none.
     fn sources(&mut self, written: &[Field], read: &[Field]) -> Result<Vec<Source>> {
-        let renamed = renamed(written, read);
+        let renamed = names_after_aliases(written, read);
 
         let mut sources = Vec::with_capacity(read.len());
         for field in read {
             if let Some(position) = find_written(field, written, renamed.as_deref()) {
-                let step = self.later(written[position].node, field.node);
+                let step = self.step_position(written[position].node, field.node);
                 sources.push(Source::Written { field: position, step });
             } else {
                 let mut bytes = Vec::new();
@@ -344,7 +345,7 @@ fn count_records(layout: &Layout, union: &Node) -> usize {
 }
 
 /// The position of the written field that supplies a field of the reader. `renamed` is the result of
-/// [`renamed`].
+/// [`names_after_aliases`].
 fn find_written(field: &Field, written: &[Field], renamed: Option<&[&str]>) -> Option<usize> {
     if let Some(names) = renamed {
         let position = names.iter().position(|name| *name == field.name);
@@ -353,7 +354,8 @@ fn find_written(field: &Field, written: &[Field], renamed: Option<&[&str]>) -> O
         }
     }
 
-    // Java fails if two renamed fields collide, or if this field has neither a source nor a default. Its own name or one of its aliases may still be among the written names.
+    // Either two renamed fields collide, or this field has neither a source nor a default. Java fails in both
+    // cases, but the field's own name or one of its aliases may still be among the written names.
     let mut names = std::iter::once(&field.name).chain(&field.aliases);
     names.find_map(|name| written.iter().position(|candidate| candidate.name == *name))
 }
@@ -362,7 +364,7 @@ fn find_written(field: &Field, written: &[Field], renamed: Option<&[&str]>) -> O
 ///
 /// "Aliases" in the specification rewrites the writer's schema in this way, as does Java's
 /// `Schema.applyAliases`.
-fn renamed<'f>(written: &'f [Field], read: &'f [Field]) -> Option<Vec<&'f str>> {
+fn names_after_aliases<'f>(written: &'f [Field], read: &'f [Field]) -> Option<Vec<&'f str>> {
     // A writer that declares the same aliases has renamed its field already.
     let is_known_to_writer = |field: &Field| {
         written.iter().any(|theirs| theirs.name == field.name && theirs.aliases == field.aliases)
@@ -381,7 +383,7 @@ fn renamed<'f>(written: &'f [Field], read: &'f [Field]) -> Option<Vec<&'f str>> 
 /// How a branch of the reader's union suits a written type, if it does.
 ///
 /// As in Java's `Resolver.ReaderUnion.firstMatchingBranch`, the same type comes before a promotion. Names
-/// decide only here: elsewhere a record may be renamed without an alias, which Java accepts too.
+/// matter only in a union: elsewhere a record may be renamed without an alias, which Java accepts too.
 fn rank(written: &Node, read: &Node, leeway: Leeway) -> Option<Rank> {
     if written.kind.name() != read.kind.name() {
         return promotion(&written.kind, &read.kind).map(|_| Rank::Promoted);
@@ -405,7 +407,8 @@ fn rank(written: &Node, read: &Node, leeway: Leeway) -> Option<Rank> {
 fn conversion(written: &Node, read: &Node) -> Option<Conversion> {
     let promotion = promotion(&written.kind, &read.kind);
     match (written.logical, read.logical) {
-        // The specification matches decimals only if precision and scale are equal. Here each value decides.
+        // The specification matches decimals only if precision and scale are equal. Here they may differ,
+        // and only a value that does not fit is an error.
         (
             Logical::Decimal { precision, scale },
             Logical::Decimal { precision: read_precision, scale: read_scale },
@@ -416,6 +419,7 @@ fn conversion(written: &Node, read: &Node) -> Option<Conversion> {
         (Logical::Time(from), Logical::Time(to)) => promotion.filter(|_| from.agrees_with(to)),
         (Logical::InvalidDecimal, Logical::Decimal { .. }) => None,
         (from, to) => {
+            // A type without a logical type matches any other, but two logical types must be the same.
             let keeps_meaning = from == to || from.name().is_none() || to.name().is_none();
             promotion.filter(|_| keeps_meaning)
         }

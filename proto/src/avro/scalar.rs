@@ -6,7 +6,7 @@ use apache_avro::Uuid;
 
 use super::decimal;
 use super::error::{Error, Result};
-use super::input::{put_long, put_size, put_sized};
+use super::input::{put_length_prefixed, put_long, put_size};
 use super::layout::{Kind, Layout, Logical, Node};
 
 /// A value without parts.
@@ -98,7 +98,7 @@ impl Scalar<'_> {
             (Self::Long(number), Kind::Double, _) if is_exact(number, f64::MANTISSA_DIGITS) => {
                 out.extend((number as f64).to_le_bytes());
             }
-            (Self::Long(number), _, Logical::Key) => put_sized(out, number.to_string().as_bytes()),
+            (Self::Long(number), _, Logical::Key) => put_length_prefixed(out, number.to_string().as_bytes()),
 
             (Self::Float(number), Kind::Float, _) => out.extend(number.to_le_bytes()),
             (Self::Float(number), Kind::Double, _) => out.extend(f64::from(number).to_le_bytes()),
@@ -116,7 +116,7 @@ impl Scalar<'_> {
             }
             (Self::Text(text), ..) if node.is_decimal() => decimal::put(out, node, &decimal::parse(text)?)?,
 
-            (Self::Text(text), Kind::String, _) => put_sized(out, text.as_bytes()),
+            (Self::Text(text), Kind::String, _) => put_length_prefixed(out, text.as_bytes()),
             (Self::Text(text), Kind::Enum { symbols, .. }, _) => {
                 let unknown =
                     || Error::new(format_args!("{text:?} is not one of the symbols {}", symbols.join(", ")));
@@ -130,13 +130,13 @@ impl Scalar<'_> {
             }
 
             (Self::Bytes(bytes), _, Logical::Decimal { .. }) => decimal::put_unscaled(out, node, bytes)?,
-            (Self::Bytes(bytes), Kind::Bytes, _) => put_sized(out, bytes),
+            (Self::Bytes(bytes), Kind::Bytes, _) => put_length_prefixed(out, bytes),
             (Self::Bytes(bytes), Kind::Fixed(size), _) if bytes.len() == *size => {
                 out.extend_from_slice(bytes);
             }
             (Self::Bytes(bytes), Kind::String, Logical::Uuid) => {
                 let uuid = Uuid::from_slice(bytes).map_err(|_| self.misfit())?;
-                put_sized(out, uuid.to_string().as_bytes());
+                put_length_prefixed(out, uuid.to_string().as_bytes());
             }
             _ => return Err(self.misfit()),
         }
@@ -153,8 +153,8 @@ pub(super) fn misfit(value: impl fmt::Display) -> Error {
     Error::new(format_args!("{value} does not fit the type"))
 }
 
-/// Whether a floating-point type holds an integer exactly: the bits from its highest one to its lowest one
-/// fit the mantissa.
+/// Whether a floating-point type holds an integer exactly: the integer's bits from the highest set one to the
+/// lowest set one fit the mantissa.
 fn is_exact(number: i128, mantissa_bits: u32) -> bool {
     let magnitude = number.unsigned_abs();
     magnitude.leading_zeros() + magnitude.trailing_zeros() + mantissa_bits >= u128::BITS

@@ -16,8 +16,8 @@ use super::ser::{self, ByPosition};
 use super::text::compact;
 use super::{generic, library, parser};
 
-/// The deepest nesting of data, unless the application has set a higher limit in the library. An unoptimized build reads
-/// 256 levels on a thread with the default stack.
+/// The deepest nesting of data, unless the application has set a higher limit in `apache-avro`. An
+/// unoptimized build reads 256 levels on a thread with the default stack.
 static MAX_DEPTH: LazyLock<usize> =
     LazyLock::new(|| max_decode_recursion_depth(DEFAULT_MAX_DECODE_RECURSION_DEPTH).max(256));
 
@@ -36,8 +36,8 @@ impl Schema {
         Self::parse_as(texts, Role::Application)
     }
 
-    /// Like [`parse`](Self::parse), for a schema that is only used to read its data. Only what describes that data must be
-    /// valid.
+    /// Like [`parse`](Self::parse), for a schema that is only used to read its data. Only the attributes that
+    /// describe that data must be valid.
     pub fn parse_of_writer(texts: &[impl AsRef<str>]) -> Result<Self> {
         Self::parse_as(texts, Role::Writer)
     }
@@ -49,13 +49,14 @@ impl Schema {
         Ok(Self { layout, text, library: OnceLock::new() })
     }
 
-    /// Appends a serde value. Returns a variant that only its position has matched with a record, if there is one.
+    /// Appends a serde value. Returns the first variant that was matched with one of several records only by
+    /// its position, if there is one.
     pub fn write(
         &self,
         value: &(impl Serialize + ?Sized),
         out: &mut Vec<u8>,
     ) -> Result<Option<ByPosition<'_>>> {
-        self.write_with(out, |out| ser::to_vec(&self.layout, value, out))
+        self.write_with(out, |out| ser::append(&self.layout, value, out))
     }
 
     /// Appends a generic value.
@@ -69,7 +70,7 @@ impl Schema {
         let written = write(out)?;
 
         if self.is_raw() {
-            let length = Input::new(&out[start..]).sized()?.len();
+            let length = Input::new(&out[start..]).length_prefixed()?.len();
             out.drain(start..out.len() - length);
         }
         Ok(written)

@@ -14,7 +14,7 @@ pub fn compact(text: &str) -> Result<String, String> {
     json_strip_comments::strip_slice(&mut bytes)
         .map_err(|_| "a `/` outside a string must begin a comment")?;
 
-    // Comments have become spaces, and an error needs their line breaks to name its line.
+    // Comments have become spaces. Their line breaks are restored, so that an error names the right line.
     for (index, _) in text.match_indices('\n') {
         bytes[index] = b'\n';
     }

@@ -46,7 +46,7 @@ pub(super) static STANDARD: [Time; 9] = [
     Time::new("local-timestamp-nanos", "long", Meaning::Local, NANO),
 ];
 
-/// By default, Debezium gives its times no logical type.
+/// Debezium's dates and times. By default they have no logical type, so `connect.name` identifies them.
 pub(super) static DEBEZIUM: [Time; 7] = [
     Time::new("io.debezium.time.Date", "int", Meaning::Date, DAY),
     Time::new("io.debezium.time.Time", "int", Meaning::TimeOfDay, MILLI),
@@ -66,7 +66,8 @@ impl Time {
         among.iter().find(|time| time.name == name && time.base == base)
     }
 
-    /// Whether a number means the same in both types. A reader may declare that Debezium's local times are in UTC.
+    /// Whether a number means the same in both types. If one of them is Debezium's, only the units must be
+    /// equal, so that a reader may declare that Debezium's local times are in UTC.
     pub(super) fn agrees_with(&self, other: &Self) -> bool {
         self == other || (self.unit == other.unit && (DEBEZIUM.contains(self) || DEBEZIUM.contains(other)))
     }

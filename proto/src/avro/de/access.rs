@@ -3,7 +3,7 @@
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
-use super::{Cursor, Data, Value};
+use super::{Cursor, Validity, Value};
 use crate::avro::error::{Error, Result};
 use crate::avro::input::{Flaw, Input};
 use crate::avro::layout::{Field, Form, KEY, Logical, Node};
@@ -12,14 +12,14 @@ use crate::avro::layout::{Field, Form, KEY, Logical, Node};
 pub(super) struct Fields<'c, 'de> {
     cursor: &'c mut Cursor<'de>,
     unread: &'de [Field],
-    /// The visitor has the name of the first unread field.
-    is_named: bool,
+    /// Whether the visitor has taken the name of the first unread field, but not yet its value.
+    is_name_taken: bool,
 }
 
 impl<'c, 'de> Fields<'c, 'de> {
     #[inline]
     pub(super) fn new(cursor: &'c mut Cursor<'de>, fields: &'de [Field]) -> Self {
-        Self { cursor, unread: fields, is_named: false }
+        Self { cursor, unread: fields, is_name_taken: false }
     }
 
     #[inline]
@@ -42,8 +42,8 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         // A visitor may take names without their values.
-        let was_named = std::mem::replace(&mut self.is_named, true);
-        if was_named && let Some(field) = self.unread.split_off_first() {
+        let was_name_taken = std::mem::replace(&mut self.is_name_taken, true);
+        if was_name_taken && let Some(field) = self.unread.split_off_first() {
             self.cursor.skip_from(self.cursor.input.rest, &self.cursor.layout[field.node])?;
         }
 
@@ -53,10 +53,11 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
-        self.is_named = false;
-        let field = self.unread.split_off_first().ok_or(Flaw::Short)?;
+        self.is_name_taken = false;
+        let field = self.unread.split_off_first().ok_or(Flaw::Truncated)?;
 
-        // A record that only wraps a newtype has the same encoding as its field.
+        // The record that `apache-avro` derives from a newtype variant has the same encoding as its only
+        // field, so that field is read in its place.
         let mut node = &self.cursor.layout[field.node];
         if let Logical::Newtype = node.logical
             && let Some([inner]) = node.fields()
@@ -81,7 +82,7 @@ impl<'de> SeqAccess<'de> for Fields<'_, 'de> {
 pub(super) struct Items<'c, 'de> {
     cursor: &'c mut Cursor<'de>,
     item: &'de Node,
-    /// The unread items of the current block, which is zero only after the last block.
+    /// The number of unread items in the current block. It is zero only after the last block.
     left: usize,
     /// The index of the next item, for errors.
     index: usize,
@@ -93,13 +94,13 @@ impl<'c, 'de> Items<'c, 'de> {
     #[inline]
     pub(super) fn new(cursor: &'c mut Cursor<'de>, item: usize) -> Result<Self> {
         let item = &cursor.layout[item];
-        let left = cursor.block()?;
+        let left = cursor.block_count()?;
         Ok(Self { cursor, item, left, index: 0, key: None })
     }
 
     #[inline]
     fn has_ended(&self) -> bool {
-        self.left == 0 || self.cursor.data == Data::Flawed
+        self.left == 0 || self.cursor.validity == Validity::Flawed
     }
 
     #[inline]
@@ -137,7 +138,7 @@ impl<'de> MapAccess<'de> for Items<'_, 'de> {
 
         // The key is also kept as bytes, for the path of an error.
         let mut lookahead = Input::new(self.cursor.input.rest);
-        let key = lookahead.sized().map_err(|flaw| self.cursor.note(flaw))?;
+        let key = lookahead.length_prefixed().map_err(|flaw| self.cursor.note_flaw(flaw))?;
         self.key = Some(key);
 
         self.cursor.read(&KEY, seed).map(Some).map_err(|error| error.in_item(self.index, self.key))
@@ -145,7 +146,7 @@ impl<'de> MapAccess<'de> for Items<'_, 'de> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
-        self.left = self.left.checked_sub(1).ok_or(Flaw::Short)?;
+        self.left = self.left.checked_sub(1).ok_or(Flaw::Truncated)?;
         let index = self.index;
         let key = self.key.take();
         let result = self.cursor.read(self.item, seed);
@@ -153,7 +154,7 @@ impl<'de> MapAccess<'de> for Items<'_, 'de> {
         // The input moves on even after an error, which the visitor may ignore.
         self.index += 1;
         if self.left == 0 {
-            self.left = self.cursor.block()?;
+            self.left = self.cursor.block_count()?;
         }
         result.map_err(|error| error.in_item(index, key))
     }

@@ -17,29 +17,33 @@ use super::layout::{Form, Kind, Layout, Logical, Node};
 use super::time::{Meaning, SECOND};
 use access::{Fields, Items, Single};
 
-/// Reads data that has passed the check of `layout`. If both forms fail, the error is that of the usual one.
+/// Reads data that has passed the [check](super::input::check) against `layout`.
+///
+/// It tries [`Form::Usual`] and then [`Form::Compact`]. If both fail, it returns the first error.
 pub(super) fn from_slice<'de, T: Deserialize<'de>>(layout: &'de Layout, data: &'de [u8]) -> Result<T> {
-    let read = |form| Cursor { form, ..Cursor::new(layout, data, Data::Checked) }.root();
+    let read = |form| Cursor { form, ..Cursor::new(layout, data, Validity::Checked) }.root();
     read(Form::Usual).or_else(|usual_error| read(Form::Compact).map_err(|_| usual_error))
 }
 
-/// Checks and reads the data of a [bounded](super::input::is_bounded) layout in one pass. After any failure, the
-/// result is `None`, and the separate check and [`from_slice`] decide.
+/// Checks and reads the data of a [bounded](super::input::is_bounded) layout in one pass. Returns `None`
+/// after any failure. The caller then runs the separate check and [`from_slice`], for the value or the error.
 #[inline]
 pub(super) fn from_unchecked<'de, T: Deserialize<'de>>(layout: &'de Layout, data: &'de [u8]) -> Option<T> {
-    let mut cursor = Cursor::new(layout, data, Data::Unchecked);
+    let mut cursor = Cursor::new(layout, data, Validity::Unchecked);
     let value = cursor.root().ok();
 
-    let is_valid = cursor.data != Data::Flawed && cursor.input.rest.is_empty();
+    let is_valid = cursor.validity != Validity::Flawed && cursor.input.rest.is_empty();
     value.filter(|_| is_valid)
 }
 
 /// What is known about the validity of the data.
 #[derive(Clone, Copy, PartialEq)]
-enum Data {
+enum Validity {
+    /// The data has passed a separate check.
     Checked,
+    /// The cursor checks the data while it reads, and has found no flaw so far.
     Unchecked,
-    /// The cursor has found a flaw. It remembers that, because a type may ignore the error.
+    /// The cursor has found a flaw. It remembers that, because a Rust type may ignore the error.
     Flawed,
 }
 
@@ -50,16 +54,16 @@ enum Data {
 struct Cursor<'de> {
     layout: &'de Layout,
     input: Input<'de>,
-    data: Data,
-    /// The input is exactly at the end of the current value.
+    validity: Validity,
+    /// Whether the input is exactly at the end of the current value.
     is_consumed: bool,
     form: Form,
 }
 
 impl<'de> Cursor<'de> {
     #[inline]
-    fn new(layout: &'de Layout, bytes: &'de [u8], data: Data) -> Self {
-        Self { layout, input: Input::uncounted(bytes), data, is_consumed: false, form: Form::Usual }
+    fn new(layout: &'de Layout, bytes: &'de [u8], validity: Validity) -> Self {
+        Self { layout, input: Input::uncounted(bytes), validity, is_consumed: false, form: Form::Usual }
     }
 
     fn root<T: Deserialize<'de>>(&mut self) -> Result<T> {
@@ -84,27 +88,27 @@ impl<'de> Cursor<'de> {
     /// Moves to the end of the value at `start`.
     fn skip_from(&mut self, start: &'de [u8], node: &Node) -> Result {
         self.input.rest = start;
-        self.input.skip(self.layout, node).map_err(|flaw| self.note(flaw))?;
+        self.input.skip(self.layout, node).map_err(|flaw| self.note_flaw(flaw))?;
         Ok(())
     }
 
-    /// Reads the number of items in the next block, for which a type may reserve memory.
+    /// Reads the number of items in the next block, for which a Rust type may reserve memory.
     ///
     /// Unchecked data has a bounded layout, in which every item takes a byte. So its count must not exceed
     /// the remaining bytes.
     #[inline]
-    fn block(&mut self) -> Result<usize, Flaw> {
-        match self.input.block() {
-            Ok(count) if count <= self.input.rest.len() || self.data == Data::Checked => Ok(count),
-            Ok(_) => Err(self.note(Flaw::Short)),
-            Err(flaw) => Err(self.note(flaw)),
+    fn block_count(&mut self) -> Result<usize, Flaw> {
+        match self.input.block_count() {
+            Ok(count) if count <= self.input.rest.len() || self.validity == Validity::Checked => Ok(count),
+            Ok(_) => Err(self.note_flaw(Flaw::Truncated)),
+            Err(flaw) => Err(self.note_flaw(flaw)),
         }
     }
 
     /// Remembers that the data has a flaw, and returns the flaw.
     #[cold]
-    fn note(&mut self, flaw: Flaw) -> Flaw {
-        self.data = Data::Flawed;
+    fn note_flaw(&mut self, flaw: Flaw) -> Flaw {
+        self.validity = Validity::Flawed;
         flaw
     }
 
@@ -113,7 +117,7 @@ impl<'de> Cursor<'de> {
     fn enter(&mut self, declared: &'de Node) -> Result<Value<'_, 'de>, Flaw> {
         let (position, node) = match &declared.kind {
             Kind::Union(branches) => {
-                let (position, branch) = self.input.choose(branches).map_err(|flaw| self.note(flaw))?;
+                let (position, branch) = self.input.choose(branches).map_err(|flaw| self.note_flaw(flaw))?;
                 (position, &self.layout[*branch])
             }
             _ => (0, declared),
@@ -121,7 +125,7 @@ impl<'de> Cursor<'de> {
         Ok(Value { cursor: self, declared, node, position: position as u32, within: Within::Nothing })
     }
 
-    /// Reads the rest of a simple value.
+    /// Reads the rest of a value without parts, and marks that value as consumed.
     #[inline(always)]
     fn consume<T>(&mut self, read: impl FnOnce(&mut Input<'de>) -> Result<T, Flaw>) -> Result<T, Flaw> {
         let value = read(&mut self.input)?;
@@ -142,9 +146,10 @@ struct Value<'c, 'de> {
     within: Within,
 }
 
-/// What the Rust type has already made of the value's branch.
+/// The part of the Rust type that encloses a value, and has already chosen its branch.
 #[derive(Clone, Copy, PartialEq)]
 enum Within {
+    /// Neither an `Option` nor the position of a variant has chosen the branch.
     Nothing,
     /// The value is inside the `Some` of an `Option`.
     Some,
@@ -168,7 +173,7 @@ impl<'de> Value<'_, 'de> {
         self.cursor.consume(|input| input.bytes(self.node))
     }
 
-    /// The text of a value other than a string or a symbol, if it has one.
+    /// Reads a time, a decimal, a UUID or plain bytes as text. Returns `None` for other types.
     fn text(&mut self) -> Result<Option<String>> {
         let text = match self.node.logical {
             Logical::Time(time) => {
@@ -181,7 +186,7 @@ impl<'de> Value<'_, 'de> {
             }
             Logical::Uuid => Uuid::from_slice(self.bytes()?).map_err(Error::new)?.to_string(),
             Logical::None if self.node.is_binary() => {
-                str::from_utf8(self.bytes()?).map_err(|_| Flaw::Text)?.to_owned()
+                str::from_utf8(self.bytes()?).map_err(|_| Flaw::NotUtf8)?.to_owned()
             }
             Logical::InvalidDecimal => {
                 return Err(Error::new("the decimal's precision or scale is invalid; read its bytes"));
@@ -228,7 +233,8 @@ impl<'de> Value<'_, 'de> {
         }
     }
 
-    /// The text of a map's key, or of a decimal without trailing zeros.
+    /// Reads the text of a map's key, or of a decimal without trailing zeros. For any other type, it reads
+    /// nothing and returns `None`.
     fn digits(&mut self) -> Result<Option<String>> {
         Ok(match self.node.logical {
             Logical::Key => Some(self.cursor.consume(Input::string)?.to_owned()),
@@ -247,7 +253,8 @@ impl<'de> Value<'_, 'de> {
             && matches!(self.node.logical, Logical::None)
     }
 
-    /// Fails if a variant was matched by position, and the name of its struct speaks against that.
+    /// Checks the `name` of a struct in a variant that was matched by position. It must not name another
+    /// record of the union, and if the position is doubtful, it must name the value's own type.
     #[inline]
     fn check_position(&self, name: &str) -> Result {
         match self.within {
@@ -258,19 +265,20 @@ impl<'de> Value<'_, 'de> {
     }
 }
 
-/// Parses the digits of a decimal as a floating-point number that prints the same digits.
+/// Parses the digits of a decimal as a floating-point number. Fails if that number prints other digits.
 fn float<F: std::str::FromStr + ToString>(digits: &str, expected: &dyn de::Expected) -> Result<F> {
     let number = digits.parse().ok().filter(|number: &F| number.to_string() == digits);
     number.ok_or_else(|| de::Error::invalid_value(Unexpected::Other(digits), expected))
 }
 
-/// Defines the methods for integers. A type after `or fixed` is also read from a `fixed` of its size.
+/// Defines the methods for integers, from rows of `deserializer's method: visitor's method`. With
+/// `or fixed TYPE`, the method also reads that integer type from a little-endian `fixed` of its size.
 macro_rules! integers {
     ($($method:ident: $visit:ident $(or fixed $wide:ty)?,)*) => {$(
         #[inline]
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
             $(if self.is_fixed(size_of::<$wide>()) {
-                return visitor.$visit(<$wide>::from_le_bytes(self.cursor.consume(Input::array)?));
+                return visitor.$visit(<$wide>::from_le_bytes(self.cursor.consume(Input::byte_array)?));
             })?
             self.integer(visitor, V::$visit)
         }
@@ -287,8 +295,8 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
             Kind::Boolean => visitor.visit_bool(cursor.consume(Input::boolean)?),
             Kind::Int => visitor.visit_i32(cursor.consume(Input::int)?),
             Kind::Long => visitor.visit_i64(cursor.consume(Input::long)?),
-            Kind::Float => visitor.visit_f32(f32::from_le_bytes(cursor.consume(Input::array)?)),
-            Kind::Double => visitor.visit_f64(f64::from_le_bytes(cursor.consume(Input::array)?)),
+            Kind::Float => visitor.visit_f32(f32::from_le_bytes(cursor.consume(Input::byte_array)?)),
+            Kind::Double => visitor.visit_f64(f64::from_le_bytes(cursor.consume(Input::byte_array)?)),
             Kind::String | Kind::Enum { .. } => self.deserialize_str(visitor),
             Kind::Bytes | Kind::Fixed(_) => {
                 let has_text = self.node.is_decimal() || self.node.logical == Logical::Uuid;
@@ -328,7 +336,7 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
         if matches!(self.node.kind, Kind::Double) {
             // Serde would turn a double that is too large into infinity.
             let mut lookahead = self.cursor.input;
-            let number = f64::from_le_bytes(lookahead.array()?);
+            let number = f64::from_le_bytes(lookahead.byte_array()?);
             if number.is_finite() && (number as f32).is_infinite() {
                 return Err(de::Error::invalid_value(Unexpected::Float(number), &visitor));
             }
@@ -346,7 +354,7 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
     #[inline]
     fn deserialize_f64<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
         if matches!(self.node.kind, Kind::Double) {
-            return visitor.visit_f64(f64::from_le_bytes(self.cursor.consume(Input::array)?));
+            return visitor.visit_f64(f64::from_le_bytes(self.cursor.consume(Input::byte_array)?));
         }
 
         match self.digits()? {
@@ -360,8 +368,8 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
 
     fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         if self.is_fixed(size_of::<char>()) {
-            let code_point = u32::from_le_bytes(self.cursor.consume(Input::array)?);
-            return visitor.visit_char(char::from_u32(code_point).ok_or(Flaw::Text)?);
+            let code_point = u32::from_le_bytes(self.cursor.consume(Input::byte_array)?);
+            return visitor.visit_char(char::from_u32(code_point).ok_or(Flaw::NotUtf8)?);
         }
         self.deserialize_str(visitor)
     }

@@ -16,7 +16,7 @@ enum Choice<'de> {
     Text,
     /// This variant names the value's type.
     Name(&'de str),
-    /// This variant is in the position of the value's branch.
+    /// This variant is in the position of the value's branch. Its data is read with this [`Within`].
     Position(&'de str, Within),
     /// The value is a record, whose field `type` names the variant. The next field is the variant's data.
     Tag(&'de str),
@@ -76,8 +76,8 @@ fn null_variant(branches: Branches<'_>, variants: &[&'static str]) -> Option<&'s
 
 /// Whether the variants stand for the texts of a string or an enum in a union, and not for the branches.
 ///
-/// They do if an outer enum has already chosen the branch, or if the only other branch is null. The exception
-/// is an enum like `Option`, with one variant for null and one for the value.
+/// They do if an outer enum has already chosen the branch by its position. They also do if the union has no
+/// other branch than null, unless the Rust enum is like `Option`: one variant for null and one for the value.
 fn is_chosen_by_text(value: &Value<'_, '_>, variants: &[&'static str]) -> bool {
     let branches = value.branches();
     let is_like_option =
@@ -86,8 +86,9 @@ fn is_chosen_by_text(value: &Value<'_, '_>, variants: &[&'static str]) -> bool {
     is_in_variant || (branches.only_value().is_some() && !is_like_option)
 }
 
-/// The text of a record's first field `type`, if that selects the variant. `named` is the variant that names
-/// the record itself.
+/// The record's tag, if that selects the variant. A tag is the text of a first field called `type`.
+///
+/// `named` is the variant that names the record itself.
 fn deciding_tag<'de>(
     value: &Value<'_, 'de>,
     variants: &[&str],
@@ -104,8 +105,8 @@ fn deciding_tag<'de>(
         return Ok(None);
     }
 
-    // If a variant names the record, the tag wins only in a record of just `type` and `value`, only if it is
-    // a variant too, and only if the record is the one branch besides null.
+    // If a variant names the record, the tag wins only under three conditions: the record has just the fields
+    // `type` and `value`, the tag names a variant too, and the record is the only branch besides null.
     if named.is_some() && !matches!(rest, [data] if data.name == "value") {
         return Ok(None);
     }
@@ -120,7 +121,8 @@ fn choose_by_position<'de>(value: &Value<'_, 'de>, variants: &'static [&'static 
     let branches = value.branches();
     let symbols = value.node.symbols();
 
-    // A position counts only for a whole union that the enum mirrors, and not for a variant that is a symbol.
+    // The variant in the branch's position counts only if the Rust enum reads the whole union, the variant is
+    // not one of the value's symbols, and no variant names a branch in another position.
     let in_position = variants.get(value.position as usize).filter(|variant| {
         value.within == Within::Nothing
             && !symbols.iter().any(|symbol| symbol == *variant)
@@ -177,8 +179,9 @@ impl<'c, 'de> Variant<'c, 'de> {
             }
             (Choice::Tag(_), _) => Err(Error::new("the record has no field for the variant's data")),
             (Choice::Position(_, within), _) => Ok(Value { within, ..value }),
-            // The data must not take null for an empty list or struct.
+            // With `Within::Nothing`, a sequence or a struct in the variant would read this null as empty.
             _ if value.node.is_null() => Ok(Value { within: Within::Position, ..value }),
+            // The variant has named the branch, so its data sees only that branch, and not the union.
             _ => Ok(Value { declared: value.node, position: 0, within: Within::Nothing, ..value }),
         }
     }
@@ -212,13 +215,14 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
         };
 
         match self.choice {
-            // A variant may omit all the fields of a record, as a struct may.
+            // A variant without data would lose the value, unless that is null or the variant's own name. A
+            // record is allowed too, because a struct may also omit all its fields.
             Choice::Name(variant) if !node.is_null() && !node.is_record() && !has_own_text(variant) => {
                 Err(Error::new(format_args!("the variant {variant} has no field for the value")))
             }
             Choice::Position(variant, within) => {
                 let is_empty = within == Within::Position && node.fields().is_some_and(<[Field]>::is_empty);
-                // Serde does not reveal whether a variant has `#[serde(other)]`.
+                // Serde does not reveal whether a variant has `#[serde(other)]`, so its name must show that.
                 let is_other = is_alike(variant, "other") || is_alike(variant, "unknown");
                 if is_empty || is_other || has_own_text(variant) { Ok(()) } else { Err(unnamed()) }
             }
@@ -239,6 +243,7 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
+        // The fields of a variant have no struct name that could be checked against the branch.
         self.data()?.deserialize_tuple_struct("", length, visitor)
     }
 

@@ -65,7 +65,9 @@ impl<'o, 'l> Compound<'o, 'l> {
         }
     }
 
+    /// Writes the next part.
     fn value(&mut self, value: &(impl Serialize + ?Sized)) -> Result {
+        // serde_json serves to get the number out of a part of any type.
         let as_unsigned = || serde_json::to_value(value).ok().and_then(|json| json.as_u64());
         match &mut self.parts {
             Parts::Record(record) => {
@@ -81,7 +83,8 @@ impl<'o, 'l> Compound<'o, 'l> {
                 bytes.push(byte.ok_or_else(|| misfit("a sequence of anything but bytes"))?);
             }
             Parts::Instant { nanos, .. } => {
-                // The second part shifts the first, so the result is `seconds * SECOND + nanoseconds`.
+                // `nanos` begins at 0. After the first part it holds the seconds, and after the second
+                // `seconds * SECOND + nanoseconds`.
                 let sum = as_unsigned().and_then(|part| nanos.checked_mul(SECOND)?.checked_add(part.into()));
                 *nanos = sum.ok_or_else(|| misfit("a struct"))?;
             }
@@ -195,7 +198,7 @@ impl<'l> Items<'l> {
 
     fn value(&mut self, out: &mut Output<'l>, value: &(impl Serialize + ?Sized)) -> Result {
         if let Err(error) = out.write(self.item, value) {
-            let key = self.key.and_then(|start| Input::new(&out.bytes[start..]).sized().ok());
+            let key = self.key.and_then(|start| Input::new(&out.bytes[start..]).length_prefixed().ok());
             return Err(error.in_item(self.count, key));
         }
 
@@ -219,7 +222,7 @@ impl<'l> Items<'l> {
 }
 
 /// Implements serde's traits for sequences, tuples and structs, which differ only in whether parts have
-/// names.
+/// names. A row is `Trait::method()`, or `Trait::method(name)` if the method also takes the part's name.
 macro_rules! compounds {
     ($($serde:ident::$method:ident($($name:ident)?),)*) => {$(
         impl ser::$serde for Compound<'_, '_> {

@@ -22,8 +22,10 @@ pub struct ByPosition<'l> {
     pub record: &'l str,
 }
 
-/// Appends a value. If both forms fail, the error is that of the usual one.
-pub(super) fn to_vec<'l>(
+/// Appends a value.
+///
+/// It tries [`Form::Usual`] and then [`Form::Compact`]. If both fail, it returns the first error.
+pub(super) fn append<'l>(
     layout: &'l Layout,
     value: &(impl Serialize + ?Sized),
     bytes: &mut Vec<u8>,
@@ -45,13 +47,13 @@ struct Output<'l> {
     layout: &'l Layout,
     bytes: Vec<u8>,
     form: Form,
-    /// The first variant that only its position has matched with one of several records.
+    /// The first variant that was matched with one of several records only by its position.
     by_position: Option<ByPosition<'l>>,
 }
 
 impl<'l> Output<'l> {
     fn write(&mut self, node: &'l Node, value: &(impl Serialize + ?Sized)) -> Result {
-        let result = value.serialize(Target { out: self, node, is_some: false, positioned_in: None });
+        let result = value.serialize(Target { out: self, node, is_in_some: false, positioned_in: None });
         result.map_err(|error| error.of_type(&self.layout.describe(node)))
     }
 }
@@ -60,8 +62,8 @@ impl<'l> Output<'l> {
 struct Target<'o, 'l> {
     out: &'o mut Output<'l>,
     node: &'l Node,
-    /// The value is inside `Some`, so no variant means null, and none is matched by position.
-    is_some: bool,
+    /// Whether the value is inside `Some`. Then no variant means null, and none is matched by position.
+    is_in_some: bool,
     /// The union in which a variant's position has selected this type.
     positioned_in: Option<Branches<'l>>,
 }
@@ -90,7 +92,7 @@ impl<'o, 'l> Target<'o, 'l> {
             return Ok(self.enter(branch));
         }
 
-        let may_use_position = self.node.is_union() && !self.is_some;
+        let may_use_position = self.node.is_union() && !self.is_in_some;
         let branch = branches.at(position as usize).filter(|_| may_use_position);
         let branch = branch.ok_or_else(|| unnamed(variant))?;
 
@@ -102,7 +104,7 @@ impl<'o, 'l> Target<'o, 'l> {
     }
 
     /// Like [`enter_variant`](Self::enter_variant), for a variant with fields, which must name its branch.
-    fn enter_named(self, position: u32, variant: &'static str) -> Result<Self> {
+    fn enter_variant_by_name(self, position: u32, variant: &'static str) -> Result<Self> {
         let branches = self.branches();
         if let Some(branch) = branches.named(variant) {
             return Ok(self.enter(branch));
@@ -110,13 +112,16 @@ impl<'o, 'l> Target<'o, 'l> {
 
         // Records in two namespaces may have the same name. The position then decides between them.
         match branches.at(position as usize) {
-            Some(branch) if branch.node.simple_name() == variant && !self.is_some => Ok(self.enter(branch)),
+            Some(branch) if branch.node.simple_name() == variant && !self.is_in_some => {
+                Ok(self.enter(branch))
+            }
             _ => Err(unnamed(variant)),
         }
     }
 
-    /// The only record, or else the record that a struct names. Returns `None` if no branch is a record.
-    fn record(&self, name: &str) -> Result<Option<Branch<'l>>> {
+    /// The branch for the struct `name`: the only record, or else the record with that name. Returns `None`
+    /// if no branch is a record.
+    fn record_for(&self, name: &str) -> Result<Option<Branch<'l>>> {
         if let Some(union) = self.positioned_in {
             union.check_struct(name, self.node)?;
         }
@@ -134,7 +139,7 @@ impl<'o, 'l> Target<'o, 'l> {
 
     /// The first branch that satisfies `is_wanted`. Fails if another record has the same fields and would
     /// serve as well.
-    fn first(&self, is_wanted: impl Fn(&Node) -> bool) -> Result<Option<Branch<'l>>> {
+    fn first_unambiguous(&self, is_wanted: impl Fn(&Node) -> bool) -> Result<Option<Branch<'l>>> {
         let mut wanted = self.branches().iter().filter(|branch| is_wanted(branch.node));
         let Some(first) = wanted.next() else { return Ok(None) };
 
@@ -161,11 +166,11 @@ impl<'o, 'l> Target<'o, 'l> {
 
     /// Writes an integer that may exceed a `long`.
     ///
-    /// `fixed` is the name of the type that `apache-avro` derives for it, which takes `bytes`. Otherwise
-    /// `number` is written. If that exceeds even an `i128`, it is given as digits, which only a decimal
-    /// holds.
-    fn wide(self, fixed: &str, bytes: &[u8], number: Result<i128, String>) -> Result {
-        match (self.branches().only(|node| node.full_name() == fixed), number) {
+    /// `apache-avro` derives a `fixed` called `fixed_name` for such an integer. If a branch has that name, it
+    /// takes `bytes`, the integer in little-endian order. Otherwise `number` is written, which is `Err` with
+    /// the digits if it exceeds even an `i128`. Only a decimal holds those.
+    fn put_wide_integer(self, fixed_name: &str, bytes: &[u8], number: Result<i128, String>) -> Result {
+        match (self.branches().only(|node| node.full_name() == fixed_name), number) {
             (Some(branch), _) => self.enter(branch).put(Scalar::Bytes(bytes)),
             (None, Ok(number)) => self.put(Scalar::Long(number)),
             (None, Err(digits)) => {
@@ -198,6 +203,7 @@ fn is_map(node: &Node) -> bool {
     matches!(node.kind, Kind::Map(_))
 }
 
+/// Defines the methods for simple values, from rows of `method(Rust type): variant of Scalar`.
 macro_rules! scalars {
     ($($method:ident($rust:ty): $scalar:ident,)*) => {$(
         fn $method(self, value: $rust) -> Result {
@@ -233,16 +239,16 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
     }
 
     fn serialize_u64(self, number: u64) -> Result {
-        self.wide("org.apache.avro.rust.u64", &number.to_le_bytes(), Ok(number.into()))
+        self.put_wide_integer("org.apache.avro.rust.u64", &number.to_le_bytes(), Ok(number.into()))
     }
 
     fn serialize_i128(self, number: i128) -> Result {
-        self.wide("org.apache.avro.rust.i128", &number.to_le_bytes(), Ok(number))
+        self.put_wide_integer("org.apache.avro.rust.i128", &number.to_le_bytes(), Ok(number))
     }
 
     fn serialize_u128(self, number: u128) -> Result {
         let signed = number.try_into().map_err(|_| number.to_string());
-        self.wide("org.apache.avro.rust.u128", &number.to_le_bytes(), signed)
+        self.put_wide_integer("org.apache.avro.rust.u128", &number.to_le_bytes(), signed)
     }
 
     fn serialize_char(self, value: char) -> Result {
@@ -254,7 +260,7 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
-        value.serialize(Self { is_some: true, ..self })
+        value.serialize(Self { is_in_some: true, ..self })
     }
 
     fn serialize_unit(self) -> Result {
@@ -262,20 +268,24 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
     }
 
     fn serialize_unit_struct(self, name: &'static str) -> Result {
-        match self.record(name)? {
-            None if !self.is_some => self.put(Scalar::Null),
+        match self.record_for(name)? {
+            None if !self.is_in_some => self.put(Scalar::Null),
             record => self.begin(record, None, "a unit struct")?.finish(),
         }
     }
 
-    /// The first rule that applies wins: a symbol or a string, a record without data, null, and a symbol or a
-    /// string in the one branch that can hold it.
+    /// Writes a variant without data, by the first rule that applies:
+    ///
+    /// 1. As text, if the type is a string or an Avro enum.
+    /// 2. As a symbol of the Avro enum that has the name of the Rust enum.
+    /// 3. As the record that the variant names, with the defaults of all its fields.
+    /// 4. As null, if the variant [means null](Branches::means_null).
+    /// 5. As text in the only branch that has the symbol, or else in the only branch besides null.
     fn serialize_unit_variant(self, name: &'static str, position: u32, variant: &'static str) -> Result {
         if self.node.is_text() {
             return self.put(Scalar::Text(variant));
         }
 
-        // The Rust enum itself may name an Avro enum that has the variant as a symbol.
         let branches = self.branches();
         let has_symbol = |node: &Node| node.symbols().iter().any(|symbol| symbol == variant);
         if let Some(own_enum) = branches.named(name)
@@ -287,10 +297,10 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
         let names_record =
             branches.iter().any(|branch| branch.node.is_record() && rank(branch.node, variant).is_some());
         if names_record {
-            return self.enter_named(position, variant)?.serialize_unit_struct(variant);
+            return self.enter_variant_by_name(position, variant)?.serialize_unit_struct(variant);
         }
 
-        if !self.is_some {
+        if !self.is_in_some {
             if self.positioned_in.is_none() && branches.means_null(position as usize, variant) {
                 return self.put(Scalar::Null);
             }
@@ -330,7 +340,7 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
 
         // A variant that is merely in null's position may hold only data that is null itself.
         if target.node.is_null() && target.positioned_in.is_some() {
-            return value.serialize(Self { is_some: true, ..target }).map_err(|_| unnamed(variant));
+            return value.serialize(Self { is_in_some: true, ..target }).map_err(|_| unnamed(variant));
         }
         value.serialize(target)
     }
@@ -356,15 +366,15 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
             return Ok(Compound::single(self.out, self.node));
         }
 
-        let may_be_null = length == 0 && !self.is_some;
-        match self.first(|node| has_fields(node, length) || (may_be_null && node.is_null()))? {
+        let may_be_null = length == 0 && !self.is_in_some;
+        match self.first_unambiguous(|node| has_fields(node, length) || (may_be_null && node.is_null()))? {
             None => self.serialize_seq(Some(length)),
             record => self.begin(record, None, "a tuple"),
         }
     }
 
     fn serialize_tuple_struct(self, name: &'static str, length: usize) -> Result<Compound<'o, 'l>> {
-        match self.record(name)?.filter(|record| has_fields(record.node, length)) {
+        match self.record_for(name)?.filter(|record| has_fields(record.node, length)) {
             None => self.serialize_seq(Some(length)),
             record => self.begin(record, None, "a tuple"),
         }
@@ -377,14 +387,14 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
         variant: &'static str,
         length: usize,
     ) -> Result<Compound<'o, 'l>> {
-        self.enter_named(position, variant)?.serialize_tuple_struct(variant, length)
+        self.enter_variant_by_name(position, variant)?.serialize_tuple_struct(variant, length)
     }
 
     fn serialize_map(self, length: Option<usize>) -> Result<Compound<'o, 'l>> {
         // Among several candidates, a record must have as many fields as the map has entries.
         let has_length = |node: &Node| length.is_some_and(|length| has_fields(node, length));
         let branch = match self.branches().only(|node| is_map(node) || node.is_record()) {
-            None => self.first(|node| is_map(node) || has_length(node))?,
+            None => self.first_unambiguous(|node| is_map(node) || has_length(node))?,
             only => only,
         };
         self.begin(branch, length, "a map")
@@ -395,7 +405,7 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
         let is_instant =
             |node: &Node| matches!(node.logical, Logical::Time(time) if time.meaning == Meaning::Instant);
         let branch = match self.branches().only(|branch| is_instant(branch) && name == "SystemTime") {
-            None => self.record(name)?.or_else(|| self.branches().only(is_map)),
+            None => self.record_for(name)?.or_else(|| self.branches().only(is_map)),
             instant => instant,
         };
         self.begin(branch, Some(length), "a struct")
@@ -408,7 +418,7 @@ impl<'o, 'l> ser::Serializer for Target<'o, 'l> {
         variant: &'static str,
         length: usize,
     ) -> Result<Compound<'o, 'l>> {
-        self.enter_named(position, variant)?.serialize_struct(variant, length)
+        self.enter_variant_by_name(position, variant)?.serialize_struct(variant, length)
     }
 
     fn is_human_readable(&self) -> bool {
