@@ -127,7 +127,8 @@ fn decode_utf16(bytes: &[u8], to_unit: fn([u8; 2]) -> u16) -> Result<String, Inp
     Ok(text)
 }
 
-/// Whether an 8-bit line was appended to UTF-16. It decodes without an error, but as other characters.
+/// Whether a line of 8-bit text was appended to a UTF-16 file. Such a line may decode without an error, but
+/// as other characters. It shows in the last bytes: they are ASCII, without the zero bytes of UTF-16.
 fn ends_with_8_bit_line(bytes: &[u8]) -> bool {
     let Some(end) = bytes.last_chunk::<6>() else { return false };
     end.ends_with(b"\n") && end.is_ascii() && !end.contains(&0)

@@ -106,32 +106,36 @@ fn has_path(uri: &str) -> bool {
     scheme_of(uri).is_none_or(|scheme| uri[scheme.len()..].starts_with(":/"))
 }
 
-/// Rewrites two things that Java and JavaScript read alike. A hyphen after a class inside another, as in `[\w-.]`, begins no
-/// range. `\<` and `\>` are those characters, and not the edges of a word.
+/// Rewrites two parts of a regular expression, so that they keep the meaning that Java and JavaScript give
+/// them:
+///
+/// - In brackets, a hyphen after a class such as `\w` begins no range. So `[\w-.]` becomes `[\w\-.]`.
+/// - `\<` and `\>` are the characters `<` and `>`, and not the edges of a word.
 fn standard_pattern(pattern: &str) -> String {
     let mut standard = String::with_capacity(pattern.len());
-    let mut is_in_class = false;
+    let mut is_in_brackets = false;
 
     let mut rest = pattern;
     while let Some(atom) = first_atom(rest) {
         rest = &rest[atom.len()..];
 
         match atom {
-            "[" => is_in_class = true,
-            "]" => is_in_class = false,
+            "[" => is_in_brackets = true,
+            "]" => is_in_brackets = false,
             _ => {}
         }
 
-        // These become numbers, because a plain `<` would turn `(?\<` into the start of a group's name.
+        // These become hexadecimal escapes, because a plain `<` would turn `(?\<` into the start of a group's
+        // name.
         standard.push_str(match atom {
             r"\<" => r"\x3C",
             r"\>" => r"\x3E",
             other => other,
         });
 
-        let is_class =
+        let is_class_escape =
             matches!(atom.as_bytes(), [b'\\', b'd' | b'D' | b's' | b'S' | b'w' | b'W' | b'p' | b'P', ..]);
-        if is_in_class && is_class && rest.starts_with('-') && !rest.starts_with("-]") {
+        if is_in_brackets && is_class_escape && rest.starts_with('-') && !rest.starts_with("-]") {
             standard.push('\\');
         }
     }

@@ -1,4 +1,5 @@
-//! The two formats of a dead letter. A record in a retry topic has the second.
+//! The two formats of a dead letter: Troupe's envelope, and the headers of Spring Kafka. A record in a retry
+//! topic always has Spring Kafka's format.
 
 use bytes::Bytes;
 use prost::Message;
@@ -9,11 +10,11 @@ pub use crate::producer::letter_fields::{RETRY_TOPIC, shortened};
 use crate::producer::{Outgoing, is_topic_name};
 use crate::schemas::dead_letter::v1::{self, DeadLetter};
 
-/// The group in which the record has failed.
+/// The header with the group in which the record has failed.
 const GROUP: &str = "kafka_dlt-original-consumer-group";
-/// The time at which a record in a retry topic is due, for Spring Kafka.
+/// The header with the time at which a record in a retry topic is due, for Spring Kafka.
 pub const DUE: &str = "retry_topic-backoff-timestamp";
-/// The number of the record's next delivery, so one more than its failed attempts.
+/// The header with the number of the record's next delivery, which is one more than its failed attempts.
 const ATTEMPTS: &str = "retry_topic-attempts";
 
 /// How a failed record is stored in a dead-letter topic.
@@ -87,7 +88,7 @@ pub fn read<'a>(
     let letter = DeadLetter {
         key: key.map(Bytes::copy_from_slice),
         value: value.map(Bytes::copy_from_slice),
-        headers: headers.into_iter().filter(is_own).map(owned).collect(),
+        headers: headers.into_iter().filter(is_original_header).map(owned).collect(),
         given_up_ms: timestamp.unwrap_or_default(),
         ..failure
     };
@@ -150,12 +151,13 @@ fn text(bytes: &[u8]) -> String {
 
 /// Whether a header belongs to the record itself. The headers of an earlier failure are replaced, so that a
 /// record does not grow with each.
-fn is_own(header: &Header<'_>) -> bool {
+fn is_original_header(header: &Header<'_>) -> bool {
     !is_of_failure(header.key)
 }
 
-/// The group in which a record of a retry topic has failed, unless that is `own` or unknown. Spring Kafka names another
-/// group with each of its retry topics, and any of them counts.
+/// The group in which a record of a retry topic has failed, unless that is `own` or unknown. Spring Kafka
+/// uses another group for each retry topic, so a record may name several. The result is `None` if any of them
+/// is `own`.
 pub fn other_group<'a>(headers: impl Iterator<Item = Header<'a>>, own: &str) -> Option<String> {
     group_other_than(headers, &[own])
 }
@@ -173,7 +175,7 @@ pub fn group_other_than<'a>(headers: impl Iterator<Item = Header<'a>>, own_names
     groups.last().map(|group| text(group))
 }
 
-/// Copies a header for an envelope.
+/// Copies a header for an envelope. A key that is not UTF-8 is also kept unchanged in `raw_key`.
 pub fn owned(header: Header<'_>) -> v1::Header {
     let is_utf8 = str::from_utf8(header.key).is_ok();
     let raw_key = if is_utf8 { Bytes::new() } else { Bytes::copy_from_slice(header.key) };
@@ -194,7 +196,7 @@ pub fn header<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Header<'a> {
 
 /// The letter's record as it was first produced, addressed to `topic`.
 pub fn original<'a>(letter: &'a DeadLetter, topic: &'a str) -> Outgoing<'a> {
-    let headers = letter.headers.iter().map(borrowed).filter(is_own);
+    let headers = letter.headers.iter().map(borrowed).filter(is_original_header);
     Outgoing::to(topic).key(letter.key.as_ref()).value(letter.value.as_ref()).headers(headers)
 }
 

@@ -36,12 +36,13 @@ pub struct OffsetRows<R> {
 
 /// The maximum bytes of an invalid line that an error quotes.
 const MAX_QUOTED: usize = 160;
-/// The same for a line with control characters. They are printed as escapes, which are several times as long.
+/// Like [`MAX_QUOTED`], for a line with control characters. They are printed as escapes, which are several
+/// times as long.
 const MAX_QUOTED_BINARY: usize = MAX_QUOTED / 4;
 /// The maximum bytes of the reason in an error, which may quote a part of the line.
 const MAX_REASON: usize = 2 * MAX_QUOTED;
 const MAX_ERRORS: usize = 20;
-/// Twice the longest string that Kafka's protocol allows for a name.
+/// The maximum bytes of a line: twice the longest string that Kafka's protocol allows for a name.
 const MAX_LINE: usize = 64 << 10;
 
 impl LineErrors {
@@ -82,10 +83,11 @@ struct FirstRow {
 
 /// Reads a file line by line with `parse`, and builds the result with `row`.
 ///
-/// Invalid lines at the top are titles if a header follows them, or if a row follows and `may_be_title` agrees.
+/// Invalid lines above the first valid one may be titles, which are skipped. All of them are if that line is
+/// a header. If it is a row, only those are for which `may_be_title` holds.
 ///
 /// # Errors
-/// The other lines that `parse` refuses, and those that contradict an earlier line.
+/// The lines that `parse` refuses, except titles and comments, and those that contradict an earlier line.
 pub(crate) fn read<K: Ord, R>(
     text: &str,
     mut parse: impl FnMut(&str) -> Result<Line<K>, String>,
@@ -152,12 +154,13 @@ fn quoted_part(line: &str) -> String {
     excerpt(line, max_bytes).into_owned()
 }
 
-/// Whether a character can be part of a spreadsheet's empty cells.
+/// Whether a character can occur in a spreadsheet's row of empty cells, such as `"",,`.
 pub(crate) fn is_filler(character: char) -> bool {
     character.is_whitespace() || matches!(character, ',' | ';' | '|' | '"')
 }
 
-/// Whether a line is a comment, a Markdown fence or Excel's `sep=` line. A spreadsheet's `#REF!` is not.
+/// Whether a line is a comment, a Markdown fence or Excel's `sep=` line. Not every line that begins with
+/// `#` is a comment, because a spreadsheet's errors, such as `#REF!`, begin with it too.
 fn is_comment(line: &str) -> bool {
     line == "#" || ["# ", "#/", "```", "sep="].iter().any(|start| line.starts_with(start))
 }

@@ -66,7 +66,8 @@ pub(crate) fn unless_secret(value: &str, why: String) -> String {
     why
 }
 
-/// Redacts the credentials in `user:password@host`, or the whole value if it [assigns a secret](sets_a_secret).
+/// Redacts the credentials in each `user:password@host` of a list, or the whole value if it [assigns a
+/// secret](sets_a_secret).
 pub(crate) fn without_credentials(value: &str) -> Cow<'_, str> {
     if sets_a_secret(value) {
         return Cow::Borrowed(HIDDEN);

@@ -72,7 +72,7 @@ impl ConsumerSubscription {
         let user_data = reader.nullable_bytes("ConsumerProtocolSubscription.user_data")?;
         let mut subscription = Self { topics, owned: Vec::new(), generation: NO_GENERATION, rack: None };
 
-        // Some clients label the layout of version 0 as version 1.
+        // Some clients write version 1 without its list of owned partitions.
         let has_owned = version > OWNED_FROM || (version == OWNED_FROM && reader.remaining() > 0);
         if has_owned {
             subscription.owned =

@@ -23,7 +23,8 @@ pub enum Disposition {
     Fatal,
 }
 
-/// Defines [`ErrorCode`] from rows of a number, a name, a [`Disposition`] and a meaning.
+/// Defines [`ErrorCode`] from rows of `number Variant Disposition "meaning";`. The meaning is both the
+/// variant's documentation and its text in messages. The order of the rows is that of [`ErrorCode::ALL`].
 macro_rules! error_codes {
     ($($code:literal $name:ident $disposition:ident $doc:literal;)*) => {
         /// A broker error code (Kafka's `Errors`) that a consumer may receive.
@@ -81,6 +82,7 @@ macro_rules! error_codes {
 }
 
 error_codes! {
+    // General errors, and those of fetching, producing, groups and security.
     -1 UnknownServerError Retry "Unexpected broker error: see the broker's log.";
     0 None None "No error.";
     1 OffsetOutOfRange ResetOffset "The offset lies before the log's start or after its end.";
@@ -145,24 +147,34 @@ error_codes! {
     89 ThrottlingQuotaExceeded Retry "A quota is exceeded: wait for the throttle time.";
     100 UnknownTopicId FindLeader "The topic was deleted, or metadata is stale.";
     103 InconsistentTopicId FindLeader "The topic was deleted and recreated.";
+
+    // KIP-848 groups.
     110 FencedMemberEpoch Rebalance "The coordinator has fenced the member.";
     113 StaleMemberEpoch Rebalance "The member's epoch is old.";
     111 UnreleasedInstanceId Fatal "Another member still uses the same `group.instance.id`.";
     112 UnsupportedAssignor Fatal "The broker does not offer the assignor that `group.remote.assignor` names.";
+
+    // Idempotent producers.
     45 OutOfOrderSequenceNumber Retry "The broker expects another sequence number from this producer.";
     46 DuplicateSequenceNumber Retry "The broker has already stored this batch.";
     47 InvalidProducerEpoch Retry "The broker knows a later epoch of this producer.";
     59 UnknownProducerId Retry "The broker has forgotten this producer.";
+
+    // Transactions.
     48 InvalidTxnState Fatal "The request does not fit the state of the transaction, which may have timed out.";
     49 InvalidProducerIdMapping Fatal "The transaction coordinator has forgotten this producer.";
     50 InvalidTransactionTimeout Fatal "`transaction.timeout.ms` is above the broker's `transaction.max.timeout.ms`.";
     53 TransactionalIdAuthorizationFailed Fatal "Access to the transactional id is denied: an ACL is missing.";
     90 ProducerFenced Fatal "The transaction has timed out, or another producer uses the transactional id.";
     120 TransactionAbortable Fatal "The transaction must be aborted.";
+
+    // Creating topics and partitions.
     36 TopicAlreadyExists Fatal "The topic exists already.";
     37 InvalidPartitions Fatal "The partition count is invalid.";
     38 InvalidReplicationFactor Fatal "The replication factor must be between 1 and the number of brokers.";
     40 InvalidConfig Fatal "A setting of the topic is unknown or has an invalid value.";
+
+    // Share groups.
     121 InvalidRecordState Fatal "The member does not hold the lock of an acknowledged record.";
     122 ShareSessionNotFound Reconnect "The share session has ended.";
     123 InvalidShareSessionEpoch Reconnect "The share session epoch is invalid.";
@@ -179,7 +191,7 @@ impl ErrorCode {
     /// Whether a transaction that meets this error cannot commit, although the next one may.
     #[doc(hidden)]
     pub const fn ends_transaction(self) -> bool {
-        // Compares numbers, because a caller may have put a named one into `Unknown`.
+        // Compares numbers, because a caller may have put the number of a named code into `Unknown`.
         let code = self.code();
         code == Self::OutOfOrderSequenceNumber.code()
             || code == Self::InvalidProducerEpoch.code()

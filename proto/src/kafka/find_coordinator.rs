@@ -25,8 +25,8 @@ pub struct FindCoordinatorRequest {
     pub group: Arc<str>,
 }
 
-/// What a coordinator coordinates. As a request it needs version 1 (Kafka 0.11); [`FindCoordinatorRequest`] finds a
-/// group's coordinator on any broker.
+/// The group or the transactional id whose coordinator is wanted. As a request it needs version 1 (Kafka
+/// 0.11); [`FindCoordinatorRequest`] finds a group's coordinator on any broker.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 #[doc(hidden)]

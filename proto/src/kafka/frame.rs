@@ -148,8 +148,8 @@ pub trait Request {
     fn encode(&self, version: i16, out: &mut Writer);
 }
 
-/// Sends a public request in later versions too. Its own [`Request::VERSIONS`] must not grow, because
-/// programs rely on them.
+/// Wraps a public request, so that Troupe can send it in later versions too. The [`Request::VERSIONS`] of the
+/// request itself must not grow, because programs rely on them.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Extended<R>(pub R);

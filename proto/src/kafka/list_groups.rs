@@ -93,8 +93,10 @@ impl Response for ListGroupsResponse {
     }
 }
 
-/// Allocates the vector once. An entry takes 64 bytes in memory and at least 3 on the wire, which is within the
-/// decoders' memory bound only if the vector never grows.
+/// Reads the groups into a vector that is allocated once.
+///
+/// A decoded response may take 24 bytes of memory per byte of its frame. An entry takes 64 bytes in memory
+/// and at least 3 on the wire, which is within that bound only if the vector never grows.
 fn read_groups(version: i16, reader: &mut Reader) -> Result<Vec<ListedGroup>, WireError> {
     let what = "ListGroupsResponse.groups";
     let count = reader.array_len(what, MIN_GROUP_BYTES)?.unwrap_or_default();

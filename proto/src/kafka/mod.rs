@@ -15,6 +15,11 @@
 //! | [`offsets_topic`] | the records of `__consumer_offsets`, and the partition that stores a group |
 //! | [`compression`] | gzip, snappy, lz4 and zstd into reused, bounded buffers |
 //!
+//! # Conventions
+//! - A parameter `what` is the name of a field, which is used only in a [`wire::WireError`].
+//! - A constant `..._FROM` is the first version of a message with some field or feature.
+//! - A read whose result is dropped skips a field that Troupe does not use.
+//!
 //! # Decoding rules
 //! - The magic is read per batch, because one response may contain all three formats.
 //! - The next fetch offset comes from a batch's last offset delta, not from its last record: compaction

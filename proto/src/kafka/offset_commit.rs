@@ -38,7 +38,8 @@ pub struct OffsetCommitRequest {
     pub topics: Vec<CommitTopic>,
 }
 
-/// Commits offsets in any version, with the fields that only a group's members know. A tool leaves those empty.
+/// Commits offsets in any version, with the fields that only a group's members know. A commit from outside
+/// the group leaves those empty.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberCommitRequest {

@@ -1,4 +1,4 @@
-//! OffsetFetch 1 to 7: reads offsets committed to Kafka. Only members send versions above 2; tools do not.
+//! OffsetFetch 1 to 7: reads offsets committed to Kafka. Versions above 2 need a `StableOffsetFetchRequest`.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};

@@ -28,6 +28,7 @@ const ERROR_MESSAGES_FROM: i16 = 8;
 // The fewest bytes of an element of each array.
 const MIN_TOPIC_BYTES: usize = 6;
 const MIN_PARTITION_BYTES: usize = 14;
+/// A partition with a log append time.
 const MIN_TIMED_PARTITION_BYTES: usize = 22;
 const MIN_RECORD_ERROR_BYTES: usize = 6;
 
@@ -132,8 +133,10 @@ fn encode_head(version: i16, transactional_id: Option<&str>, acks: i16, timeout_
     out.i32(timeout_ms);
 }
 
-/// Encodes a request with `acks=all` around record sets of the given sizes, which are sorted by topic, so that the
-/// records need no copy. Returns the bytes that precede each set.
+/// Encodes a request with `acks=all` except for its record sets, so that the records need no copy.
+///
+/// `sets` has the partition and the size in bytes of each record set, sorted by topic. Returns one piece of
+/// the frame for each set. The caller sends each piece, and then its set.
 #[doc(hidden)]
 pub fn frame_around(
     header: RequestHeader<'_>,

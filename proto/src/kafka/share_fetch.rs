@@ -35,11 +35,11 @@ pub enum Ack {
     Release = 2,
     /// The records must not be delivered again.
     Reject = 3,
-    /// The locks begin again.
+    /// The records are still being handled, so the timeouts of their locks begin again.
     Renew = 4,
 }
 
-/// The place of a request in its share session.
+/// The fields that identify a share session, and the place of a request in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareSession {
     /// Kafka property `group.id`.
@@ -56,7 +56,7 @@ impl ShareSession {
     /// The epoch that closes a session, and releases the locks in its partitions.
     pub const CLOSE: i32 = -1;
 
-    /// Returns the place of the next request, and moves past it.
+    /// Returns the fields for the next request, and increments the epoch. After `i32::MAX` comes 1.
     pub fn advance(&mut self) -> Self {
         let current = self.clone();
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
@@ -113,7 +113,7 @@ pub struct ShareResponse {
     pub partitions: Vec<SharePartition>,
 }
 
-/// The response to a [`ShareAcknowledgeRequest`], as that to a fetch without records.
+/// The response to a [`ShareAcknowledgeRequest`], in the form of a fetch response without records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareAcknowledgeResponse(pub ShareResponse);
 
@@ -143,7 +143,8 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Reads an error code and its message.
+    /// Reads an error code and its message. The outer result is that of reading, and the inner one the
+    /// broker's.
     pub(super) fn decode(reader: &mut Reader, what: &'static str) -> Result<Result<(), Self>, WireError> {
         let error = ErrorCode::from(reader.i16(what)?);
         let message = reader.nullable_string(what)?.filter(|message| !message.is_empty());

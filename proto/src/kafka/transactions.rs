@@ -12,7 +12,8 @@ use crate::TopicPartition;
 
 /// The version of OffsetCommit whose response equals that of AddPartitionsToTxn 1.
 const ADD_PARTITIONS_LAYOUT: i16 = 3;
-/// The version of OffsetCommit that TxnOffsetCommit 3 equals, in its response and from the generation on.
+/// The version of OffsetCommit that has the same response as TxnOffsetCommit 3, and the same request fields
+/// from the generation on.
 const TXN_COMMIT_LAYOUT: i16 = 8;
 
 /// A transactional id, with the producer id and epoch that its coordinator has assigned.

@@ -25,7 +25,7 @@ pub(super) fn decompress(mut input: &[u8], output: &mut Output) -> Result<(), Co
 
     let mut member = new_member();
     loop {
-        // One extra byte detects the end without growing the buffer.
+        // With one spare byte, the decoder finds the end of the data before the buffer is full and must grow.
         let room = output.growing_room(expected_size + 1)?;
         let read_before = member.total_in();
         let written_before = member.total_out();

@@ -1,12 +1,18 @@
+//! The buffer into which a codec decompresses, and the pool that reuses such buffers.
+//!
+//! A codec asks [`Output`] for *room*, which is free space after the filled part. It writes there, and then
+//! reports the number of bytes with [`Output::fill`].
+
 use super::{Compression, CompressionError};
 use bytes::{Bytes, BytesMut};
 
-/// Larger buffers are not pooled, so that one huge batch does not hold memory permanently.
-const KEPT_SIZE: usize = 1 << 20;
-/// The user may still hold earlier buffers while the next one is filled: a batch handler gets dozens at once.
-const KEPT_BUFFERS: usize = 64;
+/// The size of the largest buffer that is pooled, so that one huge batch does not hold memory permanently.
+const MAX_KEPT_BUFFER_SIZE: usize = 1 << 20;
+/// The most buffers in the pool. The application may still hold earlier buffers while the next one is filled:
+/// a batch handler gets dozens at once.
+const MAX_KEPT_COUNT: usize = 64;
 /// The limit on the total size of the pooled buffers.
-const KEPT_BYTES: usize = 5 << 20;
+const MAX_KEPT_TOTAL_BYTES: usize = 5 << 20;
 /// The smallest buffer for a streaming codec.
 const FIRST_ROOM: usize = 16 << 10;
 
@@ -43,8 +49,8 @@ impl Pool {
         let whole = output.buffer.freeze();
         let slice = whole.slice(..filled);
 
-        if whole.len() <= KEPT_SIZE {
-            while self.kept.len() == KEPT_BUFFERS || self.kept_bytes + whole.len() > KEPT_BYTES {
+        if whole.len() <= MAX_KEPT_BUFFER_SIZE {
+            while self.kept.len() == MAX_KEPT_COUNT || self.kept_bytes + whole.len() > MAX_KEPT_TOTAL_BYTES {
                 self.remove(0);
             }
             self.kept_bytes += whole.len();
@@ -54,7 +60,7 @@ impl Pool {
     }
 }
 
-/// Output that grows up to a limit. Initialised up to its length, filled up to `filled`.
+/// Output that grows up to a limit. All of `buffer` is initialised, and its first `filled` bytes are output.
 #[derive(Debug)]
 pub(super) struct Output {
     buffer: BytesMut,
@@ -106,7 +112,8 @@ impl Output {
         Ok(&mut self.buffer[self.filled..end])
     }
 
-    /// Allocates exactly `length`: `BytesMut` could grow to twice the limit, and fresh pages are already zeroed.
+    /// Moves the filled part to a new buffer of exactly `length` bytes. Growing the `BytesMut` instead could
+    /// take twice the limit, and would zero memory that the operating system supplies already zeroed.
     fn grow(&mut self, length: usize) {
         let mut larger = BytesMut::zeroed(length);
         larger[..self.filled].copy_from_slice(&self.buffer[..self.filled]);

@@ -14,7 +14,8 @@ const XERIAL_HEADER: usize = 16;
 /// The uncompressed size of the blocks that xerial's library writes.
 const XERIAL_BLOCK: usize = 32 << 10;
 
-/// The densest element encodes 64 bytes in 3, so a higher ratio is corrupt and must not cause an allocation.
+/// A bound on Snappy's expansion ratio, whose densest element encodes 64 bytes in 3. A block that claims more
+/// is corrupt, and must not cause an allocation.
 const MAX_EXPANSION: usize = 32;
 
 /// Writes a xerial stream.

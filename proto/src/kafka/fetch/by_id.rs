@@ -10,7 +10,7 @@ use crate::kafka::metadata::{NO_TOPIC_ID, TopicId};
 use crate::kafka::wire::Writer;
 
 /// The first version of Fetch with topic ids (Kafka 3.1).
-pub(super) const BY_ID: i16 = 13;
+pub(super) const BY_ID_VERSION: i16 = 13;
 
 /// Translates between the names and the ids of the topics in a fetch or a fetch session.
 #[doc(hidden)]
@@ -76,7 +76,7 @@ impl<'a> FetchByIdRequest<'a> {
 impl Request for FetchByIdRequest<'_> {
     const API: ApiKey = ApiKey::Fetch;
     const NAME: &'static str = FetchRequest::NAME;
-    const VERSIONS: VersionRange = VersionRange::new(BY_ID, BY_ID);
+    const VERSIONS: VersionRange = VersionRange::new(BY_ID_VERSION, BY_ID_VERSION);
     const FLEXIBLE_FROM: i16 = 12;
     type Response = FetchResponse;
 

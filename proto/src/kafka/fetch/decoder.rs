@@ -1,4 +1,4 @@
-use super::by_id::BY_ID;
+use super::by_id::BY_ID_VERSION;
 use super::response::{FetchHead, read_head, read_partition_head};
 use super::{FetchRequest, FetchedPartition, TopicIds};
 use crate::kafka::frame::Request;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 pub struct FetchDecoder {
     version: i16,
-    /// The bytes of the body that are consumed, with the records of the partitions already returned.
+    /// The bytes of the body that are consumed, including the records of the partitions already returned.
     position: usize,
     /// The bytes of the body after `position`.
     left: usize,
@@ -27,14 +27,15 @@ pub struct FetchDecoder {
 /// The most bytes that may follow the last partition. The caller has to buffer them.
 const MAX_SPARE_BYTES: usize = 4096;
 
-/// The place in the response, with the numbers of topics and partitions that have not begun.
+/// What comes next in the response. `topics` and `partitions` count those that have not begun.
 #[derive(Debug, Clone, Copy)]
 enum Expects {
     Head,
     Topic {
         topics: usize,
     },
-    /// In a flexible version, a partition's tagged fields follow its records, and so begin the next part.
+    /// With `follows_records`, the caller has just taken the records of a partition. In a flexible version,
+    /// the tagged fields of that partition are still unread.
     Partition {
         topics: usize,
         partitions: usize,
@@ -72,7 +73,7 @@ impl FetchDecoder {
     /// Like [`Self::new`], for the response to a `FetchByIdRequest`. `ids` must have all topics of its fetch session.
     #[doc(hidden)]
     pub fn by_id(ids: Arc<TopicIds>, body_size: usize) -> Self {
-        Self { version: BY_ID, position: 0, left: body_size, expects: Expects::Head, ids: Some(ids) }
+        Self { version: BY_ID_VERSION, position: 0, left: body_size, expects: Expects::Head, ids: Some(ids) }
     }
 
     /// Whether no partition follows those that were returned.
@@ -92,7 +93,7 @@ impl FetchDecoder {
     /// Returns the next part and the number of bytes consumed, or `None` if more input is needed.
     pub fn next(&mut self, available: &[u8]) -> Result<Option<(FetchPart, usize)>, WireError> {
         let available = &available[..available.len().min(self.left)];
-        let mut reader = Reader::new(available).flexible(self.version == BY_ID);
+        let mut reader = Reader::new(available).flexible(self.version == BY_ID_VERSION);
 
         let (part, expects) = match self.read_part(&mut reader) {
             Ok(read) => read,
@@ -146,7 +147,7 @@ impl FetchDecoder {
         }
     }
 
-    /// Begins the next of the `topics` that are left.
+    /// Begins the next topic, or reads the end of the response if no `topics` are left.
     fn read_topic_or_end(
         &self,
         topics: usize,
@@ -204,7 +205,8 @@ impl FetchDecoder {
     }
 }
 
-/// Reads the count of an array, where null counts as empty. Only one byte per element needs to have arrived.
+/// Reads the count of an array, where null counts as empty. The elements may still be on their way, so
+/// the count is checked against only one byte for each.
 fn read_count(reader: &mut Reader<&[u8]>, what: &'static str) -> Result<usize, WireError> {
     Ok(reader.array_len(what, 0)?.unwrap_or(0))
 }

@@ -11,8 +11,15 @@ const EXPIRE_TIMESTAMP_VERSION: i16 = 1;
 /// The tag of the field with the topic id.
 const TOPIC_ID_TAG: usize = 0;
 
-/// A committed offset: value versions 0 (0.8.2), 1 (0.9 to 2.0, or with a time to expire), 2 (2.1-IV0), 3 (since 2.1)
-/// and 4 (read since 3.5; 4.4.0 writes it, with the topic's id).
+/// A committed offset.
+///
+/// | value version | written by Kafka |
+/// |---|---|
+/// | 0 | 0.8.2 |
+/// | 1 | 0.9 to 2.0, and later for an offset with an expiry time |
+/// | 2 | 2.1-IV0 |
+/// | 3 | since 2.1 |
+/// | 4 | 4.4.0, with the topic's id; brokers read it since 3.5 |
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CommittedOffset {

@@ -13,8 +13,15 @@ const FLEXIBLE_FROM: i16 = 4;
 /// The fewest bytes of a member, in any version.
 const MIN_MEMBER_BYTES: usize = 15;
 
-/// A group of Kafka's own protocol, written whenever all members have their assignment: value versions 0 (0.9), 1 (since
-/// 0.10.1), 2 (since 2.1), 3 (since 2.3) and 4 (read since 3.5; 4.4.0 still writes 3).
+/// A group of Kafka's own protocol, written whenever all members have their assignment.
+///
+/// | value version | written by Kafka |
+/// |---|---|
+/// | 0 | 0.9 |
+/// | 1 | since 0.10.1 |
+/// | 2 | since 2.1 |
+/// | 3 | since 2.3, and still by 4.4.0 |
+/// | 4 | none up to 4.4.0; brokers read it since 3.5 |
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMetadata {
@@ -82,8 +89,8 @@ impl GroupMetadata {
     }
 }
 
-/// Allocates the vector once, because growing it would hold two copies. A member takes at least 15 bytes on the wire,
-/// so this uses at most 10 bytes per input byte.
+/// Reads the members into a vector that is allocated once, because growing it would hold two copies. A member
+/// takes at least 15 bytes on the wire, so this uses at most 10 bytes per input byte.
 fn read_members(version: i16, reader: &mut Reader) -> Result<Vec<GroupMember>, WireError> {
     let what = "GroupMetadataValue.members";
     let at = reader.position();

@@ -18,8 +18,8 @@
 //! # Decoding rules
 //! - Decoding never fails: unknown or corrupt records are returned with their bytes, because an upgraded broker may
 //!   write new versions while a reader is running.
-//! - The key version identifies the record type. Versions 3 and later (Kafka 4.0: KIP-848, share and streams groups)
-//!   are [`OffsetsRecord::Unknown`].
+//! - The key version identifies the record type. Key versions 3 and later (Kafka 4.0: KIP-848, share and
+//!   streams groups) are [`OffsetsRecord::Unknown`].
 //! - Bytes after the last known field are ignored, as in Kafka's readers.
 //! - A record without a value ([`RecordValue::Tombstone`]) deletes a group, or deletes or expires an offset.
 //! - The topic is internal, so a topic filter matches it only with `exclude.internal.topics=false`.

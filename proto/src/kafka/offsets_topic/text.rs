@@ -1,8 +1,8 @@
 //! Reproduces the output of Kafka's console consumer formatters for the offsets topic.
 //!
 //! - The output changed between releases. Class names specific to 0.9 and 0.10 select those releases' format. Otherwise
-//!   the value version selects it: 0.9 to 2.0 for offsets of versions 0 and 1, 2.1 for later offsets, and 3.9 for
-//!   groups from version 3.
+//!   the value's version selects the format: that of Kafka 0.9 to 2.0 for offsets of versions 0 and 1, that
+//!   of Kafka 2.1 for later offsets, and that of Kafka 3.9 for groups from version 3.
 //! - Java prints members in hash map order; Troupe keeps the record's order.
 //! - A formatter ignores other record types. For an unreadable record of its own type it prints `UNKNOWN` or `DAMAGED`,
 //!   where Java's formatters fail.

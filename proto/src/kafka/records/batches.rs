@@ -111,7 +111,8 @@ impl RecordBatches {
         legacy::decode_wrapper(&whole, &entry, self.from, &self.options, decompressor)
     }
 
-    /// Decodes an entry before the position if it is a control batch. The caller has already skipped a corrupt one.
+    /// Decodes an entry before the requested offset if it is a control batch. A corrupt one causes no error,
+    /// because the reader has already moved past it.
     fn earlier_control_batch(
         &self,
         bytes: &Bytes,

@@ -8,6 +8,9 @@
 //! | offset delta, from the batch's base offset | varint |
 //! | key, and then value | a varint length, which is -1 for null, and the bytes |
 //! | headers | a varint count, and a key and a value for each |
+//!
+//! A *usual* record is one that the fast path, [`RecordCursor::next_usual`], can decode.
+//! [`RecordCursor::next`] decodes any record, and reports errors.
 
 use super::raw_record::{Range32, RawRecord, read_header};
 use super::{RecordsError, RecordsProblem, legacy};
@@ -29,7 +32,7 @@ pub(super) enum Form {
 #[derive(Debug, Clone)]
 pub struct RecordCursor {
     payload: Bytes,
-    /// The position of the next record in `payload`.
+    /// The byte at which the next record begins in `payload`.
     at: usize,
     /// The number of records that are neither decoded nor skipped yet.
     left: u32,
@@ -79,7 +82,7 @@ impl RecordCursor {
             usual: Usual::default(),
         };
 
-        // This prepares the fast path.
+        // This skips nothing, but prepares the fast path.
         cursor.from(from)
     }
 
@@ -94,7 +97,7 @@ impl RecordCursor {
         self.from = offset;
         self.position = self.position.max(offset);
 
-        // The fast path keeps positions in 32 bits without a check, so it needs a payload below 2 GiB.
+        // The fast path keeps byte positions in 32 bits without a check, so it needs a payload below 2 GiB.
         if let Form::Batch { base_timestamp, log_append_time } = self.form
             && i32::try_from(self.payload.len()).is_ok()
         {
@@ -145,7 +148,7 @@ impl RecordCursor {
     /// deltas are below 2^20. In any other case, and for a last record of under 13 bytes, it returns `None` without
     /// advancing; call [`Self::next`] then.
     ///
-    /// Without an error case, the record stays in registers until the caller stores it.
+    /// Because the result has no error case, the record stays in registers until the caller stores it.
     #[inline(always)]
     pub fn next_usual(&mut self) -> Option<RawRecord> {
         let bytes = &*self.payload;
@@ -175,7 +178,8 @@ impl RecordCursor {
         let (value_length, at) = small(bytes, at)?;
         let (value, at) = usual_field(value_length, at)?;
 
-        // Either branch also shows that the earlier fields lie within the record.
+        // The key and the value were not checked against `end`. Both cases below succeed only if `at` is
+        // before it, which shows that they lie within the record.
         let ends_without_headers = bytes.get(at) == Some(&0) && at + 1 == end;
         let (headers, header_count) =
             if ends_without_headers { (None, 0) } else { check_headers_out_of_line(bytes.get(..end)?, at)? };
@@ -270,6 +274,7 @@ impl RecordCursor {
         self.check_end()
     }
 
+    /// Returns an error if bytes follow the last record, and otherwise `None`.
     fn check_end(&mut self) -> Option<Decoded> {
         if self.at < self.payload.len() {
             self.fail_malformed("unexpected bytes after the last record")
@@ -321,7 +326,8 @@ fn read_field(bytes: &[u8], at: usize) -> Option<(Option<Range32>, usize)> {
     Some((Some(Range32::new(start, end)?), end))
 }
 
-/// Decodes a small zigzag number. A negative one becomes 2^31 or more, which no usual length or delta is.
+/// Decodes a small zigzag number that should not be negative. Its sign bit is rotated to the top, so a
+/// negative one becomes 2^31 or more, and fails the caller's check of its range.
 #[inline(always)]
 fn non_negative(zigzag: usize) -> u32 {
     (zigzag as u32).rotate_right(1)
@@ -341,7 +347,7 @@ fn usual_field(length: usize, start: usize) -> Option<(Option<Range32>, usize)> 
     Some((Some(Range32::new(start as u32 as usize, end as u32 as usize)?), end))
 }
 
-/// Keeps the loop of [`check_headers`] from taking the fast path's registers.
+/// Calls [`check_headers`] without inlining it, so that its loop does not take the fast path's registers.
 #[inline(never)]
 fn check_headers_out_of_line(bytes: &[u8], at: usize) -> Option<(Option<Range32>, u32)> {
     check_headers(bytes, at)

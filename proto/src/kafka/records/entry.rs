@@ -7,7 +7,7 @@ use super::{RecordsError, RecordsProblem};
 const MIN_BATCH: i32 = 49;
 /// Size of a message of magic 0 without key and value, after the entry head.
 const MIN_MESSAGE: i32 = 14;
-/// The same size in magic 1, which adds a timestamp.
+/// Like [`MIN_MESSAGE`], for magic 1, which adds a timestamp.
 const MIN_TIMED_MESSAGE: i32 = 22;
 
 /// One whole entry.

@@ -6,18 +6,23 @@ use super::entry::{Scanned, scan_entry};
 const KEPT_EPOCHS: usize = 64;
 
 /// The leader epochs of the offsets that one reader has fetched.
+///
+/// The *initial offset* is where the reader begins. The record before it is not fetched, so its epoch is
+/// given to [`Self::at`]. That epoch is only an upper bound: after an offset reset, it is the current
+/// leader's.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct LeaderEpochs {
-    /// The first known offset of each epoch, ascending. The epoch is -1 below magic 2.
+    /// Pairs of an epoch's first known offset and that epoch, by ascending offset. The epoch is -1 below
+    /// magic 2.
     starts: Vec<(i64, i32)>,
-    /// The first offset that is not known.
+    /// The offset after the last one whose epoch is known.
     end: i64,
     has_fetched: bool,
 }
 
 impl LeaderEpochs {
-    /// Starts at `offset`, whose predecessor has `epoch`.
+    /// Begins at the initial `offset`. The record before it has `epoch`.
     pub fn at(offset: i64, epoch: Option<i32>) -> Self {
         Self {
             starts: Vec::from_iter(epoch.map(|epoch| (offset - 1, epoch))),
@@ -31,7 +36,8 @@ impl LeaderEpochs {
         self.epoch_of(offset - 1).filter(|epoch| *epoch >= 0 && offset <= self.end)
     }
 
-    /// Until the first fetch, the offset up to which the epoch of the start is known to reach.
+    /// The initial offset, if it was given with an epoch and nothing is fetched yet. That epoch is known to
+    /// reach up to this offset.
     pub fn start(&self) -> Option<i64> {
         (!self.has_fetched && !self.starts.is_empty()).then_some(self.end)
     }
@@ -40,14 +46,15 @@ impl LeaderEpochs {
         self.starts.iter().rfind(|(start, _)| *start <= offset).map(|(_, epoch)| *epoch)
     }
 
-    /// Learns the epochs of `records`, which were fetched at `from`, end before `to` and end in the epoch `last`.
+    /// Learns the epochs of `records`, which were fetched at `from` and end before `to`. `last` is the epoch
+    /// of their last entry.
     pub fn fetched(&mut self, records: &[u8], from: i64, to: i64, last: i32) {
         let leaves_gap = from > self.end;
         if leaves_gap {
             self.starts.clear();
         }
 
-        // Epochs never decrease within a log, so an unchanged epoch needs no scan. The epoch of a start is
+        // Epochs never decrease within a log, so an unchanged epoch needs no scan. The initial epoch is
         // only an upper bound, so the first records are always scanned.
         if !self.has_fetched || !self.has_epoch_throughout(from, to, last) {
             self.scan(records, from);
@@ -59,8 +66,9 @@ impl LeaderEpochs {
 
     /// Notes the epoch of each entry in `records`, which were fetched at `from`.
     fn scan(&mut self, mut records: &[u8], from: i64) {
-        // A start without an epoch takes that of the first batch as its upper bound. The start is committed
-        // for as long as the handler fails, and without an epoch the next owner would miss a truncation.
+        // If the record before `from` has no epoch, it takes that of the first batch as an upper bound. While
+        // the handler fails on the first record, `from` is the offset that is committed, and without an epoch
+        // the partition's next owner would miss a truncation.
         let lacks_epoch = from > 0 && self.epoch_of(from - 1).is_none();
         let mut unknown_predecessor = lacks_epoch.then(|| from - 1);
 
@@ -80,7 +88,7 @@ impl LeaderEpochs {
             return;
         }
 
-        // Later starts describe records that a truncation has removed.
+        // The epochs noted from `from` on describe records that a truncation has removed.
         self.starts.retain(|(start, _)| *start < from);
 
         let surplus = self.starts.len().saturating_sub(KEPT_EPOCHS - 1);

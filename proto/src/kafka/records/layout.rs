@@ -2,7 +2,7 @@
 //!
 //! A position counts bytes from the start of the entry. All fixed fields are big-endian.
 
-/// The size of the offset and the size field, which every entry begins with.
+/// The bytes of the *entry head*: the offset field and the size field, which every entry begins with.
 pub(super) const ENTRY_HEAD: usize = 12;
 
 /// The size of the header of a batch, with the entry head. The records follow it.

@@ -3,6 +3,9 @@
 //! A wrapper is a message whose value is a compressed inner set; its own offset is that of its *last* inner message.
 //! Inner offsets are absolute in magic 0. In magic 1 they are relative and must be resolved from the last message,
 //! because compaction may have removed any of them.
+//!
+//! A *run* is a sequence of uncompressed messages with the same magic and timestamp type. It is returned as
+//! one [`RecordBatch`].
 
 use super::batch::TimestampType;
 use super::cursor::Form;
@@ -176,6 +179,7 @@ pub(super) fn decode_wrapper(
 
     let Some(extent) = inner_extent(&inner).map_err(corrupt)? else { return Ok(None) };
     let has_relative_offsets = entry.magic == 1;
+    // The wrapper has the real offset of its last message, so the difference applies to all of them.
     let shift = if has_relative_offsets { entry.base_offset.wrapping_sub(extent.last_offset) } else { 0 };
 
     let timestamp_type = timestamp_type(entry.magic, wrapper.attributes);

@@ -95,7 +95,8 @@ impl RawRecord {
         let Some(first) = ranges.next() else { return &[] };
         let last = ranges.next_back().unwrap_or(first);
 
-        // The part begins one byte early, because an empty first field would otherwise end at 0.
+        // The part begins one byte early, because an empty first field would otherwise end at 0, which a
+        // `Range32` cannot hold.
         let start = first.start.saturating_sub(1);
         let end = last.end.get();
 

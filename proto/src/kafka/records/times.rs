@@ -7,11 +7,12 @@ use super::layout::{DELETE_HORIZON, LOG_APPEND, batch_at, message_at};
 
 /// The timestamp of a mark whose records have none.
 const NO_TIMESTAMP: i64 = -1;
-/// Consecutive batches share a mark while their timestamps differ by at most this, or by 2% of their age.
+/// Consecutive batches share a mark while their timestamps differ by at most this, or by at most 2% of their
+/// age if that is more.
 const RESOLUTION_MS: u64 = 100;
-/// The age of a record divided by this is the 2% by which the timestamps of a mark may differ.
+/// The divisor that gives 2% of an age. See [`RESOLUTION_MS`].
 const AGE_PER_RESOLUTION: u64 = 50;
-/// The limit of 16 KiB per partition. Beyond it, neighbouring marks are merged.
+/// The most marks of a partition, which take 16 KiB. Beyond that, neighbouring marks are merged.
 const MOST_MARKS: usize = 1_024;
 
 /// The timestamps of one partition's unacknowledged batches, from their headers. All times are epoch milliseconds.
@@ -28,8 +29,10 @@ pub struct RecordTimes {
 }
 
 impl RecordTimes {
-    /// Learns the timestamps of `records`, which were fetched at `from` while the log ended at `end`. The longer before `now` a
-    /// record was written, the less precisely its timestamp is kept.
+    /// Learns the timestamps of `records`, which were fetched at `from` while the log ended at `end`, and
+    /// forgets those before `acked`, the first unacknowledged offset.
+    ///
+    /// The older a record is at `now`, the less precisely its timestamp is kept.
     pub fn fetched(&mut self, mut records: &[u8], from: i64, end: i64, acked: i64, now: i64) {
         self.forget_from(from);
 
@@ -52,6 +55,8 @@ impl RecordTimes {
     /// Forgets the offsets from `from` on, which are fetched again and may hold other records now.
     fn forget_from(&mut self, from: i64) {
         let earlier_marks = self.marks.partition_point(|(mark_end, _)| *mark_end < from);
+
+        // The next mark may begin before `from`, so it is kept and shortened.
         self.marks.truncate(earlier_marks + 1);
         if let Some((mark_end, _)) = self.marks.get_mut(earlier_marks) {
             *mark_end = from;
@@ -92,7 +97,8 @@ impl RecordTimes {
     }
 
     /// The age of the record at `acked` in a log that ends at `end`; `None` if the records have no timestamps. A record
-    /// that was written after the last fetch counts from the first call that finds it.
+    /// that was written after the last fetch has no known timestamp, so its age counts from the first call
+    /// for it.
     pub fn age(&mut self, acked: i64, end: i64, now: i64) -> Option<u64> {
         let time = match self.marks.iter().find(|(mark_end, _)| *mark_end > acked) {
             Some((_, time)) => *time,
@@ -103,7 +109,8 @@ impl RecordTimes {
         (time >= 0).then(|| u64::try_from(now.saturating_sub(time)).unwrap_or(0))
     }
 
-    /// The estimated timestamp of an offset that is not fetched. Without an estimate, `now` becomes it.
+    /// The estimated timestamp of an offset that is not fetched. If there is no estimate yet, `now` is stored
+    /// as one.
     fn estimate_unfetched(&mut self, offset: i64, now: i64) -> i64 {
         match self.unfetched {
             Some((estimated_offset, time)) if estimated_offset == offset => time,
@@ -122,7 +129,8 @@ fn are_close(earlier: i64, time: i64, now: i64, coarseness: u64) -> bool {
     (earlier < 0) == (time < 0) && earlier.abs_diff(time) <= resolution
 }
 
-/// The timestamp of an entry's first record if its header has that, and otherwise its highest timestamp.
+/// The timestamp of an entry's first record if the entry's header has it, and otherwise the entry's highest
+/// timestamp. Magic 0 has none.
 fn header_timestamp(entry: &[u8], magic: i8) -> Option<i64> {
     match magic {
         0 => None,

@@ -134,7 +134,7 @@ impl RecordBatchWriter {
 pub struct Sequence {
     pub producer_id: i64,
     pub epoch: i16,
-    /// The number of the batch's first record.
+    /// The sequence number of the batch's first record.
     pub base: i32,
 }
 

@@ -1,3 +1,5 @@
+//! Reads the primitive types of a message.
+
 use super::{NULL_LENGTH, WireError, WireProblem, varint};
 use bytes::Bytes;
 use std::ops::Range;
@@ -8,8 +10,8 @@ const MIN_TAGGED_FIELD_BYTES: usize = 2;
 
 /// Reads a message from its frame, field by field.
 ///
-/// Each read takes the field's name, for errors. No allocation exceeds the size of the frame. The frame is [`Bytes`],
-/// or any byte slice if no byte strings are read.
+/// Each read takes `what`, the field's name for errors. No allocation exceeds the size of the frame. The
+/// frame is [`Bytes`], or any byte slice if no byte strings are read.
 ///
 /// String and array lengths have a fixed size, or are varints with [`Self::flexible`] (KIP-482).
 #[derive(Debug, Clone)]
@@ -22,6 +24,7 @@ pub struct Reader<B = Bytes> {
 
 type Read<T> = Result<T, WireError>;
 
+/// Defines the methods that read big-endian integers, from rows of `method -> type, "documentation";`.
 macro_rules! fixed {
     ($($name:ident -> $type:ident, $doc:literal;)*) => {$(
         #[doc = $doc]

@@ -100,7 +100,7 @@ pub(crate) fn put_unsigned(out: &mut impl bytes::BufMut, mut raw: u64) {
     out.put_u8(raw as u8);
 }
 
-/// Like [`put`], for a `Vec`, whose `put_u8` copies a slice.
+/// Like [`put`], but faster for a `Vec`, whose `put_u8` copies each byte as a slice.
 #[inline(always)]
 pub(crate) fn push(out: &mut Vec<u8>, value: i64) {
     let mut raw = to_zigzag(value);
@@ -111,7 +111,7 @@ pub(crate) fn push(out: &mut Vec<u8>, value: i64) {
     out.push(raw as u8);
 }
 
-/// The bytes of `value` as a zigzag varint.
+/// The number of bytes that `value` takes as a zigzag varint.
 #[inline]
 pub(crate) fn length(value: i64) -> usize {
     let highest_bit = (to_zigzag(value) | 1).ilog2();

@@ -1,3 +1,5 @@
+//! Writes the primitive types of a message.
+
 use super::{NULL_LENGTH, WireError, WireProblem, varint};
 use bytes::{BufMut, BytesMut};
 
@@ -7,6 +9,7 @@ const COMPACT_NULL: u8 = 0;
 /// Writes a message into a growing buffer.
 ///
 /// [`Writer::finish`] reports any value too long for its length field, so encoders need no error handling.
+/// Each method that writes a length takes `what`, the field's name for that error.
 ///
 /// Lengths and counts of strings and arrays are of fixed size, or varints after [`Self::begin_flexible`] (KIP-482).
 #[derive(Debug, Default)]
@@ -75,7 +78,7 @@ impl Writer {
         self.out.put_i64(value);
     }
 
-    /// Writes a zigzag varint; 32 and 64 bits look the same.
+    /// Writes a zigzag varint or varlong. Both encode the same value as the same bytes.
     pub fn varint(&mut self, value: i64) {
         varint::put(&mut self.out, value);
     }
