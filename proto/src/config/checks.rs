@@ -15,8 +15,10 @@ type Check = Result<(), String>;
 /// The length of Kafka's longest topic name, which also limits `group.instance.id`.
 const MAX_INSTANCE_ID_LEN: usize = 249;
 
-/// In ZooKeeper a group name is a path segment, with the characters that the old consumer allows. Brokers accept any
-/// name, so only the syntax of another file format is refused: it would silently name another group.
+/// In ZooKeeper a group name is a path segment, with the characters that the old consumer allows.
+///
+/// Brokers accept any name. For them, a leading quote or a trailing ` # comment` is still refused: in a
+/// properties file both are part of the value, so the member would silently join another group.
 pub(super) fn group_id(coordination: Coordination) -> impl Fn(&String) -> Check {
     move |name| {
         if coordination == Coordination::None {
@@ -34,6 +36,7 @@ pub(super) fn group_id(coordination: Coordination) -> impl Fn(&String) -> Check 
             return Err(explained(name, format!("{name:?} is not a valid name")));
         }
 
+        // The rules for characters and length are those of a client id.
         client_id(coordination)(name)
     }
 }
@@ -51,7 +54,8 @@ pub(super) fn input_partitioners(partitioners: &TopicPartitioners) -> Check {
     }
 }
 
-/// A client id may be empty.
+/// A client id may be empty. With ZooKeeper it has only the characters of a topic name, and otherwise any
+/// but control characters.
 pub(super) fn client_id(coordination: Coordination) -> impl Fn(&String) -> Check {
     move |name| match coordination {
         Coordination::Kafka | Coordination::None | Coordination::Share if name.contains(char::is_control) => {
@@ -139,11 +143,11 @@ pub(super) fn millis<const MIN: u128>(value: &Duration) -> Check {
 }
 
 /// With a session timeout below 1.5 s, the ZooKeeper client's read timeout is 0 ms.
-pub(super) fn session_timeout(value: &Duration) -> Check {
+pub(super) fn zookeeper_session_timeout(value: &Duration) -> Check {
     millis::<1500>(value).map_err(|why| why + ", below which the ZooKeeper client cannot wait for a reply")
 }
 
-/// A negative value is parsed as `None`.
+/// Refuses `None`. Only a value that was set is checked, so `None` stands for a negative number.
 pub(super) fn group_session_timeout(value: &Option<Duration>) -> Check {
     value.as_ref().map_or(Err("the timeout must not be negative".into()), millis::<1>)
 }
@@ -161,7 +165,8 @@ pub(super) fn new_partitions_reset(value: &OffsetReset) -> Check {
     }
 }
 
-/// How long a Scala member keeps retrying a claim, minus a margin for the release and the claim.
+/// The longest drain timeout beside Scala members: the time for which they retry to claim a partition, minus
+/// a margin for this member to release it and for them to claim it.
 fn drain_limit(rebalance_backoff: Duration, rebalance_max_retries: u32) -> Duration {
     const MARGIN: Duration = Duration::from_millis(500);
     rebalance_backoff.saturating_mul(rebalance_max_retries.saturating_sub(1)).saturating_sub(MARGIN)
@@ -240,23 +245,24 @@ fn check_drain_timeout(config: &ConsumerConfig, problems: &mut Vec<ConfigError>)
 
 /// The other limits on fetched bytes must leave room for one partition's `fetch.message.max.bytes`.
 fn check_fetch_sizes(config: &ConsumerConfig, problems: &mut Vec<ConfigError>) {
-    let message = config.fetch_message_max_bytes;
+    let message_bytes = config.fetch_message_max_bytes;
 
     for (property, bytes) in [
         ("troupe.queued.max.bytes", config.queued_max_bytes),
         ("troupe.fetch.response.max.bytes", config.fetch_response_max_bytes),
     ] {
-        if bytes < message {
+        if bytes < message_bytes {
             let reason = format!(
-                "{bytes} is less than the {message} of fetch.message.max.bytes, so nothing could be fetched"
+                "{bytes} is less than the {message_bytes} of fetch.message.max.bytes, so nothing could be \
+                 fetched"
             );
             problems.push(ConfigError::invalid(property, reason));
         }
     }
 
     let limit = config.fetch_message_max_bytes_limit;
-    if limit < message {
-        let reason = format!("{limit} is less than the {message} of fetch.message.max.bytes");
+    if limit < message_bytes {
+        let reason = format!("{limit} is less than the {message_bytes} of fetch.message.max.bytes");
         problems.push(ConfigError::invalid("troupe.fetch.message.max.bytes.limit", reason));
     }
 }

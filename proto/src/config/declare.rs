@@ -2,17 +2,14 @@
 
 /// Declares every property once.
 ///
-/// Generates `ConsumerConfig`, its builder and the `TABLE` used for parsing. A default is given as text. A computed
-/// default adds `=>` and an expression, which may use the properties declared before it.
-///
-/// `set by` names the type that the typed setter takes, if that is not the field's type. `check` names a
-/// function that validates a value that was set; defaults are not checked. A property under `not_acted_on`
-/// has no field: its value is parsed, and then ignored with a warning.
+/// Generates `ConsumerConfig`, its builder and the `TABLE` used for parsing. The header of `table.rs`
+/// explains the syntax of an entry. A property under `not_acted_on` has no field: its value is parsed, and
+/// then ignored with a warning.
 macro_rules! declare {
     (
         acted_on { $(
             $field:ident: $ty:ty $(, set by $given:ty)? {
-                $key:literal, $unit:literal, default $default:literal $(=> $rule:expr)?
+                $key:literal, $unit:literal, default $default:literal $(=> $expression:expr)?
                 $(, check $check:expr)?;
                 $about:literal
             }
@@ -36,7 +33,8 @@ macro_rules! declare {
             pub assignors: Vec<Assignor>,
             /// Whether `partition.assignment.strategy` applies to a broker group, and was not set.
             pub(super) has_default_assignors: bool,
-            /// Whether a member of a share group has set `auto.offset.reset`, and `isolation.level`.
+            /// In a share group, whether `auto.offset.reset` and `isolation.level` were set, in that order.
+            /// They are then compared with the group's settings on the brokers.
             pub(super) has_expectations: (bool, bool),
             /// The warnings that `build` could not return, for a member to log.
             pub(super) unreported: Unreported,
@@ -56,14 +54,18 @@ macro_rules! declare {
             pub(super) max_block: Option<Duration>,
             /// Every key that was set, with its latest text; `None` if that value was typed.
             pub(super) given: BTreeMap<String, Option<Secret>>,
+            // `coordinate` fills in these three for the fields of `ConsumerConfig` with the same names.
             pub(super) assignors: Vec<Assignor>,
             pub(super) has_default_assignors: bool,
             pub(super) has_expectations: (bool, bool),
             pub(super) security: SecurityBuilder,
             pub(super) providers: Providers,
-            /// Values that depend on the providers or the security protocol, which may be set later.
+            /// The values that `finish` parses, because they depend on the providers or the security
+            /// protocol, which may be set after them.
             pub(super) deferred: BTreeMap<String, Secret>,
+            /// The errors so far.
             pub(super) problems: Vec<ConfigError>,
+            /// The warnings so far.
             pub(super) notices: Vec<PropertyNotice>,
             /// Decides whether messages may show the next unknown key.
             pub(super) previous: Previous,
@@ -78,7 +80,7 @@ macro_rules! declare {
                     self.deferred.remove($key);
                     self.given.insert($key.to_owned(), None);
 
-                    match given::<first!($($given,)? $ty), _>(value) {
+                    match convert_argument::<first!($($given,)? $ty), _>(value) {
                         Ok(value) => self.$field = Some(value.into()),
                         Err(why) => self.problems.push(ConfigError::invalid($key, why)),
                     }
@@ -101,11 +103,11 @@ macro_rules! declare {
                             value
                         }
                         None => {
-                            let refused = problems.iter().any(|problem| problem.property() == Some($key));
-                            if $default == REQUIRED && !refused {
+                            let has_error = problems.iter().any(|problem| problem.property() == Some($key));
+                            if $default == REQUIRED && !has_error {
                                 problems.push(ConfigError::Missing { property: $key });
                             }
-                            default!($default $(, $rule)?)
+                            default!($default $(, $expression)?)
                         }
                     };
                 )+
@@ -150,13 +152,13 @@ macro_rules! first {
     };
 }
 
-/// The default of a property: its rule if it has one, or else its parsed text.
+/// The default of a property: its expression if it has one, or else its parsed text.
 macro_rules! default {
     ($text:literal) => {
         parse_default($text)
     };
-    ($text:literal, $rule:expr) => {
-        $rule
+    ($text:literal, $expression:expr) => {
+        $expression
     };
 }
 

@@ -15,7 +15,7 @@ use crate::collections::CollectTree;
 /// The variables that a builder has read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Variables {
-    /// The last prefix, with its underscore.
+    /// The prefix of the latest call of `env` or `variables`, with its underscore.
     prefix: Option<String>,
     /// The name and value of the variable that set each key.
     by_key: BTreeMap<String, (String, Secret)>,
@@ -66,15 +66,18 @@ impl ConsumerConfigBuilder {
         self
     }
 
-    /// Sets the property that a variable stands for, if its name starts with `prefix`.
+    /// Sets the property that a variable stands for, if its name starts with `prefix`. A variable that sets
+    /// no known key is skipped without a warning if it may be meant for something else.
     fn variable(mut self, prefix: &str, name: String, value: &OsStr) -> Self {
         let Some(unprefixed) = name.strip_prefix(prefix) else { return self };
         let key = key_of(unprefixed);
         let text = value.to_string_lossy();
 
         let is_known = keys().any(|known| known == key) || !matches!(Known::of(&key), Known::No);
-        let may_be_unrelated = prefix.is_empty() || text.is_empty() || is_of_a_service(&name, &text);
+        let may_be_unrelated =
+            prefix.is_empty() || text.is_empty() || is_kubernetes_service_variable(&name, &text);
         if is_known || !may_be_unrelated {
+            // Messages may always show the name of a variable.
             self.previous = Previous::Irrelevant;
             self = self.property(&key, &text);
         } else if !text.is_empty() && advice_for_member(&key).is_some() {
@@ -175,7 +178,7 @@ fn key_of(name: &str) -> String {
 }
 
 /// Whether Kubernetes sets this variable for a service: `X_SERVICE_HOST`, `X_SERVICE_PORT*`, `X_PORT` or `X_PORT_80_TCP*`.
-fn is_of_a_service(name: &str, value: &str) -> bool {
+fn is_kubernetes_service_variable(name: &str, value: &str) -> bool {
     let is_protocol =
         |word: &str| ["tcp", "udp", "sctp"].iter().any(|protocol| protocol.eq_ignore_ascii_case(word));
 

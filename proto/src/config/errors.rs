@@ -47,14 +47,15 @@ pub enum ConfigError {
     File(InputError),
 }
 
-/// What can be set instead of a missing property.
-pub(super) fn alternative(property: &str) -> &'static str {
+/// The end of a sentence that names what can be set instead of a missing property. Empty if nothing can.
+pub(super) fn alternative_to(property: &str) -> &'static str {
     if property == "zookeeper.connect" { " (or `bootstrap.servers`, for a broker group)" } else { "" }
 }
 
 /// Names a missing property in its error.
 ///
-/// `zookeeper.connect` is missing only if no server is named at all, and most groups need the brokers instead.
+/// `zookeeper.connect` is reported as missing only if `bootstrap.servers` is missing too. Most groups need
+/// the latter, so the error names it first.
 fn missing(property: &str) -> String {
     match property {
         "zookeeper.connect" => {
@@ -167,7 +168,7 @@ pub enum PropertyNotice {
 /// The advice of [`PropertyNotice::Backslash`].
 pub(super) const BACKSLASH: &str = r"a single backslash starts an escape, as in Java; to keep it, write \\";
 
-/// The warnings that nobody has seen yet. They are no setting, so they do not affect `==`.
+/// The warnings that `build` could not return. They are not a setting, so they do not affect `==`.
 #[derive(Clone, Debug, Default, Eq)]
 pub(super) struct Unreported(pub Vec<PropertyNotice>);
 
@@ -211,7 +212,7 @@ impl fmt::Display for PropertyNotice {
             Self::Differs { key, about } => write!(f, "Property {key} is applied differently: {about}"),
             Self::NotActedOn { key, about } => write!(f, "Property {key} is ignored: {about}"),
             Self::Renamed { key, successor } => {
-                write!(f, "Property {key} is not valid: {}", of_0_7(*successor))
+                write!(f, "Property {key} is not valid: {}", advice_for_0_7_key(*successor))
             }
         }
     }
@@ -226,7 +227,7 @@ fn write_advice(f: &mut fmt::Formatter<'_>, key: &str) -> fmt::Result {
 }
 
 /// Advice for a key of Kafka 0.7.
-pub(super) fn of_0_7(successor: Option<&str>) -> String {
+pub(super) fn advice_for_0_7_key(successor: Option<&str>) -> String {
     match successor {
         Some(successor) => format!("obsolete Kafka 0.7 property; use {successor}"),
         None => "obsolete Kafka 0.7 property with no replacement".to_owned(),

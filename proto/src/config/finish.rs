@@ -17,6 +17,7 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(100);
 impl ConsumerConfigBuilder {
     /// Returns the configuration, which is valid only if there are no errors.
     pub(super) fn finish(mut self) -> (Parsed, Vec<ConfigError>) {
+        // Read the values that had to wait for other properties.
         let variables = self.take_variables();
         let broker_list_alias = self.apply_broker_list();
         let (security, unused_security) = self.read_security();
@@ -25,17 +26,20 @@ impl ConsumerConfigBuilder {
         }
         self.notices.extend(unused_security);
 
+        // Choose the coordination, and adjust the values that depend on it or on each other.
         let mut aliases = self.coordinate();
         aliases.extend(broker_list_alias);
         self.apply_java_auto_commit();
         self.replace_zero_intervals();
         self.default_adaptive_fetching();
 
+        // Fill in the defaults of the table, and check the values.
         let mut report = std::mem::take(&mut self.notices);
         let is_strict = self.strict;
         let (config, mut problems) = self.resolve(security);
         problems.extend(checks::across(&config));
 
+        // Make the messages name the keys and variables that the user wrote.
         coordination::name_aliases(&mut problems, &aliases);
         if is_strict {
             let refused = report.iter().filter(|notice| fails_strict_mode(notice));
@@ -68,6 +72,7 @@ impl ConsumerConfigBuilder {
     fn set_deferred(&mut self, key: &str, given: &str, security: &SecurityConfig) {
         let value = match self.providers.resolve(given) {
             Ok(value) => value,
+            // For an ignored property, a reference that cannot be resolved is parsed as ordinary text.
             Err(_) if has_no_effect(key) => given.trim().to_owned(),
             Err(why) => return self.record(key, Err(why)),
         };

@@ -77,7 +77,8 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
     lines(text).map(|(_, pair)| pair).collect()
 }
 
-/// Returns a warning for each credential or path, such as `CORP\app`, that librdkafka would read with its backslash.
+/// Returns a warning for each security property, such as the user `CORP\app`, whose backslash Java reads as
+/// an escape, whereas librdkafka would keep it.
 #[doc(hidden)]
 pub fn lost_backslashes(text: &str) -> Vec<PropertyNotice> {
     let mut notices = Vec::new();
@@ -116,6 +117,8 @@ pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, Result<(String, 
         // Base64 has no dots, so a dotted key is the next property.
         let (key, _) = split_key(&line.text);
         let is_key_material = in_private_key && !key.contains('.');
+
+        // The next line is within a private key if this line's last marker is a BEGIN rather than an END.
         in_private_key = match line.text.rsplit_once(PRIVATE_KEY) {
             Some((before, _)) => before.rfind("-----BEGIN") > before.rfind("-----END"),
             None => is_key_material,

@@ -155,18 +155,20 @@ impl ConsumerConfigBuilder {
     /// Sets one property from text, with white space around its value removed. An unknown key causes a
     /// warning. References such as `${env:NAME}` are resolved by [`build`](Self::build).
     pub fn property(mut self, key: &str, value: &str) -> Self {
+        // A line of a wrapped password also parses as a key, and messages must not show it.
         let shown_key = self.previous.shown(key, value);
         let known = Known::of(key);
         if matches!(known, Known::No) {
             self.notices.push(PropertyNotice::NotValid { key: shown_key.to_owned() });
         }
 
-        // A key for ZooKeeper must prevent an implicit broker group even if its name is hidden.
+        // `infer_coordination` looks for keys of ZooKeeper in `given`, and must also find a hidden one.
         let is_hidden_zookeeper_key = shown_key != key && coordination::is_for_zookeeper(key);
         let given_key = if is_hidden_zookeeper_key { "zookeeper.[hidden]" } else { shown_key };
         self.given.insert(given_key.to_owned(), Some(value.into()));
 
-        // The providers and the security protocol, on which these values depend, may be set later.
+        // A reference depends on the providers, and a listener prefix such as `SSL://` on the security
+        // protocol. Both may be set later, so such a value is deferred.
         let has_reference = value.contains("${");
         let has_listener_prefix = key == BOOTSTRAP_SERVERS && value.contains("://");
 
@@ -221,9 +223,9 @@ impl ConsumerConfigBuilder {
             return self;
         }
 
-        let strays = strays::after_unfinished_comments(text);
+        let possible_secrets = strays::after_unfinished_comments(text);
         for (line, pair) in java_properties::lines(text) {
-            if strays.contains(&line) {
+            if possible_secrets.contains(&line) {
                 self.previous = strays::Previous::UnfinishedSecret;
             }
             if let Ok((key, value)) = pair {
@@ -248,8 +250,8 @@ impl ConsumerConfigBuilder {
     }
 }
 
-/// Like [`explained`], for the text `given` that resolved to `value`. A provider's value may be a secret, so
-/// a reason that could quote it is replaced.
+/// Like [`explained`], for the text `given` that resolved to `value`. If `given` had a reference, `why` is
+/// replaced: it could quote the provider's value, which may be a secret.
 fn explained_reference(given: &str, value: &str, why: String) -> String {
     let had_reference = value != given.trim();
     let why = if had_reference { format!("{given:?} resolves to an invalid value") } else { why };

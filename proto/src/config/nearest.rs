@@ -1,6 +1,6 @@
 //! Suggestions for misspelled names.
 
-/// A typed name may differ by one edit for this many of its bytes, up to [`MAX_EDITS`].
+/// A suggestion may differ from the typed name by one edit per this many bytes, from 1 to [`MAX_EDITS`].
 const BYTES_PER_EDIT: usize = 5;
 const MAX_EDITS: usize = 4;
 /// Names are cut to this many characters, which bounds the cost of comparing them.
@@ -10,27 +10,27 @@ const FRAMEWORK_PREFIXES: [&str; 4] = ["spring.", "kafka.", "consumer.", "proper
 
 /// The name with the smallest edit distance from `typed`, if it is close enough for a typing mistake.
 pub fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let typed = spelled(typed);
+    let typed = normalised(typed);
     let max_edits = (typed.len() / BYTES_PER_EDIT).clamp(1, MAX_EDITS);
 
     let of_similar_length = names.filter(|name| name.len().abs_diff(typed.chars().count()) <= max_edits);
-    let distances = of_similar_length.map(|name| (strsim::levenshtein(&typed, &spelled(name)), name));
+    let distances = of_similar_length.map(|name| (strsim::levenshtein(&typed, &normalised(name)), name));
     let (_, name) = distances.filter(|(distance, _)| *distance <= max_edits).min()?;
 
     Some(name)
 }
 
 /// Normalises letter case and word separators, so that `GROUP_ID` becomes `group.id`.
-pub(super) fn spelled(name: &str) -> String {
+pub(super) fn normalised(name: &str) -> String {
     name.chars()
         .take(MAX_NAME_CHARS)
         .map(|c| if matches!(c, '_' | '-' | '.') { '.' } else { c.to_ascii_lowercase() })
         .collect()
 }
 
-/// Like [`spelled`], without quotes and the prefixes of Spring, Spark and Kafka Connect.
+/// Like [`normalised`], without quotes and the prefixes of Spring, Spark and Kafka Connect.
 pub(super) fn unprefixed(name: &str) -> String {
-    let name = spelled(name);
+    let name = normalised(name);
 
     let mut rest = name.trim_matches([' ', '"', '\'']);
     for prefix in FRAMEWORK_PREFIXES {

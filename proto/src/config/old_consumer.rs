@@ -1,7 +1,7 @@
 //! The old consumer's properties and how Troupe differs, and the keys of other clients that appear in the same files.
 
-/// The keys of the old consumer (`kafka.consumer.ConsumerConfig` of 0.8.2 to 1.1) that Troupe treats alike or ignores.
-/// All of the old consumer's keys keep their defaults.
+/// The keys of the old consumer (`kafka.consumer.ConsumerConfig` of 0.8.2 to 1.1) that Troupe applies in the
+/// same way, or ignores. In a ZooKeeper group, these and the [`DIFFERENT`] keys keep their old defaults.
 pub(super) const SAME: &str = "\
     group.id zookeeper.connection.timeout.ms zookeeper.sync.time.ms consumer.id client.id socket.timeout.ms \
     socket.receive.buffer.bytes num.consumer.fetchers fetch.min.bytes fetch.wait.max.ms fetch.max.bytes \
@@ -9,8 +9,8 @@ pub(super) const SAME: &str = "\
     kafka.metrics.reporters kafka.metrics.polling.interval.secs kafka.csv.metrics.reporter.enabled \
     kafka.csv.metrics.dir";
 
-/// The old consumer's keys that Troupe treats differently, each with the difference. Keep that short:
-/// `troupe config check` prints it in a table.
+/// The old consumer's keys that Troupe treats differently, each with the difference. Keep the texts short:
+/// `troupe config check` prints them in a table.
 pub(super) const DIFFERENT: &[(&str, &str)] = &[
     (
         "zookeeper.connect",

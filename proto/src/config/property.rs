@@ -58,7 +58,8 @@ impl Property {
 /// The `default` of a required property.
 pub(super) const REQUIRED: &str = "required";
 
-/// Every property except the [`security_properties`](super::security_properties), in the order of the documentation.
+/// Every property except the [`security_properties`](super::security_properties), in the order of their
+/// declaration.
 pub fn properties() -> impl Iterator<Item = &'static Property> {
     TABLE.iter()
 }
@@ -121,7 +122,11 @@ pub(super) fn advice(key: &str) -> Option<String> {
     (meant != key).then(|| format!("did you mean {meant}?"))
 }
 
-/// The classification of a key under ZooKeeper coordination.
+/// What kind of key the builder has been given.
+///
+/// The coordination is not chosen yet, so the key is classified as for a ZooKeeper group. The keys of broker
+/// groups and most names of the Java consumer are therefore [`No`](Self::No), until `coordinate` reads them
+/// again.
 pub(super) enum Known {
     /// A property of the table, other than those in [`MEMBERSHIP`].
     Property(&'static Property),
@@ -131,7 +136,7 @@ pub(super) enum Known {
     External,
     /// `enable.auto.commit`.
     JavaAutoCommit,
-    /// A property of security or the schema registry, or another spelling of a switch for TLS or SASL.
+    /// A property of security or the schema registry, or another spelling of a key that turns on TLS or SASL.
     Security,
     /// `config.providers` or one of its options.
     Provider,
@@ -191,7 +196,7 @@ impl PropertyValue for i32 {
     }
 }
 
-/// The short forms are librdkafka's.
+/// Also accepts librdkafka's short forms: `t`, `f`, `1` and `0`.
 impl PropertyValue for bool {
     fn parse(text: &str) -> Result<Self, String> {
         match text.to_ascii_lowercase().as_str() {
@@ -260,6 +265,6 @@ pub(super) fn parse_default<T: PropertyValue>(text: &str) -> T {
 }
 
 /// Converts a setter's argument to the property's type.
-pub(super) fn given<T, V: TryInto<T, Error: Display>>(value: V) -> Result<T, String> {
+pub(super) fn convert_argument<T, V: TryInto<T, Error: Display>>(value: V) -> Result<T, String> {
     value.try_into().map_err(|why| why.to_string())
 }

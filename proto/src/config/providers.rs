@@ -49,12 +49,12 @@ impl Providers {
     }
 
     /// Replaces references, and refuses unknown providers so that no reference is sent as a password.
-    pub fn resolve_all(&self, value: &str) -> Result<String, String> {
+    pub fn resolve_or_refuse(&self, value: &str) -> Result<String, String> {
         self.replace(value, UnknownProvider::Refuse)
     }
 
-    /// Replaces each `${name:argument}`, and trims the result. Any other `${` is ordinary text, unless the
-    /// name of a provider and a colon follow it.
+    /// Replaces each `${name:argument}`, and trims the result. A `${name:` that is not closed before the next
+    /// `{` is an error if `name` is a provider. Any other `${` is ordinary text.
     fn replace(&self, value: &str, unknown: UnknownProvider) -> Result<String, String> {
         let mut resolved = String::new();
         let mut rest = value;

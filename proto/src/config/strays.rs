@@ -24,7 +24,8 @@ pub(super) enum Previous {
 }
 
 impl Previous {
-    /// Returns `key`, or the placeholder if it may be part of a secret. Call this for each property in order.
+    /// Returns `key`, or the placeholder if it may be part of a secret. The property then becomes the
+    /// previous one, so call this once for each property, in order.
     pub fn shown<'a>(&mut self, key: &'a str, value: &str) -> &'a str {
         if *self == Self::Irrelevant {
             *self = Self::Harmless;
@@ -56,6 +57,7 @@ impl Previous {
             return false;
         }
 
+        // Nearly all real keys are dotted words in lower case, unlike most passwords.
         let is_dotted = key.contains('.');
         match self {
             Self::Harmless => is_dotted || !key.contains(char::is_numeric),
@@ -83,7 +85,8 @@ fn is_unfinished(value: &str) -> bool {
     text.is_empty() || text.ends_with('=')
 }
 
-/// The numbers of the lines that follow a comment such as `#sasl.password=`, and may be the rest of it.
+/// The numbers of the lines that may hold the secret of an unfinished comment such as `#sasl.password=`. For
+/// each such comment, that is the next line that is neither blank nor a comment.
 pub(super) fn after_unfinished_comments(text: &str) -> BTreeSet<usize> {
     let mut numbers = BTreeSet::new();
     let mut follows_unfinished_comment = false;

@@ -1,4 +1,29 @@
 //! The table of properties: the one place where each is declared.
+//!
+//! The macro in `declare.rs` turns each entry into a field of `ConsumerConfig`, a setter of its builder and a
+//! `Property`. An entry has this form, in which the parts in brackets are optional:
+//!
+//! ```text
+//! field: Type [, set by Argument] {
+//!     "key", "unit", default "text" [=> expression] [, check function];
+//!     "Description for the manual."
+//! }
+//! ```
+//!
+//! | part | meaning |
+//! |---|---|
+//! | `set by Argument` | The setter takes an `Argument`, such as `String` for an `Option<String>`. |
+//! | `default "text"` | What the manual shows. Without an expression, the text is parsed as the default. |
+//! | `default "required"` | An unset property is an error, and the expression is only a placeholder. |
+//! | `=> expression` | The default. It may use the fields of earlier entries. |
+//! | `check function` | Validates a value that was set. It may also use the fields of earlier entries. |
+//!
+//! Before these defaults apply, `coordination/mod.rs` and `finish.rs` fill in those that depend on the kind
+//! of group, or on whether another property is set. A comment names the function where that explains a
+//! difference between a text and its expression.
+//!
+//! The order of the entries is that of `properties()`, and of the errors of their checks. The manual has its
+//! own sections, which are listed in `tests/manual/configuration.rs`.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -14,7 +39,7 @@ use super::declare::{declare, default, describe, first};
 use super::errors::{ConfigError, PropertyNotice, Unreported};
 use super::lists::{GroupIds, TopicPartitioners};
 use super::offset_reset::OffsetReset;
-use super::property::{Effect, Property, PropertyValue, REQUIRED, given, parse_default};
+use super::property::{Effect, Property, PropertyValue, REQUIRED, convert_argument, parse_default};
 use super::providers::Providers;
 use super::security::{RegistryConfig, Secret, SecurityBuilder, SecurityConfig};
 use super::strays::Previous;
@@ -23,10 +48,14 @@ use crate::zk::connect_string::ConnectString;
 
 declare! {
     acted_on {
+        // ---- The group and its member ----
+
+        // `infer_coordination` chooses the default.
         coordination: Coordination {
             "troupe.coordination", "zookeeper, kafka, bridge, share or none", default "zookeeper if zookeeper.connect is set, else kafka" => Coordination::Zookeeper;
             "What coordinates the group. `kafka` must be explicit if any `zookeeper.*` key is set. `bridge` needs both addresses, and lets a running group move between the two. `share` joins a share group. With `none`, the member reads every partition and stores nothing."
         }
+        // Without ZooKeeper, `omit_zookeeper` sets a placeholder, so that the property is not missing.
         zookeeper_connect: ConnectString {
             "zookeeper.connect", "host:port,host:port/chroot", default "required" => parse_default("localhost");
             "The ZooKeeper ensemble of the Kafka cluster. The chroot must exist. Without ZooKeeper, the field holds a placeholder and `ConsumerConfig::zookeeper` returns `None`."
@@ -47,8 +76,11 @@ declare! {
             "client.id", "name", default "group.id" => group_id.clone(), check checks::client_id(coordination);
             "The client's name in the brokers' logs, metrics and quotas. May be empty. Without a group, the default is `troupe`."
         }
+
+        // ---- The session with ZooKeeper ----
+
         zookeeper_session_timeout: Duration {
-            "zookeeper.session.timeout.ms", "milliseconds", default "6000", check checks::session_timeout;
+            "zookeeper.session.timeout.ms", "milliseconds", default "6000", check checks::zookeeper_session_timeout;
             "How long an unresponsive member keeps its partitions. Delivery stops when ZooKeeper has been silent for two thirds of it. The minimum is 1500, and the server may negotiate another value."
         }
         zookeeper_connection_timeout: Duration {
@@ -60,10 +92,14 @@ declare! {
             "zookeeper.sync.time.ms", "milliseconds", default "2000", check checks::millis::<0>;
             "Used only as the default of `rebalance.backoff.ms`."
         }
+
+        // ---- Membership in a broker group ----
+
         group_protocol: GroupProtocol {
             "group.protocol", "classic or consumer", default "classic";
             "The protocol of a broker group. `consumer` (KIP-848) needs Kafka 4.0, and does not fall back to `classic`."
         }
+        // An unset value stays `None`, because the default depends on the version of the brokers.
         session_timeout: Option<Duration>, set by Duration {
             "session.timeout.ms", "milliseconds", default "45000, or 30000 on Kafka 0.9" => None, check checks::group_session_timeout;
             "How long an unresponsive member of a broker group keeps its partitions, within the brokers' limits. Delivery stops when the group coordinator has been silent for two thirds of it. With `group.protocol=consumer`, it applies only if the brokers' value cannot be read."
@@ -84,6 +120,9 @@ declare! {
             "group.remote.assignor", "name", default "none" => None, check checks::optional_string;
             "With `group.protocol=consumer`, the brokers' assignor, such as `uniform` or `range`. If unset, the brokers choose."
         }
+
+        // ---- Offsets and commits ----
+
         auto_offset_reset: OffsetReset {
             "auto.offset.reset", "smallest, largest, none, by_duration:PnDTnHnMnS or to_time:milliseconds-since-1970", default "largest";
             "Where to start when the committed offset is missing or out of range. `earliest` means `smallest`, and `latest` means `largest`. `none` reports an error. `by_duration:PT6H` (six hours ago) and `to_time` start at the first record from that time on, or else at the end. They need message format 0.10; brokers before 0.10.1 return the start of an earlier segment."
@@ -116,6 +155,9 @@ declare! {
             "offsets.channel.socket.timeout.ms", "milliseconds", default "10000", check checks::millis::<1>;
             "The connect and request timeout for offsets in Kafka, and at most the member's lease for a commit. The partition's next owner waits for a commit in flight."
         }
+
+        // ---- Assignment and rebalances ----
+
         partition_assignment_strategy: AssignmentStrategy {
             "partition.assignment.strategy", "range, roundrobin or cooperative-sticky", default "range";
             "How partitions are assigned. In ZooKeeper, all members must use `range`, or all `roundrobin`. A broker group takes a list of names or Java classes in order of preference. There, the default is `cooperative-sticky`."
@@ -148,6 +190,9 @@ declare! {
             check checks::millis::<0>;
             "How long handlers may take to finish the records of a revoked partition; a rebalance listener gets the last quarter. With ZooKeeper, it must not exceed the time that a Scala consumer waits. Otherwise it must not exceed half of `max.poll.interval.ms`. Without ZooKeeper, the default is 20000."
         }
+
+        // ---- Shutdown, health, dead letters and new partitions ----
+
         shutdown_timeout: Duration {
             "troupe.shutdown.timeout.ms", "milliseconds", default "25000", check checks::millis::<1>;
             "How long a shutdown may take after a signal or the end of the runtime, and how long any shutdown waits for `Actor::stopped`. Handlers are cut off 5 s before its end, or halfway if it is under 10 s."
@@ -160,6 +205,7 @@ declare! {
             "troupe.actions.dead.letter.topic", "name", default "none" => None, check checks::optional_topic;
             "The topic for an operator's action Dead-letter, if the failure policy names none."
         }
+        // An unset value stays `None`, because with exactly once it differs from both `true` and `false`.
         dead_letters_wait: Option<bool>, set by bool {
             "troupe.dead.letters.wait", "true or false", default "true, or false with troupe.exactly.once" => None;
             "Whether later records wait until a dead letter or a retry is stored, or with exactly once until it is committed. Set `true` if the application stores offsets itself. `false` is faster. Without exactly once, `false` has no effect with a partition's actor, rebalance closures, a listener, manual commits or no group. If unset, a partition also waits with exactly once after `on_assigned` or a listener has chosen its start."
@@ -172,6 +218,9 @@ declare! {
             "troupe.new.partitions.reset", "smallest, largest, by_duration:PnDTnHnMnS or to_time:milliseconds-since-1970", default "smallest", check checks::new_partitions_reset;
             "Where to start the partitions that were added after the group began to read their topic, and those of a recreated topic. `smallest` skips nothing."
         }
+
+        // ---- Pulled records and share groups ----
+
         consumer_timeout: Option<Duration>, set by Duration {
             "consumer.timeout.ms", "milliseconds, negative for none", default "-1", check checks::optional_millis;
             "How long a blocking iterator waits for a record before it returns a timeout. The iterator remains usable, and asynchronous streams are not affected."
@@ -188,6 +237,9 @@ declare! {
             "troupe.share.max.records", "count", default "adapts to the jobs" => None, check checks::optional_count;
             "The most records that a subscription of a share group holds, other than failing ones. The default begins at twice the calls that run at once, or 8 if that is more, and grows while jobs are quick; the member returns the jobs that it then cannot begin. With a fixed limit, it returns none. From 2,000 per fetch, the brokers add the rest of a batch."
         }
+
+        // ---- Transactions ----
+
         exactly_once: bool {
             "troupe.exactly.once", "true or false", default "false";
             "Commits output, dead letters, retries and the offsets of their inputs in Kafka transactions. These replace the automatic commits, whatever `enable.auto.commit` says."
@@ -209,6 +261,9 @@ declare! {
                 => if exactly_once { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted };
             "`read_committed` omits aborted records, and waits at the first open transaction. It is the default with `troupe.exactly.once`."
         }
+
+        // ---- Decoding of batches ----
+
         check_crcs: bool {
             "check.crcs", "true or false", default "true";
             "Verifies the checksum of every batch. `false` saves some CPU time, but may deliver corrupt data."
@@ -217,6 +272,9 @@ declare! {
             "troupe.decompressed.batch.max.bytes", "bytes", default "67108864", check checks::at_least::<1>;
             "The size of one batch after decompression. A larger batch is reported as unreadable."
         }
+
+        // ---- Brokers and metadata ----
+
         bootstrap_servers: BootstrapServers {
             "bootstrap.servers", "host:port,host:port", default "none" => BootstrapServers::default();
             "The brokers to ask for metadata. The default port is 9092. A ZooKeeper group needs them for a KRaft cluster, and should otherwise omit them: polling finds new partitions later than watches do, which can fail a Scala consumer's rebalance."
@@ -225,6 +283,7 @@ declare! {
             "metadata.max.age.ms", "milliseconds", default "5000", check checks::millis::<1>;
             "The interval between refreshes of leaders and, with `bootstrap.servers`, of topics, partitions and brokers. At least 30 s if brokers before 0.11 also return unrelated topics."
         }
+        // `omit_zookeeper` sets the 300000.
         filter_max_age: Duration {
             "troupe.filter.max.age.ms", "milliseconds", default "300000, or metadata.max.age.ms if that is set or the group uses ZooKeeper" => metadata_max_age,
             check checks::millis::<1>;
@@ -238,6 +297,9 @@ declare! {
             "socket.timeout.ms", "milliseconds", default "30000", check checks::millis::<1>;
             "The connect and request timeout for brokers. At least `fetch.wait.max.ms`."
         }
+
+        // ---- Fetches and queues ----
+
         num_consumer_fetchers: u32 {
             "num.consumer.fetchers", "count", default "1", check checks::at_least::<1>;
             "The fetch connections per broker, among which its partitions are divided."
@@ -257,6 +319,7 @@ declare! {
             check checks::at_least::<1>;
             "The bytes to fetch in one request across all partitions, from Kafka 0.10.1."
         }
+        // `default_adaptive_fetching` sets the 0 of this entry, and the `false` of the next.
         fetch_adaptive_max_bytes: u32 {
             "troupe.fetch.adaptive.max.bytes", "bytes",
             default "52428800, or 0 if fetch.message.max.bytes, troupe.fetch.response.max.bytes or queued.max.message.chunks is set"
@@ -290,6 +353,9 @@ declare! {
             check checks::at_least::<1>;
             "The bytes to queue per stream, which one response per fetcher may exceed. When slow partitions fill it, fetches shrink so that every partition makes progress."
         }
+
+        // ---- Output and partitioners ----
+
         compression_type: String {
             "compression.type", "none, gzip, snappy, lz4 or zstd", default "none";
             "The codec of produced records, dead letters and retries. gzip replaces zstd for brokers before 2.1, and lz4 before 0.10. Checked when a writer starts."
@@ -319,11 +385,16 @@ declare! {
             "troupe.output.record.max.bytes", "bytes", default "1048576", check checks::at_least::<1>;
             "The size of one produced record's key, value and headers, before compression."
         }
+
+        // ---- Tracing ----
+
         opentelemetry_conventions: bool {
             "troupe.opentelemetry.conventions", "true or false", default "false";
             "Traces by OpenTelemetry's conventions for messaging: their span names, links for batches, spans for produced and pulled records, and the application's propagator, with baggage. Needs the feature `opentelemetry`."
         }
     }
+
+    // The old consumer's properties that are parsed and then ignored, with the text of their warning.
     not_acted_on {
         "socket.receive.buffer.bytes": i32, "bytes", default "65536"; "the operating system sizes the receive buffer"
         "fetch.max.bytes": i32, "bytes", default "52428800"; "the old consumer did not use it either; see troupe.fetch.response.max.bytes"

@@ -1,13 +1,14 @@
 //! `/consumers/<group>/topics/<topic>`: the id of the topic that the group's offsets belong to.
 //!
 //! Troupe writes this node for groups that get metadata from brokers (`bootstrap.servers`). It lists one topic id per
-//! line, the current one first. A cluster never reuses an id, so a member that sees one of the later ids has stale
-//! metadata, unless the first id was itself recorded from stale metadata.
+//! line, the current one first, and then those of deleted topics of the same name. A cluster never reuses an
+//! id. A member whose metadata has an id from further down the list therefore has stale metadata, unless the
+//! first id was itself recorded from stale metadata.
 //! Topics of another cluster are detected beforehand, by the [`cluster_id`](super::cluster_id).
 //!
-//! When the topic is recreated, its new id is prepended, and offsets committed before that transaction belong to a
-//! deleted topic. Creating the node does not invalidate older offsets, because members that do not record ids may have
-//! committed them.
+//! When the topic is recreated, its new id is prepended. Offsets that were committed before that write of the
+//! node belong to a deleted topic. Creating the node does not invalidate older offsets, because members that
+//! do not record ids may have committed them.
 
 use std::fmt;
 
@@ -39,7 +40,7 @@ impl TopicIds {
 
     /// Compares `id` with the recorded ids.
     pub fn standing(&self, id: [u8; 16]) -> Standing {
-        match self.0.iter().position(|known| *known == text(id)) {
+        match self.0.iter().position(|known| *known == to_hex(id)) {
             Some(0) => Standing::Present,
             Some(_) => Standing::Earlier,
             None => Standing::New,
@@ -49,7 +50,7 @@ impl TopicIds {
     /// Returns the ids to store after the topic is recreated with `id`.
     #[must_use]
     pub fn succeeded_by(&self, id: [u8; 16]) -> Self {
-        let id = text(id);
+        let id = to_hex(id);
         let earlier = self.0.iter().filter(|known| **known != id).take(KEPT).cloned();
 
         Self(std::iter::once(id.clone()).chain(earlier).collect())
@@ -58,7 +59,7 @@ impl TopicIds {
     /// Whether `id` is the one that the current id has superseded.
     #[doc(hidden)]
     pub fn is_previous(&self, id: [u8; 16]) -> bool {
-        self.0.get(1) == Some(&text(id))
+        self.0.get(1) == Some(&to_hex(id))
     }
 }
 
@@ -76,7 +77,7 @@ pub fn since(version: i32, mzxid: i64) -> i64 {
 }
 
 /// A topic id as the node holds it, in 32 hexadecimal digits.
-fn text(id: [u8; 16]) -> String {
+fn to_hex(id: [u8; 16]) -> String {
     format!("{:032x}", u128::from_be_bytes(id))
 }
 

@@ -22,8 +22,8 @@ pub const FETCH_MAX_BYTES: &str = "fetch.max.bytes";
 pub const MEMBERSHIP: &[&str] =
     &[PROTOCOL, SESSION_TIMEOUT, HEARTBEAT_INTERVAL, MAX_POLL_INTERVAL, INSTANCE_ID, REMOTE_ASSIGNOR];
 
-/// The further properties that mean nothing without a group.
-pub const OF_GROUPS: &[&str] = &[
+/// The properties that mean nothing without a group, in addition to those in [`MEMBERSHIP`].
+pub const IGNORED_WITHOUT_GROUP: &[&str] = &[
     "group.id",
     STRATEGY,
     STORAGE,
@@ -35,8 +35,8 @@ pub const OF_GROUPS: &[&str] = &[
     "offsets.channel.socket.timeout.ms",
 ];
 
-/// The properties that mean nothing in a share group, beside those of a membership.
-pub const OF_POSITIONS: &[&str] = &[
+/// The properties that mean nothing in a share group, in addition to those in [`MEMBERSHIP`].
+pub const IGNORED_IN_SHARE_GROUP: &[&str] = &[
     STRATEGY,
     STORAGE,
     DUAL_COMMIT,
@@ -59,7 +59,8 @@ pub const ALIASES: &[(&str, &str)] = &[
     ("retry.backoff.ms", "refresh.leader.backoff.ms"),
 ];
 
-/// The defaults of Kafka coordination that differ from those in the property table.
+/// The defaults without ZooKeeper that differ from those in the property table, as `check_file` shows them.
+/// The builder does not read these texts.
 pub const DEFAULTS: &[(&str, &str)] = &[
     (ZOOKEEPER_CONNECT, "none"),
     ("bootstrap.servers", "required"),
@@ -70,11 +71,11 @@ pub const DEFAULTS: &[(&str, &str)] = &[
     ("troupe.drain.timeout.ms", "20000"),
 ];
 
-/// The defaults of a bridge that differ from those in the property table.
+/// Like [`DEFAULTS`], for a bridge.
 pub const BRIDGE_DEFAULTS: &[(&str, &str)] = &[("bootstrap.servers", "required"), (STORAGE, "kafka")];
 
 /// The default `client.id` of a member without a group.
-pub const CLIENT_WITHOUT_GROUP: &str = "troupe";
+pub const CLIENT_ID_WITHOUT_GROUP: &str = "troupe";
 
 /// The keys of the Java consumer and librdkafka that Kafka coordination ignores, grouped by the reason.
 const IGNORED: &[(&str, &str)] = &[

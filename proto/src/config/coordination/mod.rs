@@ -22,7 +22,8 @@ const NO_ZOOKEEPER: &str = "zookeeper.invalid";
 /// The approximate number of bytes to which an error shortens a key that the user wrote.
 const MAX_KEY_BYTES: usize = 100;
 
-// These repeat defaults that the table documents, because some limits are applied before the table's defaults.
+// These four repeat defaults of the property table. This module limits some values by others, and runs before
+// the table's defaults are filled in.
 const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 const DEFAULT_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 const DEFAULT_MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
@@ -59,7 +60,8 @@ impl ConsumerConfig {
             && self.zookeeper_connect != parse_default(NO_ZOOKEEPER)
     }
 
-    /// What the application expects of its share group's start and isolation level, as far as it has set them.
+    /// `auto.offset.reset` and `isolation.level`, each only if the application has set it. A share group has
+    /// these settings on the brokers, so a member can only compare them with what it expects.
     pub(crate) fn expectations(&self) -> (Option<OffsetReset>, Option<IsolationLevel>) {
         let (has_reset, has_level) = self.has_expectations;
 
@@ -95,8 +97,10 @@ impl ConsumerConfig {
         }
     }
 
-    /// Selects the range assignor, which gives a member the same partition numbers of each topic. The error names the
-    /// setting that rules it out.
+    /// Selects the range assignor, which gives a member the same partition numbers of each topic.
+    ///
+    /// The error names the setting that rules it out. The caller puts the co-partitioned topics before that
+    /// text, which calls them "them".
     #[doc(hidden)]
     pub fn assign_by_range(&mut self) -> Result<(), &'static str> {
         match (self.coordination, self.group_protocol) {
@@ -115,7 +119,8 @@ impl ConsumerConfig {
                 if assignor == Assignor::Range.protocol_name() { Ok(()) } else { Err(why) }
             }
             (Coordination::Kafka, _) => {
-                // With the whole fallback, a group that does not offer range yet accepts the member.
+                // The fallback lists range first. Its other assignors let the member join a group whose
+                // members do not offer range yet.
                 let fallback = self.fallback_assignors();
                 if !fallback.is_empty() {
                     self.assignors = fallback.to_vec();
@@ -173,7 +178,7 @@ impl ConsumerConfigBuilder {
         aliases
     }
 
-    /// Whether the settings name ZooKeeper and do not rule it out.
+    /// Whether `zookeeper.connect` is set, and `troupe.coordination` does not rule out its use.
     pub(super) fn may_use_zookeeper(&self) -> bool {
         self.given.contains_key(ZOOKEEPER_CONNECT)
             && (self.coordination.is_none_or(Coordination::uses_zookeeper)
@@ -192,8 +197,10 @@ impl ConsumerConfigBuilder {
         self.coordination == Some(Coordination::None) && self.has_only_zookeeper()
     }
 
-    /// Applies librdkafka's name for `bootstrap.servers`, before the brokers decide the coordination. Beside
-    /// `zookeeper.connect`, that key belongs to the old producer. Returns the alias and its property if it applies.
+    /// Applies `metadata.broker.list`, librdkafka's name for `bootstrap.servers`, and returns the alias if it
+    /// applies. Call this before `coordinate`, whose choice depends on whether brokers are named.
+    ///
+    /// In settings for ZooKeeper, the key is taken for the old producer's and is not applied.
     pub(super) fn apply_broker_list(&mut self) -> Option<AppliedAlias> {
         if self.may_use_zookeeper() || self.given.contains_key(BOOTSTRAP_SERVERS) {
             return None;
@@ -250,7 +257,7 @@ impl ConsumerConfigBuilder {
 
     fn configure_zookeeper_group(&mut self) {
         for key in MEMBERSHIP {
-            // A value that was given as text already has its notice.
+            // A value that was given as text needs no warning here: its key is already reported as unknown.
             let is_typed = matches!(self.given.get(*key), Some(None));
             if is_typed {
                 self.ignore(key, "ZooKeeper coordinates this group; see troupe.coordination");
@@ -301,12 +308,12 @@ impl ConsumerConfigBuilder {
     }
 
     fn configure_no_group(&mut self) {
-        for key in MEMBERSHIP.iter().chain(OF_GROUPS) {
+        for key in MEMBERSHIP.iter().chain(IGNORED_WITHOUT_GROUP) {
             self.ignore(key, "troupe.coordination=none joins no group and stores no offsets");
         }
 
         self.group_id = Some(String::new());
-        self.client_id.get_or_insert_with(|| CLIENT_WITHOUT_GROUP.to_owned());
+        self.client_id.get_or_insert_with(|| CLIENT_ID_WITHOUT_GROUP.to_owned());
         self.offsets_storage = Some(OffsetsStorage::Kafka);
         self.dual_commit_enabled = Some(false);
         // A restarted actor resumes at the position that was committed to memory.
@@ -323,7 +330,7 @@ impl ConsumerConfigBuilder {
         for key in MEMBERSHIP {
             self.ignore(key, "the brokers set the protocol and the timeouts of a share group");
         }
-        for key in OF_POSITIONS {
+        for key in IGNORED_IN_SHARE_GROUP {
             self.ignore(key, "a member of a share group owns no partitions and commits no offsets");
         }
 
@@ -347,6 +354,8 @@ impl ConsumerConfigBuilder {
         }
 
         self.zookeeper_connect = Some(parse_default(NO_ZOOKEEPER));
+
+        // The ignored times are unset, so that they neither fail a check nor become another default.
         self.zookeeper_session_timeout = None;
         self.zookeeper_connection_timeout = None;
         self.zookeeper_sync_time = None;
@@ -366,7 +375,9 @@ impl ConsumerConfigBuilder {
             self.ignore(REMOTE_ASSIGNOR, "brokers assign partitions only with group.protocol=consumer");
         }
 
-        // The lease needs these bounds. The Java consumer accepts values outside them, so they are no errors.
+        // Delivery stops when the coordinator has been silent for two thirds of the session timeout, so a
+        // heartbeat is due after at most one third. The Java consumer accepts a longer heartbeat interval,
+        // and a `max.poll.interval.ms` below the session timeout, so both are adjusted rather than refused.
         let session = self.session_timeout.flatten().unwrap_or(DEFAULT_SESSION_TIMEOUT);
         let longest_heartbeat = (session / 3).max(Duration::from_millis(1));
         let heartbeat = self.heartbeat_interval.unwrap_or(DEFAULT_HEARTBEAT_INTERVAL);
@@ -429,7 +440,7 @@ impl ConsumerConfigBuilder {
         applied
     }
 
-    /// Sets `property` to the text that was given for `key`, if any.
+    /// Sets `property` to the text that was given for `key`, if any. `key` is the property or an alias of it.
     pub(super) fn apply(&mut self, key: &str, property: &str) {
         if let Some(property) = Known::in_table(property) {
             self.reread(key, property.set);
@@ -466,8 +477,8 @@ impl ConsumerConfigBuilder {
 
 /// Whether a key, in any spelling, suggests that the group is in ZooKeeper.
 pub(super) fn is_for_zookeeper(key: &str) -> bool {
-    let spelled = nearest::spelled(key);
-    spelled.split('.').any(|word| matches!(word, "zookeeper" | "zk"))
+    let normalised = nearest::normalised(key);
+    normalised.split('.').any(|word| matches!(word, "zookeeper" | "zk"))
         || nearest(key, [ZOOKEEPER_CONNECT].into_iter()).is_some()
 }
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::coordination::keys::{
-    ALIASES, BRIDGE_DEFAULTS, CLIENT_WITHOUT_GROUP, DEFAULTS, MEMBERSHIP, OF_GROUPS, OF_POSITIONS, lookup,
+    ALIASES, BRIDGE_DEFAULTS, CLIENT_ID_WITHOUT_GROUP, DEFAULTS, IGNORED_IN_SHARE_GROUP,
+    IGNORED_WITHOUT_GROUP, MEMBERSHIP, lookup,
 };
-use super::errors::{BACKSLASH, alternative, of_0_7};
+use super::errors::{BACKSLASH, advice_for_0_7_key, alternative_to};
 use super::java_properties;
 use super::old_consumer::{DIFFERENT, is_old};
 use super::property::{AUTO_COMMIT, Effect, Known, advice, keys, properties};
@@ -90,7 +91,7 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
     let lines: Vec<_> = java_properties::lines(text).collect();
     let file = BuiltFile::new(&lines);
     let backslashes = java_properties::lost_backslashes(text);
-    let strays = after_unfinished_comments(text);
+    let possible_secrets = after_unfinished_comments(text);
 
     let mut checked = Vec::new();
     let mut previous = Previous::default();
@@ -98,13 +99,14 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
         let (key, value) = match pair {
             Ok(pair) => pair,
             Err(error) => {
+                // The line may be part of a secret that the next line continues.
                 previous = Previous::UnfinishedSecret;
                 checked.push(unreadable(*line, error));
                 continue;
             }
         };
 
-        if strays.contains(line) {
+        if possible_secrets.contains(line) {
             previous = Previous::UnfinishedSecret;
         }
         let shown_key = previous.shown(key, value);
@@ -116,7 +118,7 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
         }
 
         let value = Some(shown_value(shown_key, value));
-        checked.push(CheckedProperty { line: Some(*line), value, ..verdict.about(shown_key) });
+        checked.push(CheckedProperty { line: Some(*line), value, ..verdict.into_entry(shown_key) });
     }
     checked.extend(file.problems.iter().filter_map(|problem| file.absent_property(problem)));
 
@@ -208,12 +210,12 @@ impl<'a> BuiltFile<'a> {
     fn absent_property(&self, problem: &ConfigError) -> Option<CheckedProperty> {
         match problem {
             ConfigError::Missing { property } => {
-                let note = format!("required, with no default{}", alternative(property));
-                Some(Verdict::new(Treatment::Missing, note).about(property))
+                let note = format!("required, with no default{}", alternative_to(property));
+                Some(Verdict::new(Treatment::Missing, note).into_entry(property))
             }
-            // The default of this property conflicts with a value in the file.
+            // Another line requires this property, or conflicts with its default.
             ConfigError::Invalid { property, reason } if !self.last_lines.contains_key(property.as_str()) => {
-                Some(Verdict::new(Treatment::Refused, reason).about(property))
+                Some(Verdict::new(Treatment::Refused, reason).into_entry(property))
             }
             _ => None,
         }
@@ -239,7 +241,7 @@ impl Verdict {
     }
 
     /// The entry for `key`, still without a line, a value and defaults.
-    fn about(self, key: &str) -> CheckedProperty {
+    fn into_entry(self, key: &str) -> CheckedProperty {
         CheckedProperty {
             line: None,
             key: key.to_owned(),
@@ -270,6 +272,7 @@ fn treated(key: &str, coordination: Coordination) -> (Treatment, String) {
     compared_with_old_consumer(key)
 }
 
+/// The treatment and the note of a key, in comparison with what the old consumer does with it.
 fn compared_with_old_consumer(key: &str) -> (Treatment, String) {
     match Known::of(key) {
         Known::Property(property) if property.effect == Effect::None => {
@@ -279,7 +282,7 @@ fn compared_with_old_consumer(key: &str) -> (Treatment, String) {
             Some(difference) => (Treatment::ActedOnDifferently, difference.to_owned()),
             None => (Treatment::ActedOn, String::new()),
         },
-        Known::Renamed(_, successor) => (Treatment::Unknown, of_0_7(successor)),
+        Known::Renamed(_, successor) => (Treatment::Unknown, advice_for_0_7_key(successor)),
         Known::External => {
             (Treatment::PassedOver, "keys that start with `external` are left to the application".to_owned())
         }
@@ -304,7 +307,7 @@ fn unreadable(line: usize, error: &ConfigError) -> CheckedProperty {
         other => other.to_string(),
     };
 
-    CheckedProperty { line: Some(line), ..Verdict::new(Treatment::Refused, note).about("") }
+    CheckedProperty { line: Some(line), ..Verdict::new(Treatment::Refused, note).into_entry("") }
 }
 
 /// The value for display. It is hidden if it may be a secret, as the value of any unknown key may.
@@ -325,6 +328,7 @@ fn shown_value(key: &str, value: &str) -> String {
 fn with_defaults(property: CheckedProperty, coordination: Coordination) -> CheckedProperty {
     let default = default_under(coordination, &property.key);
 
+    // The table has the old consumer's defaults.
     let has_old_default = coordination.uses_zookeeper() && is_old(&property.key);
     let old_default = match Known::in_table(&property.key) {
         Some(declared) if has_old_default => Some(declared.default),
@@ -334,12 +338,13 @@ fn with_defaults(property: CheckedProperty, coordination: Coordination) -> Check
     CheckedProperty { default, old_default, ..property }
 }
 
-/// Troupe's default for `key` under a coordination, if it declares one. The properties of a group have none under a coordination that does not use them.
+/// Troupe's default for `key` under a coordination, if it declares one. A property of groups has no default
+/// under a coordination that does not use it.
 fn default_under(coordination: Coordination, key: &str) -> Option<&'static str> {
     match coordination {
-        Coordination::None if MEMBERSHIP.contains(&key) || OF_GROUPS.contains(&key) => None,
-        Coordination::None if key == "client.id" => Some(CLIENT_WITHOUT_GROUP),
-        Coordination::Share if MEMBERSHIP.contains(&key) || OF_POSITIONS.contains(&key) => None,
+        Coordination::None if MEMBERSHIP.contains(&key) || IGNORED_WITHOUT_GROUP.contains(&key) => None,
+        Coordination::None if key == "client.id" => Some(CLIENT_ID_WITHOUT_GROUP),
+        Coordination::Share if MEMBERSHIP.contains(&key) || IGNORED_IN_SHARE_GROUP.contains(&key) => None,
         Coordination::Kafka | Coordination::None | Coordination::Share => {
             let property = lookup(ALIASES, key).unwrap_or(key);
             lookup(DEFAULTS, key).or_else(|| declared_default(property))

@@ -42,7 +42,8 @@ const fn sets(key: &'static str, property: &'static str, set: Set) -> ProducerKe
     ProducerKey { key, property, set }
 }
 
-/// The keys that only a producer applies, each with its property. Of two keys for one property, the first applies.
+/// The keys that only a producer applies, each with its property. If several keys for one property
+/// are given, the property's own name applies, or else the first key in this list.
 pub const APPLIED: &[ProducerKey] = &[
     sets(DELIVERY_TIMEOUT, DELIVERY_TIMEOUT, values::delivery_timeout),
     sets("message.timeout.ms", DELIVERY_TIMEOUT, values::delivery_timeout),
@@ -56,12 +57,13 @@ pub const APPLIED: &[ProducerKey] = &[
     sets("compression.codec", "compression.type", values::codec),
 ];
 
-/// The response to keys that set nothing.
+/// How a producer reacts to keys of Java or librdkafka for which it has no setting.
 pub struct Answer {
     /// The keys, separated by white space.
     pub keys: &'static str,
     /// The values that describe what a producer does anyway, separated by white space.
     accepted: &'static str,
+    /// What any other value causes.
     pub otherwise: Otherwise,
     /// Why the keys have no effect, or what to use instead.
     pub about: &'static str,
@@ -108,7 +110,10 @@ const NO_TRANSACTIONS: &str =
 const OWN_PARTITIONS: &str =
     "a key decides its partition; set partitioner, or each record's partition with Outgoing::partition";
 
+/// The keys that set nothing. Each row has the keys, the values that are accepted silently, and the
+/// explanation for any other value, which is an error after `fail` and a warning after `warn`.
 pub const ANSWERS: &[Answer] = &[
+    // Guarantees and partitioning that a producer does not offer.
     fail("transactional.id", "", NO_TRANSACTIONS),
     fail("transaction.two.phase.commit.enable", "false", NO_TRANSACTIONS),
     fail(
@@ -122,6 +127,7 @@ pub const ANSWERS: &[Answer] = &[
         "false",
         "a rejected record fails alone; to stop at the first failure, await each send",
     ),
+    // Acknowledgements, retries and order.
     warn(
         "acks request.required.acks",
         "all -1",
@@ -136,6 +142,7 @@ pub const ANSWERS: &[Answer] = &[
     ),
     warn("queuing.strategy", "fifo", "each partition's records are stored in order"),
     warn("transaction.timeout.ms", "", NO_TRANSACTIONS),
+    // Batches and buffers.
     warn(
         "batch.size batch.num.messages queue.buffering.backpressure.threshold",
         "",
@@ -151,6 +158,7 @@ pub const ANSWERS: &[Answer] = &[
         "",
         "each codec has a fixed level; choose the codec with compression.type",
     ),
+    // Records and their topics.
     warn(
         "sticky.partitioning.linger.ms partitioner.adaptive.partitioning.enable \
          partitioner.availability.timeout.ms partitioner.rack.aware client.rack",
@@ -169,6 +177,7 @@ pub const ANSWERS: &[Answer] = &[
         "",
         "interceptors are not supported; change the record before you send it",
     ),
+    // Metadata, connections and internals.
     warn(
         "metadata.max.age.ms metadata.max.idle.ms topic.metadata.refresh.interval.ms \
          topic.metadata.refresh.sparse topic.metadata.propagation.max.ms",
@@ -196,15 +205,15 @@ pub const ANSWERS: &[Answer] = &[
     ),
 ];
 
-/// The keys of other consumers that a member does not apply.
-const OF_CONSUMERS: &str = "key.deserializer value.deserializer max.poll.records enable.partition.eof \
+/// The keys of the Java consumer and librdkafka that only concern consumers, and that Troupe does not apply.
+const OTHER_CONSUMER_KEYS: &str = "key.deserializer value.deserializer max.poll.records enable.partition.eof \
     queued.min.messages queued.max.messages.kbytes default.api.timeout.ms fetch.error.backoff.ms \
     fetch.queue.backoff.ms coordinator.query.interval.ms group.protocol.type consume.callback.max.messages \
     offset.store.method offset.store.path offset.store.sync.interval.ms internal.leave.group.on.close \
     internal.throw.on.fetch.stable.offset.unsupported share.acknowledgement.mode share.acquire.mode";
 
-/// How a member's output differs from what these keys of a producer promise.
-const FOR_OUTPUT: &[(&str, &str)] = &[
+/// Keys of other producers, each with what a member does instead when it writes output.
+const ADVICE_FOR_OUTPUT: &[(&str, &str)] = &[
     (
         "transactional.id transaction.two.phase.commit.enable",
         "it starts no transactions, so output can repeat; set troupe.exactly.once and troupe.transactional.id.prefix",
@@ -238,8 +247,10 @@ pub fn is_common(key: &str) -> bool {
     COMMON.contains(&lookup(ALIASES, key).unwrap_or(key))
 }
 
-/// Whether the key is meant for a member. Where there is a group, that includes what only a member applies but other
-/// producers also have, such as `client.rack`.
+/// Whether the key is meant only for a member, so that a producer skips it without a warning.
+///
+/// Some keys, such as `client.rack`, are a member's properties and also keys of other producers. They count
+/// as the member's if `group.id` is set (`has_group`), and otherwise get their [`Answer`].
 pub fn is_for_member(key: &str, has_group: bool) -> bool {
     if is_common(key) || (!has_group && answer(key).is_some()) {
         return false;
@@ -249,12 +260,12 @@ pub fn is_for_member(key: &str, has_group: bool) -> bool {
         || lookup(ALIASES, key).is_some()
         || key.starts_with("zookeeper.")
         || RENAMED.iter().any(|(old, _)| *old == key)
-        || is_listed(OF_CONSUMERS, key)
+        || is_listed(OTHER_CONSUMER_KEYS, key)
 }
 
-/// Tells a member about a key that only a producer knows.
+/// The advice for a producer's key in the settings of a member. `None` if it is not a producer's key.
 pub fn advice_for_member(key: &str) -> Option<String> {
-    if let Some((_, how)) = FOR_OUTPUT.iter().find(|(keys, _)| is_listed(keys, key)) {
+    if let Some((_, how)) = ADVICE_FOR_OUTPUT.iter().find(|(keys, _)| is_listed(keys, key)) {
         return Some((*how).to_owned());
     }
 

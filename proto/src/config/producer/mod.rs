@@ -1,7 +1,7 @@
 //! The configuration of a producer that belongs to no group.
 //!
-//! The builder reads every key as a member does, and keeps its text. A producer drops the group's keys, and reads its
-//! own again.
+//! A producer uses the builder of members, which reads every key as a member does, and keeps its text.
+//! `build_producer` then drops the keys of the group, and parses the kept text of the producer's own keys.
 
 mod builder;
 pub(super) mod keys;
@@ -93,7 +93,7 @@ impl ConsumerConfigBuilder {
     /// producer properties of Java and librdkafka apply. A group's properties
     /// are skipped, even in [strict](Self::strict) mode, so a member and a producer can share a file or an environment.
     pub fn build_producer(mut self) -> Result<ProducerConfig, ConfigErrors> {
-        // `without_group` drops this setting, but the user must learn that it does not apply.
+        // `without_group` drops this setting, so it is read first for the warning at the end.
         self.apply(EXACTLY_ONCE, EXACTLY_ONCE);
         let has_transactions = self.exactly_once == Some(true);
 
@@ -110,6 +110,7 @@ impl ConsumerConfigBuilder {
 
         let (Parsed { config, mut report }, mut problems) = builder.finish();
         if lacks_brokers {
+            // The error of `finish` would blame `troupe.coordination=kafka`, which is only a placeholder.
             problems.retain(|problem| problem.property() != Some(BOOTSTRAP_SERVERS));
             problems.push(ConfigError::Missing { property: BOOTSTRAP_SERVERS });
         }
@@ -176,6 +177,8 @@ impl ConsumerConfigBuilder {
             return common;
         }
 
+        // Only a client without a group looks up its brokers in ZooKeeper. Its `group.id` will be empty, so
+        // `client.id` needs a default of its own.
         Self {
             coordination: Some(Coordination::None),
             client_id: common.client_id.clone().or_else(|| Some(DEFAULT_CLIENT_ID.to_owned())),
@@ -244,7 +247,8 @@ impl ConsumerConfigBuilder {
     }
 }
 
-/// Checks what a member leaves open until it writes, and that a record has time to be sent.
+/// Checks the codec and the partitioner, which a member checks only when it starts a writer. Also checks that
+/// a record cannot time out while it lingers.
 fn check(config: &ConsumerConfig, delivery_timeout: Duration) -> Vec<ConfigError> {
     let mut problems = Vec::new();
 

@@ -9,7 +9,8 @@ type Outcome = Result<(), String>;
 /// The largest size or number of milliseconds.
 const MAX: u32 = i32::MAX as u32;
 
-/// Parses a count of `unit`, and lowers the product to [`MAX`]. Java's users write `Long.MAX_VALUE` for no limit.
+/// Parses a number and multiplies it by `unit`. A result above [`MAX`] is lowered rather than refused,
+/// because Java's users write `Long.MAX_VALUE` for no limit.
 fn capped(text: &str, unit: u64) -> Result<u32, String> {
     let count: u64 =
         text.parse().map_err(|_| format!("{text:?} is not a whole number from 0 to {}", i64::MAX))?;

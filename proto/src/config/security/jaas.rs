@@ -40,7 +40,9 @@ pub(super) fn section(file: &str, wanted: &str) -> Result<Option<Login>, &'stati
     let mut found = None;
     while !rest.is_empty() {
         let end = rest.iter().position(|token| *token == Sign('}')).ok_or(SYNTAX)?;
-        let ([Text(name), Sign('{'), body @ ..], [_, Sign(';'), after @ ..]) = rest.split_at(end) else {
+        let ([Text(name), Sign('{'), body @ ..], [_closing_brace, Sign(';'), after @ ..]) =
+            rest.split_at(end)
+        else {
             return Err(SYNTAX);
         };
         if body.contains(&Sign('{')) {
@@ -89,6 +91,7 @@ fn tokens(text: &str, signs: &[char]) -> Vec<Token> {
 
     while let Some(first) = rest.next() {
         match first {
+            // White space and control characters.
             ..=' ' => {}
             '/' => skip_comment(&mut rest),
             '"' | '\'' => tokens.push(Text(quoted(&mut rest, first))),

@@ -1,4 +1,9 @@
-//! The security properties of the Java client, librdkafka and ZooKeeper: applied, restricted or harmless.
+//! The security properties of the Java client, librdkafka and ZooKeeper. There are three kinds:
+//!
+//! - An applied property is read into the settings.
+//! - A restricted property is an error while its protocol or mechanism is in use, unless its value asks for
+//!   what Troupe does anyway.
+//! - A harmless property is ignored with a warning.
 
 use std::sync::LazyLock;
 
@@ -13,7 +18,10 @@ pub(super) const STRIMZI_HANDLER: &str = ".JaasClientOauthLoginCallbackHandler";
 pub(super) const ZOOKEEPER_TLS: &str = "zookeeper.ssl.client.enable";
 pub(super) const ZOOKEEPER_SASL: &str = "zookeeper.sasl.client";
 
-/// Declares the applied properties, and generates `APPLIED` and `ALIASES`. A second name follows a `|`.
+/// Declares the applied properties, and generates `APPLIED` and `ALIASES`.
+///
+/// An entry is `"key" | "alias", "unit", default "text"; "Description."`, where the alias is optional. The
+/// default is only shown to users; the readers in `read/` apply it.
 macro_rules! applied {
     ($($key:literal $(| $alias:literal)?, $unit:literal, default $default:literal; $about:literal)+) => {
         const APPLIED: &[Property] = &[$(Property {
@@ -30,6 +38,7 @@ macro_rules! applied {
 }
 
 applied! {
+    // The protocol and TLS for brokers.
     "security.protocol", "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", default "PLAINTEXT";
         "The protocol for brokers. As in Java, `ssl.*` and `sasl.*` properties apply only if this turns them on."
     "ssl.truststore.location" | "ssl.ca.location", "path", default "the system's roots";
@@ -62,6 +71,8 @@ applied! {
         "The highest TLS version."
     "ssl.cipher.suites", "list", default "all supported";
         "The allowed cipher suites, by IANA or OpenSSL names. As in OpenSSL, a list of OpenSSL names does not restrict TLS 1.3."
+
+    // SASL for brokers: the mechanism, JAAS, passwords and Kerberos.
     "sasl.mechanism" | "sasl.mechanisms", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI", default "GSSAPI";
         "The SASL mechanism for brokers."
     "sasl.jaas.config", "JAAS entry", default "none";
@@ -78,6 +89,8 @@ applied! {
         "The client's principal. Overrides the JAAS option `principal`."
     "sasl.kerberos.keytab", "path", default "none";
         "The client's keytab. Without a keytab or a JAAS entry, the default ticket cache is used."
+
+    // OAUTHBEARER and its token endpoint.
     "sasl.oauthbearer.token.endpoint.url", "URL", default "none";
         "The endpoint for the client credentials grant, or the `file:` URL of a token. The `ssl.*` options of the JAAS entry configure TLS for the endpoint."
     "sasl.oauthbearer.client.credentials.client.id" | "sasl.oauthbearer.client.id", "name", default "none";
@@ -100,6 +113,8 @@ applied! {
         "The trusted certificates for the token endpoint."
     "https.ca.pem", "PEM", default "none";
         "The trusted certificates for the token endpoint, instead of a file."
+
+    // ZooKeeper: digest authentication, ACLs, TLS and SASL.
     "zookeeper.digest.username", "name", default "none";
         "The user for ZooKeeper's `digest` scheme."
     "zookeeper.digest.password", "secret", default "none";
@@ -138,8 +153,8 @@ applied! {
 
 /// Keys, their accepted values, and the reason for refusing any other value.
 ///
-/// Both lists are separated by white space. A value that starts with `.` is the name of a class in a package
-/// of Kafka or Strimzi, which may be shaded.
+/// Both lists are separated by white space. An empty value is always accepted. A value that starts with `.`
+/// is the name of a class in a package of Kafka or Strimzi, which may be shaded.
 pub(super) type Restricted = (&'static str, &'static str, &'static str);
 
 const JAVA_CLASS: &str = "Troupe cannot load Java classes or security providers";
@@ -265,7 +280,7 @@ pub(in crate::config) fn names<'a>() -> impl Iterator<Item = &'a str> {
     NAMES.iter().copied()
 }
 
-/// Whether a key is a property of security or the schema registry, or another spelling of a switch.
+/// Whether a key is a property of security or the schema registry, or another spelling of a [`switch`].
 pub(in crate::config) fn is_known(key: &str) -> bool {
     names().chain(super::registry_names()).any(|name| name == key) || switch(key).is_some()
 }
@@ -280,7 +295,10 @@ pub(super) fn harmless(key: &str) -> Option<&'static str> {
     HARMLESS.iter().find(|(keys, _)| is_listed(keys, key)).map(|(_, why)| *why)
 }
 
-/// The switch for TLS or SASL that a key names in any letter case, as an environment variable or with a framework's prefix.
+/// The switch that a key stands for. A switch is a property that turns on TLS or SASL.
+///
+/// The key may have any letter case, the form of an environment variable, or a framework's prefix:
+/// `KAFKA_SECURITY_PROTOCOL` and `spring.kafka.security.protocol` both stand for `security.protocol`.
 pub(super) fn switch(key: &str) -> Option<&'static str> {
     let key = unprefixed(key);
     [PROTOCOL, ZOOKEEPER_TLS, "zookeeper.client.secure", ZOOKEEPER_SASL].into_iter().find(|name| *name == key)

@@ -110,7 +110,7 @@ impl SecurityConfig {
             None => self.protocol() != SecurityProtocol::Plaintext,
         };
 
-        // A prefix that is not provided stays in its entry, where the parser finds it.
+        // A prefix is removed if these settings provide its security. Any other is left to the parser.
         let entries = text.split(',').map(|entry| match entry.trim().split_once("://") {
             Some((listener, address)) if is_provided(listener) => address,
             _ => entry,

@@ -13,7 +13,7 @@ use super::{Secret, TlsConfig};
 use crate::config::ConfigError;
 use crate::secrets::sets_a_secret;
 
-pub(super) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+pub(super) const ENDPOINT_PROPERTY: &str = "sasl.oauthbearer.token.endpoint.url";
 
 /// The settings of `OAUTHBEARER`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,21 +56,27 @@ impl OAuthConfig {
         if let TokenSource::Endpoint(endpoint) = &self.source
             && !is_http_without_credentials(&endpoint.url)
         {
-            return Err(ConfigError::invalid(URL, "expected an https: or http: URL without credentials"));
+            return Err(ConfigError::invalid(
+                ENDPOINT_PROPERTY,
+                "expected an https: or http: URL without credentials",
+            ));
         }
 
         Ok(())
     }
 }
 
-/// Whether a SASL extension has the syntax of RFC 7628, section 3.1, where `auth` holds the token itself. As in Kafka, the value must not be empty.
+/// Whether a SASL extension has the syntax of RFC 7628, section 3.1. The name `auth` is reserved for the
+/// token itself. As in Kafka, the value must not be empty.
 fn is_valid_extension(name: &str, value: &str) -> bool {
     let is_valid_name = !matches!(name, "" | "auth") && name.chars().all(|c| c.is_ascii_alphabetic());
-    let is_printable = value.chars().all(|c| matches!(c, ' '..='~' | '\t' | '\r' | '\n'));
+    let is_printable_or_space = value.chars().all(|c| matches!(c, ' '..='~' | '\t' | '\r' | '\n'));
 
-    is_valid_name && !value.is_empty() && is_printable
+    is_valid_name && !value.is_empty() && is_printable_or_space
 }
 
+/// Whether a URL is `http:` or `https:`, has a host, and has no credentials: neither `user:password@` before
+/// the host, nor a parameter such as `?client_secret=...`.
 fn is_http_without_credentials(url: &str) -> bool {
     let url = url.to_ascii_lowercase();
     let Some(rest) = url.strip_prefix("https://").or(url.strip_prefix("http://")) else { return false };

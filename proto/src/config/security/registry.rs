@@ -7,7 +7,7 @@ use super::{OAuthConfig, Secret, TlsConfig, keys};
 use crate::config::{Effect, Property};
 
 pub(super) const PREFIX: &str = "schema.registry.";
-pub(super) const URL: &str = "schema.registry.url";
+pub(super) const URL_PROPERTY: &str = "schema.registry.url";
 
 /// Where a schema registry is, and how to connect to it.
 #[doc(hidden)]
@@ -42,7 +42,8 @@ pub enum RegistryLogin {
     OAuth(OAuthConfig, &'static str),
 }
 
-/// Lists properties for the documentation. They need no setter, because `SecurityBuilder` keeps their text.
+/// Lists properties for the documentation, each as `"key", "unit", default "text"; "Description."`. They need
+/// no setter, because `SecurityBuilder` keeps their text.
 macro_rules! applied {
     ($($key:literal, $unit:literal, default $default:literal; $about:literal)+) => {
         &[$(Property { key: $key, unit: $unit, default: $default, about: $about, effect: Effect::Full, set: |_, _| Ok(()) }),+]
@@ -83,11 +84,14 @@ pub fn registry_properties() -> impl Iterator<Item = &'static Property> {
     APPLIED.iter()
 }
 
-/// The name of every property of the registry. All may have the prefix `schema.registry.`, and those for TLS must.
+/// The name of every property of the registry.
+///
+/// A key for TLS needs the prefix `schema.registry.`, as the URL does. The others are listed first without
+/// the prefix, and then with it.
 pub(in crate::config) fn names<'a>() -> impl Iterator<Item = &'a str> {
     static PREFIXED: LazyLock<Vec<String>> = LazyLock::new(|| {
         let tls = keys::names().filter(|key| key.starts_with("ssl."));
-        let others = APPLIED.iter().map(|property| property.key).filter(|key| *key != URL);
+        let others = APPLIED.iter().map(|property| property.key).filter(|key| *key != URL_PROPERTY);
         others.chain(tls).map(|key| format!("{PREFIX}{key}")).collect()
     });
 

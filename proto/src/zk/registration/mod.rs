@@ -2,7 +2,8 @@
 //!
 //! The encoding matches the Scala consumer of 0.8.2 to 0.11 byte for byte, because a member cannot rebalance while any
 //! registration is unreadable to it. Kafka 1.0.1 and later escape a filter twice, which breaks filters with a
-//! backslash. Troupe escapes once, but reads such a registration literally, as all its peers do.
+//! backslash. Troupe escapes a filter once. When it reads a filter that was escaped twice, it keeps the extra
+//! backslashes, as the Scala members do.
 
 mod read;
 

@@ -31,6 +31,7 @@ fn topics_in_written_order(record: &Map<String, Value>, data: &[u8]) -> Result<V
     let topics = record.get("subscription").ok_or("it has no `subscription`")?;
     let topics = topics.as_object().ok_or("`subscription` is not an object")?;
 
+    // `record` has lost the order of the keys, so `data` is parsed a second time for it.
     let mut topics: Vec<_> = topics.iter().collect();
     if let Ok(Written { subscription: KeyOrder(order) }) = json(data) {
         topics.shared_sort_by_key(|(name, _)| order.get(*name));
@@ -42,7 +43,7 @@ fn topics_in_written_order(record: &Map<String, Value>, data: &[u8]) -> Result<V
 /// Returns the reason if Scala consumers before 1.0 reject a registration that later ones and [`Registration::parse`]
 /// accept.
 ///
-/// Those consumers parse every JSON number, in any field, as a 32-bit integer.
+/// Consumers before 1.0 parse every JSON number, in any field, as a 32-bit integer.
 pub fn unreadable_before_1_0(data: &[u8]) -> Option<String> {
     let record = object(data).ok()?;
     record.iter().find_map(|(field, value)| {
@@ -91,6 +92,7 @@ fn object(data: &[u8]) -> Result<Map<String, Value>, String> {
     }
 }
 
+/// Parses JSON, also with the unescaped backslashes that Kafka 0.8 may have written.
 fn json<T: DeserializeOwned>(data: &[u8]) -> Result<T, String> {
     if data.is_empty() {
         return Err("it is empty".into());

@@ -101,7 +101,7 @@ impl Translation<'_> {
     /// Translates the construct that starts with `c`, outside a class.
     fn item(&mut self, c: char) -> Translated<()> {
         match c {
-            '\\' => self.escape_sequence()?,
+            '\\' => self.escape_outside_class()?,
             '[' => self.class()?,
             '(' => self.open_group()?,
             ')' => self.close_group()?,
@@ -117,6 +117,7 @@ impl Translation<'_> {
         Ok(())
     }
 
+    /// Appends `text` to the translation. `last` says what a quantifier after it would repeat.
     fn emit(&mut self, text: &str, last: Last) {
         self.out.push_str(text);
         self.last = last;
@@ -142,7 +143,7 @@ impl Translation<'_> {
     }
 
     /// Translates what follows a backslash outside a class, where it may also be an anchor or a quotation.
-    fn escape_sequence(&mut self) -> Translated<()> {
+    fn escape_outside_class(&mut self) -> Translated<()> {
         match self.rest.peek() {
             Some(&letter @ ('b' | 'B' | 'A')) => {
                 self.rest.next();
@@ -156,7 +157,7 @@ impl Translation<'_> {
                 self.rest.next();
                 self.quoted();
             }
-            _ => match self.escaped()? {
+            _ => match self.read_escape()? {
                 Escaped::Literal(c) => self.literal(c),
                 Escaped::Class { members, is_complement } => {
                     let caret = if is_complement { "^" } else { "" };
@@ -178,7 +179,7 @@ impl Translation<'_> {
     }
 
     /// Reads an escape that means the same inside and outside a class, after its backslash.
-    fn escaped(&mut self) -> Translated<Escaped> {
+    fn read_escape(&mut self) -> Translated<Escaped> {
         let Some(c) = self.rest.next() else { return invalid("it ends in a backslash") };
 
         Ok(match c {
@@ -349,14 +350,14 @@ impl Translation<'_> {
                 Some('&') if self.rest.peek() == Some(&'&') => {
                     return unsupported("an intersection of classes");
                 }
-                Some('\\') => match self.escaped()? {
-                    Escaped::Literal(c) => self.range(c)?,
+                Some('\\') => match self.read_escape()? {
+                    Escaped::Literal(c) => self.character_or_range(c)?,
                     Escaped::Class { members, is_complement: false } => self.out.push_str(members),
                     Escaped::Class { members, is_complement: true } => {
                         self.out.push_str(&format!("[^{members}]"));
                     }
                 },
-                Some(c) => self.range(c)?,
+                Some(c) => self.character_or_range(c)?,
             }
             is_first = false;
         }
@@ -366,8 +367,8 @@ impl Translation<'_> {
     }
 
     /// Translates the single character or the range that begins with `start`.
-    fn range(&mut self, start: char) -> Translated<()> {
-        self.member(start);
+    fn character_or_range(&mut self, start: char) -> Translated<()> {
+        self.class_member(start);
 
         let mut ahead = self.rest.clone();
         let next = ahead.next();
@@ -377,9 +378,10 @@ impl Translation<'_> {
             return Ok(());
         }
 
+        // Skip the `-`.
         self.rest.next();
         let end = match self.rest.next() {
-            Some('\\') => match self.escaped()? {
+            Some('\\') => match self.read_escape()? {
                 Escaped::Literal(c) => c,
                 Escaped::Class { .. } => return invalid("a range ends in a class"),
             },
@@ -388,12 +390,12 @@ impl Translation<'_> {
         };
 
         self.out.push('-');
-        self.member(end);
+        self.class_member(end);
         Ok(())
     }
 
     /// Writes a member of a class by its code, so that it cannot form an operator such as `--` or `~~`.
-    fn member(&mut self, c: char) {
+    fn class_member(&mut self, c: char) {
         self.out.push_str(&format!(r"\x{{{:x}}}", u32::from(c)));
     }
 }

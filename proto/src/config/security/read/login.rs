@@ -8,7 +8,7 @@ use crate::config::security::jaas::{self, Login};
 use crate::config::security::keys::{JAAS_FILE, RESTRICTED_SASL};
 use crate::config::{ConfigError, Credentials, KerberosConfig, SaslConfig};
 
-const JAAS: &str = "sasl.jaas.config";
+const JAAS_CONFIG: &str = "sasl.jaas.config";
 const MECHANISM: &str = "sasl.mechanism";
 
 /// The kinds of login module.
@@ -28,7 +28,8 @@ const MODULES: [(&str, Module); 5] = [
     ("com.sun.security.auth.module.Krb5LoginModule", Module::Kerberos),
 ];
 
-/// A JAAS entry and the property that supplied it. Without an entry there is no module and no option.
+/// A JAAS entry and the property that supplied it. If the user gave no entry, `module` is `None`, `options`
+/// is empty, and `key` is the property that could have supplied one.
 pub(super) struct Entry {
     pub key: &'static str,
     pub module: Option<Module>,
@@ -64,7 +65,7 @@ impl Entry {
         self.options.get(option).filter(|text| !text.is_empty()).cloned()
     }
 
-    /// As in Java, any value but `true` is false.
+    /// Returns a boolean option. As in Java, any value but `true` is false.
     fn flag(&self, option: &str) -> bool {
         self.options.get(option).is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
@@ -93,6 +94,7 @@ impl Entry {
     /// Reads the options of `Krb5LoginModule`. `keytab` overrides them.
     fn kerberos(&self, service_name: String, keytab: Option<String>) -> Read<KerberosConfig> {
         let use_keytab = keytab.is_some() || self.flag("useKeyTab");
+        // Without a JAAS entry and a keytab, the default ticket cache applies.
         let use_ticket_cache = self.flag("useTicketCache") || (self.module.is_none() && !use_keytab);
         if !use_keytab && !use_ticket_cache {
             return Err(
@@ -127,8 +129,8 @@ impl Reader<'_> {
         let name = mechanism.text.to_ascii_uppercase();
         let needed_module = module_of_mechanism(&name).map_err(|why| mechanism.invalid(why))?;
 
-        self.refuse(RESTRICTED_SASL)?;
-        let entry = self.entry(JAAS, "KafkaClient")?;
+        self.check_restricted(RESTRICTED_SASL)?;
+        let entry = self.entry(JAAS_CONFIG, "KafkaClient")?;
 
         // A password beside the default, GSSAPI, suggests that the user has forgotten the mechanism.
         let has_stray_password = is_default && self.values.contains_key("sasl.password");
@@ -209,7 +211,8 @@ fn module_of_mechanism(name: &str) -> Result<Module, &'static str> {
     }
 }
 
-/// Reads a section of the JAAS file at the path in `file`. `key` is the property that could replace it.
+/// Reads a section of the JAAS file at the path in `file`. An error recommends the property `key`,
+/// which can hold the same entry.
 fn read_section(file: &Value, section: &str, key: &str) -> Read<Option<Login>> {
     let text = read_file(file.text.as_ref()).map_err(|why| file.invalid(why))?;
     let login = jaas::section(&text, section).map_err(|why| file.invalid(format!("{section}: {why}")))?;

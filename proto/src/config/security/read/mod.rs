@@ -18,6 +18,7 @@ use crate::config::property::PropertyValue;
 use crate::config::providers::Providers;
 use crate::config::{ConfigError, PropertyNotice, nearest};
 
+/// The outcome of reading a setting.
 type Read<T> = Result<T, ConfigError>;
 
 /// Whether a client may connect to ZooKeeper.
@@ -37,7 +38,9 @@ pub(in crate::config) struct SecurityBuilder {
     values: BTreeMap<&'static str, Secret>,
     /// The properties of the schema registry.
     registry: BTreeMap<&'static str, Secret>,
-    /// For each key that only resembles a switch for TLS or SASL: that switch, and the value.
+    /// The keys that only resemble a property that turns on TLS or SASL, such as `SECURITY_PROTOCOL`. Each
+    /// has that property (its "switch") and the given value. They set nothing, and are kept so that `build`
+    /// can fail instead of connecting with less security than the user meant.
     lookalikes: BTreeMap<String, (&'static str, Secret)>,
 }
 
@@ -150,6 +153,7 @@ fn is_switch_met(switch: &str, value: &str, config: &SecurityConfig) -> bool {
         PROTOCOL => Layers::of_protocol(value).unwrap_or(Layers::SASL_SSL).are_provided_by(config),
         _ if value.eq_ignore_ascii_case("false") => true,
         ZOOKEEPER_SASL => config.zookeeper.sasl.is_some(),
+        // The remaining switches are the two names of the one for TLS to ZooKeeper.
         _ => config.zookeeper.tls.is_some(),
     }
 }
@@ -239,7 +243,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns a property under either of its names, even if it is empty. If both are set, they must agree.
-    fn given(&mut self, key: &str) -> Read<Option<Value>> {
+    fn get_even_if_empty(&mut self, key: &str) -> Read<Option<Value>> {
         let under_alias = match keys::alias_of(key) {
             Some(alias) => self.resolve(alias)?,
             None => None,
@@ -260,13 +264,13 @@ impl<'a> Reader<'a> {
         self.used.insert(key);
 
         let text =
-            self.providers.resolve_all(given.expose()).map_err(|why| ConfigError::invalid(key, why))?;
+            self.providers.resolve_or_refuse(given.expose()).map_err(|why| ConfigError::invalid(key, why))?;
         Ok(Some(Value { key, text }))
     }
 
     /// Returns a property unless it is empty.
     fn get(&mut self, key: &str) -> Read<Option<Value>> {
-        Ok(self.given(key)?.filter(|value| !value.text.is_empty()))
+        Ok(self.get_even_if_empty(key)?.filter(|value| !value.text.is_empty()))
     }
 
     /// Returns the text of a property unless it is empty.
@@ -276,7 +280,7 @@ impl<'a> Reader<'a> {
 
     /// Returns a boolean property. An empty value is an error.
     fn flag(&mut self, key: &str) -> Read<Option<bool>> {
-        self.given(key)?.map(|value| value.parse("true or false")).transpose()
+        self.get_even_if_empty(key)?.map(|value| value.parse("true or false")).transpose()
     }
 
     /// Returns a timeout in milliseconds, or `None` if it is absent or zero. In Java, zero means no timeout.
@@ -288,14 +292,14 @@ impl<'a> Reader<'a> {
     }
 
     fn protocol(&mut self) -> Read<Layers> {
-        let Some(value) = self.given(PROTOCOL)? else { return Ok(Layers::PLAINTEXT) };
+        let Some(value) = self.get_even_if_empty(PROTOCOL)? else { return Ok(Layers::PLAINTEXT) };
         Layers::of_protocol(&value.text).ok_or_else(|| {
             value.invalid("expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL, without quotes")
         })
     }
 
     /// Fails at the first of these properties that has a value other than its accepted ones.
-    fn refuse(&mut self, restricted: &[Restricted]) -> Read<()> {
+    fn check_restricted(&mut self, restricted: &[Restricted]) -> Read<()> {
         for (keys, accepted_values, why) in restricted {
             for key in keys.split_whitespace() {
                 let Some(value) = self.get(key)? else { continue };

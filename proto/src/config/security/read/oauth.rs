@@ -7,10 +7,11 @@ use super::login::{Entry, credentials};
 use super::{Read, Reader};
 use crate::collections::CollectTree;
 use crate::config::security::keys::{self, LOGIN_HANDLER, RESTRICTED_OAUTH, STRIMZI_HANDLER, USE_CALLBACK};
-use crate::config::security::oauth::URL;
+use crate::config::security::oauth::ENDPOINT_PROPERTY;
 use crate::config::{ConfigError, OAuthConfig, TlsConfig, TokenEndpoint, TokenSource};
 
-/// The JAAS options of Strimzi's login handler after their `oauth.`, and Kafka's names for them. Both are prefixes.
+/// The JAAS options of Strimzi's login handler without their `oauth.`, and Kafka's names for them. A name may
+/// be the start of a longer one: `oauth.ssl.protocol` becomes `ssl.protocol`.
 const STRIMZI_OPTIONS: [(&str, &str); 5] = [
     ("client.id", "clientId"),
     ("client.secret", "clientSecret"),
@@ -18,7 +19,7 @@ const STRIMZI_OPTIONS: [(&str, &str); 5] = [
     ("ssl.", "ssl."),
     ("sasl.extension.", "extension_"),
 ];
-/// The options with which Strimzi's login handler uses another grant.
+/// The options with which Strimzi's login handler does not use the client credentials grant with a secret.
 const STRIMZI_GRANTS: &str = "oauth.access.token oauth.refresh.token oauth.refresh.token.location \
     oauth.password.grant.username oauth.client.assertion oauth.client.assertion.location";
 
@@ -26,13 +27,15 @@ const STRIMZI_GRANTS: &str = "oauth.access.token oauth.refresh.token oauth.refre
 const UNSECURED_LIFETIME_SECONDS: u32 = 3600;
 
 impl Reader<'_> {
+    /// Reads the source of tokens and the SASL extensions. Without the URL of an endpoint or a file, the
+    /// tokens are unsigned.
     pub(super) fn oauth(&mut self, mut entry: Entry) -> Read<OAuthConfig> {
-        self.refuse(RESTRICTED_OAUTH)?;
+        self.check_restricted(RESTRICTED_OAUTH)?;
 
         let is_strimzi = self.text(LOGIN_HANDLER)?.is_some_and(|class| class.ends_with(STRIMZI_HANDLER));
         let strimzi_url = if is_strimzi { translate_strimzi(&mut entry)? } else { None };
 
-        let url = self.text(URL)?.or(strimzi_url);
+        let url = self.text(ENDPOINT_PROPERTY)?.or(strimzi_url);
         let extension_prefix = if url.is_some() { "extension_" } else { "unsecuredLoginExtension_" };
         let source = match url {
             Some(url) => match url.strip_prefix("file://").or(url.strip_prefix("file:")) {
@@ -94,9 +97,9 @@ impl Reader<'_> {
         let values = keys::names()
             .filter_map(|key| Some((key, entry.options.get(key)?.as_str().into())))
             .collect_tree();
-        let mut options = Reader::new(&values, self.providers);
+        let mut option_reader = Reader::new(&values, self.providers);
 
-        let mut tls = options.tls("ssl.").map_err(|error| entry.invalid(error.to_string()))?;
+        let mut tls = option_reader.tls("ssl.").map_err(|error| entry.invalid(error.to_string()))?;
         tls.prefix = "the JAAS option ssl.";
         tls.truststore = self.store("https.ca.location", "https.ca.pem")?.or(tls.truststore);
 
@@ -149,7 +152,7 @@ fn unsecured(entry: &Entry) -> Read<TokenSource> {
     let principal_claim = entry.text("unsecuredLoginPrincipalClaimName");
     if !claims.contains_key(principal_claim.as_deref().unwrap_or("sub")) {
         return Err(ConfigError::invalid(
-            URL,
+            ENDPOINT_PROPERTY,
             "OAUTHBEARER needs a token endpoint in this property, or OAuthConfig::callback",
         ));
     }

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use super::{Read, Reader, SecurityBuilder, Value};
 use crate::config::providers::Providers;
-use crate::config::security::registry::{self, PREFIX, RegistryConfig, RegistryLogin, URL};
+use crate::config::security::oauth::ENDPOINT_PROPERTY;
+use crate::config::security::registry::{self, PREFIX, RegistryConfig, RegistryLogin, URL_PROPERTY};
 use crate::config::{ConfigError, OAuthConfig, SaslConfig, Secret, SecurityConfig, TlsConfig, TokenEndpoint};
 
-const BASIC: &str = "basic.auth.credentials.source";
+// The keys of properties.
+const BASIC_SOURCE: &str = "basic.auth.credentials.source";
 const USER_INFO: &str = "basic.auth.user.info";
-const BEARER: &str = "bearer.auth.credentials.source";
+const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
 const TOKEN: &str = "bearer.auth.token";
 const ISSUER: &str = "bearer.auth.issuer.endpoint.url";
 const CONNECT_TIMEOUT: &str = "http.connect.timeout.ms";
@@ -43,7 +45,7 @@ impl SecurityBuilder {
         let mut values = BTreeMap::new();
         for key in registry::names() {
             let Some(value) = self.registry.get(key) else { continue };
-            let short_key = if key == URL { key } else { key.strip_prefix(PREFIX).unwrap_or(key) };
+            let short_key = if key == URL_PROPERTY { key } else { key.strip_prefix(PREFIX).unwrap_or(key) };
             values.insert(short_key, value.clone());
         }
 
@@ -53,7 +55,7 @@ impl SecurityBuilder {
 
 impl Reader<'_> {
     fn registry(&mut self, sasl: Option<&SaslConfig>) -> Read<RegistryConfig> {
-        let list = self.get(URL)?.ok_or(ConfigError::Missing { property: URL })?;
+        let list = self.get(URL_PROPERTY)?.ok_or(ConfigError::Missing { property: URL_PROPERTY })?;
         let Some(servers) = parse_servers(&list.text) else {
             let why = "expected URLs such as https://registry:8081, separated by commas and without quotes";
             return Err(list.invalid(why));
@@ -64,7 +66,10 @@ impl Reader<'_> {
         let basic = self.basic(user_info, sasl)?;
         let bearer = self.bearer(sasl, &tls)?;
         if basic.is_some() && bearer.is_some() {
-            return Err(ConfigError::invalid(BEARER, "set either basic or bearer authentication, not both"));
+            return Err(ConfigError::invalid(
+                BEARER_SOURCE,
+                "set either basic or bearer authentication, not both",
+            ));
         }
 
         let headers = self.headers()?;
@@ -97,7 +102,8 @@ impl Reader<'_> {
         Ok(headers)
     }
 
-    /// Reads `schema.registry.ssl.*` like the brokers' `ssl.*`, and restores the prefix in whatever names a property.
+    /// Reads `schema.registry.ssl.*` like the brokers' `ssl.*`. This reader has the keys without their
+    /// prefix, so the prefix is added again to errors, and to the names that later errors will show.
     fn registry_tls(&mut self) -> Read<TlsConfig> {
         let mut tls = self.tls("ssl.").map_err(|error| match error {
             ConfigError::Invalid { property, reason } => ConfigError::invalid(
@@ -117,7 +123,8 @@ impl Reader<'_> {
         Ok(tls)
     }
 
-    /// Reads the property of Confluent's Python client, or the two of its Java client.
+    /// Reads the URL of the proxy from `proxy`, as in Confluent's Python client, or from `proxy.host` and
+    /// `proxy.port`, as in its Java client.
     fn proxy(&mut self) -> Read<Option<Secret>> {
         let url = self.text("proxy")?;
         let Some(host) = self.get("proxy.host")? else { return Ok(url.map(Into::into)) };
@@ -141,7 +148,7 @@ impl Reader<'_> {
 
     /// Reads the credentials for basic authentication. `in_url` are those of the first URL that has any.
     fn basic(&mut self, in_url: Option<&str>, sasl: Option<&SaslConfig>) -> Read<Option<RegistryLogin>> {
-        let source = match self.text(BASIC)? {
+        let source = match self.text(BASIC_SOURCE)? {
             Some(source) => source.to_ascii_uppercase(),
             None if self.get(USER_INFO)?.is_some() => "USER_INFO".to_owned(),
             None => "URL".to_owned(),
@@ -160,7 +167,7 @@ impl Reader<'_> {
             _ => {
                 let why =
                     "expected URL or USER_INFO, or SASL_INHERIT if the brokers' mechanism is PLAIN or SCRAM";
-                return Err(ConfigError::invalid(BASIC, why));
+                return Err(ConfigError::invalid(BASIC_SOURCE, why));
             }
         };
 
@@ -169,7 +176,7 @@ impl Reader<'_> {
 
     /// Reads the source of bearer tokens. Without an explicit source, a static token takes precedence over a token endpoint.
     fn bearer(&mut self, sasl: Option<&SaslConfig>, tls: &TlsConfig) -> Read<Option<RegistryLogin>> {
-        let source = match self.text(BEARER)? {
+        let source = match self.text(BEARER_SOURCE)? {
             Some(source) => source.to_ascii_uppercase(),
             None if self.get(TOKEN)?.is_some() => "STATIC_TOKEN".to_owned(),
             None if self.get(ISSUER)?.is_some() => "OAUTHBEARER".to_owned(),
@@ -183,12 +190,12 @@ impl Reader<'_> {
             }
             ("OAUTHBEARER", _) => RegistryLogin::OAuth(self.registry_oauth(&source, tls)?, ISSUER),
             ("SASL_OAUTHBEARER_INHERIT", Some(SaslConfig::OAuthBearer(oauth))) => {
-                RegistryLogin::OAuth(oauth.clone(), super::super::oauth::URL)
+                RegistryLogin::OAuth(oauth.clone(), ENDPOINT_PROPERTY)
             }
             _ => {
                 let why = "expected STATIC_TOKEN or OAUTHBEARER, or SASL_OAUTHBEARER_INHERIT if the brokers' mechanism \
                            is OAUTHBEARER";
-                return Err(ConfigError::invalid(BEARER, why));
+                return Err(ConfigError::invalid(BEARER_SOURCE, why));
             }
         };
 
@@ -218,7 +225,8 @@ impl Reader<'_> {
 
     /// Returns a property that this `source` of bearer tokens needs.
     fn required_by_source(&mut self, key: &str, source: &str) -> Read<Value> {
-        self.get(key)?.ok_or_else(|| ConfigError::invalid(key, format!("required by {BEARER}={source}")))
+        self.get(key)?
+            .ok_or_else(|| ConfigError::invalid(key, format!("required by {BEARER_SOURCE}={source}")))
     }
 }
 
@@ -234,7 +242,7 @@ fn true_or_false(value: Value) -> Read<bool> {
     value.text.to_ascii_lowercase().parse().map_err(|_| value.invalid("expected true or false"))
 }
 
-/// Refuses a value that could end its header.
+/// Refuses a value for an HTTP header unless it is printable ASCII. A line break would end the header.
 fn printable(value: Value) -> Read<Value> {
     let is_printable = value.text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
     if is_printable { Ok(value) } else { Err(value.invalid("expected printable ASCII on one line")) }

@@ -6,14 +6,18 @@ use crate::config::{ConfigError, Store, StoreSource, TlsConfig, TlsVersion};
 use crate::secrets::sets_a_secret;
 
 /// The prefix of the TLS properties for ZooKeeper.
-pub(super) const ZOOKEEPER: &str = "zookeeper.ssl.";
+pub(super) const ZOOKEEPER_PREFIX: &str = "zookeeper.ssl.";
 const TLS_13_SUITES: [&str; 3] =
     ["TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256", "TLS_CHACHA20_POLY1305_SHA256"];
 
 impl Reader<'_> {
-    /// Reads the TLS properties that start with `prefix`, which is `ssl.` or [`ZOOKEEPER`].
+    /// Reads the TLS properties that start with `prefix`, which is `ssl.` or [`ZOOKEEPER_PREFIX`].
     pub(super) fn tls(&mut self, prefix: &'static str) -> Read<TlsConfig> {
-        self.refuse(if prefix == ZOOKEEPER { RESTRICTED_ZOOKEEPER_TLS } else { RESTRICTED_TLS })?;
+        self.check_restricted(if prefix == ZOOKEEPER_PREFIX {
+            RESTRICTED_ZOOKEEPER_TLS
+        } else {
+            RESTRICTED_TLS
+        })?;
         let key = |name: &str| format!("{prefix}{name}");
 
         let keystore = self.java_store(&key("keystore"), "key")?;
@@ -23,7 +27,7 @@ impl Reader<'_> {
 
         let truststore = self.java_store(&key("truststore"), "certificates")?;
         let key_password = self.get(&key("key.password"))?.map(Value::secret).transpose()?;
-        let verify_hostname = match self.given(&key("endpoint.identification.algorithm"))? {
+        let verify_hostname = match self.get_even_if_empty(&key("endpoint.identification.algorithm"))? {
             Some(algorithm) => verifies_hostname(algorithm)?,
             None => true,
         };
@@ -58,7 +62,7 @@ impl Reader<'_> {
 
         let store = self.store(&format!("{name}.location"), &format!("{name}.{inline}"))?;
         if store.is_none() && name == "ssl.keystore" {
-            // librdkafka ignores a password without its store.
+            // librdkafka ignores `ssl.keystore.password` without a key store, so that is no error here.
             return Ok(None);
         }
 
@@ -117,10 +121,11 @@ impl Reader<'_> {
 
         let Some(protocol) = self.get(&format!("{prefix}protocol"))? else { return Ok(versions) };
         match version(&protocol.text) {
-            Some(_) if prefix == ZOOKEEPER && enabled.is_some() => {}
-            Some(only) if prefix == ZOOKEEPER => versions.retain(|allowed| *allowed == only),
+            Some(_) if prefix == ZOOKEEPER_PREFIX && enabled.is_some() => {}
+            Some(only) if prefix == ZOOKEEPER_PREFIX => versions.retain(|allowed| *allowed == only),
             Some(highest) if versions.contains(&highest) => versions.retain(|allowed| *allowed <= highest),
             Some(_) => {}
+            // These two names stand for no particular version.
             None if ["TLS", "SSL"].iter().any(|any| protocol.text.eq_ignore_ascii_case(any)) => {}
             None => {
                 return Err(

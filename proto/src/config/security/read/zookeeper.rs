@@ -9,7 +9,7 @@ use crate::config::{ConfigError, Credentials, ZooKeeperSasl, ZooKeeperSecurity};
 const DEFAULT_SECTION: &str = "Client";
 
 impl Reader<'_> {
-    /// Fills in the parts of `config` that are off.
+    /// Reads the properties for those parts of `config` that typed methods have left off.
     pub(super) fn zookeeper(&mut self, config: &mut ZooKeeperSecurity) -> Read<()> {
         config.set_acl |= self.flag("zookeeper.set.acl")?.unwrap_or(false);
         if config.digest.is_none() {
@@ -18,15 +18,15 @@ impl Reader<'_> {
 
         let wants_tls = self.flag(ZOOKEEPER_TLS)?.unwrap_or(false);
         if wants_tls && config.tls.is_none() {
-            config.tls = Some(self.tls(tls::ZOOKEEPER)?);
+            config.tls = Some(self.tls(tls::ZOOKEEPER_PREFIX)?);
         }
 
-        // If the switch is not set, SASL is on exactly if there is a JAAS entry.
-        let wanted = self.flag(ZOOKEEPER_SASL)?;
-        if wanted != Some(false) && config.sasl.is_none() {
+        // If `zookeeper.sasl.client` is not set, SASL is on exactly if there is a JAAS entry.
+        let wants_sasl = self.flag(ZOOKEEPER_SASL)?;
+        if wants_sasl != Some(false) && config.sasl.is_none() {
             config.sasl = self.zookeeper_sasl()?;
         }
-        if wanted == Some(true) && config.sasl.is_none() {
+        if wants_sasl == Some(true) && config.sasl.is_none() {
             return Err(ConfigError::invalid(
                 ZOOKEEPER_SASL,
                 "there are no credentials; set zookeeper.sasl.jaas.config",
