@@ -14,7 +14,10 @@ macro_rules! declare {
                 $about:literal
             }
         )+ }
-        not_acted_on { $( $other:literal: $other_ty:ty, $other_unit:literal, default $other_default:literal; $other_about:literal )+ }
+        not_acted_on { $(
+            $other:literal: $other_ty:ty, $other_unit:literal, default $other_default:literal;
+            $other_about:literal
+        )+ }
     ) => {
         /// A validated consumer configuration.
         ///
@@ -76,7 +79,10 @@ macro_rules! declare {
         impl ConsumerConfigBuilder {
             $(
                 #[doc = describe!($key, $unit, $default, $about)]
-                pub fn $field(mut self, value: impl TryInto<first!($($given,)? $ty), Error: Display>) -> Self {
+                pub fn $field(
+                    mut self,
+                    value: impl TryInto<first!($($given,)? $ty), Error: Display>,
+                ) -> Self {
                     self.deferred.remove($key);
                     self.given.insert($key.to_owned(), None);
 

@@ -86,7 +86,8 @@ const IGNORED: &[(&str, &str)] = &[
     ),
     (
         "interceptor.classes plugin.library.paths",
-        "no interceptor runs, so handlers get the records as they are stored; decrypt or filter them in a decoder",
+        "no interceptor runs, so handlers get the records as they are stored; decrypt or filter them in a \
+         decoder",
     ),
     ("topic.blacklist", "a topic filter also reads these topics; leave them out of its pattern"),
     (
@@ -103,7 +104,8 @@ const IGNORED: &[(&str, &str)] = &[
     ),
     (
         "share.acknowledgement.mode share.acquire.mode",
-        "with troupe.coordination=share, a handler's result acknowledges its record, and troupe.share.max.records limits the fetches",
+        "with troupe.coordination=share, a handler's result acknowledges its record, and \
+         troupe.share.max.records limits the fetches",
     ),
     ("group.protocol.type", "troupe.coordination selects the kind of group"),
     (
@@ -144,8 +146,8 @@ const IGNORED: &[(&str, &str)] = &[
         "this part of connection handling is not configurable",
     ),
     (
-        "metric.reporters metrics.num.samples metrics.recording.level metrics.sample.window.ms enable.metrics.push \
-         auto.include.jmx.reporter statistics.interval.ms",
+        "metric.reporters metrics.num.samples metrics.recording.level metrics.sample.window.ms \
+         enable.metrics.push auto.include.jmx.reporter statistics.interval.ms",
         "use Troupe's metrics",
     ),
 ];

@@ -146,7 +146,8 @@ pub const ANSWERS: &[Answer] = &[
     warn(
         "batch.size batch.num.messages queue.buffering.backpressure.threshold",
         "",
-        "batches grow with the load, up to troupe.output.batch.max.bytes; to gather records for longer, raise linger.ms",
+        "batches grow with the load, up to troupe.output.batch.max.bytes; to gather records for longer, \
+         raise linger.ms",
     ),
     warn(
         "queue.buffering.max.messages buffer.memory.allocation.strategy message.copy.max.bytes",
@@ -199,7 +200,8 @@ pub const ANSWERS: &[Answer] = &[
         "this part of connection handling is not configurable",
     ),
     warn(
-        "builtin.features enabled_events enable.random.seed internal.termination.signal log.queue log.thread.name",
+        "builtin.features enabled_events enable.random.seed internal.termination.signal log.queue \
+         log.thread.name",
         "",
         "it concerns only the internals of librdkafka",
     ),
@@ -216,7 +218,8 @@ const OTHER_CONSUMER_KEYS: &str = "key.deserializer value.deserializer max.poll.
 const ADVICE_FOR_OUTPUT: &[(&str, &str)] = &[
     (
         "transactional.id transaction.two.phase.commit.enable",
-        "it starts no transactions, so output can repeat; set troupe.exactly.once and troupe.transactional.id.prefix",
+        "it starts no transactions, so output can repeat; set troupe.exactly.once and \
+         troupe.transactional.id.prefix",
     ),
     (
         "partitioner.class partitioner.ignore.keys",

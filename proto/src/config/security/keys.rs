@@ -40,7 +40,8 @@ macro_rules! applied {
 applied! {
     // The protocol and TLS for brokers.
     "security.protocol", "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", default "PLAINTEXT";
-        "The protocol for brokers. As in Java, `ssl.*` and `sasl.*` properties apply only if this turns them on."
+        "The protocol for brokers. As in Java, `ssl.*` and `sasl.*` properties apply only if this turns them \
+         on."
     "ssl.truststore.location" | "ssl.ca.location", "path", default "the system's roots";
         "The trusted certificates, in PEM, PKCS12 or JKS."
     "ssl.truststore.certificates" | "ssl.ca.pem", "PEM", default "none";
@@ -64,21 +65,27 @@ applied! {
     "ssl.keystore.type", "JKS, PKCS12 or PEM", default "detected";
         "The format is detected from the content. Other types are refused."
     "ssl.endpoint.identification.algorithm", "https, none or empty", default "https";
-        "`https` checks the broker's host name against its certificate. The certificate chain is always verified."
+        "`https` checks the broker's host name against its certificate. The certificate chain is always \
+         verified."
     "ssl.enabled.protocols", "list", default "TLSv1.2,TLSv1.3";
         "The allowed TLS versions. Versions before 1.2 are never used."
     "ssl.protocol", "TLS, TLSv1.2 or TLSv1.3", default "TLSv1.3";
         "The highest TLS version."
     "ssl.cipher.suites", "list", default "all supported";
-        "The allowed cipher suites, by IANA or OpenSSL names. As in OpenSSL, a list of OpenSSL names does not restrict TLS 1.3."
+        "The allowed cipher suites, by IANA or OpenSSL names. As in OpenSSL, a list of OpenSSL names does \
+         not restrict TLS 1.3."
 
     // SASL for brokers: the mechanism, JAAS, passwords and Kerberos.
-    "sasl.mechanism" | "sasl.mechanisms", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI", default "GSSAPI";
+    "sasl.mechanism" | "sasl.mechanisms", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI",
+    default "GSSAPI";
         "The SASL mechanism for brokers."
     "sasl.jaas.config", "JAAS entry", default "none";
-        "The credentials, as options of `PlainLoginModule`, `ScramLoginModule`, `OAuthBearerLoginModule` or `Krb5LoginModule`."
+        "The credentials, as options of `PlainLoginModule`, `ScramLoginModule`, `OAuthBearerLoginModule` or \
+         `Krb5LoginModule`."
     "java.security.auth.login.config", "path", default "none";
-        "A JAAS file, which Java takes as a system property, often from `KAFKA_OPTS`. Its `KafkaClient` section applies unless `sasl.jaas.config` is set, and its `Client` section turns on SASL for ZooKeeper."
+        "A JAAS file, which Java takes as a system property, often from `KAFKA_OPTS`. Its `KafkaClient` \
+         section applies unless `sasl.jaas.config` is set, and its `Client` section turns on SASL for \
+         ZooKeeper."
     "sasl.username", "name", default "none";
         "The user for PLAIN and SCRAM. Overrides the JAAS option `username`."
     "sasl.password", "secret", default "none";
@@ -92,10 +99,12 @@ applied! {
 
     // OAUTHBEARER and its token endpoint.
     "sasl.oauthbearer.token.endpoint.url", "URL", default "none";
-        "The endpoint for the client credentials grant, or the `file:` URL of a token. The `ssl.*` options of the JAAS entry configure TLS for the endpoint."
+        "The endpoint for the client credentials grant, or the `file:` URL of a token. The `ssl.*` options \
+         of the JAAS entry configure TLS for the endpoint."
     "sasl.oauthbearer.client.credentials.client.id" | "sasl.oauthbearer.client.id", "name", default "none";
         "The OAuth client id. Overrides the JAAS option `clientId`."
-    "sasl.oauthbearer.client.credentials.client.secret" | "sasl.oauthbearer.client.secret", "secret", default "none";
+    "sasl.oauthbearer.client.credentials.client.secret" | "sasl.oauthbearer.client.secret", "secret",
+    default "none";
         "The OAuth client secret. Overrides the JAAS option `clientSecret`."
     "sasl.oauthbearer.scope", "text", default "none";
         "The scope to request. Overrides the JAAS option `scope`."
@@ -108,7 +117,8 @@ applied! {
     "sasl.login.read.timeout.ms", "milliseconds", default "none";
         "The read timeout for the token endpoint."
     "troupe.sasl.oauthbearer.proxy", "URL or env", default "none";
-        "The HTTP proxy for the token endpoint, as `http://user:password@host:port` with optional credentials. `env` applies `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`."
+        "The HTTP proxy for the token endpoint, as `http://user:password@host:port` with optional \
+         credentials. `env` applies `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`."
     "https.ca.location", "path", default "the system's roots";
         "The trusted certificates for the token endpoint."
     "https.ca.pem", "PEM", default "none";
@@ -120,14 +130,18 @@ applied! {
     "zookeeper.digest.password", "secret", default "none";
         "The password for ZooKeeper's `digest` scheme, which is sent unencrypted unless TLS is on."
     "zookeeper.set.acl", "true or false", default "false";
-        "Lets only this client's identity change the nodes that it creates. Everyone may read them. All members of the group then need that identity."
+        "Lets only this client's identity change the nodes that it creates. Everyone may read them. All \
+         members of the group then need that identity."
     "zookeeper.ssl.client.enable" | "zookeeper.client.secure", "true or false", default "false";
-        "Connects to ZooKeeper over TLS. The `ssl.*` properties for brokers are not inherited. Needs the `zookeeper-secure` feature."
-    "zookeeper.ssl.truststore.location" | "zookeeper.ssl.trustStore.location", "path", default "the system's roots";
+        "Connects to ZooKeeper over TLS. The `ssl.*` properties for brokers are not inherited. Needs the \
+         `zookeeper-secure` feature."
+    "zookeeper.ssl.truststore.location" | "zookeeper.ssl.trustStore.location", "path",
+    default "the system's roots";
         "Like `ssl.truststore.location`, for ZooKeeper."
     "zookeeper.ssl.truststore.password" | "zookeeper.ssl.trustStore.password", "secret", default "none";
         "Like `ssl.truststore.password`, for ZooKeeper."
-    "zookeeper.ssl.truststore.type" | "zookeeper.ssl.trustStore.type", "JKS, PKCS12 or PEM", default "detected";
+    "zookeeper.ssl.truststore.type" | "zookeeper.ssl.trustStore.type", "JKS, PKCS12 or PEM",
+    default "detected";
         "Like `ssl.truststore.type`, for ZooKeeper."
     "zookeeper.ssl.keystore.location" | "zookeeper.ssl.keyStore.location", "path", default "none";
         "Like `ssl.keystore.location`, for ZooKeeper."
@@ -135,16 +149,19 @@ applied! {
         "Like `ssl.keystore.password`, for ZooKeeper."
     "zookeeper.ssl.keystore.type" | "zookeeper.ssl.keyStore.type", "JKS, PKCS12 or PEM", default "detected";
         "Like `ssl.keystore.type`, for ZooKeeper."
-    "zookeeper.ssl.endpoint.identification.algorithm" | "zookeeper.ssl.hostnameVerification", "https", default "https";
+    "zookeeper.ssl.endpoint.identification.algorithm" | "zookeeper.ssl.hostnameVerification", "https",
+    default "https";
         "The host name check cannot be turned off for ZooKeeper."
     "zookeeper.ssl.enabled.protocols" | "zookeeper.ssl.enabledProtocols", "list", default "TLSv1.2,TLSv1.3";
         "Must contain TLSv1.2. The client always offers TLSv1.3 as well."
     "zookeeper.ssl.cipher.suites" | "zookeeper.ssl.ciphersuites", "list", default "all supported";
         "Must be empty: the cipher suites for ZooKeeper cannot be restricted."
     "zookeeper.ssl.protocol", "TLS, TLSv1.2 or TLSv1.3", default "TLS";
-        "TLSv1.2 is a minimum. TLSv1.3 stops the start, unless `zookeeper.ssl.enabled.protocols` contains TLSv1.2."
+        "TLSv1.2 is a minimum. TLSv1.3 stops the start, unless `zookeeper.ssl.enabled.protocols` contains \
+         TLSv1.2."
     "zookeeper.sasl.jaas.config", "JAAS entry", default "none";
-        "Turns on SASL for ZooKeeper, with the options of `DigestLoginModule` or `PlainLoginModule`. Kerberos is not supported. Needs the `zookeeper-secure` feature."
+        "Turns on SASL for ZooKeeper, with the options of `DigestLoginModule` or `PlainLoginModule`. \
+         Kerberos is not supported. Needs the `zookeeper-secure` feature."
     "zookeeper.sasl.client", "true or false", default "true if there is a JAAS entry";
         "Whether to use SASL for ZooKeeper."
     "zookeeper.sasl.clientconfig", "name", default "Client";
@@ -159,7 +176,8 @@ pub(super) type Restricted = (&'static str, &'static str, &'static str);
 
 const JAVA_CLASS: &str = "Troupe cannot load Java classes or security providers";
 const REVOCATION: &str = "Troupe does not check certificate revocation";
-pub(super) const USE_CALLBACK: &str = "Troupe implements only the client credentials grant with a secret; supply other tokens with OAuthConfig::callback";
+pub(super) const USE_CALLBACK: &str = "Troupe implements only the client credentials grant with a secret; \
+    supply other tokens with OAuthConfig::callback";
 
 pub(super) const RESTRICTED_TLS: &[Restricted] = &[
     ("security.providers", "", JAVA_CLASS),
@@ -190,8 +208,10 @@ pub(super) const RESTRICTED_SASL: &[Restricted] = &[
     ),
     (
         LOGIN_HANDLER,
-        ".OAuthBearerLoginCallbackHandler .OAuthBearerUnsecuredLoginCallbackHandler .JaasClientOauthLoginCallbackHandler",
-        "Troupe cannot load Java classes; tokens come from sasl.oauthbearer.token.endpoint.url or OAuthConfig::callback",
+        ".OAuthBearerLoginCallbackHandler .OAuthBearerUnsecuredLoginCallbackHandler \
+         .JaasClientOauthLoginCallbackHandler",
+        "Troupe cannot load Java classes; tokens come from sasl.oauthbearer.token.endpoint.url or \
+         OAuthConfig::callback",
     ),
 ];
 
@@ -237,20 +257,23 @@ const HARMLESS: &[(&str, &str)] = &[
         "Troupe obtains tickets from the keytab when needed; without one, keep the ticket cache renewed",
     ),
     (
-        "sasl.login.refresh.window.factor sasl.login.refresh.window.jitter sasl.login.refresh.min.period.seconds
+        "sasl.login.refresh.window.factor sasl.login.refresh.window.jitter \
+         sasl.login.refresh.min.period.seconds
          sasl.login.refresh.buffer.seconds sasl.login.retry.backoff.ms sasl.login.retry.backoff.max.ms",
         "Troupe requests a token when a connection needs one",
     ),
     (
         "sasl.oauthbearer.scope.claim.name sasl.oauthbearer.sub.claim.name sasl.oauthbearer.clock.skew.seconds
-         sasl.oauthbearer.expected.audience sasl.oauthbearer.expected.issuer sasl.oauthbearer.allow.unverified.audience
+         sasl.oauthbearer.expected.audience sasl.oauthbearer.expected.issuer \
+         sasl.oauthbearer.allow.unverified.audience
          sasl.oauthbearer.allow.unverified.issuer sasl.oauthbearer.jwks.endpoint.url
          sasl.oauthbearer.jwks.endpoint.refresh.ms sasl.oauthbearer.jwks.endpoint.retry.backoff.ms
          sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
         "the broker validates tokens",
     ),
     (
-        "sasl.oauthbearer.assertion.algorithm sasl.oauthbearer.assertion.claim.aud sasl.oauthbearer.assertion.claim.iss
+        "sasl.oauthbearer.assertion.algorithm sasl.oauthbearer.assertion.claim.aud \
+         sasl.oauthbearer.assertion.claim.iss
          sasl.oauthbearer.assertion.claim.sub sasl.oauthbearer.assertion.claim.exp.seconds
          sasl.oauthbearer.assertion.claim.nbf.seconds sasl.oauthbearer.assertion.claim.jti.include
          sasl.oauthbearer.assertion.private.key.passphrase sasl.oauthbearer.assertion.template.file",

@@ -46,36 +46,51 @@ pub enum RegistryLogin {
 /// no setter, because `SecurityBuilder` keeps their text.
 macro_rules! applied {
     ($($key:literal, $unit:literal, default $default:literal; $about:literal)+) => {
-        &[$(Property { key: $key, unit: $unit, default: $default, about: $about, effect: Effect::Full, set: |_, _| Ok(()) }),+]
+        &[$(Property {
+            key: $key, unit: $unit, default: $default, about: $about,
+            effect: Effect::Full,
+            set: |_, _| Ok(()),
+        }),+]
     };
 }
 
 const APPLIED: &[Property] = applied! {
     "schema.registry.url", "list of URLs", default "none";
-        "The registry's servers. A request goes to the next one too if a server fails or is silent for a second."
+        "The registry's servers. A request goes to the next one too if a server fails or is silent for a \
+         second."
     "basic.auth.credentials.source", "URL, USER_INFO or SASL_INHERIT", default "whichever is set";
-        "Where the user and password come from: the first URL that has them, `basic.auth.user.info`, or the brokers' PLAIN or SCRAM login."
+        "Where the user and password come from: the first URL that has them, `basic.auth.user.info`, or the \
+         brokers' PLAIN or SCRAM login."
     "basic.auth.user.info", "user:password", default "none";
         "The credentials for basic authentication, such as an API key and its secret."
-    "bearer.auth.credentials.source", "STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT", default "whichever is set";
-        "Where bearer tokens come from: `bearer.auth.token`, the token endpoint below, or the brokers' OAUTHBEARER login."
+    "bearer.auth.credentials.source", "STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT",
+    default "whichever is set";
+        "Where bearer tokens come from: `bearer.auth.token`, the token endpoint below, or the brokers' \
+         OAUTHBEARER login."
     "bearer.auth.token", "secret", default "none"; "A fixed bearer token."
     "bearer.auth.issuer.endpoint.url", "URL", default "none";
-        "The endpoint for the client credentials grant. `schema.registry.ssl.*`, the proxy and the timeouts apply to it too."
+        "The endpoint for the client credentials grant. `schema.registry.ssl.*`, the proxy and the timeouts \
+         apply to it too."
     "bearer.auth.client.id", "name", default "none"; "The OAuth client id."
     "bearer.auth.client.secret", "secret", default "none"; "The OAuth client secret."
     "bearer.auth.scope", "text", default "none"; "The scope to request."
-    "bearer.auth.logical.cluster", "name", default "none"; "The header `target-sr-cluster`, for Confluent Cloud."
-    "bearer.auth.identity.pool.id", "name", default "none"; "The header `Confluent-Identity-Pool-Id`, for Confluent Cloud."
+    "bearer.auth.logical.cluster", "name", default "none";
+        "The header `target-sr-cluster`, for Confluent Cloud."
+    "bearer.auth.identity.pool.id", "name", default "none";
+        "The header `Confluent-Identity-Pool-Id`, for Confluent Cloud."
     "proxy", "URL or env", default "none";
-        "The HTTP proxy for the registry, as `http://user:password@host:port` with optional credentials. `env` applies `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`."
+        "The HTTP proxy for the registry, as `http://user:password@host:port` with optional credentials. \
+         `env` applies `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`."
     "proxy.host", "host", default "none"; "The host of an HTTP proxy without credentials, instead of `proxy`."
     "proxy.port", "port", default "none"; "The port of `proxy.host`."
     "http.connect.timeout.ms", "milliseconds", default "10000"; "The connect timeout for the registry."
     "http.read.timeout.ms", "milliseconds", default "10000"; "The time limit of a request to the registry."
-    "max.schemas.per.subject", "count", default "1000"; "The most schemas that a `Registry` caches, over all subjects. A schema counts once for each topic that uses it."
+    "max.schemas.per.subject", "count", default "1000";
+        "The most schemas that a `Registry` caches, over all subjects. A schema counts once for each topic \
+         that uses it."
     "normalize.schemas", "true or false", default "false";
-        "Whether `look_up` and `register` let the registry normalize a schema that the subject does not have as it is. Set it if the subject's other writers do."
+        "Whether `look_up` and `register` let the registry normalize a schema that the subject does not have \
+         as it is. Set it if the subject's other writers do."
 };
 
 /// The properties of the schema registry except `schema.registry.ssl.*`, in the order of the documentation.
