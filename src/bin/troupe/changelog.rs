@@ -1,4 +1,7 @@
 //! `troupe changelog`: prints the records of durable state while it reads them.
+//!
+//! A record is either a write, which sets or deletes a value or a timer, or a mark. A mark ends a numbered
+//! set of writes (a seal), and says up to which input offset the changelog holds the state.
 
 use std::io::{self, Write};
 
@@ -51,7 +54,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         writeln!(io::stdout(), "{}", if printed == 0 { "[]" } else { "\n]" })?;
     }
 
-    if let Some(failure) = reading.unread() {
+    if let Some(failure) = reading.failure() {
         return Err(failure);
     }
     if foreign > 0 {

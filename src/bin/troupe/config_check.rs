@@ -70,6 +70,7 @@ fn table_rows(checked: &[CheckedProperty]) -> Vec<CheckedProperty> {
     let mut others_listed = BTreeMap::<Treatment, usize>::new();
 
     for property in checked {
+        // Only a property that Troupe applies has a default.
         let is_in_effect = property.default.is_some() && property.treatment != Treatment::Overridden;
         if !is_in_effect {
             let listed = others_listed.entry(property.treatment).or_default();

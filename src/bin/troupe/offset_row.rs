@@ -46,7 +46,7 @@ impl OffsetRow {
     }
 
     /// Appends to the note.
-    pub fn add(&mut self, note: impl Display) {
+    pub fn add_note(&mut self, note: impl Display) {
         self.note = match &self.note {
             Some(before) => Some(format!("{before}; {note}")),
             None => Some(note.to_string()),
@@ -100,7 +100,10 @@ impl Changes {
 }
 
 /// A message for each of the group's offset nodes that gets no row because it belongs to no partition.
-pub async fn left_out(zookeeper: &ZooKeeperAdmin, group: &str) -> Result<Vec<String>, AdminError> {
+pub async fn unrecognized_node_notes(
+    zookeeper: &ZooKeeperAdmin,
+    group: &str,
+) -> Result<Vec<String>, AdminError> {
     let paths = zookeeper.unrecognized_offset_nodes(group).await?;
     Ok(paths.iter().map(|path| format!("{path} is left out: its name is not a partition number")).collect())
 }

@@ -115,8 +115,8 @@ impl Reading {
         }
     }
 
-    /// The failure to exit with, if anything was skipped.
-    pub fn unread(&self) -> Option<Failure> {
+    /// The failure to exit with, if a read error has left any records unread.
+    pub fn failure(&self) -> Option<Failure> {
         if self.errors == 0 {
             return None;
         }
@@ -124,7 +124,7 @@ impl Reading {
     }
 }
 
-/// The partitions of a topic that must exist. `role` introduces its name in the error.
+/// The partitions of a topic that must exist. In the error, `role` precedes its name, as in `--topic "x"`.
 pub async fn partitions(admin: &KafkaAdmin, role: &str, topic: &str) -> Result<Vec<TopicPartition>, Failure> {
     let mut topics = admin.topics_including([topic]).await?;
     let Some(known) = topics.remove(topic) else {

@@ -104,6 +104,8 @@ async fn verify(args: &Args, output: Output, zookeeper: &ZooKeeperAdmin) -> Outc
         say!("stage of the move: {stage}");
     }
     if matches!(stage, MoveStage::Bridging | MoveStage::Returning) {
+        // In these stages ZooKeeper assigns the partitions, so a member that is only in the broker group may
+        // read them a second time. The plan's blockers name such members.
         let plan = zookeeper.plan_move(&args.group, &kafka, GroupMove::to(MoveTarget::ZooKeeper)).await?;
         verdict.add_outsiders(&args.group, &plan.blockers);
     }
@@ -164,7 +166,8 @@ async fn poll_until_settled(
         let (verdict, time_left) = looking.judge(&view, began.elapsed());
         let Some(time_left) = time_left else { return Ok((view, verdict)) };
 
-        if verdict.is_settled() {
+        let waits_only_for_commits = verdict.is_settled();
+        if waits_only_for_commits {
             progress.show(format!("waiting for {} lagging offsets to advance", verdict.reasons.len()));
         }
         sleep(POLL_INTERVAL.min(time_left)).await;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`args`] | The command line |
 //! | [`settings`] | Merges consumer properties from files and flags |
-//! | [`grouped`] | Consumes as a member, in a group or with `troupe.coordination=none` |
+//! | [`member`] | Consumes as a member, in a group or with `troupe.coordination=none` |
 //! | [`group`] | Prepares and deletes the group |
 //! | [`kafka_offsets`] | Checks and deletes the group's offsets in Kafka |
 //! | [`simple`] | Consumes fixed partitions without a member |
@@ -15,8 +15,8 @@ mod args;
 mod decoder;
 mod formatter;
 mod group;
-mod grouped;
 mod kafka_offsets;
+mod member;
 mod printing;
 mod settings;
 mod simple;
@@ -45,7 +45,7 @@ pub async fn run(mut args: Args, output: Output) -> Outcome {
 
     match mode(&args, &settings)? {
         Mode::Simple => Box::pin(simple::run(&args, &settings, printing, signals)).await,
-        Mode::Member => Box::pin(grouped::run(&args, &settings, printing, signals)).await,
+        Mode::Member => Box::pin(member::run(&args, &settings, printing, signals)).await,
     }
 }
 
@@ -68,6 +68,7 @@ fn mode(args: &Args, settings: &Settings) -> Result<Mode, Failure> {
     let is_simple = if args.simple.partition.is_some() {
         true
     } else if settings.has_no_coordination() {
+        // Only the simple mode can stop at the log end.
         args.simple.no_wait_at_logend
     } else {
         args.group.is_none() && settings.is_groupless()

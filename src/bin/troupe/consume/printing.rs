@@ -17,9 +17,9 @@ use crate::output::Output;
 use crate::shutdown_signals::ShutdownSignals;
 
 /// How long a write to a blocked stdout may delay the exit after a signal.
-const LAST_LINE: Duration = Duration::from_secs(2);
+const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The stack of the printing thread, which the most deeply nested Protobuf message needs.
+/// The stack size of the printing thread. It must suffice to decode the most deeply nested Protobuf message.
 const STACK_BYTES: usize = 8 << 20;
 
 /// How long a record waits for its schema before the first note says so.
@@ -133,7 +133,7 @@ impl Printing {
             printed = &mut result => printed,
             () = signals.next() => {
                 drop(stop);
-                let Ok(printed) = timeout(LAST_LINE, result).await else {
+                let Ok(printed) = timeout(LAST_LINE_TIMEOUT, result).await else {
                     say!("stdout is blocked; exiting without the last line");
                     return Printed { source: None, outcome: Ok(Answer::Yes) };
                 };
@@ -150,7 +150,11 @@ impl Printing {
     /// The work of the printing thread.
     async fn print_and_ack(mut self, source: &mut impl Source, stopped: oneshot::Receiver<()>) -> Outcome {
         let printed = self.print_all(source, stopped).await;
-        source.ack(*printed.as_ref().unwrap_or(&LastRecord::Unfinished));
+        let last_record = match printed {
+            Ok(last_record) => last_record,
+            Err(_) => LastRecord::Unfinished,
+        };
+        source.ack(last_record);
 
         let outcome = match printed {
             Ok(_) => Ok(Answer::Yes),
@@ -188,6 +192,7 @@ impl Printing {
 
             match next {
                 Some(Ok(record)) => {
+                    // A record whose schema is still being fetched is tried again once that has arrived.
                     while let Some(not_ready) = self.print_one(&record)? {
                         tokio::select! {
                             biased;
@@ -208,7 +213,8 @@ impl Printing {
         Ok(LastRecord::Finished)
     }
 
-    /// Prints a record, or returns what its decoder must wait for.
+    /// Prints or skips a record, and returns `None`. If its decoder must first wait for a schema, prints
+    /// nothing and returns what to wait for.
     fn print_one(&mut self, record: &Record) -> Result<Option<NotReady>, Failure> {
         self.line.clear();
         let formatted = self.formatter.write(record, &mut self.line);
@@ -220,9 +226,9 @@ impl Printing {
         }
 
         if self.print_offsets {
-            let mut before = Vec::new();
-            remark(&format!("next offset = {}", record.offset() + 1), self.is_json, &mut before)?;
-            self.line.splice(..0, before);
+            let mut offset_line = Vec::new();
+            remark(&format!("next offset = {}", record.offset() + 1), self.is_json, &mut offset_line)?;
+            self.line.splice(..0, offset_line);
         }
 
         match formatted {

@@ -78,7 +78,9 @@ impl Settings {
         }
     }
 
-    /// Removes what an application's file says about its member, but keeps the isolation level that this implies.
+    /// Removes the properties of [`OF_MEMBERS`], which an application's file may have.
+    /// `troupe.exactly.once=true` implies `read_committed`, so that level is kept, with the lowest
+    /// precedence.
     fn drop_membership(&mut self) {
         if self.get(EXACTLY_ONCE).is_some_and(|value| value.eq_ignore_ascii_case("true")) {
             self.0.insert(0, ("isolation.level".to_owned(), "read_committed".to_owned()));
@@ -115,8 +117,11 @@ impl Settings {
         OF_SERVERS.iter().any(|key| self.get(key).is_some())
     }
 
-    /// Whether only brokers are configured. A `group.id` in a file does not join that group, because looking at a topic
-    /// with an application's file must not move the application's offsets.
+    /// Whether the properties alone lead to reading without a group: they name brokers but no ZooKeeper, and
+    /// do not set both `group.id` and `troupe.coordination`.
+    ///
+    /// A `group.id` alone does not join that group, because looking at a topic with an application's file
+    /// must not move the application's offsets.
     pub fn is_groupless(&self) -> bool {
         let has_only_brokers =
             self.get("zookeeper.connect").is_none() && self.get("bootstrap.servers").is_some();
@@ -199,7 +204,9 @@ fn print_warnings(notices: &[PropertyNotice]) {
     let mut warnings: Vec<_> = notices.iter().map(warning).collect();
 
     if warnings.len() > MAX_WARNINGS {
-        // A warning with this ending suggests no other key, so its key is probably the application's own. Those come last, so that they do not hide a misspelled key.
+        // A warning that ends with "is not valid" suggests no similar key, so its key is probably the
+        // application's own. Such warnings come last, so that they do not displace one about a misspelled
+        // key.
         warnings.sort_by_key(|warning| warning.ends_with("is not valid"));
 
         let omitted = warnings.len() - MAX_WARNINGS;

@@ -46,8 +46,8 @@ pub async fn run(
     if let Some(failure) = source.failed {
         return Err(failure);
     }
-    if outcome.is_ok() && !source.unread.is_empty() {
-        let unread = source.unread.join(", ");
+    if outcome.is_ok() && !source.unavailable.is_empty() {
+        let unread = source.unavailable.join(", ");
         return Err(Failure::work(format!("the output is incomplete: could not read {unread}")));
     }
 
@@ -73,12 +73,17 @@ fn refuse_groups(args: &Args, settings: &Settings) -> Result<(), Failure> {
 /// The servers and the configuration. Flags are validated first, so that an error names the flag.
 fn servers(args: &Args, settings: &Settings) -> Result<(Servers, ConsumerConfig), Failure> {
     let mut servers = args.servers.configured(&settings.config_without_servers()?);
+
+    // Only the errors of these two calls are needed.
     servers.bootstrap()?;
     if servers.zookeeper.is_some() {
         servers.connect_string()?;
     }
 
     let config = settings.config_without_group()?;
+
+    // The servers may also come from a file or a property. `config` has a placeholder for `zookeeper.connect`
+    // if that is not set, so `settings` decides which servers were given.
     servers.zookeeper = settings.get("zookeeper.connect").map(|_| config.zookeeper_connect.to_string());
     servers.bootstrap_server =
         settings.get("bootstrap.servers").map(|_| config.bootstrap_servers.to_string());
@@ -101,8 +106,10 @@ fn read_options(args: &Args, settings: &Settings, config: &ConsumerConfig) -> Pa
         options.max_wait = config.fetch_wait_max;
     }
 
-    // Unless the property is set, a fetch may grow to the reader's 100 MiB, because this process does nothing else with its memory.
     options.fetch_bytes = saturated(config.fetch_message_max_bytes);
+
+    // Without this property, a fetch may grow to the reader's default of 100 MiB, because this process does
+    // nothing else with its memory.
     if is_set("troupe.fetch.message.max.bytes.limit") {
         options.most_fetch_bytes = saturated(config.fetch_message_max_bytes_limit);
     }
@@ -133,7 +140,14 @@ async fn open(
         say_open_transactions(&reader);
     }
 
-    Ok(Partitions { reader, is_single, stops_at_log_end, is_over: false, failed: None, unread: Vec::new() })
+    Ok(Partitions {
+        reader,
+        is_single,
+        stops_at_log_end,
+        is_over: false,
+        failed: None,
+        unavailable: Vec::new(),
+    })
 }
 
 /// The partition that `--topic` and `--partition` name.
@@ -148,7 +162,7 @@ async fn all_partitions(
     config: &ConsumerConfig,
     admin: &KafkaAdmin,
 ) -> Result<Vec<(TopicPartition, StartAt)>, Failure> {
-    let start = start_of_reset(config);
+    let start = configured_start(config);
     let filter = args.topics.filter().map_err(Failure::usage)?;
     let shows_internal = !config.exclude_internal_topics;
     let excluded = if shows_internal { &[] } else { INTERNAL_TOPICS };
@@ -180,7 +194,7 @@ async fn all_partitions(
 }
 
 /// The start position that `auto.offset.reset` asks for.
-fn start_of_reset(config: &ConsumerConfig) -> StartAt {
+fn configured_start(config: &ConsumerConfig) -> StartAt {
     match config.auto_offset_reset {
         OffsetReset::Smallest => StartAt::Earliest,
         OffsetReset::ToTime(time) => StartAt::Time(time),
@@ -216,7 +230,7 @@ struct Partitions {
     /// The error that stopped the reader.
     failed: Option<Failure>,
     /// The partitions that were still unavailable when their time ran out.
-    unread: Vec<String>,
+    unavailable: Vec<String>,
 }
 
 impl Source for Partitions {
@@ -234,7 +248,7 @@ impl Source for Partitions {
                     say!("{error}");
                     if self.stops_at_log_end {
                         self.reader.leave(&error.partition());
-                        self.unread.push(error.partition().to_string());
+                        self.unavailable.push(error.partition().to_string());
                     }
                 }
                 PartitionReadError::Recreated { .. } | PartitionReadError::Truncated { .. }
@@ -265,7 +279,7 @@ impl Source for Partitions {
     }
 
     async fn timed_out(&mut self) {
-        self.unread.extend(self.reader.unavailable().map(|(key, _)| key.to_string()));
+        self.unavailable.extend(self.reader.unavailable().map(|(key, _)| key.to_string()));
     }
 
     /// Nothing is committed without a group.

@@ -16,7 +16,8 @@ pub struct Checkpoint {
     /// The checksum of that record, or empty if it is unknown. It reveals a log that was truncated or recreated and
     /// has grown again.
     checksum: String,
-    /// The offsets of the letters before `end` that were not stored. They are never more than one window.
+    /// The offsets of the letters before `end` whose writes failed. They are never more than one window of
+    /// `redrive`, which stops after a window with a failure.
     failed: BTreeSet<i64>,
 }
 
@@ -51,7 +52,7 @@ impl Checkpoint {
         Some(Self { end, checksum, failed })
     }
 
-    /// Whether `offset` is past a failed letter that committed metadata names.
+    /// Whether a reset to `offset` would skip one of the failed letters that the committed `metadata` lists.
     pub fn skips_letter(metadata: &str, offset: i64) -> bool {
         Self::with_gaps(metadata).is_some_and(|checkpoint| checkpoint.offset() < offset)
     }
@@ -94,7 +95,7 @@ impl Checkpoint {
         offset < self.end && !self.failed.contains(&offset)
     }
 
-    /// Whether an earlier run saw another record at this one's offset.
+    /// Whether the checksum shows that an earlier run saw a different record at the offset of `record`.
     pub fn contradicts(&self, record: &Record) -> bool {
         let is_last_finished = record.offset() + 1 == self.end;
         is_last_finished && !self.checksum.is_empty() && self.checksum != checksum(record)

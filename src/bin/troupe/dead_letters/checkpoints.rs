@@ -14,8 +14,10 @@ use crate::exit::Failure;
 /// The progress of a group's redrives is committed under this prefix and the group's name.
 const GROUP_PREFIX: &str = "troupe-redrive.";
 
-/// The offsets and metadata that `groups reset` commits. When it skips a rejected letter, the later letters that were
-/// stored stay finished. Any other reset clears the metadata.
+/// The commits with which `groups reset` sets `offsets`: each offset, and its metadata.
+///
+/// A reset clears the metadata, unless it moves a redrive's [`Checkpoint`] forward past a failed letter. The
+/// metadata then stays, so that the later letters that it lists as finished are not written again.
 pub async fn commits_of_reset(
     admin: &KafkaAdmin,
     group: &str,

@@ -70,7 +70,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         None => String::new(),
     };
     say!("letters: {}, other records: {non_letters}{left_out}", printed - non_letters);
-    outcome(reading.unread(), true)
+    outcome(reading.failure(), true)
 }
 
 /// A record of the topic. For a letter, the key, value and headers are those of the original record.

@@ -25,14 +25,15 @@ pub struct Mix {
 }
 
 impl Mix {
-    /// Notes a letter. Those that are finished, or belong to other groups, also show what the target is for.
+    /// Notes a letter. Even one that will not be written, because it is finished or belongs to another group,
+    /// shows which records the target is meant for.
     pub fn add(&mut self, args: &Args, stored: &StoredLetter, is_finished: bool) {
         let Some(to) = &args.to else { return };
         let is_retry_topic = stored.retry_topic.as_ref() == Some(to);
         let is_related = is_retry_topic || stored.letter.topic == *to;
-        let is_written = !is_finished && belongs_to(stored, &args.group);
+        let would_be_written = !is_finished && belongs_to(stored, &args.group);
 
-        if is_related || is_written {
+        if is_related || would_be_written {
             self.sources.insert(stored.letter.topic.clone());
         }
         if is_retry_topic {
@@ -41,7 +42,7 @@ impl Mix {
         if is_retry_topic && stored.letter.group == args.group {
             self.retried_sources.insert(stored.letter.topic.clone());
         }
-        if is_written && !is_related {
+        if would_be_written && !is_related {
             self.unrelated_sources.insert(stored.letter.topic.clone());
         }
     }

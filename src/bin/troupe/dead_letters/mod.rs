@@ -1,5 +1,8 @@
 //! `troupe dead-letters`: shows and redrives the records that a group gave up.
 //!
+//! A *letter* is a record of a dead-letter topic: the record that was given up, and where it came from (its
+//! *source* topic). A *redrive* writes that record to a *target* topic, so that the group handles it again.
+//!
 //! - `list` and `redrive` are the two commands.
 //! - `plan` counts what a redrive would write. `mix` checks its target topic, and `placement` its partitions.
 //! - `checkpoints` stores the progress of redrives, with one `checkpoint` for each partition.

@@ -16,8 +16,10 @@ pub fn partitioner(name: &str) -> Result<Partitioner, &'static str> {
     }
 }
 
-/// The letters that return to one topic. A letter does not say how its producer chose the partition, so it follows its
-/// key only on request.
+/// Chooses and checks the partitions of the letters that return to one source topic.
+///
+/// A letter does not say how its producer chose the partition. So it returns to its original partition,
+/// unless `--partitioner` says how to choose one by the key.
 #[derive(Default)]
 pub struct Placement {
     /// The topic's current partition count, or 0 if it does not exist.

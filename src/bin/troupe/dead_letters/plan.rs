@@ -16,7 +16,8 @@ use crate::exit::Failure;
 use crate::output::shown::shown;
 use crate::output::{Column, Row, joined, or_dash};
 
-/// Records that are treated alike. Those that are not letters have no source.
+/// What the records in one row of the plan have in common. Records that are not letters have the default
+/// route.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 struct Route {
     group: Option<String>,
@@ -132,6 +133,8 @@ impl Plan {
     /// Looks for a mistyped `--topic` or `--group`. The plan must cover the whole topic.
     pub async fn check_names(&self, admin: &KafkaAdmin, args: &Args) -> Result<(), Failure> {
         let Args { topic, group, .. } = args;
+
+        // All records that are not letters share one route.
         let has_only_non_letters = self.first_non_letter.is_some() && self.counts.len() == 1;
         if has_only_non_letters {
             return Err(Failure::No(format!("no record of {topic} is a dead letter: check --topic")));

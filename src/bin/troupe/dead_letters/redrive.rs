@@ -104,7 +104,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
             "letters to redrive: {}, {since}. Nothing was changed; add --execute to write them",
             plan.letters()
         );
-        return finish(printed, outcome(reading.unread(), true));
+        return finish(printed, outcome(reading.failure(), true));
     }
 
     let mut signals = ShutdownSignals::new()?;
@@ -139,7 +139,7 @@ async fn checked_plan(
         plan.add(args, &record, is_finished)?;
     }
 
-    let covers_whole_topic = checkpoints.is_first_run && reading.unread().is_none();
+    let covers_whole_topic = checkpoints.is_first_run && reading.failure().is_none();
     if covers_whole_topic {
         plan.check_names(admin, args).await?;
     }
@@ -169,7 +169,7 @@ impl Redrive<'_> {
         while !is_stopped.get() {
             let window = self.next_window(&mut reading).await?;
             if window.is_empty() {
-                return reading.unread().map_or(Ok(()), Err);
+                return reading.failure().map_or(Ok(()), Err);
             }
             self.store(&out, &window).await?;
         }
@@ -201,8 +201,10 @@ impl Redrive<'_> {
         for (record, result) in window.iter().zip(results) {
             let failed_offsets = failed_by_partition.entry(record.partition()).or_default();
             match result {
-                Ok(is_letter) => {
-                    self.written += u64::from(is_letter);
+                Ok(was_written) => {
+                    self.written += u64::from(was_written);
+
+                    // The checkpoint passes the partition's earlier failures, but keeps them as unfinished.
                     self.checkpoints.finish(record, failed_offsets);
                 }
                 Err(why) => {
@@ -221,8 +223,9 @@ impl Redrive<'_> {
         }
 
         let next = record.offset() + 1;
-        let skip = self.checkpoints.reset_command(&partition_of(record), format!("--to-offset {next}"));
-        Err(Failure::work(format!("{failed}. The next run tries it again; to skip it, run {skip}")))
+        let skip_command =
+            self.checkpoints.reset_command(&partition_of(record), format!("--to-offset {next}"));
+        Err(Failure::work(format!("{failed}. The next run tries it again; to skip it, run {skip_command}")))
     }
 
     /// Writes a letter to its target. Returns `false` if the record is not a letter that has a target.

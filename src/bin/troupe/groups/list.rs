@@ -4,7 +4,7 @@ use futures_util::stream::{self, StreamExt};
 use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroupListing, MoveStage, ZooKeeperAdmin};
 use serde::Serialize;
 
-use super::places::{Places, described};
+use super::places::{Places, describe_if_exists};
 use super::snapshot::shows_members;
 use super::{AT_A_TIME, Coordination, zookeeper_state};
 use crate::exit::{Answer, Failure, Outcome, finish};
@@ -186,7 +186,7 @@ async fn in_kafka(admin: &KafkaAdmin, groups: Vec<KafkaGroupListing>) -> Listing
 
 /// The row for a group in Kafka, and the error if the group cannot be described.
 async fn kafka_group(admin: &KafkaAdmin, listed: KafkaGroupListing) -> (Listed, Option<AdminError>) {
-    let description = described(admin, &listed.name).await;
+    let description = describe_if_exists(admin, &listed.name).await;
     let mut row = Listed {
         group: listed.name,
         coordination: Coordination::Kafka,

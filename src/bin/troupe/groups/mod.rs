@@ -2,6 +2,10 @@
 //!
 //! Each subcommand has its own module. They share `places`, which connects to the two systems, and
 //! `snapshot`, which reads a group from either.
+//!
+//! A running group can *move* from ZooKeeper to the brokers, and back. Meanwhile its members run as
+//! *bridges*, which can take their partitions from either system, and the group's *stage* says how far the
+//! move has come. A group *has moved* while the brokers assign its partitions, even if it still has znodes.
 
 mod delete;
 mod describe;
@@ -19,7 +23,7 @@ use serde::Serialize;
 
 use crate::exit::Outcome;
 use crate::output::Output;
-pub use places::described;
+pub use places::describe_if_exists;
 
 #[derive(clap::Subcommand)]
 pub enum Command {

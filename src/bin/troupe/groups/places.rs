@@ -78,7 +78,7 @@ impl Places {
 const CONSUMER_PROTOCOLS: [&str; 4] = ["", "consumer", "share", "streams"];
 
 /// The description of a group that Kafka coordinates, or `None` if there is no such group.
-pub async fn described(kafka: &KafkaAdmin, group: &str) -> Result<Option<KafkaGroup>, AdminError> {
+pub async fn describe_if_exists(kafka: &KafkaAdmin, group: &str) -> Result<Option<KafkaGroup>, AdminError> {
     match kafka.describe(group).await {
         // Brokers of Kafka 0.8 coordinate no groups.
         Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => Ok(None),

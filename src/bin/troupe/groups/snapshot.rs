@@ -48,7 +48,8 @@ impl Snapshot {
         if snapshot.stage.is_some_and(MoveStage::is_moved) {
             snapshot.coordination = Coordination::Kafka;
             if let Some(brokers) = brokers {
-                // The view makes the same request, and reports its failure.
+                // `admin.view` has made the same request and reports its failure, so the error is dropped
+                // here.
                 snapshot.kafka = brokers.describe(name).await.ok();
             }
         }
@@ -210,16 +211,28 @@ async fn read_logs(admin: &KafkaAdmin, keys: &[&TopicPartition]) -> Result<Vec<G
 
     let mut partitions = Vec::new();
     for &key in keys {
-        let end = ends.remove(key).unwrap_or_else(|| access.clone().map(|()| None));
+        let end = match (ends.remove(key), &access) {
+            // The partition is listed.
+            (Some(end), _) => end,
+            // It is not listed, and access is granted, so it does not exist.
+            (None, Ok(())) => Ok(None),
+            // It is not listed, but may exist.
+            (None, Err(why)) => Err(why.clone()),
+        };
+
         let is_existence_known = is_listed(key) || access.is_ok();
-        partitions.push(GroupPartition {
+        let mut partition = GroupPartition {
             topic: key.topic.to_string(),
             partition: key.partition,
             exists: is_existence_known.then_some(is_listed(key)),
-            error: end.as_ref().err().map(|why| format!("log end: {why}")).unwrap_or_default(),
-            log_end: end.unwrap_or(None),
             ..GroupPartition::default()
-        });
+        };
+        match end {
+            Ok(end) => partition.log_end = end,
+            Err(why) => partition.error = format!("log end: {why}"),
+        }
+
+        partitions.push(partition);
     }
 
     Ok(partitions)

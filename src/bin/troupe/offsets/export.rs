@@ -13,7 +13,7 @@ use kafka_troupe::proto::zk::paths::GroupPaths;
 use serde::Serialize;
 
 use crate::exit::{self, Failure, Outcome, finish};
-use crate::offset_row::left_out;
+use crate::offset_row::unrecognized_node_notes;
 use crate::output::progress::Progress;
 use crate::output::{Output, print_json};
 use crate::pipeline;
@@ -152,7 +152,13 @@ async fn read_group(zookeeper: &ZooKeeperAdmin, group: &str) -> Result<GroupRead
         return Ok(GroupRead::Absent);
     }
 
-    match try_join3(zookeeper.offsets(group), left_out(zookeeper, group), zookeeper.is_moved(group)).await {
+    match try_join3(
+        zookeeper.offsets(group),
+        unrecognized_node_notes(zookeeper, group),
+        zookeeper.is_moved(group),
+    )
+    .await
+    {
         Ok((nodes, unrecognized, is_moved)) => Ok(GroupRead::Found { nodes, unrecognized, is_moved }),
         Err(why) => Ok(GroupRead::Unreadable(why)),
     }

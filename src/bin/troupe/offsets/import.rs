@@ -177,12 +177,12 @@ fn planned_row(line: &OffsetLine, nodes: &Nodes) -> OffsetRow {
 
     let mut row = OffsetRow::new(&line.group, &line.key, old_offset);
     if line.offset < 0 {
-        row.add(format!("{} means no position: not set", line.offset));
+        row.add_note(format!("{} means no position: not set", line.offset));
     } else {
         row.new_offset = Some(line.offset);
     }
     if let Some(Err(why)) = stored {
-        row.add(why);
+        row.add_note(why);
     }
 
     row
@@ -216,10 +216,10 @@ async fn write(
         match result {
             Some(Ok(())) => set += 1,
             Some(Err(why)) => {
-                row.add(format!("not set: {why}"));
+                row.add_note(format!("not set: {why}"));
                 first_error.get_or_insert(why);
             }
-            None => row.add("not set"),
+            None => row.add_note("not set"),
         }
     }
 

@@ -24,7 +24,8 @@ use std::path::Path;
 use crate::exit::Failure;
 use crate::output::old::{OldFormat, Release};
 use table::{
-    DELETE_OFFSETS_FLAGS, GROUP_ACTIONS, IGNORED, Ignored, Implied, OldTool, REFUSED, TOOLS, UPDATE_OFFSETS,
+    DELETE_OFFSETS_FLAGS, FlagDefault, GROUP_ACTIONS, IGNORED, Ignored, OldTool, REFUSED, TOOLS,
+    UPDATE_OFFSETS,
 };
 use words::{Flag, command_index, flag_names, flag_values, has_flag, text};
 
@@ -139,7 +140,7 @@ fn spelled_for_clap(words: &[OsString]) -> Vec<OsString> {
 fn output_format(format: OldFormat, words: &[OsString]) -> Option<OldFormat> {
     let has = |flag: &str| has_flag(words, flag);
 
-    // Clap accepts abbreviated flags.
+    // Clap also accepts an abbreviation of `--output`, such as `--out`.
     if flag_names(words).any(|name| "output".starts_with(name)) {
         return None;
     }
@@ -162,7 +163,7 @@ fn output_format(format: OldFormat, words: &[OsString]) -> Option<OldFormat> {
     }
 }
 
-/// The flag that affects only this format, so that the command does not need it.
+/// The flag whose only effect is on this format. It is removed once the format has recorded it.
 fn flag_of_format(format: OldFormat) -> Option<&'static str> {
     match format {
         OldFormat::Groups { .. } => Some("--verbose"),
@@ -176,20 +177,21 @@ fn as_command(tool: &OldTool, mut words: Vec<OsString>) -> Result<Vec<OsString>,
     if tool.classes.contains(&UPDATE_OFFSETS) {
         words = update_offsets::reset_flags(words)?;
     }
-    for implied in tool.defaults {
-        add_default(implied, &mut words);
+    for default in tool.defaults {
+        add_default(default, &mut words);
     }
 
     words.splice(0..0, tool.command.iter().map(OsString::from));
     Ok(words)
 }
 
-fn add_default(implied: &Implied, words: &mut Vec<OsString>) {
-    let is_suppressed = implied.flags.iter().any(|flag| has_flag(words, flag));
-    let is_relevant = implied.beside.is_none_or(|beside| has_flag(words, beside));
+/// Appends a flag with its default value, unless the given flags rule that out.
+fn add_default(default: &FlagDefault, words: &mut Vec<OsString>) {
+    let is_suppressed = default.flags.iter().any(|flag| has_flag(words, flag));
+    let is_relevant = default.only_with.is_none_or(|flag| has_flag(words, flag));
 
     if is_relevant && !is_suppressed {
-        words.push(format!("--{}={}", implied.flags[0], implied.value).into());
+        words.push(format!("--{}={}", default.flags[0], default.value).into());
     }
 }
 
@@ -205,7 +207,7 @@ fn move_action_first(words: &mut Vec<OsString>) -> Result<(), Failure> {
     let found = words.iter().enumerate().find_map(|(index, word)| Some((index, group_action(word)?)));
     let Some((action_at, (action, subcommand))) = found else { return Ok(()) };
 
-    // Without these flags, the whole group, or the topic of every group, would be deleted.
+    // Without `--topic` the whole group would be deleted, and without `--group` the topic of every group.
     if action == "delete-offsets" {
         require_flags(words, action, DELETE_OFFSETS_FLAGS)?;
     }

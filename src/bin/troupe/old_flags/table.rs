@@ -10,40 +10,41 @@ pub struct OldTool {
     pub classes: &'static [&'static str],
     /// The command that replaces the tool.
     pub command: &'static [&'static str],
-    pub defaults: &'static [Implied],
+    pub defaults: &'static [FlagDefault],
     /// The tool's output format, if it differs from the command's.
     pub format: Option<OldFormat>,
 }
 
 /// A tool's default for a flag.
-pub struct Implied {
-    /// The flag, followed by the others that suppress the default.
+pub struct FlagDefault {
+    /// The first flag gets the default. It does not if any of these flags is given.
     pub flags: &'static [&'static str],
     pub value: &'static str,
     /// The default applies only if this flag is given.
-    pub beside: Option<&'static str>,
+    pub only_with: Option<&'static str>,
 }
 
-const fn implied(flags: &'static [&'static str], value: &'static str) -> Implied {
-    Implied { flags, value, beside: None }
+const fn flag_default(flags: &'static [&'static str], value: &'static str) -> FlagDefault {
+    FlagDefault { flags, value, only_with: None }
 }
 
-const LOCAL_ZOOKEEPER: &[Implied] =
-    &[implied(&["zookeeper", "zkconnect", "zookeeper.connect"], "localhost:2181")];
+const LOCAL_ZOOKEEPER: &[FlagDefault] =
+    &[flag_default(&["zookeeper", "zkconnect", "zookeeper.connect"], "localhost:2181")];
 
 /// The tool with positional arguments: `earliest|latest consumer.properties topic`.
 pub const UPDATE_OFFSETS: &str = "kafka.tools.UpdateOffsetsInZK";
 
 /// Every tool that Troupe replaces.
 pub const TOOLS: &[OldTool] = &[
+    // The tools that read and write records.
     OldTool {
         script: Some("kafka-console-consumer"),
         classes: &["kafka.tools.ConsoleConsumer", "org.apache.kafka.tools.consumer.ConsoleConsumer"],
         command: &["consume"],
-        defaults: &[Implied {
+        defaults: &[FlagDefault {
             flags: &["offset", "from-beginning"],
             value: "latest",
-            beside: Some("partition"),
+            only_with: Some("partition"),
         }],
         format: None,
     },
@@ -58,9 +59,11 @@ pub const TOOLS: &[OldTool] = &[
         script: Some("kafka-simple-consumer-shell"),
         classes: &["kafka.tools.SimpleConsumerShell"],
         command: &["consume"],
-        defaults: &[implied(&["partition"], "0"), implied(&["offset"], "-2")],
+        defaults: &[flag_default(&["partition"], "0"), flag_default(&["offset"], "-2")],
         format: None,
     },
+    // The tools for groups. The two classes of `ConsumerGroupCommand` select the formats of different
+    // releases.
     OldTool {
         script: Some("kafka-consumer-groups"),
         classes: &["kafka.admin.ConsumerGroupCommand"],
@@ -82,6 +85,7 @@ pub const TOOLS: &[OldTool] = &[
         defaults: LOCAL_ZOOKEEPER,
         format: Some(OldFormat::OffsetChecker { broker_info: false }),
     },
+    // The tools for log offsets. Only the newer class has a format that differs from the command's.
     OldTool {
         script: None,
         classes: &["kafka.tools.GetOffsetShell"],
@@ -96,6 +100,7 @@ pub const TOOLS: &[OldTool] = &[
         defaults: &[],
         format: Some(OldFormat::GetOffsets),
     },
+    // The tools for a group's nodes in ZooKeeper.
     OldTool {
         script: None,
         classes: &["kafka.tools.ExportZkOffsets"],

@@ -15,14 +15,14 @@ use super::shown::shown;
 /// How many of the latest writes (usually lines) are kept when older ones must be dropped.
 const KEPT: usize = 50;
 
-/// The queue's capacity in writes, not counting the last [`KEPT`].
+/// The queue's capacity in writes, not counting its overflow of up to [`KEPT`] writes.
 const WAITING: usize = 1024;
 
 /// The total time for which callers may block on a full queue. The budget is renewed when the queue drains.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long the exit waits for the queue to drain.
-const LAST_LINES: Duration = Duration::from_secs(1);
+/// How long [`flush`] waits for the queue to drain.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The writer thread's queue.
 ///
@@ -37,10 +37,10 @@ struct Queue {
 struct State {
     /// The writes that the writer thread takes next, oldest first.
     waiting: VecDeque<Vec<u8>>,
-    /// The number of lines dropped between `waiting` and `last`.
-    left_out: usize,
+    /// The number of lines dropped between `waiting` and `overflow`.
+    dropped_lines: usize,
     /// The latest writes that did not fit into `waiting`.
-    last: VecDeque<Vec<u8>>,
+    overflow: VecDeque<Vec<u8>>,
     /// The remainder of [`PATIENCE`].
     patience: Duration,
     /// Whether the writer thread has taken a write that it has not finished.
@@ -54,8 +54,8 @@ impl Queue {
         Self {
             state: Mutex::new(State {
                 waiting: VecDeque::new(),
-                left_out: 0,
-                last: VecDeque::new(),
+                dropped_lines: 0,
+                overflow: VecDeque::new(),
                 patience,
                 is_writing: false,
             }),
@@ -102,23 +102,23 @@ impl Queue {
 
     /// Blocks until everything is written, or for `limit`.
     fn wait_written(&self, limit: Duration) {
-        // The process exits either way.
+        // The caller goes on even if the time has run out.
         drop(self.changed.wait_timeout_while(self.state(), limit, |state| !state.is_all_written()));
     }
 }
 
 impl State {
     fn is_all_written(&self) -> bool {
-        self.waiting.is_empty() && !self.is_behind() && !self.is_writing
+        self.waiting.is_empty() && !self.has_overflow() && !self.is_writing
     }
 
     /// Whether there is an overflow, which new writes must not overtake.
-    fn is_behind(&self) -> bool {
-        self.left_out > 0 || !self.last.is_empty()
+    fn has_overflow(&self) -> bool {
+        self.dropped_lines > 0 || !self.overflow.is_empty()
     }
 
     fn is_full(&self) -> bool {
-        self.waiting.len() >= WAITING || self.is_behind()
+        self.waiting.len() >= WAITING || self.has_overflow()
     }
 
     fn put(&mut self, text: Vec<u8>) {
@@ -127,20 +127,20 @@ impl State {
             return;
         }
 
-        self.last.push_back(text);
-        if self.last.len() > KEPT
-            && let Some(dropped) = self.last.pop_front()
+        self.overflow.push_back(text);
+        if self.overflow.len() > KEPT
+            && let Some(dropped) = self.overflow.pop_front()
         {
-            self.left_out += dropped.iter().filter(|byte| **byte == b'\n').count();
+            self.dropped_lines += dropped.iter().filter(|byte| **byte == b'\n').count();
         }
     }
 
     /// Takes the next write. The overflow follows `waiting`, after a note about the lines that were dropped.
     fn next(&mut self) -> Option<Vec<u8>> {
         if self.waiting.is_empty() {
-            std::mem::swap(&mut self.waiting, &mut self.last);
-            if self.left_out > 0 {
-                let lines = std::mem::take(&mut self.left_out);
+            std::mem::swap(&mut self.waiting, &mut self.overflow);
+            if self.dropped_lines > 0 {
+                let lines = std::mem::take(&mut self.dropped_lines);
                 return Some(format!("{lines} lines dropped: stderr was blocked\n").into_bytes());
             }
         }
@@ -172,10 +172,11 @@ fn write(text: &[u8]) {
     }
 }
 
-/// Waits briefly for queued output. Call this before the process exits.
+/// Waits briefly for queued output. Call this before the process exits, or before output that must
+/// not mix with it.
 pub fn flush() {
     if has_writer() {
-        QUEUE.wait_written(LAST_LINES);
+        QUEUE.wait_written(FLUSH_TIMEOUT);
     }
 }
 

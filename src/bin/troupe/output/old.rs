@@ -21,12 +21,12 @@ pub enum OldFormat {
     Verify,
 }
 
-/// The release of `ConsumerGroupCommand`.
+/// The Kafka release whose `ConsumerGroupCommand` is imitated, named by its major version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// 1.1.1, the last that takes `--zookeeper`.
+    /// Kafka 1.1.1, the last that takes `--zookeeper`.
     V1,
-    /// 3.9.1, whose tables begin with a `GROUP` column.
+    /// Kafka 3.9.1, whose tables begin with a `GROUP` column.
     V3,
 }
 
@@ -54,7 +54,7 @@ impl<'a, R> Columns<'a, R> {
         Self { rows, lines: vec![Vec::new(); rows.len() + 1] }
     }
 
-    /// Adds a column. A cell longer than `width` shifts the rest of its line.
+    /// Adds a column of a fixed width. A cell longer than `width` shifts the rest of its line.
     pub fn fixed(&mut self, head: &str, width: usize, cell: impl Fn(&R) -> String) {
         let cells = [head.to_owned()].into_iter().chain(self.rows.iter().map(cell));
 
@@ -64,7 +64,7 @@ impl<'a, R> Columns<'a, R> {
     }
 
     /// Adds a column that is as wide as its longest cell, and at least `width`.
-    pub fn fitted(&mut self, head: &str, width: usize, cell: impl Fn(&R) -> String) {
+    pub fn at_least(&mut self, head: &str, width: usize, cell: impl Fn(&R) -> String) {
         let width = self.rows.iter().map(|row| cell(row).chars().count()).fold(width, usize::max);
         self.fixed(head, width, cell);
     }

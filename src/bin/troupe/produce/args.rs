@@ -54,13 +54,15 @@ pub struct Args {
     /// A producer property, which overrides the files; may be repeated
     #[arg(long, alias = "command-property", value_name = "KEY=VALUE", value_parser = key_value)]
     producer_property: Vec<(String, String)>,
+    // This flag has no effect. Its parser refuses every class but the default one.
     #[arg(long, hide = true, value_name = "CLASS", value_parser = line_reader)]
     line_reader: Option<()>,
     #[command(flatten)]
     property_flags: PropertyFlags,
 }
 
-/// Declares `PropertyFlags`, with one hidden flag for each `field: "property"`.
+/// Declares `PropertyFlags`, with one hidden flag for each `field: "property"`. For example,
+/// `max_block_ms: "max.block.ms"` declares `--max-block-ms`, which sets the property `max.block.ms`.
 macro_rules! property_flags {
     ($($flag:ident: $key:literal,)+) => {
         /// The flags of Kafka's tool that stand for a producer property.

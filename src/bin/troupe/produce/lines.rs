@@ -12,7 +12,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 const UTF8_BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// How much of an input that begins with a wide byte order mark is examined. Binary data is hardly valid text for so long.
+/// How much of an input is examined if it begins with a byte order mark of UTF-16 or UTF-32. Binary data that
+/// begins with the same bytes is unlikely to be valid text for this long.
 const SAMPLE_BYTES: usize = 1 << 10;
 
 /// The position of the first `separator`, which must not be empty.
@@ -26,7 +27,8 @@ pub struct Lines {
     buffer: Vec<u8>,
     /// Where the next line begins in `buffer`.
     start: usize,
-    /// With a separator, all other bytes are data. Without one, the input is a text file of any system.
+    /// `line.separator`. If it is set, all other bytes are data. Otherwise the input is a text file, whose
+    /// lines end with LF or CR LF, and which may begin with a byte order mark.
     separator: Option<String>,
     /// Reading fails if more bytes than this arrive without a line ending.
     limit: usize,
@@ -76,7 +78,8 @@ impl Lines {
         Ok(if is_end_of_input { None } else { Some(line) })
     }
 
-    /// Refuses text in UTF-16 or UTF-32, in any language. Its first line alone could also be a binary value.
+    /// Refuses text in UTF-16 or UTF-32, in any language. It examines a longer sample, because the first line
+    /// alone could also be a binary value.
     async fn check_byte_order_mark(&mut self) -> Result<(), String> {
         let Some(encoding) = WideEncoding::of_byte_order_mark(&self.buffer) else { return Ok(()) };
 

@@ -19,8 +19,9 @@ use crate::shutdown_signals::ShutdownSignals;
 /// little is in flight when a topic rejects the whole input. The producer limits the bytes.
 const MAX_WINDOW: u64 = 20_000;
 
-/// How long the lines in flight get after a failure. Each further rejection takes several round trips.
-const LAST_WAIT: Duration = Duration::from_secs(20);
+/// How long the lines in flight may still take after a failure. The wait is limited because each further
+/// rejection takes several round trips.
+const WAIT_AFTER_FAILURE: Duration = Duration::from_secs(20);
 
 /// Why no more lines were sent.
 pub enum End {
@@ -126,7 +127,7 @@ async fn collect(
 
                 stop.notify_one();
                 if is_first_failure {
-                    give_up(producer, LAST_WAIT).await;
+                    give_up(producer, WAIT_AFTER_FAILURE).await;
                 }
             }
         }

@@ -42,7 +42,8 @@ pub enum Decoder {
     Registered {
         /// The format that the schema must have, or `None` if any will do.
         format: Option<Format>,
-        /// It is set once the registry's properties are known.
+        /// The decoder that uses the registry. `None` until `Formatter::connect` has read the registry's
+        /// properties.
         connected: Option<Arc<Registered>>,
     },
 }
@@ -136,6 +137,8 @@ impl Decoder {
             Self::Double => number(java_numbers::double(f64::from_be_bytes(sized(bytes, "a double")?))),
             Self::Uuid => Decoded::Text(uuid(bytes)?.into()),
             Self::Protobuf(message) => Decoded::Json(message.decode(bytes)?),
+            // Only the decoders of keys and values are connected to the registry, and `decode_in` handles
+            // those.
             Self::Registered { format: Some(format), .. } => {
                 return Err(format!("only a key or a value can be {format}"));
             }

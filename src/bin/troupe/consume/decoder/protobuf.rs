@@ -56,10 +56,14 @@ impl Protobuf {
         let json_of = |encoded| self.types.json(&self.full_name, encoded);
 
         let Some(after_id) = protobuf_without_indexes(bytes) else { return json_of(protobuf_payload(bytes)) };
+
+        // What follows the id can be read in two ways: as the message, or as indexes and then the message.
         if self.has_optional_indexes {
+            // The reading without indexes is preferred, and so is its error.
             return json_of(after_id).or_else(|why| json_of(protobuf_payload(bytes)).map_err(|_| why));
         }
 
+        // The bytes are refused if they are valid without indexes, and the two readings differ.
         match (json_of(protobuf_payload(bytes)), json_of(after_id)) {
             (with_indexes, Ok(without_indexes)) if with_indexes.as_ref() != Ok(&without_indexes) => {
                 Err("the message seems to follow its schema id without indexes, as kafkajs writes it; if so, add --property \

@@ -28,7 +28,7 @@ use offsets_json::OffsetsJson;
 pub struct Formatter {
     format: Format,
     layout: Layout,
-    /// Whether an offsets formatter has said why it prints nothing for an ordinary topic.
+    /// Whether the note was printed that a formatter of `__consumer_offsets` ignores other records.
     has_noted: bool,
 }
 

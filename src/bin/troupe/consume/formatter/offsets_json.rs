@@ -1,7 +1,7 @@
 //! The JSON formatters for `__consumer_offsets` of Kafka 3.9 and later.
 //!
-//! Unlike Kafka's, these end each record with a newline. The key's type is called `version`, as in 3.9; Kafka 4.x calls
-//! it `type`.
+//! Unlike Kafka's, these end each record with a newline. The number at the start of a key is printed as
+//! `version`, as in 3.9; Kafka 4.x prints it as `type`.
 
 use kafka_troupe::Record;
 use kafka_troupe::proto::kafka::offsets_topic::{

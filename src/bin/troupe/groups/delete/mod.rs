@@ -239,7 +239,8 @@ async fn delete_moved(
     Ok(vec![(Coordination::ZooKeeper, in_zookeeper), (Coordination::Kafka, in_kafka)])
 }
 
-/// Whether the deletion succeeded, or was refused because of the group's state.
+/// Whether the deletion succeeded, found nothing to delete, or was refused because of the group's state. Any
+/// other result means exit code 3.
 fn is_answer(result: &Result<(), AdminError>) -> bool {
     is_missing(result) || result.as_ref().err().is_none_or(exit::is_answer)
 }
@@ -249,7 +250,7 @@ fn is_gone(result: &Result<(), AdminError>) -> bool {
     result.is_ok() || is_missing(result)
 }
 
-/// Whether there was nothing to delete.
+/// Whether there was nothing to delete. A store has no group whose name is invalid there.
 fn is_missing(result: &Result<(), AdminError>) -> bool {
     lacks_topic(result) || matches!(result, Err(AdminError::NoSuchGroup { .. } | AdminError::Name { .. }))
 }
@@ -259,7 +260,11 @@ fn lacks_topic(result: &Result<(), AdminError>) -> bool {
     matches!(result, Err(AdminError::NothingOfTopic { .. }))
 }
 
-/// The rows for a group. A store that lacks the group gets no row if the other store has it.
+/// The rows for a group. They are the first of these that exist:
+///
+/// 1. a row for each store in which the deletion succeeded or failed;
+/// 2. a row for each store that has the group, but no offsets of the topic;
+/// 3. a single row which says that no store has the group.
 fn outcome(group: &str, topic: Option<&str>, results: Results) -> Vec<Deleted> {
     let row = |coordination, result: Result<(), AdminError>| Deleted {
         group: group.to_owned(),
@@ -272,11 +277,11 @@ fn outcome(group: &str, topic: Option<&str>, results: Results) -> Vec<Deleted> {
     let mut attempted = Vec::new();
     let mut without_topic = Vec::new();
     let mut first_without_group = None;
-    for (place, result) in results {
+    for (store, result) in results {
         if !is_missing(&result) {
-            attempted.push(row(Some(place), result));
+            attempted.push(row(Some(store), result));
         } else if lacks_topic(&result) {
-            without_topic.push(row(Some(place), result));
+            without_topic.push(row(Some(store), result));
         } else if first_without_group.is_none() {
             first_without_group = Some(row(None, result));
         }

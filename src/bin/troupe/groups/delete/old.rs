@@ -44,9 +44,9 @@ fn deletions_in<'a>(store: Coordination, results: &'a [(&String, Results)]) -> V
     let mut deletions = Vec::new();
     for (group, results) in results {
         let is_found = results.iter().any(|(_, result)| !is_missing(result));
-        for (place, result) in results {
+        for (store_of_result, result) in results {
             let is_only_elsewhere = is_found && is_missing(result);
-            if *place == store && !is_only_elsewhere {
+            if *store_of_result == store && !is_only_elsewhere {
                 deletions.push(Deletion { group, error: result.as_ref().err() });
             }
         }

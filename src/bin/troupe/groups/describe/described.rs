@@ -100,6 +100,7 @@ fn idle_member_row(group: &Snapshot, member: &MemberRow) -> PartitionRow {
 }
 
 fn partition_row(group: &Snapshot, partition: &GroupPartition) -> PartitionRow {
+    // A missing owner needs no note, because the column OWNER shows it.
     let problems = partition.problems().filter(|problem| *problem != PartitionProblem::Unowned);
 
     PartitionRow {
@@ -124,6 +125,7 @@ fn partition_row(group: &Snapshot, partition: &GroupPartition) -> PartitionRow {
 
 /// The store that has the offset from which the group resumes, or `None` if there is no offset.
 fn offset_store(group: &Snapshot, partition: &GroupPartition) -> Option<Store> {
+    // The larger offset applies, and `None` is less than any offset.
     let store = match partition.committed_zookeeper.cmp(&partition.committed_kafka) {
         _ if group.is_share() => Store::Share,
         Ordering::Less => Store::Kafka,

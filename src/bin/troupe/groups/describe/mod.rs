@@ -18,7 +18,7 @@ use super::places::Places;
 use super::snapshot::Snapshot;
 use super::{AT_A_TIME, Coordination};
 use crate::exit::{self, Failure, Outcome, finish};
-use crate::offset_row::left_out;
+use crate::offset_row::unrecognized_node_notes;
 use crate::output::Output;
 use crate::output::old::{OldFormat, print_lines};
 use crate::output::progress::Progress;
@@ -90,7 +90,7 @@ struct Summary<'a> {
 /// Describes groups. A failure for one group does not prevent the output for the others.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let places = Places::of(&args.servers).await?;
-    let brokers = brokers_beside(&args.servers, &places).await;
+    let brokers = registered_brokers(&args.servers, &places).await;
     let (names, listing_failure) =
         if args.all_groups { places.names().await? } else { (args.group.clone(), None) };
     let found = describe_all(&places, brokers.as_ref(), &names).await;
@@ -158,7 +158,7 @@ async fn describe_all(places: &Places, brokers: Option<&KafkaAdmin>, names: &[St
 }
 
 /// The brokers registered in ZooKeeper, unless `--bootstrap-server` is given. A failure is only a warning.
-async fn brokers_beside(servers: &Servers, places: &Places) -> Option<KafkaAdmin> {
+async fn registered_brokers(servers: &Servers, places: &Places) -> Option<KafkaAdmin> {
     if places.kafka.is_some() {
         return None;
     }
@@ -193,7 +193,8 @@ async fn describe(places: &Places, brokers: Option<&KafkaAdmin>, group: &str) ->
     let is_moved = stage.is_some_and(MoveStage::is_moved);
     if !is_moved && let Some(kafka) = &places.kafka {
         match Snapshot::read_kafka(kafka, group).await {
-            // The bridges' offsets in Kafka are already shown.
+            // Bridges commit to Kafka too, which makes an empty group appear there. The snapshot from
+            // ZooKeeper already shows those offsets.
             Ok(snapshot) if stage.is_some() && snapshot.view.members.is_empty() => {}
             Ok(snapshot) if snapshot.exists => found.add(&snapshot),
             Ok(_) => {}
@@ -222,10 +223,14 @@ async fn in_zookeeper(
         Err(error) => return Err(error),
     }
 
-    let (snapshot, unrecognized) =
-        tokio::join!(Snapshot::read_zookeeper(zookeeper, brokers, group), left_out(zookeeper, group));
+    let (snapshot, unrecognized) = tokio::join!(
+        Snapshot::read_zookeeper(zookeeper, brokers, group),
+        unrecognized_node_notes(zookeeper, group)
+    );
     let mut snapshot = snapshot?;
-    // The view lists the same nodes, and reports a listing that fails.
+
+    // The snapshot's view has listed the same nodes and reports a failure to do so, so the error is dropped
+    // here.
     snapshot.view.errors.extend(unrecognized.unwrap_or_default());
 
     Ok(Some(snapshot))

@@ -31,6 +31,8 @@ pub fn offset_checker(groups: &[Described], brokers: Option<&KafkaAdmin>) -> Vec
 
     if let Some(brokers) = brokers {
         lines.push("BROKER INFO".to_owned());
+
+        // A bootstrap server whose broker id is unknown has a negative one.
         let registered = brokers.brokers().into_iter().filter(|broker| broker.id >= 0);
         lines.extend(registered.map(|broker| format!("{} -> {}:{}", broker.id, broker.host, broker.port)));
     }
@@ -78,7 +80,8 @@ pub fn missing(group: &str, release: Release, in_zookeeper: bool) -> Vec<String>
 
 /// The table of `--offsets`.
 fn offsets(group: &Described, release: Release) -> Vec<String> {
-    // Only this form lists members without partitions. It has no host and no client id.
+    // The table of 1.1.1 for a group in ZooKeeper is the only one that lists members without partitions. It
+    // has no columns for the host and the client id.
     let is_zookeeper_form = group.state.coordination == Coordination::ZooKeeper && release == Release::V1;
     let rows: Vec<_> =
         group.partitions.iter().filter(|row| is_zookeeper_form || row.topic.is_some()).collect();
@@ -89,18 +92,18 @@ fn offsets(group: &Described, release: Release) -> Vec<String> {
 
     let mut table = Columns::of(&rows);
     if release == Release::V3 {
-        table.fitted("GROUP", 15, |row| row.group.clone());
+        table.at_least("GROUP", 15, |row| row.group.clone());
     }
-    table.fitted("TOPIC", 15, |row| or_dash(row.topic.as_ref()));
+    table.at_least("TOPIC", 15, |row| or_dash(row.topic.as_ref()));
     table.fixed("PARTITION", 10, |row| or_dash(row.partition));
     table.fixed("CURRENT-OFFSET", 15, |row| or_dash(row.committed));
     table.fixed("LOG-END-OFFSET", 15, |row| or_dash(row.log_end));
     table.fixed("LAG", 15, |row| or_dash(lag(row)));
-    table.fitted("CONSUMER-ID", 15, |row| or_dash(row.member.as_ref()));
+    table.at_least("CONSUMER-ID", 15, |row| or_dash(row.member.as_ref()));
     if is_zookeeper_form {
         pad_line_ends(&mut table);
     } else {
-        table.fitted("HOST", 15, |row| host(row.client_host.as_deref()));
+        table.at_least("HOST", 15, |row| host(row.client_host.as_deref()));
         table.fixed("CLIENT-ID", 0, |row| {
             let member = group.members.iter().find(|member| Some(&member.member) == row.member.as_ref());
             or_dash(member.and_then(|member| member.client_id.as_ref()))
@@ -123,14 +126,14 @@ fn members(group: &Described, release: Release, verbose: bool) -> Vec<String> {
 
     let mut table = Columns::of(&group.members);
     if release == Release::V3 {
-        table.fitted("GROUP", 15, |row| row.group.clone());
+        table.at_least("GROUP", 15, |row| row.group.clone());
     }
-    table.fitted("CONSUMER-ID", 15, |row| row.member.clone());
+    table.at_least("CONSUMER-ID", 15, |row| row.member.clone());
     if release == Release::V3 && group.members.iter().any(|row| row.instance.is_some()) {
-        table.fitted("GROUP-INSTANCE-ID", 17, |row| row.instance.clone().unwrap_or_default());
+        table.at_least("GROUP-INSTANCE-ID", 17, |row| row.instance.clone().unwrap_or_default());
     }
-    table.fitted("HOST", 15, |row| host(row.client_host.as_deref()));
-    table.fitted("CLIENT-ID", 15, |row| or_dash(row.client_id.as_ref()));
+    table.at_least("HOST", 15, |row| host(row.client_host.as_deref()));
+    table.at_least("CLIENT-ID", 15, |row| or_dash(row.client_id.as_ref()));
     table.fixed("#PARTITIONS", 15, |row| row.owned.to_string());
     if verbose {
         table.fixed("ASSIGNMENT", 0, |row| row.assignment(", "));
@@ -147,16 +150,17 @@ fn state(group: &Described, release: Release, coordinator: Option<BrokerAddress>
     let coordinator =
         or_dash(coordinator.map(|broker| format!("{}:{}{gap}({})", broker.host, broker.port, broker.id)));
 
-    // In both releases, the coordinator's address determines the width of the first column.
-    let first_width = coordinator.len().max(25);
+    // The first column is COORDINATOR in 1.1.1 and GROUP in 3.9.1. In both, its width depends on the length
+    // of the coordinator's address.
+    let first_column_width = coordinator.len().max(25);
     let [coordinator_width, assignor_width, state_width] = match release {
-        Release::V1 => [first_width, 25, 20],
+        Release::V1 => [first_column_width, 25, 20],
         Release::V3 => [25, 20, 15],
     };
 
     let mut table = Columns::of(std::slice::from_ref(&group.state));
     if release == Release::V3 {
-        table.fixed("GROUP", first_width, |row| row.group.clone());
+        table.fixed("GROUP", first_column_width, |row| row.group.clone());
     }
     table.fixed("COORDINATOR (ID)", coordinator_width, |_| coordinator.clone());
     table.fixed("ASSIGNMENT-STRATEGY", assignor_width, |row| row.assignor.clone().unwrap_or_default());
@@ -174,7 +178,7 @@ fn pad_line_ends<R>(table: &mut Columns<'_, R>) {
 /// The lag as Kafka's tools compute it. Unlike Troupe's, it is negative for an offset beyond the log end.
 fn lag(row: &PartitionRow) -> Option<i64> {
     if row.shared_by.is_some() {
-        // A share group has also finished records after its start offset.
+        // A share group may have finished records after its start offset, so its lag is not the difference.
         return row.lag;
     }
 

@@ -7,7 +7,7 @@ use kafka_troupe::proto::group::start::Stamp;
 use super::plan::{Found, Plan, Written};
 use crate::dead_letters::commits_of_reset;
 use crate::exit::Failure;
-use crate::groups::described;
+use crate::groups::describe_if_exists;
 use crate::output::joined;
 
 /// The group types whose offsets can be reset.
@@ -17,9 +17,9 @@ const RESETTABLE_TYPES: [&str; 2] = ["classic", "consumer"];
 pub async fn find(kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
     // A group that does not exist is not refused, because a new group may be given start offsets.
     let mut found = Found::default();
-    if let Some(description) = described(kafka, group).await? {
+    if let Some(description) = describe_if_exists(kafka, group).await? {
         found.exists = true;
-        found.busy.extend(refusal(&description));
+        found.obstacles.extend(refusal(&description));
         found.state = Some(description.state);
     }
 
@@ -27,7 +27,7 @@ pub async fn find(kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
         found.exists = true;
         let has_durable_state = Stamp::seal_in(&committed.metadata) > 0;
         if has_durable_state {
-            found.with_state.insert(key.clone());
+            found.with_durable_state.insert(key.clone());
         }
         found.stored.insert(key, StoredOffsets { zookeeper: None, kafka: Some(committed.offset) });
     }

@@ -118,7 +118,7 @@ async fn reset(
             Some(zookeeper) => zookeeper::write(zookeeper, kafka, &plan, &mut written).await,
             None => kafka::write(kafka, &plan, &mut written).await,
         }
-        plan.note(written);
+        plan.set_written(written);
     }
 
     Ok(plan)

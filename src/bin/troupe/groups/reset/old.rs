@@ -31,7 +31,7 @@ fn update_offsets(rows: &[&OffsetRow]) -> Vec<String> {
 /// The lines of `kafka-consumer-groups.sh --reset-offsets`: an error for each group in use, then the table.
 fn reset_offsets(plans: &[Plan], rows: &[&OffsetRow], release: Release) -> Vec<String> {
     let mut lines = Vec::new();
-    for Plan { group, found, .. } in plans.iter().filter(|plan| !plan.found.busy.is_empty()) {
+    for Plan { group, found, .. } in plans.iter().filter(|plan| !plan.found.obstacles.is_empty()) {
         let state = found.state.as_deref().unwrap_or("Active");
         lines.extend(release.error(&format!(
             "Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."

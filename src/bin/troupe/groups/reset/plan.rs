@@ -20,7 +20,7 @@ pub struct Found {
     /// The group's state, if Kafka coordinates it.
     pub state: Option<String>,
     /// Reasons why the group must not be reset, such as its members.
-    pub busy: Vec<String>,
+    pub obstacles: Vec<String>,
     /// The group's offsets. A partition whose offset znode is invalid has an entry too.
     pub stored: BTreeMap<TopicPartition, StoredOffsets>,
     /// The versions of the offset znodes.
@@ -28,7 +28,7 @@ pub struct Found {
     /// Notes on invalid or conflicting stored offsets.
     pub notes: BTreeMap<TopicPartition, String>,
     /// The partitions whose offsets belong to durable state.
-    pub with_state: BTreeSet<TopicPartition>,
+    pub with_durable_state: BTreeSet<TopicPartition>,
 }
 
 /// The problems that occurred while writing.
@@ -48,7 +48,7 @@ pub struct Plan {
     pub group: String,
     pub found: Found,
     pub rows: Vec<OffsetRow>,
-    /// Reasons why the reset is refused.
+    /// Reasons why the reset is refused: the obstacles in `found`, and the problems of the plan itself.
     pub refusals: Vec<String>,
     /// What the reset does or omits that its rows do not show.
     pub warnings: Vec<String>,
@@ -67,7 +67,7 @@ impl Plan {
         let logs = Logs::read(kafka, &keys, target).await;
         let rows: Vec<_> = keys.iter().map(|key| planned_row(group, key, &found, target, &logs)).collect();
 
-        let mut refusals = found.busy.clone();
+        let mut refusals = found.obstacles.clone();
         let unknown = rows.iter().filter(|row| row.new_offset.is_none()).count();
         if unknown > 0 {
             refusals
@@ -83,11 +83,11 @@ impl Plan {
         self.rows.iter().filter_map(|row| Some((row.key(), row.new_offset?))).collect()
     }
 
-    /// Records the result of writing.
-    pub fn note(&mut self, written: Written) {
+    /// Records the result of writing, and adds its errors to the notes of their rows.
+    pub fn set_written(&mut self, written: Written) {
         for row in &mut self.rows {
             if let Some(why) = written.errors.get(&row.key()) {
-                row.add(why);
+                row.add_note(why);
             }
         }
         self.written = written;
@@ -118,13 +118,13 @@ fn planned_row(group: &str, key: &TopicPartition, found: &Found, target: &Target
         Ok(planned) => {
             row.new_offset = Some(planned.offset);
             if let Some(mark) = planned.mark {
-                row.add(mark);
+                row.add_note(mark);
             }
         }
-        Err(why) => row.add(why),
+        Err(why) => row.add_note(why),
     }
     if let Some(note) = found.notes.get(key) {
-        row.add(note);
+        row.add_note(note);
     }
 
     row
@@ -133,16 +133,16 @@ fn planned_row(group: &str, key: &TopicPartition, found: &Found, target: &Target
 /// The warning for a reset that changes the offset of a partition with durable state.
 fn durable_state_warning(rows: &[OffsetRow], found: &Found) -> Option<String> {
     let changed = rows.iter().filter(|row| row.new_offset.is_some() && row.new_offset != row.old_offset);
-    let with_state: Vec<_> =
-        changed.map(OffsetRow::key).filter(|key| found.with_state.contains(key)).collect();
-    if with_state.is_empty() {
+    let with_durable_state: Vec<_> =
+        changed.map(OffsetRow::key).filter(|key| found.with_durable_state.contains(key)).collect();
+    if with_durable_state.is_empty() {
         return None;
     }
 
     Some(format!(
         "the durable state of {} does not change. After a reset backwards, a partition stops unless its members get a \
          new changelog; after one forwards, the state lacks the skipped records",
-        joined(&with_state, ", ")
+        joined(&with_durable_state, ", ")
     ))
 }
 

@@ -4,7 +4,8 @@
 //! to ZooKeeper check the znode version, so they never overwrite a concurrent commit. Writes to Kafka cannot be fenced,
 //! so the group is checked for members again afterwards.
 //!
-//! A group that has moved to the brokers is reset in Kafka only. Bridges too prefer an offset that was set there.
+//! A group that has moved to the brokers is reset in Kafka only. That suffices even if it still has bridges,
+//! because they prefer an offset that a reset has set in Kafka to the one in ZooKeeper.
 
 use kafka_troupe::actors::zk_session::ZkError;
 use kafka_troupe::admin::{AdminError, KafkaAdmin, OffsetNode, ZooKeeperAdmin};
@@ -13,8 +14,8 @@ use kafka_troupe::proto::group::reset::Stores;
 
 use super::plan::{Found, Plan, Written};
 use crate::exit::Failure;
-use crate::groups::described;
-use crate::offset_row::left_out;
+use crate::groups::describe_if_exists;
+use crate::offset_row::unrecognized_node_notes;
 use crate::pipeline;
 
 const CONCURRENT_WRITER: &str = "another client is writing its offsets: stop that client and try again";
@@ -27,7 +28,7 @@ pub async fn find(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -
     let is_moved = zookeeper.is_moved(group).await?;
     let mut found = Found { exists, is_moved, ..Found::default() };
 
-    for note in left_out(zookeeper, group).await? {
+    for note in unrecognized_node_notes(zookeeper, group).await? {
         say!("{note}");
     }
     for node in zookeeper.offsets(group).await? {
@@ -39,14 +40,15 @@ pub async fn find(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -
         let stored = found.stored.entry(key).or_default();
         stored.kafka = Some(committed.offset);
 
-        // In a group that has moved, an offset in Kafka takes precedence unless a bridge committed it.
+        // In a group that has moved, an offset in Kafka takes precedence unless a bridge committed it, which
+        // the metadata `TAG` shows.
         if is_moved && committed.metadata != TAG {
             stored.zookeeper = None;
         }
     }
     note_conflicts(&mut found);
 
-    found.busy = users(zookeeper, kafka, group).await?;
+    found.obstacles = find_obstacles(zookeeper, kafka, group).await?;
     Ok(found)
 }
 
@@ -78,7 +80,11 @@ fn note_conflicts(found: &mut Found) {
 
 /// Reasons why the group is in use: members, owner znodes, or members of a Kafka group of the same name. In the last
 /// case Kafka would reject the commit, and only the offsets in ZooKeeper would be reset.
-async fn users(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> Result<Vec<String>, Failure> {
+async fn find_obstacles(
+    zookeeper: &ZooKeeperAdmin,
+    kafka: &KafkaAdmin,
+    group: &str,
+) -> Result<Vec<String>, Failure> {
     let members = zookeeper.members(group).await?;
     if !members.is_empty() {
         return Ok(vec![format!("it has members: stop {} first", members.join(", "))]);
@@ -93,7 +99,7 @@ async fn users(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, group: &str) -> R
     let what = "which is not a member: wait for its session to expire, or delete the owner node";
     let owned = owners.iter().map(|(key, owner)| format!("{key} is owned by {owner}, {what}"));
 
-    let in_kafka = described(kafka, group).await?;
+    let in_kafka = describe_if_exists(kafka, group).await?;
     let kafka_refusal = in_kafka.as_ref().and_then(super::kafka::refusal);
     Ok(owned.chain(kafka_refusal).collect())
 }
@@ -106,10 +112,11 @@ pub async fn write(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, plan: &Plan, 
         Stores::of(plan.found.stored.values())
     };
 
-    match users(zookeeper, kafka, &plan.group).await {
-        Ok(users) if users.is_empty() => {}
-        Ok(users) => {
-            let refusals = users.iter().map(|why| format!("not reset: the group became active: {why}"));
+    // A member may have joined since `find`.
+    match find_obstacles(zookeeper, kafka, &plan.group).await {
+        Ok(obstacles) if obstacles.is_empty() => {}
+        Ok(obstacles) => {
+            let refusals = obstacles.iter().map(|why| format!("not reset: the group became active: {why}"));
             written.in_use.extend(refusals);
             return;
         }
@@ -129,7 +136,7 @@ pub async fn write(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, plan: &Plan, 
         super::kafka::write(kafka, plan, written).await;
     }
 
-    recheck_users(zookeeper, kafka, plan, written).await;
+    recheck_obstacles(zookeeper, kafka, plan, written).await;
     if stores.zookeeper {
         recheck_offsets(zookeeper, plan, written).await;
     }
@@ -162,9 +169,14 @@ async fn set(zookeeper: &ZooKeeperAdmin, plan: &Plan, written: &mut Written) -> 
 }
 
 /// Checks for a member that joined during the reset. Such a member may have started from the old offsets and committed.
-async fn recheck_users(zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin, plan: &Plan, written: &mut Written) {
-    match users(zookeeper, kafka, &plan.group).await {
-        Ok(users) => written.in_use.extend(users.iter().map(|why| {
+async fn recheck_obstacles(
+    zookeeper: &ZooKeeperAdmin,
+    kafka: &KafkaAdmin,
+    plan: &Plan,
+    written: &mut Written,
+) {
+    match find_obstacles(zookeeper, kafka, &plan.group).await {
+        Ok(obstacles) => written.in_use.extend(obstacles.iter().map(|why| {
             format!("the group became active and may have read the old offsets: {why}, then reset it again")
         })),
         Err(why) => written.failures.push(format!("cannot check whether a member joined meanwhile: {why}")),

@@ -46,6 +46,7 @@ fn rate(value: Option<f64>, is_signed: bool) -> String {
         return "0".to_owned();
     }
 
+    // From 9.95 on, a value would be rounded to `10.0`.
     let decimals = if value.abs() < 9.95 { 1 } else { 0 };
     if is_signed { format!("{value:+.decimals$}") } else { format!("{value:.decimals$}") }
 }
@@ -99,12 +100,13 @@ pub fn totals(totals: &Totals) -> String {
     text
 }
 
-/// The columns of the member list. Ids are shown without `prefix`.
+/// The columns of the member list. Ids are shown without `prefix`. On a narrow screen, the column with the
+/// highest number is hidden first.
 pub fn members(members: &[Member<'_>], now_ms: i64, prefix: &str) -> Vec<Column> {
     let cells = |text: fn(&Member<'_>) -> String| members.iter().map(text);
 
     vec![
-        Column::names("MEMBER", NEVER_HIDDEN, members.iter().map(|member| without(prefix, member.id))),
+        Column::names("MEMBER", NEVER_HIDDEN, members.iter().map(|member| without_prefix(prefix, member.id))),
         Column::numbers("FOR", 2, members.iter().map(|member| since(now_ms, member.since_ms))),
         Column::names("OWNS", NEVER_HIDDEN, cells(|member| or_dash(non_empty(&member.owns)))),
         Column::names("SUBSCRIBES", 3, cells(|member| member.about.clone())),
@@ -112,10 +114,11 @@ pub fn members(members: &[Member<'_>], now_ms: i64, prefix: &str) -> Vec<Column>
     ]
 }
 
-/// The columns of the partition list. Owners are shown without `prefix`.
+/// The columns of the partition list. Owners are shown without `prefix`. On a narrow screen, the column with
+/// the highest number is hidden first.
 pub fn partitions(rows: &[Row<'_>], now_ms: i64, prefix: &str) -> Vec<Column> {
     let cells = |text: fn(&Row<'_>) -> String| rows.iter().map(text);
-    let owner = |row: &Row<'_>| or_dash(row.owner.map(|owner| without(prefix, owner)));
+    let owner = |row: &Row<'_>| or_dash(row.owner.map(|owner| without_prefix(prefix, owner)));
     let lag = |row: &Row<'_>| format!("{} {}", or_dash(row.lag), trend(row.lag_per_second));
 
     vec![
@@ -125,6 +128,7 @@ pub fn partitions(rows: &[Row<'_>], now_ms: i64, prefix: &str) -> Vec<Column> {
         Column::numbers("FOR", 4, rows.iter().map(|row| since(now_ms, row.since_ms))),
         Column::numbers("COMMITTED", 6, cells(|row| or_dash(row.committed))),
         Column::numbers("LOG END", 5, cells(|row| or_dash(row.log_end))),
+        // The two blanks stand above the trend, so that the header ends where the numbers do.
         Column::numbers("LAG  ", NEVER_HIDDEN, cells(lag)),
         Column::numbers("REC/S", 3, cells(|row| rate(row.committed_per_second, false))),
         Column::names("NOTE", 2, rows.iter().map(|row| note(row, now_ms, prefix))),
@@ -139,13 +143,13 @@ fn note(row: &Row<'_>, now_ms: i64, prefix: &str) -> String {
 
 fn owner_change(moved: &Move, now_ms: i64, prefix: &str) -> String {
     let from = match &moved.from {
-        Some(owner) => without(prefix, owner),
+        Some(owner) => without_prefix(prefix, owner),
         None => "no owner".to_owned(),
     };
     format!("{} ago from {from}", age(now_ms - moved.seen_ms))
 }
 
-fn without(prefix: &str, id: &str) -> String {
+fn without_prefix(prefix: &str, id: &str) -> String {
     id.strip_prefix(prefix).unwrap_or(id).to_owned()
 }
 

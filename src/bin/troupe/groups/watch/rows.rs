@@ -87,20 +87,21 @@ pub struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
-    /// The row for the partition `now` of the snapshot `group`. It has no rates without `previous`.
+    /// The row for the partition `current` of the snapshot `group`. It has no rates without `previous`.
     pub fn new(
         group: &Snapshot,
-        now: &'a GroupPartition,
+        current: &'a GroupPartition,
         previous: Option<&Previous>,
         moved: Option<&'a Move>,
     ) -> Self {
         let rate = |value_of: fn(&GroupPartition) -> Option<i64>| {
             let previous = previous?;
-            let change = value_of(now)? - value_of(&previous.partition)?;
+            let change = value_of(current)? - value_of(&previous.partition)?;
             per_second(change, group.view.taken_ms - previous.taken_ms)
         };
 
-        let problem = now.problems().find(|problem| match problem {
+        let problem = current.problems().find(|problem| match problem {
+            // This is shown only for a group in ZooKeeper that has members.
             PartitionProblem::Unowned => group.kafka.is_none() && !group.view.members.is_empty(),
             // For a group in Kafka, the warnings above the lists already have this error.
             PartitionProblem::Unreadable(_) => group.kafka.is_none(),
@@ -108,14 +109,14 @@ impl<'a> Row<'a> {
         });
 
         Self {
-            topic: &now.topic,
-            partition: now.partition,
-            owner: now.owner_thread.as_deref(),
-            member: non_empty(&now.owner_member),
-            since_ms: now.thread_since_ms.or(now.since_ms),
-            committed: now.committed(),
-            log_end: now.log_end,
-            lag: now.lag,
+            topic: &current.topic,
+            partition: current.partition,
+            owner: current.owner_thread.as_deref(),
+            member: non_empty(&current.owner_member),
+            since_ms: current.thread_since_ms.or(current.since_ms),
+            committed: current.committed(),
+            log_end: current.log_end,
+            lag: current.lag,
             note: problem.map(|problem| problem.to_string()),
             committed_per_second: rate(GroupPartition::committed),
             lag_per_second: rate(|partition| partition.lag),

@@ -11,8 +11,8 @@ use kafka_troupe::proto::TopicPartition;
 use kafka_troupe::proto::group::offsets_copy::{Copying, Step};
 
 use crate::exit::{Failure, Outcome, is_answer};
-use crate::groups::described;
-use crate::offset_row::{Changes, OffsetRow, left_out};
+use crate::groups::describe_if_exists;
+use crate::offset_row::{Changes, OffsetRow, unrecognized_node_notes};
 use crate::output::{Output, joined};
 use crate::pipeline;
 use crate::servers::Servers;
@@ -71,7 +71,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     copied.await?.report(output, args.dry_run)
 }
 
-/// The failure for any problem that a server caused.
+/// The message at the exit, if a server caused any of the problems.
 const FAILED: &str = "not every offset could be set: see above";
 
 /// The state of both stores before the copy.
@@ -163,7 +163,7 @@ async fn copy(args: &Args, zookeeper: &ZooKeeperAdmin) -> Result<Changes, Failur
 
 /// Reads the group's members and its offsets in both stores.
 async fn find(args: &Args, zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin) -> Result<Found, Failure> {
-    // The members are read first, so that the second check detects any that join later.
+    // The members are read first, so that the checks in `write` detect any that join later.
     let membership = Membership::read(zookeeper, kafka, &args.group).await?;
     zookeeper.check_cluster(&args.group, kafka).await?;
     let topics: BTreeSet<_> = kafka.topics().await?.into_keys().collect();
@@ -213,7 +213,7 @@ async fn find(args: &Args, zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin) -> Re
 /// Names on stderr the source's nodes that belong to no partition, and each `--topic` without offsets.
 async fn report_omissions(args: &Args, zookeeper: &ZooKeeperAdmin, found: &Found) -> Result<(), Failure> {
     if args.from == Store::Zookeeper {
-        for note in left_out(zookeeper, &args.group).await? {
+        for note in unrecognized_node_notes(zookeeper, &args.group).await? {
             say!("{note}");
         }
     }
@@ -249,7 +249,7 @@ async fn group_refusals(
 /// The refusal for a group with members in Kafka. Brokers reject commits from outside such a group, and its
 /// offsets keep changing.
 async fn kafka_members_refusal(kafka: &KafkaAdmin, group: &str) -> Result<Option<String>, Failure> {
-    let Some(KafkaGroup { name, group_type, members, .. }) = described(kafka, group).await? else {
+    let Some(KafkaGroup { name, group_type, members, .. }) = describe_if_exists(kafka, group).await? else {
         return Ok(None);
     };
     if group_type == "share" {
@@ -287,21 +287,25 @@ fn unchanged_row(args: &Args, found: &Found, key: &TopicPartition) -> OffsetRow 
 fn planned_row(args: &Args, found: &Found, key: &TopicPartition, step: Step) -> OffsetRow {
     let mut row = unchanged_row(args, found, key);
     if !found.topics.contains(&key.topic) {
-        row.add("no such topic: not set");
+        row.add_note("no such topic: not set");
         return row;
     }
 
     let from = args.from.name();
     let to = args.to.name();
     let offset = found.copying.from.get(key).copied();
-    let shown = offset.map(|offset| offset.to_string()).unwrap_or_default();
+    let source_offset = offset.map(|offset| offset.to_string()).unwrap_or_default();
     match step {
         Step::Write => row.new_offset = offset,
-        Step::Same => row.add("the same in both"),
-        Step::Lower => row.add(format!("{shown} in {from} is lower: not set (see --allow-lower)")),
-        Step::Owned(owner) => row.add(format!("{shown} in {from}; owned by {owner}: not set")),
+        Step::Same => row.add_note("the same in both"),
+        Step::Lower => {
+            row.add_note(format!("{source_offset} in {from} is lower: not set (see --allow-lower)"));
+        }
+        Step::Owned(owner) => row.add_note(format!("{source_offset} in {from}; owned by {owner}: not set")),
         Step::InUse => {
-            row.add(format!("{shown} in {from}; {to} has an offset and the group has members: not set"));
+            row.add_note(format!(
+                "{source_offset} in {from}; {to} has an offset and the group has members: not set"
+            ));
         }
     }
 
@@ -413,7 +417,7 @@ async fn to_zookeeper(
     offsets.iter().map(|(key, _)| key.clone()).zip(outcomes).collect()
 }
 
-/// Records the outcome of each write.
+/// Records each write that failed: its row loses the new offset and gets a note, and a problem is added.
 fn note(copied: &mut Changes, mut outcomes: Outcomes) {
     for row in copied.rows.iter_mut().filter(|row| row.new_offset.is_some()) {
         let key = row.key();
@@ -426,7 +430,7 @@ fn note(copied: &mut Changes, mut outcomes: Outcomes) {
         };
 
         row.new_offset = None;
-        row.add(&why);
+        row.add_note(&why);
         copied.problems.push(format!("{key} is {why}"));
         if is_server_failure {
             copied.failure = Some(Failure::work(FAILED));

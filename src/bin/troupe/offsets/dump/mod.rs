@@ -37,6 +37,7 @@ pub struct Args {
     /// Keep printing new records; JSON output is then one object per line instead of an array
     #[arg(long)]
     pub follow: bool,
+    // This flag is accepted, but has no effect: a dump always starts at the oldest record.
     #[arg(long, hide = true)]
     pub from_beginning: bool,
 }
@@ -116,7 +117,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
         );
     }
 
-    if let Some(failure) = reading.unread() {
+    if let Some(failure) = reading.failure() {
         return Err(failure);
     }
     if let Some(group) = &args.group
@@ -146,6 +147,8 @@ async fn print_records(args: &Args, reading: &mut Reading, dump: &mut Dump<'_>) 
     while let Some(record) = reading.next().await {
         let decoded = decode(record.key(), record.value_bytes());
         let is_unidentified = is_unidentified(&decoded);
+
+        // `--group` leaves out all unidentified records, and so does a `--formatter` without placeholders.
         let is_left_out = !is_wanted(&decoded, args.group.as_deref())
             || (is_unidentified && args.formatter.line(&decoded).is_none());
 

@@ -92,7 +92,8 @@ fn draw_lists(frame: &mut Frame, view: &View, now_ms: i64, area: Rect, look: Loo
 
 /// How many of the `available` lines the member list gets.
 ///
-/// It gets the lines that it needs, up to those that the partitions leave over. That limit is at least a third of all lines, or half if the list has the focus.
+/// It gets the lines that it needs, but no more than the partition list leaves over. However many partitions
+/// there are, it may take a third of the lines, or half of them if it has the focus.
 fn member_list_height(view: &View, available: u16) -> u16 {
     let is_short = available < MIN_HEIGHT_FOR_BOTH;
     let height_for = |rows: usize| u16::try_from(rows + usize::from(LIST_HEAD_HEIGHT)).unwrap_or(u16::MAX);

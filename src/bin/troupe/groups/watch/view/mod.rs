@@ -13,7 +13,8 @@ use super::rows::{Member, Move, Previous, Row};
 /// How long a change of owner is shown.
 const MOVE_SHOWN_MS: i64 = 60_000;
 
-/// What is known about the group, and how the user has chosen to see it.
+/// What is known about the group, and how the user has chosen to see it. It is not the field `view` of a
+/// [`Snapshot`], which holds the data of one read.
 #[derive(Debug, Default)]
 pub struct View {
     latest: Option<Snapshot>,
@@ -147,7 +148,7 @@ impl View {
 
             let from = match &previous.partition.owner_thread {
                 Some(owner) => Some(owner.clone()),
-                // The former owner is kept across an interval without one.
+                // After a change from A to no owner and then to B, the partition is shown as moved from A.
                 None => self.moves.remove(&key).and_then(|moved| moved.from),
             };
             self.moves.insert(key, Move { from, seen_ms: taken_ms });
@@ -169,6 +170,7 @@ impl View {
         let mut rows = self.all_rows();
         rows.retain(|row| self.matches(row.topic) || row.owner.is_some_and(|owner| self.matches(owner)));
         rows.sort_by_key(|row| {
+            // Without a lag in the key, the topic and the partition alone decide.
             let lag = if self.sort == Sort::Lag { row.lag } else { None };
             (Reverse(lag), row.topic, row.partition)
         });

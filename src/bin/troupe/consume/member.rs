@@ -21,7 +21,7 @@ use crate::output::shown::shown;
 use crate::shutdown_signals::ShutdownSignals;
 
 /// How long a fetch response may be overdue before the leader counts as silent.
-const SILENCE: Duration = Duration::from_secs(2);
+const SILENCE_MARGIN: Duration = Duration::from_secs(2);
 
 /// Joins the group, prints records and leaves. A temporary group is then deleted.
 pub async fn run(
@@ -110,8 +110,13 @@ async fn consume(
     }
 
     let streams = args.topics.streams(&system);
-    let membership =
-        Membership { streams, last: 0, has_ended: false, system: system.clone(), group: group.to_owned() };
+    let membership = Membership {
+        streams,
+        last_stream: 0,
+        has_ended: false,
+        system: system.clone(),
+        group: group.to_owned(),
+    };
     let Printed { source: membership, outcome } = printing.print(membership, signals).await;
 
     if membership.as_ref().is_some_and(|membership| membership.has_ended) {
@@ -141,7 +146,7 @@ async fn leave(system: &ConsumerHandle, signals: &mut ShutdownSignals) {
 struct Membership {
     streams: Vec<KafkaStream>,
     /// The index of the stream that delivered the last record.
-    last: usize,
+    last_stream: usize,
     /// Whether the member stopped by itself, for example because its group refused it.
     has_ended: bool,
     system: ConsumerHandle,
@@ -155,10 +160,10 @@ impl Membership {
         let mut is_any_open = false;
 
         for step in 1..=count {
-            let index = (self.last + step) % count;
+            let index = (self.last_stream + step) % count;
             match self.streams[index].poll_next_unpin(context) {
                 Poll::Ready(Some(item)) => {
-                    self.last = index;
+                    self.last_stream = index;
                     return Poll::Ready(Some(item));
                 }
                 Poll::Ready(None) => {}
@@ -206,7 +211,7 @@ impl Source for Membership {
             say!("warning: the output may be incomplete: the rebalance has not finished ({})", status.phase);
         }
 
-        let silence_limit = self.system.config().fetch_wait_max + SILENCE;
+        let silence_limit = self.system.config().fetch_wait_max + SILENCE_MARGIN;
         for partition in &status.partitions {
             let key = TopicPartition::new(partition.topic.as_str(), partition.partition);
             let is_silent = status.lag_ages.get(&key).is_some_and(|age| *age > silence_limit);
@@ -224,7 +229,7 @@ impl Source for Membership {
 
     fn ack(&mut self, last_record: LastRecord) {
         for (index, stream) in self.streams.iter_mut().enumerate() {
-            if index != self.last || last_record == LastRecord::Finished {
+            if index != self.last_stream || last_record == LastRecord::Finished {
                 stream.ack();
             }
         }
