@@ -28,7 +28,7 @@ const BOOTSTRAP_SERVER: &str = "broker-0:9092";
 #[derive(Clone, Debug)]
 pub struct TestCluster {
     servers: Arc<Servers>,
-    /// The properties that `config` sets.
+    /// The properties that [`Self::config`] sets.
     properties: Vec<(String, String)>,
 }
 
@@ -238,7 +238,7 @@ impl TestCluster {
     /// # Errors
     /// Fails like [`Producer::start`], for example if broker 0 is stopped.
     pub async fn producer_with(&self, mut config: ProducerConfig) -> Result<Producer, StartError> {
-        // A producer has no connector for the ZooKeeper in memory.
+        // A producer has no connector for the ZooKeeper in memory, so it always needs `bootstrap.servers`.
         config.client_mut().bootstrap_servers =
             BOOTSTRAP_SERVER.parse().expect("this fixed address is valid");
         replace_servers(config.client_mut());
@@ -300,7 +300,8 @@ impl TestCluster {
         }
     }
 
-    /// The mapping that `ask_key` assumes for a topic in a member with this cluster's properties.
+    /// How keys map to the partitions of a topic, according to this cluster's properties. A member with those
+    /// properties assumes the same in [`ConsumerHandle::ask_key`].
     fn partitioner_of(&self, topic: &str) -> Partitioner {
         let declarations = self.value_of("troupe.input.partitioners").unwrap_or_default();
         let declarations: TopicPartitioners =
@@ -376,8 +377,9 @@ impl TestCluster {
     /// The running calls of its handlers and rebalance closures are dropped where they wait, and so are the actors and the
     /// tasks of `actix::spawn` that they have started. Members that were [added](ConsumerHandle::subscribe) to it end too.
     ///
-    /// Unlike after a real kill, destructors and `Actor::stopped` still run, and so do the tasks of `tokio::spawn`. So do
-    /// the test's own actors and loops, unless [`start_process`](Self::start_process) has started them.
+    /// Unlike after a real kill, destructors, `Actor::stopped` and the tasks of `tokio::spawn` still run. The
+    /// test's own actors and loops also keep running, unless [`start_process`](Self::start_process) has
+    /// started them.
     ///
     /// # Panics
     /// Panics if the member has shut down.
@@ -393,7 +395,8 @@ impl TestCluster {
 
             match kill_process(member) {
                 Some(process) => process.ended().await,
-                // The builder is not this cluster's. The member may terminate before it responds.
+                // The member has no simulated process, because its builder did not come from this cluster. It
+                // may terminate before it responds to `Vanish`.
                 None => _ = member.address().send(Vanish).await,
             }
             self.brokers().vanish(&status.consumer_id);

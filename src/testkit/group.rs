@@ -13,7 +13,8 @@ use tokio::time::Instant;
 use super::waiting::{PATIENCE, wait, wait_with_delays};
 use super::{BrokerGroup, BrokerGroupMember, TestCluster};
 
-/// ZooKeeper has no state that marks the end of a rebalance, so its owners must stay unchanged for this long.
+/// A ZooKeeper group has no state that marks the end of a rebalance. It counts as settled once the owners of
+/// its partitions have stayed unchanged for this long.
 const QUIET: Duration = Duration::from_secs(5);
 
 /// A live view of a consumer group's members, owners and offsets, returned by [`TestCluster::group`].
@@ -47,11 +48,11 @@ impl TestGroup {
     /// share group have no owner.
     pub fn owner(&self, topic: &str, partition: i32) -> Option<String> {
         let partition = TopicPartition::new(topic, partition);
-        self.text(&self.paths.owner(&partition)).or_else(|| self.assignee(&partition))
+        self.text(&self.paths.owner(&partition)).or_else(|| self.assigned_thread(&partition))
     }
 
     /// The thread that has claimed a partition, in the member to which the group coordinator assigns it.
-    fn assignee(&self, partition: &TopicPartition) -> Option<String> {
+    fn assigned_thread(&self, partition: &TopicPartition) -> Option<String> {
         let member = self.assigned_member(partition)?;
 
         let claims = self.cluster.brokers().owned(&self.name);
@@ -87,8 +88,8 @@ impl TestGroup {
 
         #[cfg(feature = "share")]
         if brokers.is_share_group(&self.name) {
-            let settled = brokers.share_progress(&self.name, partition).map(|(settled, _lag)| settled);
-            return start == end || settled >= Some(end);
+            let share_start = brokers.share_progress(&self.name, partition).map(|(start, _lag)| start);
+            return start == end || share_start >= Some(end);
         }
 
         start == end || self.committed(&partition.topic, partition.partition) >= Some(end)
@@ -179,9 +180,9 @@ impl TestGroup {
         let mut owners = Vec::new();
         for position in self.positions(topic) {
             // A share group has no claims, so its position already names the assigned member.
-            let is_shared = position.unsettled.is_some();
-            let owner = if is_coordinated && !is_shared {
-                self.assignee(&position.partition)
+            let is_share_group = position.share_lag.is_some();
+            let owner = if is_coordinated && !is_share_group {
+                self.assigned_thread(&position.partition)
             } else {
                 position.thread.clone()
             };
@@ -261,7 +262,7 @@ impl TestGroup {
             start,
             end,
             committed,
-            unsettled: None,
+            share_lag: None,
             handled: claims.iter().map(|claim| claim.acked()).filter(|acked| *acked >= 0).max(),
             thread: claims.last().map(|claim| claim.thread.to_string()),
             has_unstored_output: claims
@@ -278,16 +279,16 @@ impl TestGroup {
     fn share_position(&self, partition: TopicPartition) -> Position {
         let brokers = self.cluster.brokers();
         let (start, end) = brokers.range(&partition).unwrap_or_default();
-        let (settled, unsettled) = brokers.share_progress(&self.name, &partition).unzip();
+        let (share_start, share_lag) = brokers.share_progress(&self.name, &partition).unzip();
         let assignee = self.assigned_member(&partition);
 
         Position {
             partition,
             start,
             end,
-            handled: settled,
-            committed: settled,
-            unsettled,
+            handled: share_start,
+            committed: share_start,
+            share_lag,
             thread: assignee.map(|member| member.process.to_string()),
             has_unstored_output: false,
             due_in: None,
@@ -301,6 +302,7 @@ impl TestGroup {
     }
 }
 
+/// The claims on one partition. A *claim* is a member's own record that it owns a partition.
 fn claims_of<'a>(
     claims: &'a [Arc<OwnedPartition>],
     partition: &TopicPartition,
@@ -317,14 +319,15 @@ pub(super) struct Position {
     /// The offset up to which the owner has acknowledged.
     pub(super) handled: Option<i64>,
     pub(super) committed: Option<i64>,
-    /// The lag of a share group, which settles records in any order.
-    unsettled: Option<i64>,
+    /// The lag that the brokers report for a share group. It cannot be computed from `handled`, because such
+    /// a group acknowledges records in any order.
+    share_lag: Option<i64>,
     /// The consumer thread that owns the partition, or in a share group a member that it is assigned to.
     pub(super) thread: Option<String>,
     has_unstored_output: bool,
     /// The time until the next record of a retry topic is due.
     pub(super) due_in: Option<Duration>,
-    /// Why the owner delivers no records.
+    /// Why the owner delivers no records. Each reason starts with a comma, for [`Self::describe`].
     halted: Vec<String>,
 }
 
@@ -350,11 +353,11 @@ fn describe_halt(reason: HaltReason, halt: &Halt) -> String {
 
 impl Position {
     fn lag(&self) -> i64 {
-        if let Some(unsettled) = self.unsettled {
-            return unsettled;
+        if let Some(share_lag) = self.share_lag {
+            return share_lag;
         }
 
-        // The next owner starts at the committed offset.
+        // While no owner has a position, the committed offset counts, because the next owner starts there.
         let next = self.handled.or(self.committed).unwrap_or(self.start);
         (self.end - next.max(self.start)).max(0)
     }

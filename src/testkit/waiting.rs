@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-/// Longer than any interval of the default configuration.
+/// How long a wait lasts before it panics. This is longer than any interval of the default configuration.
 pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(10);
 /// How often a condition is checked while it is not yet expected to hold.
@@ -48,7 +48,8 @@ pub(super) fn wait<M: Display>(
     wait_with_delays(patience, move || look().map_err(|missing| (missing, Duration::ZERO)))
 }
 
-/// Polls like [`wait`]. An error also has the time for which it is expected to last, which is added to `patience`.
+/// Polls like [`wait`], but `look` also returns a delay with its error: the time until the condition can
+/// hold, such as until a retry is due. The time that passes during a delay does not count against `patience`.
 #[track_caller]
 pub(super) fn wait_with_delays<M: Display>(
     mut patience: Duration,
@@ -60,7 +61,7 @@ pub(super) fn wait_with_delays<M: Display>(
         while let Err((missing, delay)) = look() {
             assert!(began.elapsed() < patience, "{asked_at}: not within {patience:?}: {missing}");
 
-            // A seek can end the delay early.
+            // Polling goes on during the delay, because a seek can end it early.
             let step = delay.min(SLOW_POLL);
             patience += step;
             sleep(step.max(POLL)).await;

@@ -35,7 +35,8 @@ fn block_on(work: LocalBoxFuture<'_, ()>) {
         runtime.expect("a runtime without I/O needs no system resources")
     });
 
-    // Declared in this order, the system is dropped inside its runtime. The destructors of its calls may spawn tasks.
+    // Dropping the system drops the unfinished calls of handlers, whose destructors may spawn tasks. So
+    // `system` is bound again after `_entered`, and is dropped while the runtime is still entered.
     let runtime = system.runtime().tokio_runtime().handle().clone();
     let _entered = runtime.enter();
     let system = system;
@@ -50,6 +51,8 @@ fn block_on(work: LocalBoxFuture<'_, ()>) {
 /// tasks, may start another.
 fn is_in_async_code() -> bool {
     let Ok(runtime) = Handle::try_current() else { return false };
+
+    // tokio's `block_on` panics if it is called from a future.
     panic_of(|| runtime.block_on(async {})).is_some()
 }
 
@@ -59,8 +62,8 @@ pub fn suspend(time: Duration) {
     paused::suspend(time);
 }
 
-/// Returns a function that stops the clocks of another thread at this thread's current time. A lease is then as valid there
-/// as it is here.
+/// Returns a function for another thread to call, which stops that thread's clocks at this thread's current
+/// time. A lease that is valid here is then valid there too.
 #[doc(hidden)]
 pub fn lend() -> impl FnOnce() + Send + 'static {
     let now = paused::now();

@@ -115,7 +115,7 @@ impl State {
         let segments: Vec<&str> = decoded.iter().map(AsRef::as_ref).collect();
 
         match self.route(&segments, subject_hint, body) {
-            Ok(version) => (200, version),
+            Ok(response) => (200, response),
             Err(code) => (404, json!({ "error_code": code, "message": "not found" })),
         }
     }
@@ -129,16 +129,16 @@ impl State {
                 let id = id.parse().unwrap_or(0);
                 let in_subject =
                     self.search(subject_hint, SCHEMA_NOT_FOUND, |_, ids| ids.contains(&id).then_some(id));
-                in_subject.or_else(|_| self.version(UNQUALIFIED_SUBJECT, id))
+                in_subject.or_else(|_| self.schema_response(UNQUALIFIED_SUBJECT, id))
             }
             (["schemas", "guids", guid], None) => {
                 let id = usize::from_str_radix(&guid.replace('-', ""), 16).unwrap_or(0);
-                self.version(UNQUALIFIED_SUBJECT, id)
+                self.schema_response(UNQUALIFIED_SUBJECT, id)
             }
             // This registers a schema.
             (["subjects", subject, "versions"], Some(schema)) => {
                 let id = self.insert(subject, schema);
-                self.version(subject, id)
+                self.schema_response(subject, id)
             }
             // This only looks a schema up.
             (["subjects", subject], Some(schema)) => {
@@ -156,8 +156,10 @@ impl State {
         }
     }
 
-    /// Returns the version that `choose` picks from a subject's ids. A subject without a context is tried in each, beginning
-    /// with the default. `missing` is the error code if the subject exists.
+    /// Returns the response for the id that `choose` picks from a subject's ids. A subject without a context
+    /// is tried in each context, beginning with the default one.
+    ///
+    /// Fails with the code `missing` if the subject exists but `choose` picks nothing.
     fn search(
         &self,
         subject: &str,
@@ -170,7 +172,7 @@ impl State {
         for subject in std::iter::once(subject.to_owned()).chain(qualified) {
             let Some(ids) = self.subjects.get(&subject) else { continue };
             if let Some(id) = choose(&subject, ids) {
-                return self.version(&subject, id);
+                return self.schema_response(&subject, id);
             }
             code = missing;
         }
@@ -178,7 +180,7 @@ impl State {
     }
 
     /// The response for an id in the context of `subject`.
-    fn version(&self, subject: &str, id: usize) -> Result<Value, u32> {
+    fn schema_response(&self, subject: &str, id: usize) -> Result<Value, u32> {
         let schemas = self.contexts.get(context_of(subject)).ok_or(SCHEMA_NOT_FOUND)?;
         let index = id.checked_sub(1).ok_or(SCHEMA_NOT_FOUND)?;
 

@@ -41,7 +41,7 @@ struct Envelope<'a> {
     api: ApiKey,
     version: i16,
     sender: Sender,
-    client: &'a HungUp,
+    hung_up: &'a HungUp,
     fate: Fate,
 }
 
@@ -58,7 +58,7 @@ impl MemoryBrokers {
         broker: i32,
         mut request: Bytes,
         process: &Arc<str>,
-        client: &HungUp,
+        hung_up: &HungUp,
         fate: Fate,
     ) -> io::Result<Option<Bytes>> {
         let bytes = request.len();
@@ -66,7 +66,8 @@ impl MemoryBrokers {
 
         let header = take_header(&mut request).map_err(|error| failed(error.to_string()))?;
         let api = header.request_api_key;
-        let generation = self.saw(RequestSeen { broker, api, version: header.request_api_version, bytes });
+        let seen = RequestSeen { broker, api, version: header.request_api_version, bytes };
+        let generation = self.report_request(seen);
         let version = generation.read_as(api, header.request_api_version);
 
         let mut out = BytesMut::new();
@@ -94,7 +95,7 @@ impl MemoryBrokers {
         }
 
         let sender = Sender { client_id: header.client_id.unwrap_or_default(), process: Arc::clone(process) };
-        let envelope = Envelope { broker, generation, api, version, sender, client, fate };
+        let envelope = Envelope { broker, generation, api, version, sender, hung_up, fate };
         match self.dispatch(envelope, request, &mut out).await {
             Ok(Reply::Encoded) => Ok(Some(out.freeze())),
             Ok(Reply::Omitted) => Ok(None),
@@ -109,7 +110,9 @@ impl MemoryBrokers {
         mut body: Bytes,
         out: &mut BytesMut,
     ) -> Result<Reply, AnyError> {
-        let Envelope { broker, generation, api, version, sender, client, fate } = envelope;
+        let Envelope { broker, generation, api, version, sender, hung_up, fate } = envelope;
+
+        // This is an old copy of the cluster if a test has frozen or isolated the broker.
         let view = self.seen_by(broker, api);
 
         match api {
@@ -166,7 +169,7 @@ impl MemoryBrokers {
             }
             ApiKey::OffsetCommit => {
                 let request = wire::OffsetCommitRequest::decode(&mut body, version)?;
-                match self.commit_offsets(broker, request, version, client, fate).await? {
+                match self.commit_offsets(broker, request, version, hung_up, fate).await? {
                     Some(response) => response.encode(out, version)?,
                     None => return Ok(Reply::Omitted),
                 }
@@ -195,7 +198,7 @@ impl MemoryBrokers {
 
             #[cfg(feature = "share")]
             ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
-                self.answer_share(broker, (api, body), (sender, client), fate, out).await?;
+                self.answer_share(broker, (api, body), (sender, hung_up), fate, out).await?;
             }
             _ => self.answer_group(broker, (api, version, body), sender, fate, out).await?,
         }
@@ -216,12 +219,13 @@ pub(super) fn take_header(request: &mut Bytes) -> Result<wire::RequestHeader, An
 
 /// Whether a request has tagged fields (KIP-482).
 fn is_flexible(api: i16, version: i16) -> bool {
-    // `kafka-protocol` lacks the requests of share groups, all of which have them.
+    // `kafka-protocol` does not know the requests of share groups. All of those are flexible.
     api >= ApiKey::ShareGroupHeartbeat.code()
         || wire::ApiKey::try_from(api).is_ok_and(|api| api.request_header_version(version) == FLEXIBLE_HEADER)
 }
 
-/// Converts a topic id. Parsing it avoids a direct dependency on `uuid`.
+/// Converts a topic id to the `Uuid` of `kafka-protocol`. Going through text avoids a direct dependency on
+/// the crate `uuid`.
 pub(super) fn uuid<T: FromStr + Default>(id: u128) -> T {
     format!("{id:032x}").parse().unwrap_or_default()
 }

@@ -71,7 +71,10 @@ fn decode(bytes: &Bytes) -> Option<RecordBatch> {
 /// The batch keeps its range of offsets (`MemoryRecords.filterTo`), so that a reader can skip the removed
 /// records.
 fn with_only(offsets: &BTreeSet<i64>, batch: &RecordBatch) -> Option<Bytes> {
-    offsets.range(batch.base_offset..batch.next_offset).next()?;
+    let has_survivor = offsets.range(batch.base_offset..batch.next_offset).next().is_some();
+    if !has_survivor {
+        return None;
+    }
 
     let mut writer = RecordBatchWriter::new(batch.base_offset);
     let mut records = batch.records();

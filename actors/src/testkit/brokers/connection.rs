@@ -33,7 +33,7 @@ impl MemoryBrokers {
         let arrival = self.state().arrival();
         pause_until(arrival).await;
 
-        // Such a host drops all packets.
+        // Tests use such a name for a host that drops all packets, so the attempt never ends.
         if host.starts_with("silent-") {
             std::future::pending::<()>().await;
         }
@@ -55,7 +55,8 @@ impl MemoryBrokers {
     }
 }
 
-/// A shared flag that is set when the client disconnects or the connection is cut.
+/// A shared flag that is set when the client disconnects or the connection is cut. Each connection has its
+/// own, so the flag also identifies the connection.
 #[derive(Clone, Default)]
 pub(super) struct HungUp(Arc<AtomicBool>);
 
@@ -103,33 +104,33 @@ impl Drop for ReleaseOnDrop<'_> {
 async fn serve(
     brokers: MemoryBrokers,
     broker: i32,
-    id: u64,
+    connection_id: u64,
     process: Arc<str>,
     stream: DuplexStream,
 ) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
-    let hang_up = HangUpOnDrop(HungUp::default());
-    let connection = &hang_up.0;
+    let guard = HangUpOnDrop(HungUp::default());
+    let hung_up = &guard.0;
     #[cfg(feature = "share")]
-    let _sessions = ReleaseOnDrop { brokers: &brokers, connection };
+    let _sessions = ReleaseOnDrop { brokers: &brokers, connection: hung_up };
 
     loop {
         let request = read_request(&mut stream).await?;
-        let fate = match brokers.fate(broker, id, &process, request.clone()) {
+        let fate = match brokers.fate(broker, connection_id, &process, request.clone()) {
             Fate::Close => return Ok(()),
             Fate::Ignore => continue,
             Fate::Raw(bytes) => return stream.write_all(bytes).await,
             fate => fate,
         };
 
-        // A request runs to its end even if the client disconnects meanwhile. That only sets the flag.
-        let mut answer = pin!(brokers.answer(broker, request, &process, connection, fate));
+        // A request runs to its end even if the client disconnects meanwhile, which only sets `hung_up`.
+        let mut answer = pin!(brokers.answer(broker, request, &process, hung_up, fate));
         let response = tokio::select! {
             biased;
             response = &mut answer => response,
             unread = stream.fill_buf() => {
                 if unread?.is_empty() {
-                    connection.set();
+                    hung_up.set();
                 }
                 answer.await
             }

@@ -40,7 +40,7 @@ impl MemoryBrokers {
     pub fn set_coordinator(&self, broker: Option<i32>, loading: Duration) {
         let mut state = self.state();
         state.coordinator.move_to(broker, loading);
-        state.offsets.refuses = None;
+        state.offsets.refusal = None;
     }
 
     /// Moves the group coordinator to `successor` without notifying the current one. Until [`thaw`](Self::thaw), the
@@ -68,7 +68,7 @@ impl Coordinator {
         self.broker
     }
 
-    /// The groups, after the timeouts that have passed. Nothing expires without a coordinator.
+    /// Applies the timeouts that have passed, and returns the groups. Nothing expires without a coordinator.
     pub(super) fn groups(&mut self) -> &mut Groups {
         if self.broker.is_some() {
             self.groups.expire();
@@ -125,10 +125,10 @@ impl Coordinator {
         }
     }
 
-    /// Makes `up` the group coordinator if there is none.
-    pub(super) fn elect(&mut self, up: Option<i32>) {
+    /// Makes `candidate` the group coordinator if there is none.
+    pub(super) fn elect(&mut self, candidate: Option<i32>) {
         if self.broker.is_none() {
-            self.hand_over(up);
+            self.hand_over(candidate);
         }
     }
 }

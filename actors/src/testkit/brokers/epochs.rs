@@ -83,9 +83,10 @@ impl State {
         response
     }
 
-    /// An epoch that the leader does not know is no error (`Partition.lastOffsetForLeaderEpoch`).
+    /// The end of the requested epoch in one partition. An epoch that the leader does not know is no error
+    /// (`Partition.lastOffsetForLeaderEpoch`).
     fn epoch_end(&self, broker: i32, topic: &str, asked: &OffsetForLeaderPartition) -> Result<EpochEnd, i16> {
-        let partition = self.led(broker, topic, asked.partition)?;
+        let partition = self.check_leader(broker, topic, asked.partition)?;
         partition.check_epoch(asked.current_leader_epoch)?;
 
         let undefined = EpochEnd { epoch: NO_LEADER_EPOCH, offset: NO_OFFSET };

@@ -50,7 +50,7 @@ impl MemoryBrokers {
         pause_until(deadline.min(Instant::now() + read_time)).await;
 
         let mut response = loop {
-            // This precedes the read, so that no change is missed.
+            // Listening before the read ensures that no change after the read is missed.
             let changed = self.shared().changed.notified();
             let mut reading = Reading { broker, request: &request, limit, bytes: 0 };
             let response = self.state().read_topics(&mut reading);
@@ -66,7 +66,7 @@ impl MemoryBrokers {
         };
 
         let mut state = self.state();
-        state.sessions.end(session, &mut response);
+        state.sessions.end_fetch(session, &mut response);
         response.throttle_time_ms = if version >= 1 { state.throttle_ms } else { 0 };
         response
     }
@@ -139,7 +139,7 @@ impl State {
         let data = reading.read(partition, asked);
 
         // Only a read that would have succeeded uses up an injected error.
-        match self.refused.take(&topic.topic, asked.partition) {
+        match self.fetch_errors.take(&topic.topic, asked.partition) {
             Some(code) => Err(code),
             None => Ok(data),
         }
@@ -149,7 +149,7 @@ impl State {
     fn fetchable(&self, broker: i32, topic: &TopicName, asked: &FetchPartition) -> Result<&Partition, i16> {
         let partition = match self.partition(topic, asked.partition) {
             Some(partition) if partition.follower == Some(broker) => partition,
-            _ => self.led(broker, topic, asked.partition)?,
+            _ => self.check_leader(broker, topic, asked.partition)?,
         };
         partition.check_epoch(asked.current_leader_epoch)?;
 
@@ -166,6 +166,8 @@ impl Reading<'_> {
         i32::try_from(self.bytes).unwrap_or(i32::MAX) >= self.request.min_bytes
     }
 
+    /// Reads one partition. If that takes longer than the fetch may wait, the result has offsets but no
+    /// records.
     fn read(&self, partition: &Partition, asked: &FetchPartition) -> PartitionData {
         let log = &partition.log;
         let mut data =
@@ -183,7 +185,8 @@ impl Reading<'_> {
         if is_too_slow { data } else { data.with_records(Some(records)) }
     }
 
-    /// Unlike a real broker, this never fills the rest of a limit with part of a later batch.
+    /// Reads the batches that the size limits allow. Unlike a real broker, this never fills the rest of a
+    /// limit with part of a later batch.
     fn read_within_limits(&self, log: &Log, asked: &FetchPartition) -> Bytes {
         let partition_limit = usize::try_from(asked.partition_max_bytes).unwrap_or(0);
 

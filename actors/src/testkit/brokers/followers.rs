@@ -6,7 +6,7 @@ use kafka_troupe_proto::TopicPartition;
 use super::{MemoryBrokers, State};
 
 impl MemoryBrokers {
-    /// Makes a partition's leader redirect clients with a rack to `follower`, whether or not that is in sync.
+    /// Makes a partition's leader redirect clients with a rack to `follower`, even if it is not in sync.
     #[doc(hidden)]
     pub fn prefer_follower(&self, partition: &TopicPartition, follower: i32) {
         self.with(partition, |stored| stored.follower = Some(follower));
@@ -25,7 +25,7 @@ impl State {
         topic: &wire::TopicName,
         index: i32,
     ) -> Option<i32> {
-        let partition = self.led(broker, topic, index).ok()?;
+        let partition = self.check_leader(broker, topic, index).ok()?;
         if request.rack_id.is_empty() { None } else { partition.follower }
     }
 }

@@ -5,6 +5,9 @@ use std::ops::RangeInclusive;
 use kafka_troupe_proto::kafka::frame::ApiKey;
 
 /// The Kafka release that a broker imitates. See [`set_generation`](super::MemoryBrokers::set_generation).
+///
+/// [`Silent`](Self::Silent) and [`HangsUp`](Self::HangsUp) imitate broken peers instead of a release. The
+/// order of the variants has no meaning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Generation {
@@ -53,7 +56,7 @@ impl Generation {
     /// (KIP-896).
     pub(super) fn supported(self) -> impl Iterator<Item = (ApiKey, i16, i16)> {
         use ApiKey::*;
-        self.table().iter().map(move |&(api, low, high)| match (self, api) {
+        self.base_versions().iter().map(move |&(api, low, high)| match (self, api) {
             (Self::Kafka4 | Self::Kafka4_1, Produce) => (api, 3, high),
             (Self::Kafka4 | Self::Kafka4_1, Fetch) => (api, 4, high),
             (Self::Kafka4 | Self::Kafka4_1, ListOffsets) => (api, 1, high),
@@ -65,8 +68,9 @@ impl Generation {
         })
     }
 
-    /// Like [`Self::supported`], without the differences of Kafka 3 and 4 from [`Self::Latest`].
-    fn table(self) -> &'static [(ApiKey, i16, i16)] {
+    /// The table of versions from which [`Self::supported`] starts. Kafka 3 and 4 share the table of
+    /// [`Self::Latest`], and `supported` applies their differences.
+    fn base_versions(self) -> &'static [(ApiKey, i16, i16)] {
         use ApiKey::*;
         match self {
             Self::Silent | Self::HangsUp => &[],
@@ -209,7 +213,7 @@ impl Generation {
         }
     }
 
-    /// The version as which a request is read: Kafka 0.9 ignores that of ListOffsets.
+    /// The version with which the broker decodes a request. Kafka 0.9 reads every ListOffsets as version 0.
     pub(super) fn read_as(self, api: i16, version: i16) -> i16 {
         if self == Self::Kafka0_9 && api == ApiKey::ListOffsets.code() { 0 } else { version }
     }

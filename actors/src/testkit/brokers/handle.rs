@@ -1,4 +1,7 @@
-//! Puts the cluster behind [`MemoryBrokers`], the handle that members know.
+//! Connects [`MemoryBrokers`] to the cluster's state.
+//!
+//! That type is declared with the broker clients, which do not know the testkit. It holds a
+//! `dyn MemoryCluster`, which this module implements.
 
 use std::any::Any;
 use std::io;

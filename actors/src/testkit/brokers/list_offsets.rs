@@ -13,7 +13,8 @@ use super::{LEADER_NOT_AVAILABLE, NO_OFFSET, NO_TIMESTAMP, Partition, READ_COMMI
 const OFFSET_NOT_AVAILABLE: i16 = 78;
 
 impl State {
-    /// Unlike a real broker, this reports neither the timestamp nor the leader epoch of an offset.
+    /// Finds the requested offsets. Unlike a real broker, this reports neither their timestamps nor their
+    /// leader epochs.
     pub(super) fn list_offsets(
         &self,
         broker: i32,
@@ -27,7 +28,7 @@ impl State {
             let mut partitions = Vec::new();
             for asked in &topic.partitions {
                 let found = self
-                    .led(broker, &topic.name, asked.partition_index)
+                    .check_leader(broker, &topic.name, asked.partition_index)
                     .and_then(|partition| partition.find_offset(asked, request.isolation_level, version));
 
                 let listed =

@@ -41,7 +41,7 @@ pub(super) struct Log {
     batches: VecDeque<Batch>,
     start: i64,
     end: i64,
-    /// In ascending order.
+    /// Where each leader epoch begins, in ascending order.
     epochs: Vec<EpochStart>,
     pub(super) producers: Producers,
     /// The first offset of each open transaction, by producer id.
@@ -88,7 +88,8 @@ impl Log {
         self.end
     }
 
-    /// Reads up to `most` bytes of batches, starting with the one that holds `offset`, which may exceed the limit.
+    /// Reads up to `most` bytes of whole batches, starting with the one that holds `offset`. That first batch
+    /// is returned even if it exceeds the limit.
     pub(super) fn read(&self, offset: i64, most: usize) -> Bytes {
         let mut read = Vec::new();
         for batch in self.batches.range(self.index_of(offset)..) {

@@ -19,6 +19,9 @@
 //! The records are in `log` and `entries`. Tests read and change them through `stored`, `scenes` and
 //! `cleaner`.
 //!
+//! A test injects a fault through a method of [`MemoryBrokers`], or with a *script*: a callback that chooses
+//! the [`Fate`] of each request. An `Err` with an `i16` is a Kafka error code for the response.
+//!
 //! A comment that names a class, such as `ReplicaManager`, refers to the place of that rule in Apache Kafka.
 
 mod acls;
@@ -78,7 +81,7 @@ use sessions::Sessions;
 #[cfg(feature = "share")]
 pub use share::{LockEnd, ShareLock, ShareRecord, ShareState, ShareSupport};
 pub use stored::StoredRecord;
-use stored::{Members, Refused};
+use stored::{FetchErrors, Members};
 
 /// Every broker's port; their host names differ.
 const PORT: u16 = 9092;
@@ -96,6 +99,7 @@ const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const LEADER_NOT_AVAILABLE: i16 = 5;
 const NOT_LEADER_FOR_PARTITION: i16 = 6;
 
+/// What all handles of one cluster share.
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
@@ -105,6 +109,7 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
+    // The brokers and their topics.
     /// Whether each broker is running.
     brokers: BTreeMap<i32, bool>,
     topics: BTreeMap<Arc<str>, Vec<Partition>>,
@@ -121,6 +126,8 @@ struct State {
     /// The brokers that answer from an old copy of the cluster.
     frozen: BTreeMap<i32, stale::Frozen>,
     zookeeper: Option<MemoryZooKeeper>,
+
+    // The network, and how each broker presents itself.
     connections: Vec<Connection>,
     /// Connection attempts, including failed ones.
     dials: u64,
@@ -131,19 +138,24 @@ struct State {
     cluster_ids: BTreeMap<i32, String>,
     /// The host names that brokers advertise instead of their own.
     advertised: BTreeMap<i32, String>,
+
+    // The test's callbacks for every request.
     watch: Option<RequestWatch>,
     script: Option<script::Script>,
+
+    // The state of the APIs, with their injected faults and observers.
     sessions: Sessions,
     #[cfg(feature = "share")]
     shares: share::Shares,
     coordinator: Coordinator,
     offsets: offsets::Offsets,
-    refused: Refused,
+    fetch_errors: FetchErrors,
     members: Members,
     producing: produce::Producing,
     transactions: transactions::Transactions,
     acks_seen: BTreeSet<i16>,
     produce_observer: Option<produce::Observer>,
+    /// The throttle time that responses report.
     throttle_ms: i32,
     /// Whether fetches return without waiting for records.
     is_hasty: bool,
@@ -265,7 +277,7 @@ impl MemoryBrokers {
     }
 
     /// Reports a request to the watch callback, and returns the receiving broker's generation.
-    fn saw(&self, seen: RequestSeen) -> Generation {
+    fn report_request(&self, seen: RequestSeen) -> Generation {
         let state = self.state();
         let watch = state.watch.clone();
         let generation = state.generations.get(&seen.broker).copied();
@@ -447,10 +459,10 @@ impl State {
         self.topics.get_mut(topic)?.get_mut(usize::try_from(index).ok()?)
     }
 
-    /// Returns the partition if `broker` leads it, or else an error code.
+    /// Checks that `broker` leads a partition that clients may describe, and returns the partition.
     ///
     /// Authorization comes first, so that the error does not reveal whether a topic exists.
-    fn led(&self, broker: i32, topic: &str, index: i32) -> Result<&Partition, i16> {
+    fn check_leader(&self, broker: i32, topic: &str, index: i32) -> Result<&Partition, i16> {
         self.authorize(topic, TopicAccess::Describe)?;
 
         match self.partition(topic, index) {

@@ -100,9 +100,9 @@ pub(super) struct Refusal {
 
 #[derive(Default)]
 pub(super) struct Offsets {
-    pub(super) refuses: Option<Refusal>,
+    pub(super) refusal: Option<Refusal>,
     pub(super) stored: Stored,
-    /// Groups with members of Kafka's own group protocol, and the error code for commits by non-members.
+    /// The groups of [`MemoryBrokers::set_active_group`], each with the error code for all its commits.
     active: BTreeMap<Arc<str>, i16>,
     faults: Vec<OffsetsFault>,
     observer: Option<Observer>,
@@ -114,7 +114,7 @@ impl MemoryBrokers {
     pub fn refuse_offsets(&self, code: i16, time: Duration) {
         let mut state = self.state();
         state.coordinator.end_loading();
-        state.offsets.refuses = Some(Refusal { code, until: Instant::now() + time });
+        state.offsets.refusal = Some(Refusal { code, until: Instant::now() + time });
     }
 
     /// Queues a fault. Each fault occurs once, in the order queued.
@@ -136,7 +136,7 @@ impl MemoryBrokers {
     pub fn heal_offsets(&self) {
         let State { coordinator, offsets, .. } = &mut *self.state();
         coordinator.end_loading();
-        offsets.refuses = None;
+        offsets.refusal = None;
         offsets.faults.clear();
     }
 
@@ -182,13 +182,14 @@ impl MemoryBrokers {
     }
 
     /// Stores offsets, then calls the observer without the lock, so that it can use the brokers.
-    pub(super) fn store_offsets(&self, stored: Vec<OffsetStored>) {
+    pub(super) fn store_offsets(&self, offsets: Vec<OffsetStored>) {
         let mut state = self.state();
-        for stored in &stored {
+        for stored in &offsets {
             state.offsets.store(stored);
 
-            // The later record in the offsets topic wins, even if the transaction of the earlier one commits
-            // afterwards (`OffsetMetadataManager.replayEndTransactionMarker`).
+            // This offset supersedes one that is pending in an open transaction. In the offsets topic the
+            // later record wins, even if the transaction of the earlier one commits afterwards
+            // (`OffsetMetadataManager.replayEndTransactionMarker`).
             for transactional in state.transactions.values_mut() {
                 transactional.offsets.retain(|pending| !pending.is_for(&stored.group, &stored.partition));
             }
@@ -201,10 +202,10 @@ impl MemoryBrokers {
             partition: stored.partition.clone(),
             offsets: 0..stored.offset,
         };
-        report_commit(|| stored.iter().map(covered).collect());
+        report_commit(|| offsets.iter().map(covered).collect());
 
         if let Some(observer) = observer {
-            for stored in &stored {
+            for stored in &offsets {
                 observer(stored);
             }
         }
@@ -216,7 +217,7 @@ impl MemoryBrokers {
         broker: i32,
         request: wire::OffsetCommitRequest,
         version: i16,
-        client: &HungUp,
+        hung_up: &HungUp,
         fate: Fate,
     ) -> io::Result<Option<wire::OffsetCommitResponse>> {
         let fault = self.state().offsets.take_commit_fault(&request);
@@ -226,7 +227,7 @@ impl MemoryBrokers {
         // The commit has a task of its own, because disconnecting does not cancel a request.
         let task = tokio::spawn({
             let brokers = self.clone();
-            let client = client.clone();
+            let hung_up = hung_up.clone();
             let fault = fault.clone();
 
             async move {
@@ -239,7 +240,7 @@ impl MemoryBrokers {
                     fate = Fate::Refuse(COORDINATOR_NOT_AVAILABLE);
                 }
 
-                let is_late = client.is_set();
+                let is_late = hung_up.is_set();
                 let commit =
                     Commit { broker, request: &request, version, fault: fault.as_ref(), fate, is_late };
                 let (response, accepted) = brokers.state().validate_commit(&commit);
@@ -309,7 +310,7 @@ impl State {
 
     /// The error code with which the group coordinator refuses a whole commit.
     fn commit_refusal(&mut self, commit: &Commit<'_>) -> Option<i16> {
-        if let Some(code) = self.refusal(commit.broker) {
+        if let Some(code) = self.offsets_refusal(commit.broker) {
             return Some(code);
         }
         if let Some(code) = self.offsets.active.get(commit.request.group_id.as_str()) {
@@ -324,7 +325,7 @@ impl State {
     }
 
     /// The error code with which `broker` currently rejects offset requests.
-    fn refusal(&self, broker: i32) -> Option<i16> {
+    fn offsets_refusal(&self, broker: i32) -> Option<i16> {
         // An isolated broker still believes that it is the coordinator.
         if let Err(error) = self.coordinator.check_active(broker)
             && self.coordinator.isolated(broker).is_none()
@@ -332,7 +333,7 @@ impl State {
             return Some(error.code());
         }
 
-        let refusal = self.offsets.refuses?;
+        let refusal = self.offsets.refusal?;
         (Instant::now() < refusal.until).then_some(refusal.code)
     }
 
@@ -351,7 +352,7 @@ impl State {
 
         let group_error = match fate {
             Fate::RefuseGroup(code) => Some(code),
-            _ => self.refusal(broker),
+            _ => self.offsets_refusal(broker),
         };
         if let Some(code) = group_error
             && version >= 2

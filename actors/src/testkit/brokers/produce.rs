@@ -16,9 +16,6 @@ use super::entries::{self, MAGIC};
 use super::producers::Admission;
 use super::{Fate, MemoryBrokers, NO_OFFSET, NO_TIMESTAMP, State, UNKNOWN_TOPIC_OR_PARTITION};
 
-const CORRUPT_MESSAGE: i16 = 2;
-const INVALID_RECORD: i16 = 87;
-
 /// The first version of Produce that carries record batches, and with them transactions.
 const WITH_BATCHES: i16 = 3;
 
@@ -147,7 +144,7 @@ impl State {
         topic: &wire::TopicName,
         data: &PartitionProduceData,
     ) -> Result<i64, i16> {
-        self.led(writing.broker, topic, data.index)?;
+        self.check_leader(writing.broker, topic, data.index)?;
         if let Some(code) = self.producing.refused.get(topic.as_str()) {
             return Err(*code);
         }
@@ -165,12 +162,12 @@ impl State {
         let base_offset = partition.log.end();
 
         while !records.is_empty() {
-            let entry = entries::take_first(&mut records).ok_or(CORRUPT_MESSAGE)?;
+            let entry = entries::take_first(&mut records).ok_or(ErrorCode::CorruptMessage.code())?;
 
-            // The format must match the request's version. Kafka checks that only from version 3
-            // (`ProduceRequest.validateRecords`).
-            if entry[MAGIC] != magic_of(writing.version).unsigned_abs() {
-                return Err(INVALID_RECORD);
+            // The format must match the request's version. Kafka is more lenient: before version 3, it
+            // accepts any format (`ProduceRequest.validateRecords`).
+            if entry[MAGIC] != magic_of(writing.version).cast_unsigned() {
+                return Err(ErrorCode::InvalidRecord.code());
             }
             if max_message_bytes.is_some_and(|limit| entry.len() > limit) {
                 return Err(ErrorCode::MessageTooLarge.code());

@@ -10,8 +10,8 @@ use super::{Fate, ScriptedRequest};
 use crate::base::sync::lock;
 
 /// The defaults of `quota.window.num` and `quota.window.size.seconds`.
-const SAMPLES: u32 = 11;
-const SAMPLE: Duration = Duration::from_secs(1);
+const SAMPLE_COUNT: u32 = 11;
+const SAMPLE_LENGTH: Duration = Duration::from_secs(1);
 
 /// Measures a rate as Kafka does: over at least ten seconds, even if the client has been writing for less.
 #[doc(hidden)]
@@ -21,7 +21,7 @@ pub struct Quota {
     samples: Mutex<VecDeque<Sample>>,
 }
 
-/// The bytes that were counted within one [`SAMPLE`] of time.
+/// The bytes that were counted within one [`SAMPLE_LENGTH`] of time.
 struct Sample {
     began: Instant,
     bytes: usize,
@@ -39,7 +39,7 @@ impl Quota {
     }
 
     /// Counts a fetch response, unless it is throttled: a broker then does not send its records, and
-    /// takes them off the quota again (`ClientQuotaManager.unrecordQuotaSensor`).
+    /// takes them off the quota again (`ClientQuotaManager.unrecordQuotaSensor`). Returns the throttle time.
     #[cfg(feature = "share")]
     pub(super) fn charge_fetch(&self, size: usize) -> Option<Duration> {
         let throttle_time = self.add(size)?;
@@ -59,14 +59,14 @@ impl Quota {
     /// bytes per second, a first request of 1,500 bytes is throttled for 15 - 10 = 5 seconds.
     fn add(&self, size: usize) -> Option<Duration> {
         let mut samples = lock(&self.samples);
-        samples.retain(|sample| sample.began.elapsed() < SAMPLE * SAMPLES);
+        samples.retain(|sample| sample.began.elapsed() < SAMPLE_LENGTH * SAMPLE_COUNT);
 
         match samples.back_mut() {
-            Some(current) if current.began.elapsed() < SAMPLE => current.bytes += size,
+            Some(current) if current.began.elapsed() < SAMPLE_LENGTH => current.bytes += size,
             _ => samples.push_back(Sample { began: Instant::now(), bytes: size }),
         }
 
-        let window = samples[0].began.elapsed().max(SAMPLE * (SAMPLES - 1));
+        let window = samples[0].began.elapsed().max(SAMPLE_LENGTH * (SAMPLE_COUNT - 1));
         let bytes: usize = samples.iter().map(|sample| sample.bytes).sum();
         let time_at_quota = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second);
         time_at_quota.checked_sub(window)

@@ -25,11 +25,12 @@ impl MemoryBrokers {
         self.shared().changed.notify_waiters();
     }
 
-    /// Appends a batch of `length` offsets, in which the cleaner has left only the records at the places `kept`.
+    /// Appends a batch of `length` offsets, in which the cleaner has left only the records with the offset
+    /// deltas `kept`.
     pub fn append_compacted(&self, partition: &TopicPartition, length: i64, kept: &[i64], value: &str) {
         let mut batch = RecordBatchWriter::new(0);
-        for place in kept {
-            batch.push_at(*place, &NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() });
+        for delta in kept {
+            batch.push_at(*delta, &NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() });
         }
         let batch = batch.end_at(length).finish().expect("a test's records fit a batch");
 

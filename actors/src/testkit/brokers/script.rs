@@ -48,9 +48,11 @@ pub enum Fate {
     Raw(&'static [u8]),
     /// Fails a FindCoordinator, transaction, group or share request, or each partition of an OffsetCommit or OffsetFetch, with this code.
     Refuse(i16),
-    /// Fails one partition of an OffsetCommit, OffsetFetch, ShareFetch or ShareAcknowledge with this error code.
+    /// Fails one partition of an OffsetCommit, OffsetFetch, ShareFetch or ShareAcknowledge. The fields are
+    /// the partition's number and the error code.
     RefusePartition(i32, i16),
-    /// Fails an OffsetFetch with this group-level error code.
+    /// Fails an OffsetFetch with this group-level error code. Fails a group or share request as
+    /// [`Refuse`](Self::Refuse) does.
     RefuseGroup(i16),
     /// Omits this partition from an OffsetFetch response.
     OmitPartition(i32),

@@ -43,6 +43,7 @@ struct Session {
     partitions: Vec<Remembered>,
 }
 
+/// What a session remembers about one partition.
 struct Remembered {
     /// The topic's name and id, without partitions. The name is empty for an unknown id, and the id is nil in a session by name.
     topic: FetchTopic,
@@ -62,7 +63,7 @@ pub(super) struct FetchContext {
 impl Sessions {
     /// Opens or continues the session of a request, and expands the request to all partitions of that session
     /// (`FetchManager.newContext`).
-    pub(super) fn begin(
+    pub(super) fn begin_fetch(
         &mut self,
         broker: i32,
         request: &mut FetchRequest,
@@ -120,7 +121,7 @@ impl Sessions {
     /// The partitions that return records move to the end of the session, so that they cannot use up the size
     /// limit of every response (`IncrementalFetchContext.PartitionIterator`). Kafka does that only for an
     /// incremental fetch.
-    pub(super) fn end(&mut self, context: FetchContext, response: &mut FetchResponse) {
+    pub(super) fn end_fetch(&mut self, context: FetchContext, response: &mut FetchResponse) {
         response.session_id = context.session_id;
         let Some(session) = self.by_id.get_mut(&context.session_id) else { return };
 
@@ -198,13 +199,13 @@ impl Remembered {
             || data.high_watermark != self.high_watermark
     }
 
-    /// An entry of a request with only this partition, so that the partitions of several topics can
-    /// alternate.
+    /// A request's topic entry with only this partition. One entry for each partition keeps the session's
+    /// order, in which the partitions of several topics can alternate.
     fn to_topic(&self) -> FetchTopic {
         self.topic.clone().with_partitions(vec![self.asked.clone()])
     }
 
-    /// Compares by `id`, or by `name` if the id is nil.
+    /// Whether this is the given partition. Topics are compared by `id`, or by `name` if the id is nil.
     fn is(&self, name: &TopicName, id: u128, partition: i32) -> bool {
         let is_same_topic =
             if id == 0 { self.topic.topic == *name } else { self.topic.topic_id.as_u128() == id };

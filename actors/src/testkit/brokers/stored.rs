@@ -85,7 +85,7 @@ struct Member {
 
 /// Injected fetch errors, in the order in which they occur.
 #[derive(Default)]
-pub(super) struct Refused(Vec<FetchError>);
+pub(super) struct FetchErrors(Vec<FetchError>);
 
 struct FetchError {
     partition: TopicPartition,
@@ -93,7 +93,7 @@ struct FetchError {
     times_left: u32,
 }
 
-impl Refused {
+impl FetchErrors {
     /// Takes the error code for the next fetch of a partition, if any.
     pub(super) fn take(&mut self, topic: &str, partition: i32) -> Option<i16> {
         let error = self.0.iter_mut().find(|error| {
@@ -126,7 +126,7 @@ impl MemoryBrokers {
     /// Fails the next `times` fetches of a partition from its leader with `error`.
     pub fn refuse_fetches(&self, partition: &TopicPartition, error: ErrorCode, times: u32) {
         let error = FetchError { partition: partition.clone(), code: error.code(), times_left: times };
-        self.state().refused.0.push(error);
+        self.state().fetch_errors.0.push(error);
     }
 
     /// Makes reads of a partition slow, as tiered storage does on Kafka 3.6 and 3.7: a fetch with a shorter wait gets

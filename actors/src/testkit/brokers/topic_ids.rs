@@ -35,7 +35,7 @@ impl State {
             }
         }
 
-        self.sessions.begin(broker, request, uses_topic_ids)
+        self.sessions.begin_fetch(broker, request, uses_topic_ids)
     }
 
     fn name_of(&self, id: u128) -> Option<TopicName> {
@@ -43,7 +43,8 @@ impl State {
         (!self.hides_topic_ids).then(|| TopicName(StrBytes::from_string(name.to_string())))
     }
 
-    /// Refuses an id that is unknown, or whose name has passed to another topic since the fetch or its session began.
+    /// Refuses an id that is unknown, or whose name has passed to another topic since the fetch or its
+    /// session began. A fetch by name has a nil id, and [`Self::begin_fetch`] gives an unknown id no name.
     pub(super) fn check_topic_id(&self, topic: &FetchTopic) -> Result<(), i16> {
         if topic.topic_id.is_nil() {
             return Ok(());

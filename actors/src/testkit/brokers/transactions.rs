@@ -21,7 +21,7 @@ use super::log::Marker;
 use super::offsets::Commit;
 use super::{Fate, MemoryBrokers, OffsetStored, State, TopicAccess, UNKNOWN_TOPIC_OR_PARTITION};
 
-/// The version of OffsetCommit as which a TxnOffsetCommit is validated. It is the first that a member of the
+/// A TxnOffsetCommit is validated like an OffsetCommit of this version, the first that a member of the
 /// consumer protocol (KIP-848) may use.
 const PLAIN_COMMIT_VERSION: i16 = 9;
 
@@ -32,7 +32,7 @@ pub(super) struct Transactional {
     epoch: i16,
     timeout: Duration,
     /// Counts the transactions that have ended, so that the timer of one does not abort a later one.
-    ended: u64,
+    ended_count: u64,
     /// The partitions that were added to the open transaction. `None` while no transaction is open.
     partitions: Option<BTreeSet<TopicPartition>>,
     /// The offsets that are stored if the transaction commits.
@@ -207,12 +207,12 @@ impl MemoryBrokers {
     fn abort_at_timeout(&self, id: &str, transactional: &Transactional) {
         let brokers = self.clone();
         let id = id.to_owned();
-        let Transactional { timeout, ended, .. } = *transactional;
+        let Transactional { timeout, ended_count, .. } = *transactional;
 
         tokio::spawn(async move {
             tokio::time::sleep(timeout).await;
 
-            let is_still_open = brokers.state().transactions[&id].ended == ended;
+            let is_still_open = brokers.state().transactions[&id].ended_count == ended_count;
             if is_still_open {
                 brokers.end_transaction(&id, Marker::Abort);
             }
@@ -222,13 +222,13 @@ impl MemoryBrokers {
     /// Writes the markers of an open transaction, and stores its offsets if it commits.
     ///
     /// Every abort raises the epoch. Before KIP-890, Kafka does that only for an abort that the coordinator
-    /// starts (`TransactionMetadata.prepareFenceProducerEpoch`). Troupe causes no other, because it aborts
-    /// with InitProducerId and never with EndTxn.
+    /// starts (`TransactionMetadata.prepareFenceProducerEpoch`). Troupe causes only such aborts, because it
+    /// aborts with InitProducerId and never with EndTxn.
     fn end_transaction(&self, id: &str, marker: Marker) {
         let mut state = self.state();
         let Some(transactional) = state.transactions.get_mut(id) else { return };
 
-        transactional.ended += 1;
+        transactional.ended_count += 1;
         if marker == Marker::Abort {
             transactional.epoch += 1;
         }

@@ -1,4 +1,4 @@
-//! The client port's implementation for the in-memory ensemble.
+//! Implements [`ZkConnector`] and [`ZkClient`] for the in-memory ensemble.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,13 +93,17 @@ impl MemoryClient {
         Box::pin(async move {
             let response = send(&ensemble.state(), id, &call, access, work)?;
 
-            match timeout(after, response).await {
-                Ok(Ok(result)) => result,
-                Ok(Err(_dropped)) => match ensemble.with(id, |session| session.link) {
+            let Ok(received) = timeout(after, response).await else {
+                return Err(ZkError::Timeout { call, after });
+            };
+
+            match received {
+                Ok(result) => result,
+                // The request or its response was lost.
+                Err(_dropped) => match ensemble.with(id, |session| session.link) {
                     Some(Link::Up | Link::Down) => Err(ZkError::ConnectionLoss(call)),
                     Some(Link::Gone) | None => Err(ZkError::SessionExpired(call)),
                 },
-                Err(_elapsed) => Err(ZkError::Timeout { call, after }),
             }
         })
     }
@@ -117,7 +121,7 @@ impl MemoryClient {
 
     /// Reads from the session's server, and calls `watch` to set a watch if the read succeeds.
     ///
-    /// So only `exists`, which succeeds for a missing node, can watch for a creation (`DataTree.statNode`).
+    /// Only `exists` succeeds for a missing node, so only it can watch for a creation (`DataTree.statNode`).
     fn read<T: Send + 'static>(
         &self,
         operation: &'static str,
@@ -132,7 +136,7 @@ impl MemoryClient {
             let Some(session) = state.sessions.get_mut(&id) else {
                 return Err(ZkError::SessionExpired(call));
             };
-            let tree = session.view.as_ref().unwrap_or(&state.tree);
+            let tree = session.stale_tree.as_ref().unwrap_or(&state.tree);
 
             let read = work(tree, full, call)?;
             watch(session, full);

@@ -1,4 +1,4 @@
-//! An in-memory ZooKeeper that implements the client port.
+//! An in-memory ZooKeeper behind the traits that Troupe requires of a ZooKeeper client.
 //!
 //! Each session has an ordered connection to one server: requests are served in sequence, and a watch fires before any
 //! response that shows the change. A test can drop the connection, make the server [`lag`](MemoryZooKeeper::lag) behind
@@ -101,7 +101,7 @@ impl MemoryZooKeeper {
         let mut state = self.state();
         let call = || ZkCall::new("put", path);
 
-        // Creating an ancestor fails if it exists, which changes nothing.
+        // Each ancestor is created. For one that exists, the creation fails and changes nothing.
         for (slash, _) in path.match_indices('/').skip(1) {
             let created = state.tree.create(&path[..slash], Vec::new(), NO_OWNER, call());
             state.changed(created.unwrap_or_default());
@@ -183,7 +183,7 @@ impl MemoryZooKeeper {
         let mut state = self.state();
         let tree = state.tree.clone();
         if let Some(session) = state.session_with_link(id, Link::Up) {
-            session.view.get_or_insert(tree);
+            session.stale_tree.get_or_insert(tree);
         }
     }
 
@@ -239,7 +239,7 @@ impl MemoryZooKeeper {
         }
         drop(state);
 
-        // Otherwise its expiry is already pending.
+        // A session that the leader did not hear already has a pending expiry.
         if was_heard {
             self.expire_unless_heard(id);
         }
@@ -255,9 +255,9 @@ impl MemoryZooKeeper {
     /// There are no pings, so the timeout counts from now. ZooKeeper counts from the last message, and rounds
     /// up to a tick (`SessionTrackerImpl`).
     fn expire_unless_heard(&self, id: i64) {
-        let Some((timeout, heard)) = self.with(id, |session| (session.timeout, session.heard)) else {
-            return;
-        };
+        let found = self.with(id, |session| (session.timeout, session.contacts_regained));
+        let Some((timeout, contacts_before)) = found else { return };
+
         // Without a runtime, the test is over.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
 
@@ -266,7 +266,7 @@ impl MemoryZooKeeper {
             tokio::time::sleep(timeout).await;
 
             let mut state = ensemble.state();
-            if state.sessions.get(&id).is_some_and(|session| session.heard == heard) {
+            if state.sessions.get(&id).is_some_and(|session| session.contacts_regained == contacts_before) {
                 state.end(id);
             }
         });
@@ -319,7 +319,7 @@ impl Ensemble {
     /// Fires the watches on a node. A server that lags does so only when it catches up.
     fn fire(&mut self, full: &str, change: NodeChange) {
         let arrives = self.arrival();
-        for session in self.sessions.values_mut().filter(|session| session.view.is_none()) {
+        for session in self.sessions.values_mut().filter(|session| session.stale_tree.is_none()) {
             session.fire(full, change, arrives);
         }
     }
@@ -332,14 +332,14 @@ impl Ensemble {
         let arrives = self.arrival();
         let Some(session) = self.sessions.get_mut(&id) else { return };
 
-        if let Some(view) = session.view.take() {
+        if let Some(stale_tree) = session.stale_tree.take() {
             for path in session.data_watches.clone() {
-                if let Some(change) = view.data_change(&self.tree, &path) {
+                if let Some(change) = stale_tree.data_change(&self.tree, &path) {
                     session.fire(&path, change, arrives);
                 }
             }
             for path in session.child_watches.clone() {
-                if let Some(change) = view.children_change(&self.tree, &path) {
+                if let Some(change) = stale_tree.children_change(&self.tree, &path) {
                     session.fire(&path, change, arrives);
                 }
             }

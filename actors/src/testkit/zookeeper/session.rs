@@ -1,4 +1,4 @@
-//! One session: its connection, its server's view, and its watches.
+//! One session: its connection, what its server has seen, and its watches.
 //!
 //! Two tasks stand for the connection: [`serve`] takes the requests to the server, and [`deliver`] takes the
 //! responses and watch events to the client. Each keeps the order of its messages, whatever their latencies.
@@ -45,7 +45,7 @@ pub(super) struct Session {
     /// The number of the current connection. Messages of earlier connections are dropped.
     pub(super) connection: u64,
     /// How often the session regained contact with the leader. A change cancels a pending expiry.
-    pub(super) heard: u64,
+    pub(super) contacts_regained: u64,
     /// The ensemble has ended the session, but the client does not know yet.
     pub(super) expired: bool,
     /// The client has closed the session.
@@ -53,7 +53,7 @@ pub(super) struct Session {
     /// The next operation takes effect, but its response is lost.
     pub(super) loses_reply: bool,
     /// The server's stale tree while it lags behind the leader.
-    pub(super) view: Option<Tree>,
+    pub(super) stale_tree: Option<Tree>,
     /// The server cannot reach the leader.
     pub(super) cut_off: bool,
     /// The watched paths, with the chroot. A data watch may also wait for a node to be created.
@@ -75,6 +75,7 @@ pub(super) struct Request {
     pub(super) run: Box<dyn FnOnce(&mut Ensemble) -> Delivery + Send>,
 }
 
+/// Hands a response or a watch event to the client.
 pub(super) type Delivery = Box<dyn FnOnce() + Send>;
 
 /// A response or watch event in transit.
@@ -105,11 +106,11 @@ impl Session {
             timeout: spec.session_timeout,
             link: Link::Up,
             connection: 0,
-            heard: 0,
+            contacts_regained: 0,
             expired: false,
             closed: false,
             loses_reply: false,
-            view: None,
+            stale_tree: None,
             cut_off: false,
             data_watches: BTreeSet::new(),
             child_watches: BTreeSet::new(),
@@ -134,10 +135,11 @@ impl Session {
         self.restore_contact();
     }
 
-    /// Forgets the server's view, and the watches, which belong to a connection (`ZKDatabase.removeCnxn`).
-    /// Unlike the Java client, this one does not set them again on the next connection.
+    /// Forgets the server's stale tree, and the watches, which belong to a connection
+    /// (`ZKDatabase.removeCnxn`). Unlike the Java client, this one does not set them again on the next
+    /// connection.
     fn leave_server(&mut self) {
-        self.view = None;
+        self.stale_tree = None;
         self.data_watches.clear();
         self.child_watches.clear();
     }
@@ -145,7 +147,7 @@ impl Session {
     /// Restores contact with the leader, which cancels a pending expiry (`SessionTrackerImpl.touchSession`).
     pub(super) fn restore_contact(&mut self) {
         self.cut_off = false;
-        self.heard += 1;
+        self.contacts_regained += 1;
         self.contact_restored.notify_one();
     }
 
@@ -162,10 +164,10 @@ impl Session {
         if self.cut_off { access == Access::Read } else { !self.expired }
     }
 
-    /// Whether the session's server would respond now. It must have applied a write itself, so that the
-    /// client can read what it wrote (`CommitProcessor`).
+    /// Whether the session's server would respond now. It responds to a write only when it has caught up with
+    /// the leader, so that the client can read what it wrote (`CommitProcessor`).
     fn can_respond(&self, access: Access) -> bool {
-        access == Access::Read || self.view.is_none()
+        access == Access::Read || self.stale_tree.is_none()
     }
 
     /// Notifies the client if it watches this change. A watch fires only once (`WatchManager.triggerWatch`).

@@ -12,7 +12,7 @@ use crate::clients::zookeeper::{ZkCall, ZkError};
 /// The ephemeral owner of a persistent node.
 pub(super) const NO_OWNER: i64 = 0;
 
-/// The expected version that every node has (`PrepRequestProcessor.checkAndIncVersion`).
+/// As an expected version, this matches every version of a node (`PrepRequestProcessor.checkAndIncVersion`).
 const ANY_VERSION: i32 = -1;
 
 /// A snapshot of a ZooKeeper node.

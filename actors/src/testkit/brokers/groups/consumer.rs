@@ -36,6 +36,7 @@ pub(super) struct Heartbeat {
     rebalance_timeout: Option<Duration>,
     pub(super) topics: Option<BTreeSet<Arc<str>>>,
     assignor: Option<Arc<str>>,
+    /// The partitions that the member reports as its own.
     owned: Option<Partitions>,
 }
 
@@ -139,7 +140,7 @@ pub(super) struct Member {
     revoking: Partitions,
     /// When the session expires. `None` until a heartbeat of the member is accepted.
     session_end: Option<Instant>,
-    /// The rebalance timeout of the pending revocation.
+    /// When the pending revocation exceeds the rebalance timeout.
     revoke_by: Option<Instant>,
 }
 
@@ -313,7 +314,8 @@ impl Consumer {
     fn update_targets(&mut self) {
         let assign = if self.assignor() == RANGE { assignors::range } else { assignors::uniform };
 
-        // Clients choose random member ids, which must not affect a simulation.
+        // The map is ordered by member ids, which clients choose at random. Sorting by something else keeps a
+        // simulation repeatable.
         let mut members: Vec<_> = self.members.values_mut().collect();
         members.sort_by_key(|member| (member.sender.process.clone(), member.session_end));
 

@@ -27,6 +27,8 @@ const BROKER_RESOURCE: i8 = 4;
 const GROUP_RESOURCE: i8 = 32;
 
 impl Groups {
+    /// Describes one group for DescribeGroups.
+    ///
     /// A group that is unknown or not classic is `Dead`. Only a stable group reports its protocol,
     /// subscriptions and assignments (`GroupMetadataManager.describeGroups`).
     pub(super) fn describe_classic(&self, id: &GroupId) -> classic::DescribedGroup {
@@ -85,7 +87,7 @@ impl Groups {
 }
 
 impl State {
-    /// A group that has only offsets is an empty classic group.
+    /// Lists all groups. One that has only offsets is listed as an empty classic group.
     pub(super) fn list_groups(&mut self) -> Vec<ListedGroup> {
         let groups = &self.coordinator.groups().by_id;
         let with_offsets = self.offsets.stored.keys().map(|(id, _)| &**id);
@@ -94,7 +96,8 @@ impl State {
         ids.into_iter().map(|id| listed(groups.get(id)).with_group_id(GroupId(text(id)))).collect()
     }
 
-    /// Reports only the settings that Troupe reads.
+    /// Describes one resource for DescribeConfigs. A topic reports the settings that were set for it. A group
+    /// or a broker reports only the settings that this cluster models, which include those that Troupe reads.
     pub(super) fn describe_config(
         &mut self,
         resource: &DescribeConfigsResource,

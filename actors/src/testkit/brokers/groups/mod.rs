@@ -101,8 +101,8 @@ enum Group {
 /// All groups of the cluster's one coordinator.
 pub(super) struct Groups {
     by_id: BTreeMap<String, Group>,
-    /// Makes classic member ids unique.
-    joins: u64,
+    /// The number of classic member ids that were issued, which makes each unique.
+    issued_ids: u64,
     /// `group.consumer.session.timeout.ms`.
     session_timeout: Duration,
     /// `group.consumer.heartbeat.interval.ms`.
@@ -115,7 +115,7 @@ impl Default for Groups {
     fn default() -> Self {
         Self {
             by_id: BTreeMap::new(),
-            joins: 0,
+            issued_ids: 0,
             session_timeout: Duration::from_secs(45),
             heartbeat_interval: Duration::from_secs(5),
             topic_configs: BTreeMap::new(),
@@ -162,7 +162,8 @@ impl MemoryBrokers {
         !members.is_empty()
     }
 
-    /// Sets the `cleanup.policy` that the brokers report for a topic. Only `compact` cleans its log.
+    /// Sets the `cleanup.policy` that the brokers report for a topic. They do not act on it: a log is
+    /// compacted only by a call of [`compact`](Self::compact).
     #[doc(hidden)]
     pub fn set_cleanup_policy(&self, topic: &str, policy: &str) {
         self.set_topic_config(topic, "cleanup.policy", policy);

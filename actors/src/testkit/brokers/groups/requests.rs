@@ -88,7 +88,7 @@ impl MemoryBrokers {
             ApiKey::SyncGroup => call.sync(Decodable::decode(body, version)?).await.encode(out, version),
             ApiKey::Heartbeat => call.heartbeat(&Decodable::decode(body, version)?).encode(out, version),
             ApiKey::LeaveGroup => call.leave(&Decodable::decode(body, version)?).encode(out, version),
-            // The responses of versions 0 and 1 have the same fields.
+            // `kafka-protocol` lacks version 1, whose response has the same fields as that of version 0.
             ApiKey::ConsumerGroupHeartbeat => {
                 call.consumer_heartbeat(Heartbeat::decode(body.clone())?).await.encode(out, 0)
             }
@@ -113,7 +113,7 @@ impl MemoryBrokers {
 
 impl Call<'_> {
     /// Fails with the error that the test's script has chosen for this request, if any.
-    fn scripted(&self) -> Result<(), Error> {
+    fn check_script(&self) -> Result<(), Error> {
         match self.fate {
             Fate::Refuse(code) | Fate::RefuseGroup(code) => Error::from(code).ok(),
             _ => Ok(()),
@@ -121,15 +121,19 @@ impl Call<'_> {
     }
 
     /// Runs `apply` if this broker is the coordinator and has loaded its groups.
-    pub(super) fn with<T>(&self, apply: impl FnOnce(&mut Groups) -> Result<T, Error>) -> Result<T, Error> {
-        self.scripted()?;
+    pub(super) fn with_groups<T>(
+        &self,
+        apply: impl FnOnce(&mut Groups) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.check_script()?;
 
         let coordinator = &mut self.brokers.state().coordinator;
         coordinator.check_active(self.broker)?;
         apply(coordinator.groups())
     }
 
-    /// Like [`Self::with`], for a request that needs a write, which times out on an isolated coordinator.
+    /// Like [`Self::with_groups`], for a request that needs a write, which times out on an isolated
+    /// coordinator.
     pub(super) async fn write<T>(
         &self,
         apply: impl FnOnce(&mut Groups) -> Result<T, Error>,
@@ -138,10 +142,11 @@ impl Call<'_> {
             sleep(WRITE_TIMEOUT).await;
             return Err(Error::CoordinatorNotAvailable);
         }
-        self.with(apply)
+        self.with_groups(apply)
     }
 
-    /// Whether this broker is an isolated coordinator that knows the member with this epoch.
+    /// Whether this broker is an isolated coordinator that knows the member with this epoch. It then accepts
+    /// the member's heartbeats, although it has been replaced.
     pub(super) fn remembers(&self, member: &str, epoch: i32) -> bool {
         let coordinator = &self.brokers.state().coordinator;
         coordinator.isolated(self.broker).is_some_and(|isolated| isolated.epochs.get(member) == Some(&epoch))
@@ -149,7 +154,7 @@ impl Call<'_> {
 
     /// Whether an error comes from a loading coordinator, and not from the script.
     fn is_loading(&self, error: Error) -> bool {
-        error == Error::CoordinatorLoadInProgress && self.scripted().is_ok()
+        error == Error::CoordinatorLoadInProgress && self.check_script().is_ok()
     }
 
     /// Waits for a delayed response. A coordinator that moves fails it (`GroupCoordinator.onGroupUnloaded`).
@@ -160,7 +165,7 @@ impl Call<'_> {
                 return response.unwrap_or(Err(Error::NotCoordinator));
             }
 
-            // The access applies the timeouts that have passed, which may complete the response.
+            // Accessing the groups applies the timeouts that have passed, which may complete the response.
             self.brokers.state().coordinator.groups();
         }
     }
@@ -200,9 +205,9 @@ impl Call<'_> {
     /// A member id is the instance id or the client id, and a UUID (`GroupMetadata.generateMemberId`). Here
     /// the UUID is a counter, so that simulations repeat.
     fn new_member_id(&self, groups: &mut Groups, join: &wire::JoinGroupRequest) -> StrBytes {
-        groups.joins += 1;
+        groups.issued_ids += 1;
         let prefix = join.group_instance_id.as_ref().unwrap_or(&self.sender.client_id);
-        format!("{prefix}-00000000-0000-0000-0000-{:012x}", groups.joins).into()
+        format!("{prefix}-00000000-0000-0000-0000-{:012x}", groups.issued_ids).into()
     }
 
     async fn sync(&self, sync: wire::SyncGroupRequest) -> wire::SyncGroupResponse {
@@ -221,18 +226,20 @@ impl Call<'_> {
         let is_old_broker =
             !matches!(self.generation, Generation::Latest | Generation::Kafka4 | Generation::Kafka4_1);
 
-        let code = match self.with(|groups| groups.classic(&beat.group_id)?.heartbeat(beat, is_old_broker)) {
-            Ok(()) => 0,
-            // A loading coordinator accepts every heartbeat unchecked (`GroupCoordinator.handleHeartbeat`).
-            Err(error) if self.is_loading(error) => 0,
-            Err(_) if self.remembers(&beat.member_id, beat.generation_id) => 0,
-            Err(error) => error.code(),
-        };
+        let code =
+            match self.with_groups(|groups| groups.classic(&beat.group_id)?.heartbeat(beat, is_old_broker)) {
+                Ok(()) => 0,
+                // A loading coordinator accepts every heartbeat unchecked
+                // (`GroupCoordinator.handleHeartbeat`).
+                Err(error) if self.is_loading(error) => 0,
+                Err(_) if self.remembers(&beat.member_id, beat.generation_id) => 0,
+                Err(error) => error.code(),
+            };
         wire::HeartbeatResponse::default().with_error_code(code)
     }
 
     fn leave(&self, leave: &wire::LeaveGroupRequest) -> wire::LeaveGroupResponse {
-        let left = self.with(|groups| groups.classic(&leave.group_id)?.leave(&leave.member_id));
+        let left = self.with_groups(|groups| groups.classic(&leave.group_id)?.leave(&leave.member_id));
         let ((), code) = split(left);
         wire::LeaveGroupResponse::default().with_error_code(code)
     }
@@ -241,7 +248,7 @@ impl Call<'_> {
         let topics = self.brokers.state().topic_table();
         let interval = self.brokers.state().coordinator.groups().heartbeat_interval;
 
-        // Only a heartbeat that lists its topics is checked.
+        // Access to the topics is checked only for a heartbeat that lists them.
         let may_describe = |topic: &str| self.brokers.state().authorize(topic, TopicAccess::Describe).is_ok();
         let is_allowed = beat.topics.iter().flatten().all(|topic| may_describe(topic));
 
@@ -265,9 +272,9 @@ impl Call<'_> {
         heartbeat_response(beat.member, interval, result)
     }
 
-    /// Ignores the request's filters. Brokers other than the coordinator have no groups.
+    /// Handles ListGroups, and ignores its filters. Brokers other than the coordinator have no groups.
     fn list(&self) -> wire::ListGroupsResponse {
-        let listed = match self.with(|_| Ok(())) {
+        let listed = match self.with_groups(|_| Ok(())) {
             Ok(()) => Ok(self.brokers.state().list_groups()),
             Err(Error::NotCoordinator) => Ok(Vec::new()),
             Err(error) => Err(error),
@@ -279,7 +286,7 @@ impl Call<'_> {
 
     fn describe_classic(&self, request: wire::DescribeGroupsRequest) -> wire::DescribeGroupsResponse {
         let groups = request.groups.into_iter().map(|id| {
-            let (group, code) = split(self.with(|groups| Ok(groups.describe_classic(&id))));
+            let (group, code) = split(self.with_groups(|groups| Ok(groups.describe_classic(&id))));
             group.with_group_id(id).with_error_code(code)
         });
         wire::DescribeGroupsResponse::default().with_groups(groups.collect())
@@ -291,7 +298,7 @@ impl Call<'_> {
     ) -> wire::ConsumerGroupDescribeResponse {
         let topics = self.brokers.state().topic_table();
         let groups = request.group_ids.into_iter().map(|id| {
-            let (group, code) = split(self.with(|groups| groups.describe_consumer(&id, &topics)));
+            let (group, code) = split(self.with_groups(|groups| groups.describe_consumer(&id, &topics)));
             group.with_group_id(id).with_error_code(code)
         });
         wire::ConsumerGroupDescribeResponse::default().with_groups(groups.collect())
@@ -300,7 +307,7 @@ impl Call<'_> {
     fn describe_configs(&self, request: wire::DescribeConfigsRequest) -> wire::DescribeConfigsResponse {
         let results = request.resources.into_iter().map(|asked| {
             let described = self.brokers.state().describe_config(&asked);
-            let (result, code) = split(self.scripted().and(described));
+            let (result, code) = split(self.check_script().and(described));
             result
                 .with_resource_type(asked.resource_type)
                 .with_resource_name(asked.resource_name)

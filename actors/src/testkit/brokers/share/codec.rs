@@ -46,16 +46,15 @@ pub(super) struct Limits {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) max_records: usize,
-    /// Whether `max_records` may end a fetch within a batch.
-    pub(super) is_exact: bool,
+    /// Whether `max_records` is a strict limit, which may end a fetch within a batch.
+    pub(super) is_strict: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Response {
     pub(super) throttle: Duration,
     pub(super) error: Option<Error>,
-    /// The duration of the group's locks.
-    pub(super) lock: Duration,
+    pub(super) lock_duration: Duration,
     pub(super) partitions: BTreeMap<PartitionId, PartitionResponse>,
 }
 
@@ -79,6 +78,11 @@ impl Request {
         body.tagged_fields("request")?;
         body.finish("request")?;
         Ok(Self { group, member, epoch, limits, is_renewal, partitions, forgotten })
+    }
+
+    /// Whether this is a ShareFetch, and not a ShareAcknowledge.
+    pub(super) fn is_fetch(&self) -> bool {
+        self.limits.is_some()
     }
 
     /// The partitions that have acknowledgements, valid or not.
@@ -107,8 +111,8 @@ impl Limits {
         let max_records = size("max records")?;
         // Unlike a broker, the fetch does not divide what it acquires by this size.
         size("batch size")?;
-        let is_exact = body.i8("acquire mode")? == RECORD_LIMIT_MODE;
-        Ok(Self { wait_ms, min_bytes, max_bytes, max_records, is_exact })
+        let is_strict = body.i8("acquire mode")? == RECORD_LIMIT_MODE;
+        Ok(Self { wait_ms, min_bytes, max_bytes, max_records, is_strict })
     }
 
     pub(super) fn are_zero(self) -> bool {
@@ -163,7 +167,7 @@ impl Response {
     pub(super) fn encode(&self, is_fetch: bool, out: &mut Writer) {
         out.i32(self.throttle.as_millis() as i32);
         write_error(out, self.error);
-        out.i32(self.lock.as_millis() as i32);
+        out.i32(self.lock_duration.as_millis() as i32);
 
         let partitions = Vec::from_iter(&self.partitions);
         let topics = Vec::from_iter(partitions.chunk_by(|(id, _), (next_id, _)| id.topic == next_id.topic));

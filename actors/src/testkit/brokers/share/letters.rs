@@ -1,4 +1,4 @@
-//! The broker's own dead letters (KIP-1191).
+//! The dead letters that a broker itself writes for a share group (KIP-1191), here called *letters*.
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::records::NewRecord;

@@ -3,8 +3,10 @@
 //! There are no timer tasks: each access first ends the locks that have expired or have lost their leader.
 //!
 //! `sessions` handles the requests that `codec` decodes. `partition` has the rules of Kafka's
-//! `SharePartition`, and `record` the state of one offset. The state topic is not modelled as a topic:
-//! when its leader changes, a share partition keeps only what that topic would hold.
+//! `SharePartition`, and `record` the state of one offset.
+//!
+//! A real broker stores the progress of share groups in the *state topic*, `__share_group_state`. There is no
+//! such topic here. Instead, a share partition whose leader changes keeps only what that topic would hold.
 
 mod codec;
 mod letters;
@@ -53,7 +55,7 @@ pub(super) struct Shares {
     sessions: BTreeMap<sessions::Key, sessions::Session>,
     /// The error with which every write to the state topic fails.
     write_error: Option<Error>,
-    /// Bytes per second.
+    /// The bytes per second that each client id may fetch from each broker.
     fetch_quota: Option<usize>,
     /// The use of that quota, by broker and client id.
     quotas: BTreeMap<(i32, String), Quota>,
@@ -64,14 +66,14 @@ impl MemoryBrokers {
     /// log. The list is empty until the group's first fetch, which decides where it begins.
     pub fn share_records(&self, group: &str, partition: &TopicPartition) -> Vec<ShareRecord> {
         let mut state = self.state();
-        let Some((shared, log_end)) = state.share_partition(group, partition) else { return Vec::new() };
-        shared.records(log_end)
+        let Some((share, log_end)) = state.share_partition(group, partition) else { return Vec::new() };
+        share.records(log_end)
     }
 
     /// Returns a share group's start offset and lag in a partition, or `None` until the group's first fetch.
     #[doc(hidden)]
     pub fn share_progress(&self, group: &str, partition: &TopicPartition) -> Option<(i64, i64)> {
-        self.state().share_partition(group, partition).map(|(shared, log_end)| shared.progress(log_end))
+        self.state().share_partition(group, partition).map(|(share, log_end)| share.progress(log_end))
     }
 
     /// Sets whether the cluster is set up for share groups.
@@ -106,28 +108,30 @@ impl Shares {
 impl State {
     /// Applies expired locks, moved leaders and deleted topics, and writes the dead letters that are due.
     pub(super) fn update_shares(&mut self) {
+        // The partitions are taken out, because writing their letters needs the whole state.
         let mut partitions = std::mem::take(&mut self.shares.partitions);
-        partitions.retain(|(_, id), _| self.by_id(*id).is_ok());
+        partitions.retain(|(_, id), _| self.partition_by_id(*id).is_ok());
 
-        for ((group, id), shared) in &mut partitions {
-            let Ok((name, partition)) = self.by_id(*id) else { continue };
+        for ((group, id), share) in &mut partitions {
+            let Ok((name, partition)) = self.partition_by_id(*id) else { continue };
             let settings = self.shares.settings(group);
-            shared.expire(&settings);
+            share.expire(&settings);
 
-            let has_moved = shared.leader().is_some_and(|leader| Some(leader) != partition.leader);
+            let has_moved = share.leader().is_some_and(|leader| Some(leader) != partition.leader);
             if has_moved {
-                shared.unload();
+                share.unload();
             }
 
-            self.write_letters(group, &name, &shared.take_letters(), &settings);
+            self.write_letters(group, &name, &share.take_letters(), &settings);
         }
         self.shares.partitions = partitions;
     }
 
-    /// The start offset and the lag that the coordinator reports.
+    /// The start offset and the lag that the coordinator reports. Unlike [`MemoryBrokers::share_progress`],
+    /// this is `None` until the share partition's state has been stored.
     pub(super) fn share_progress(&mut self, group: &str, partition: &TopicPartition) -> Option<(i64, i64)> {
-        let (shared, log_end) = self.share_partition(group, partition)?;
-        shared.is_stored().then(|| shared.progress(log_end))
+        let (share, log_end) = self.share_partition(group, partition)?;
+        share.is_stored().then(|| share.progress(log_end))
     }
 
     /// A group's current state in a partition, and the end of the log.
@@ -136,13 +140,13 @@ impl State {
 
         let topic = u128::from(*self.topic_ids.get(&partition.topic)?);
         let id = PartitionId { topic, number: partition.partition };
-        let (_, partition) = self.by_id(id).ok()?;
-        let shared = self.shares.partitions.get(&(group.into(), id))?;
-        Some((shared, partition.log.end()))
+        let (_, partition) = self.partition_by_id(id).ok()?;
+        let share = self.shares.partitions.get(&(group.into(), id))?;
+        Some((share, partition.log.end()))
     }
 
     /// Finds a partition and its name by the id of its topic.
-    fn by_id(&self, id: PartitionId) -> Result<(TopicPartition, &Partition), Error> {
+    fn partition_by_id(&self, id: PartitionId) -> Result<(TopicPartition, &Partition), Error> {
         let topic = self.topic_ids.iter().find(|(_, topic_id)| u128::from(**topic_id) == id.topic);
         let (name, _) = topic.ok_or(Error::UnknownTopicId)?;
         let partition = self.topics[name].get(id.number as usize).ok_or(Error::UnknownTopicOrPartition)?;

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::super::Log;
 use super::{Error, LockEnd, Settings, ShareLock, ShareRecord, ShareState};
 
-/// No record is throttled before this many deliveries
-/// (`SharePartition.MINIMUM_THROTTLE_RECORDS_DELIVERY_LIMIT`).
+/// A fetch limits its redeliveries (see [`SharePartition::throttled`]) only for records with at least this
+/// many deliveries (`SharePartition.MINIMUM_THROTTLE_RECORDS_DELIVERY_LIMIT`).
 const MIN_THROTTLED_DELIVERY_COUNT: i16 = 2;
 
 /// A batch of the log, with its offsets.
@@ -32,7 +32,7 @@ pub(super) struct Demand {
     pub(super) records: i64,
     pub(super) bytes: usize,
     /// Whether `records` is a strict limit (KIP-1206). Otherwise a fetch acquires whole batches.
-    pub(super) is_exact: bool,
+    pub(super) is_strict: bool,
 }
 
 /// The result of a fetch in one partition.
@@ -84,11 +84,11 @@ impl Acquired {
 ///
 /// Unlike a broker, this keeps a state for each offset instead of each batch, and its writes take no time.
 pub(super) struct SharePartition {
-    /// The offset of `records[0]`.
-    first: i64,
+    /// The offset at which the group began, which is that of `records[0]`. It never changes.
+    origin: i64,
     /// Every offset that a fetch has reached. Settled ones stay, for tests to inspect.
     records: Vec<ShareRecord>,
-    /// The first offset that was not settled when the state was last stored.
+    /// The start offset: the first offset that was not settled when the state was last stored.
     start: i64,
     /// The aborted records that were passed since the state was last stored. They still count as lag.
     unstored_gaps: i64,
@@ -103,11 +103,11 @@ pub(super) struct SharePartition {
 }
 
 impl SharePartition {
-    pub(super) fn new(first: i64) -> Self {
+    pub(super) fn new(origin: i64) -> Self {
         Self {
-            first,
+            origin,
             records: Vec::new(),
-            start: first,
+            start: origin,
             unstored_gaps: 0,
             is_stored: false,
             spans: VecDeque::new(),
@@ -124,7 +124,8 @@ impl SharePartition {
         self.leader = Some(leader);
     }
 
-    /// Keeps only what the state topic holds, which knows nothing of the current locks.
+    /// Keeps only what the state topic holds. Locks are not stored, so each locked record becomes available
+    /// again, and its current delivery does not count.
     pub(super) fn unload(&mut self) {
         self.leader = None;
         for offset in self.locked(|_| true) {
@@ -170,16 +171,16 @@ impl SharePartition {
     pub(super) fn release_all(
         &mut self,
         which: impl Fn(&ShareLock) -> bool,
-        end: LockEnd,
+        reason: LockEnd,
         settings: &Settings,
     ) {
         let locked = self.locked(which);
         for offset in &locked {
-            self.release(*offset, end, settings);
+            self.release(*offset, reason, settings);
         }
 
         if !locked.is_empty() {
-            self.advance();
+            self.store_state();
         }
     }
 
@@ -210,7 +211,7 @@ impl SharePartition {
 
                 match ack {
                     Ack::Renew if !settings.allows_renewal => return Err(Error::InvalidRecordState),
-                    Ack::Renew => record.renew(Instant::now() + settings.lock),
+                    Ack::Renew => record.renew(Instant::now() + settings.lock_duration),
                     Ack::Gap => changes.push((offset, ShareState::Gap)),
                     Ack::Accept => changes.push((offset, ShareState::Accepted)),
                     Ack::Reject => changes.push((offset, ShareState::Rejected)),
@@ -233,7 +234,7 @@ impl SharePartition {
                 state => self.unlock(offset, state, LockEnd::Acknowledged),
             }
         }
-        self.advance();
+        self.store_state();
         Ok(())
     }
 
@@ -286,7 +287,7 @@ impl SharePartition {
         for offset in self.available(next..present) {
             self.record_mut(offset).state = ShareState::Gap;
         }
-        self.advance();
+        self.store_state();
     }
 
     /// Locks records for a fetch (`SharePartition.acquire`).
@@ -330,7 +331,7 @@ impl SharePartition {
         let wanted = if is_at_limit { demand.records } else { demand.records.min(free_locks) } as usize;
 
         // Without a strict limit, a fetch completes the span or the batch in which it reaches `wanted`.
-        let strict_limit = if demand.is_exact { wanted } else { usize::MAX };
+        let strict_limit = if demand.is_strict { wanted } else { usize::MAX };
 
         let mut chosen = Vec::new();
         for span in &self.spans {
@@ -347,7 +348,7 @@ impl SharePartition {
             }
         }
 
-        // The new span ends with a batch (`SharePartition.acquireNewBatchRecords`).
+        // The new span ends where a batch ends (`SharePartition.acquireNewBatchRecords`).
         let first_new = self.end();
         let wanted_end = first_new + (wanted - chosen.len()) as i64;
         let batch_end =
@@ -374,25 +375,26 @@ impl SharePartition {
         let halvings = (count - threshold + 1) as u32;
         let halved = span_length.unbounded_shr(halvings).max(1);
 
-        // The fetch stops before a last delivery, or after it if it comes first.
+        // The fetch stops before a record that has one delivery left. If that record comes first, the fetch
+        // gets it alone.
         let last_delivery = counts.position(|count| count == limit - 1);
         let until_last = last_delivery.map_or(available.len(), |index| index.max(1));
 
-        // The halved number applies only if the first throttled record lies within it.
+        // The halved number applies only if the first throttled record is among that many available ones.
         Some(if first_throttled < halved { halved.min(until_last) } else { until_last })
     }
 
     /// Makes a record available again, or drops it if it has reached the delivery limit
     /// (`InFlightState.tryUpdateState`).
-    fn release(&mut self, offset: i64, end: LockEnd, settings: &Settings) {
+    fn release(&mut self, offset: i64, reason: LockEnd, settings: &Settings) {
         let was_last = self.record(offset).delivery_count >= settings.delivery_limit;
-        self.unlock(offset, if was_last { ShareState::Dropped } else { ShareState::Available }, end);
+        self.unlock(offset, if was_last { ShareState::Dropped } else { ShareState::Available }, reason);
     }
 
     /// Ends a record's lock. A rejected or dropped record is due for a dead letter (KIP-1191).
-    fn unlock(&mut self, offset: i64, state: ShareState, end: LockEnd) {
+    fn unlock(&mut self, offset: i64, state: ShareState, reason: LockEnd) {
         let record = self.record_mut(offset);
-        record.unlock(state, end);
+        record.unlock(state, reason);
         if matches!(record.state, ShareState::Rejected | ShareState::Dropped) {
             let letter = record.clone();
             self.letters.push(letter);
@@ -408,12 +410,12 @@ impl SharePartition {
         }
     }
 
-    /// Moves the start offset, as a broker does whenever it stores the partition's state. It stores nothing when it passes
-    /// aborted records, so those keep counting toward the limit of locks until the next acknowledgement.
+    /// Stands for a write to the state topic, with which the start offset moves past the settled records at
+    /// the front (`SharePartition.maybeUpdateCachedStateAndOffsets`).
     ///
-    /// The start offset passes the settled records at the front
-    /// (`SharePartition.maybeUpdateCachedStateAndOffsets`).
-    fn advance(&mut self) {
+    /// A broker writes nothing when a fetch passes aborted records. So those keep counting toward the lock
+    /// limit until the next write, such as for an acknowledgement.
+    fn store_state(&mut self) {
         self.unstored_gaps = 0;
         self.is_stored = true;
 
@@ -422,8 +424,8 @@ impl SharePartition {
         self.spans.drain(..passed_spans);
     }
 
-    /// How many more offsets may be in flight. Settled offsets behind an unsettled one count toward the
-    /// limit. The result is negative if a whole batch has exceeded it.
+    /// How many more offsets may be in flight. Settled offsets after an unsettled one count toward the lock
+    /// limit. The result can be negative, because a span is extended to the end of a batch.
     fn free_locks(&self, settings: &Settings) -> i64 {
         settings.lock_limit - (self.end() - self.start)
     }
@@ -450,11 +452,11 @@ impl SharePartition {
 
     /// The first offset that no fetch has reached.
     fn end(&self) -> i64 {
-        self.first + self.records.len() as i64
+        self.origin + self.records.len() as i64
     }
 
     fn index(&self, offset: i64) -> usize {
-        (offset - self.first) as usize
+        (offset - self.origin) as usize
     }
 
     fn record(&self, offset: i64) -> &ShareRecord {

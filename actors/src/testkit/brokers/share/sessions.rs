@@ -1,6 +1,6 @@
 //! Share sessions: responds to ShareFetch and ShareAcknowledge, like Kafka's `SharePartitionManager`.
 //!
-//! Unlike a broker, these keep any number of sessions.
+//! Unlike real brokers, these brokers keep any number of sessions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ impl Session {
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
 
         // Only a ShareFetch changes the partitions (`ShareSession.update`).
-        if request.limits.is_some() {
+        if request.is_fetch() {
             self.partitions.extend(request.partitions.iter().map(|partition| partition.id));
             self.partitions.retain(|id| !request.forgotten.contains(id));
         }
@@ -154,7 +154,7 @@ impl State {
 
     /// The name of a partition, if it exists and clients may read it.
     fn readable(&self, id: PartitionId) -> Result<TopicPartition, Error> {
-        let (name, _) = self.by_id(id)?;
+        let (name, _) = self.partition_by_id(id)?;
         self.authorize(&name.topic, TopicAccess::Read)?;
         Ok(name)
     }
@@ -208,7 +208,7 @@ impl Call<'_> {
 
         // Only a ShareFetch without acknowledgements opens a session.
         if request.epoch == OPEN {
-            if request.limits.is_none() {
+            if !request.is_fetch() {
                 return Err(Error::InvalidShareSessionEpoch);
             }
             if request.acknowledged().next().is_some() {
@@ -230,7 +230,7 @@ impl Call<'_> {
         };
 
         let state = &mut *self.brokers.state();
-        response.lock = state.shares.settings(&self.request.group).lock;
+        response.lock_duration = state.shares.settings(&self.request.group).lock_duration;
         response.throttle = Duration::from_millis(state.throttle_ms as u64);
 
         let acquired = fetched.iter().filter_map(|partition| partition.result.as_ref().ok());
@@ -267,7 +267,7 @@ impl Call<'_> {
             self.brokers.state().end_session(&self.key(), LockEnd::Closed);
         }
 
-        // Waiting fetches may now get released records, or free locks.
+        // Waiting fetches may now get released records, or find room below the lock limit.
         if is_closing || !response.partitions.is_empty() {
             self.brokers.state().update_shares();
             self.brokers.shared().changed.notify_waiters();
@@ -287,8 +287,9 @@ impl Call<'_> {
 
         let settings = state.shares.settings(group);
         let write_error = state.shares.write_error;
-        // A former leader no longer has the share partition, and so does not report that the leader has
-        // moved.
+
+        // A former leader no longer has the share partition, so it reports an unknown partition instead of
+        // `NOT_LEADER_OR_FOLLOWER`.
         let partition = state.loaded(self.broker, group, request.id).ok_or(Error::UnknownTopicOrPartition)?;
         partition.acknowledge(member, acks, &settings, write_error)?;
 
@@ -336,12 +337,12 @@ impl Call<'_> {
                 process: Arc::clone(&self.sender.process),
                 member: Arc::clone(&self.request.member),
                 from: now,
-                until: now + settings.lock,
+                until: now + settings.lock_duration,
                 end: None,
             },
             records: limits.max_records as i64,
             bytes: limits.max_bytes / partitions.len().max(1),
-            is_exact: limits.is_exact,
+            is_strict: limits.is_strict,
         };
 
         let mut results = Vec::new();
@@ -362,7 +363,7 @@ impl Call<'_> {
         results
     }
 
-    /// Counts a fetch of a partition, and applies the injected errors.
+    /// Counts a fetch of a partition, checks that this broker may serve it, and applies the injected errors.
     fn admit(&self, id: PartitionId) -> Result<(), Error> {
         let name = self.brokers.state().readable(id)?;
         self.brokers.with(&name, |partition| partition.fetches += 1);
@@ -373,7 +374,7 @@ impl Call<'_> {
         if let Some(code) = self.fate.error_of(name.partition) {
             return Err(code.into());
         }
-        match state.refused.take(&name.topic, name.partition) {
+        match state.fetch_errors.take(&name.topic, name.partition) {
             Some(code) => Err(code.into()),
             None => Ok(()),
         }
@@ -420,11 +421,11 @@ impl Call<'_> {
 
         let settings = state.shares.settings(&self.request.group);
         let entry = state.shares.partitions.entry((Arc::clone(&self.request.group), id));
-        let shared = entry.or_insert_with(|| SharePartition::new(settings.first_offset(&partition.log)));
+        let share = entry.or_insert_with(|| SharePartition::new(settings.first_offset(&partition.log)));
 
-        shared.load(self.broker);
-        shared.skip_deleted(&partition.log);
-        Ok((shared, &partition.log))
+        share.load(self.broker);
+        share.skip_deleted(&partition.log);
+        Ok((share, &partition.log))
     }
 
     /// Charges a response with this many bytes of records to the client's quota. Returns the throttle time if
@@ -434,7 +435,7 @@ impl Call<'_> {
             return Some(time);
         }
 
-        let is_fetch = self.request.limits.is_some();
+        let is_fetch = self.request.is_fetch();
         let rate = state.shares.fetch_quota.filter(|_| is_fetch)?;
         let client = (self.broker, self.sender.client_id.to_string());
         let quota = state.shares.quotas.entry(client).or_insert_with(|| Quota::new(rate));

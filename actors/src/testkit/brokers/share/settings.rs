@@ -38,7 +38,7 @@ pub(in super::super) struct Settings {
     pub(in super::super) session_timeout: Duration,
     pub(in super::super) heartbeat_interval: Duration,
     /// How long an acquisition or a renewal locks a record.
-    pub(super) lock: Duration,
+    pub(super) lock_duration: Duration,
     /// How often a record is delivered before the broker drops it.
     pub(super) delivery_limit: i16,
     /// How many offsets of a partition may be in flight.
@@ -52,7 +52,7 @@ pub(in super::super) struct Settings {
 
 impl MemoryBrokers {
     /// Changes settings of a share group, as `kafka-configs.sh --entity-type groups` does. The group need not exist.
-    /// Unlike a real broker, these accept locks and intervals of any length.
+    /// Unlike real brokers, these brokers accept locks and intervals of any length.
     ///
     /// # Panics
     /// Panics if a key is unknown or a value is malformed.
@@ -70,7 +70,8 @@ impl MemoryBrokers {
         shares.configure(group, configs);
     }
 
-    /// Gives a member's group the start and the isolation level of its configuration, unless the group has its own.
+    /// Copies a member's `auto.offset.reset` and `isolation.level` to its share group, unless the group
+    /// already has the setting.
     #[doc(hidden)]
     pub fn prepare_share_group(&self, member: &ConsumerConfig) {
         let reset = match member.auto_offset_reset {
@@ -87,6 +88,7 @@ impl MemoryBrokers {
     }
 }
 
+/// A setting with its value as text.
 #[derive(Clone, Copy, Debug)]
 struct Entry<'a> {
     key: &'static str,
@@ -111,7 +113,10 @@ fn entries(configs: Option<&Configs>) -> [Entry<'_>; DEFAULTS.len()] {
 impl Settings {
     /// Fails with the malformed entry.
     fn parse(entries: [Entry<'_>; DEFAULTS.len()]) -> Result<Self, Entry<'_>> {
-        let [reset, isolation, session, heartbeat, lock, deliveries, locks, renewal, topic, copies] = entries;
+        // The entries are in the order of `DEFAULTS`.
+        let [reset, isolation, session, heartbeat, lock, deliveries, in_flight, renewal, topic, copies] =
+            entries;
+
         Ok(Self {
             // A share group accepts fewer strategies than a consumer.
             reset: match reset.value.split(':').next() {
@@ -125,9 +130,9 @@ impl Settings {
             },
             session_timeout: Duration::from_millis(session.parse()?),
             heartbeat_interval: Duration::from_millis(heartbeat.parse()?),
-            lock: Duration::from_millis(lock.parse()?),
+            lock_duration: Duration::from_millis(lock.parse()?),
             delivery_limit: deliveries.parse()?,
-            lock_limit: locks.parse()?,
+            lock_limit: in_flight.parse()?,
             allows_renewal: renewal.parse()?,
             letter_topic: topic.parse()?,
             letters_have_copies: copies.parse()?,
@@ -171,7 +176,8 @@ impl State {
         entries(self.shares.configs.get(group)).map(|entry| (entry.key, entry.value.to_owned())).into()
     }
 
-    /// What DescribeConfigs reports for a broker.
+    /// What DescribeConfigs reports for a broker. With [`ShareSupport::NoStateTopic`], the state topic needs
+    /// more replicas than there are brokers.
     pub(in super::super) fn share_broker_configs(&self) -> Vec<(&'static str, String)> {
         let is_too_high = self.shares.support == ShareSupport::NoStateTopic;
         let factor = if is_too_high { (self.brokers.len() + 1).max(3) } else { 1 };

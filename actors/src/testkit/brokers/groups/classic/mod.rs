@@ -62,7 +62,7 @@ pub(super) struct Classic {
     deadline: Option<Instant>,
 }
 
-/// What a JoinGroup request is to the group.
+/// How the sender of a JoinGroup compares with what the roster knew of it.
 enum Joiner {
     /// A static member that has restarted, and so has a new member id (KIP-345).
     Restarted,
@@ -114,7 +114,8 @@ impl Classic {
                 self.stored = self.roster.clone();
 
                 // A stable group would ignore a new assignment, so a restarted leader must not compute one.
-                // In older versions, the former leader's id hides from the member that it leads.
+                // Older versions cannot say so. They name the leader by its id from before the restart, so a
+                // restarted leader takes itself for a follower.
                 let response = if version >= JOIN_WITH_SKIP_ASSIGNMENT {
                     response.with_skip_assignment(self.roster.leader == *id)
                 } else {
@@ -160,7 +161,8 @@ impl Classic {
         if was_pending { Ok(()) } else { self.roster.check_member(id, instance) }
     }
 
-    /// Puts a JoinGroup request in the roster. A known member keeps its assignment, and the first one leads.
+    /// Puts a JoinGroup request in the roster. A known member keeps its assignment. The first member of an
+    /// empty group becomes its leader.
     fn enroll(
         &mut self,
         id: &StrBytes,
@@ -187,7 +189,7 @@ impl Classic {
 
         let member = match known {
             Some(known) => Member { sender, join, ..known },
-            None => Member { sender, join, heard: now, assignment: Bytes::new(), held: BTreeSet::new() },
+            None => Member { sender, join, last_heard: now, assignment: Bytes::new(), held: BTreeSet::new() },
         };
         self.roster.members.insert(id.clone(), member);
         joiner
@@ -196,7 +198,7 @@ impl Classic {
     /// Gives a static member a new member id, and fences the old one (`GroupMetadata.replaceStaticMember`).
     fn replace(&mut self, old: &StrBytes, new: &StrBytes) {
         if let Some(member) = self.take_member(old, Error::FencedInstanceId) {
-            self.roster.members.insert(new.clone(), Member { heard: Instant::now(), ..member });
+            self.roster.members.insert(new.clone(), Member { last_heard: Instant::now(), ..member });
         }
         if self.roster.leader == *old {
             self.roster.leader = new.clone();
@@ -235,7 +237,8 @@ impl Classic {
         roster.members.retain(|id, member| joining.contains_key(id) || is_static(member));
         self.deadline = Some(now + roster.rebalance_timeout());
 
-        // If only such members remain, none can lead, and the barrier stays for another rebalance timeout.
+        // If only absent static members remain, none can lead, and the barrier stays closed for another
+        // rebalance timeout.
         if joining.is_empty() && !roster.members.is_empty() {
             return;
         }
@@ -266,7 +269,7 @@ impl Classic {
     /// (`GroupCoordinator.doSyncGroup`). Unlike a broker, this does not check the request's protocol.
     pub(super) fn sync(&mut self, sync: &wire::SyncGroupRequest) -> Result<Delayed<Bytes>, Error> {
         let id = &sync.member_id;
-        self.roster.check(id, sync.group_instance_id.as_ref(), sync.generation_id)?;
+        self.roster.check_generation(id, sync.group_instance_id.as_ref(), sync.generation_id)?;
         require(self.phase != Phase::PreparingRebalance, Error::RebalanceInProgress)?;
 
         self.unsynced.remove(id);
@@ -288,7 +291,7 @@ impl Classic {
     fn end_syncs(&mut self, now: Instant, response: impl Fn(&Member) -> Result<Bytes, Error>) {
         for (id, member) in &mut self.roster.members {
             if self.syncing.contains_key(id) {
-                member.heard = now;
+                member.last_heard = now;
                 respond(&mut self.syncing, id, response(member));
             }
         }
@@ -296,13 +299,14 @@ impl Classic {
 
     /// Handles Heartbeat, whose error tells a member to rejoin (`GroupCoordinator.handleHeartbeat`).
     ///
-    /// While an old broker waits for the assignment, it reports a rebalance and renews no session.
+    /// While the group waits for the leader's assignment, an old broker reports a rebalance and renews no
+    /// session, whereas a newer one accepts the heartbeat.
     pub(super) fn heartbeat(
         &mut self,
         beat: &wire::HeartbeatRequest,
         is_old_broker: bool,
     ) -> Result<(), Error> {
-        self.roster.check(&beat.member_id, beat.group_instance_id.as_ref(), beat.generation_id)?;
+        self.roster.check_generation(&beat.member_id, beat.group_instance_id.as_ref(), beat.generation_id)?;
         if is_old_broker && self.phase == Phase::CompletingRebalance {
             return Err(Error::RebalanceInProgress);
         }
@@ -317,7 +321,11 @@ impl Classic {
     /// assignment.
     pub(super) fn check_commit(&mut self, commit: &wire::OffsetCommitRequest) -> Result<(), Error> {
         let id = &commit.member_id;
-        self.roster.check(id, commit.group_instance_id.as_ref(), commit.generation_id_or_member_epoch)?;
+        self.roster.check_generation(
+            id,
+            commit.group_instance_id.as_ref(),
+            commit.generation_id_or_member_epoch,
+        )?;
         require(self.phase != Phase::CompletingRebalance, Error::RebalanceInProgress)?;
 
         self.roster.hear(id, Instant::now());
@@ -366,15 +374,15 @@ impl Classic {
         }
     }
 
-    /// The earliest timeout. Of several at one instant, that of the rebalance comes first.
+    /// The earliest timeout. The rebalance timeout comes before others of the same instant.
     ///
     /// A member that awaits a response does not expire (`MemberMetadata.hasSatisfiedHeartbeat`). Unlike on a
-    /// broker, that also holds for a new member, however long it waits.
+    /// broker, not even a new member does, however long it waits.
     fn next_timeout(&self) -> Option<Timeout> {
         let is_waiting = |id: &StrBytes| self.joining.contains_key(id) || self.syncing.contains_key(id);
         let members = self.roster.members.iter().filter(|(id, _)| !is_waiting(id));
-        let sessions =
-            members.map(|(id, member)| (member.heard + millis(member.join.session_timeout_ms), Some(id)));
+        let sessions = members
+            .map(|(id, member)| (member.last_heard + millis(member.join.session_timeout_ms), Some(id)));
         let pending = self.pending.iter().map(|(id, at)| (*at, Some(id)));
         let rebalance = self.deadline.map(|at| (at, None));
 
@@ -388,7 +396,7 @@ impl Classic {
     pub(super) fn reload(&mut self, loaded: Instant) {
         let mut roster = take(&mut self.stored);
         for member in roster.members.values_mut() {
-            member.heard = loaded;
+            member.last_heard = loaded;
         }
 
         let phase = if roster.members.is_empty() { Phase::Empty } else { Phase::Stable };

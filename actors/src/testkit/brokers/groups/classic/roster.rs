@@ -32,9 +32,10 @@ pub struct Member {
     /// The member's latest JoinGroup request.
     pub join: wire::JoinGroupRequest,
     /// The start of its session timeout.
-    pub heard: Instant,
+    pub last_heard: Instant,
     pub assignment: Bytes,
-    /// The partitions for which it is the latest assignee. Only tests use this; a broker does not track it.
+    /// The partitions that were assigned to the member, and to no other member since. Those outside its
+    /// current assignment are reported to tests as `revoking`. A real broker does not track this.
     pub held: BTreeSet<TopicPartition>,
 }
 
@@ -113,7 +114,12 @@ impl Roster {
     }
 
     /// Like [`Self::check_member`], and then checks that the member is in the current generation.
-    pub fn check(&self, id: &StrBytes, instance: Option<&StrBytes>, generation: i32) -> Result<(), Error> {
+    pub fn check_generation(
+        &self,
+        id: &StrBytes,
+        instance: Option<&StrBytes>,
+        generation: i32,
+    ) -> Result<(), Error> {
         self.check_member(id, instance)?;
         require(generation == self.generation, Error::IllegalGeneration)
     }
@@ -121,7 +127,7 @@ impl Roster {
     /// Restarts a member's session timeout.
     pub fn hear(&mut self, id: &StrBytes, now: Instant) {
         if let Some(member) = self.members.get_mut(id) {
-            member.heard = now;
+            member.last_heard = now;
         }
     }
 

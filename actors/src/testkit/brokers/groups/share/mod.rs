@@ -24,26 +24,26 @@ struct Heartbeat {
     group: Arc<str>,
     member: Arc<str>,
     epoch: i32,
-    /// `None` if they are unchanged.
+    /// The subscribed topics, or `None` if they are unchanged.
     topics: Option<Vec<Arc<str>>>,
 }
 
 /// A share group.
 ///
-/// Unlike a broker, it stores no target assignment. Each heartbeat computes that of its own member.
+/// Unlike a broker, it stores no target assignment. Each heartbeat computes the assignment of its sender.
 #[derive(Default)]
 pub(super) struct Share {
     /// The group epoch, which every member gets with its next heartbeat.
     epoch: i32,
     members: BTreeMap<Arc<str>, Member>,
-    /// Only partitions that have an entry in the state topic are assigned.
+    /// The partitions that have an entry in the state topic, `__share_group_state`. Only those are assigned.
     initialized: Partitions,
     session_timeout: Duration,
 }
 
 struct Member {
     sender: Sender,
-    /// The group epoch of the join. It orders the members, whose ids are random.
+    /// The group epoch when the member joined. The assignment orders members by it, as their ids are random.
     joined: i32,
     epoch: i32,
     previous_epoch: i32,
@@ -150,7 +150,8 @@ impl Share {
         }
     }
 
-    /// Computes a member's assignment. Each partition of a topic goes to as few members as leaves none idle.
+    /// Computes a member's assignment. A partition goes to several members only if its topic has more
+    /// subscribers than partitions, so that no subscriber is idle.
     ///
     /// Every partition has the same number of places, and the subscribers take turns at them in the order of
     /// their joins. With 2 partitions and 3 subscribers, the places are 0, 0, 1, 1: the first subscriber gets

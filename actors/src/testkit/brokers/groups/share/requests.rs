@@ -62,7 +62,7 @@ impl OffsetsQuery {
 }
 
 impl Call<'_> {
-    /// The response has the fields of that to a ConsumerGroupHeartbeat.
+    /// Handles ShareGroupHeartbeat, whose response has the same fields as a ConsumerGroupHeartbeat response.
     pub(in super::super) async fn share_heartbeat(
         &self,
         body: Bytes,
@@ -116,7 +116,7 @@ impl Call<'_> {
 
         let describe = |id: &str, out: &mut Writer| {
             supported?;
-            self.with(|groups| {
+            self.with_groups(|groups| {
                 groups.share(id)?.describe(id, None, &topics, out);
                 Ok(())
             })
@@ -148,7 +148,7 @@ impl Call<'_> {
     fn write_offsets(&self, query: &OffsetsQuery, out: &mut Writer) {
         let group = &*query.group;
         let topics = self.brokers.state().topic_table();
-        let initialized = self.with(|groups| match groups.share(group) {
+        let initialized = self.with_groups(|groups| match groups.share(group) {
             Ok(share) => Ok(named(&share.initialized, &topics)),
             Err(_) => Ok(Vec::new()),
         });
@@ -192,8 +192,8 @@ impl Share {
         write_error(out, error);
         out.string("group id", id);
         out.string("state", if error.is_none() { self.state() } else { "" });
-        out.i32(self.epoch);
-        out.i32(self.epoch); // of the assignment
+        out.i32(self.epoch); // group epoch
+        out.i32(self.epoch); // assignment epoch
         out.string("assignor", if error.is_none() { ASSIGNOR } else { "" });
 
         out.array("members", &Vec::from_iter(&self.members), |out, (id, member)| {
