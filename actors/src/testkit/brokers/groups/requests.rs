@@ -223,8 +223,10 @@ impl Call<'_> {
     }
 
     fn heartbeat(&self, beat: &wire::HeartbeatRequest) -> wire::HeartbeatResponse {
-        let is_old_broker =
-            !matches!(self.generation, Generation::Latest | Generation::Kafka4 | Generation::Kafka4_1);
+        let is_old_broker = !matches!(
+            self.generation,
+            Generation::Latest | Generation::Kafka3_0 | Generation::Kafka4 | Generation::Kafka4_1
+        );
 
         let code =
             match self.with_groups(|groups| groups.classic(&beat.group_id)?.heartbeat(beat, is_old_broker)) {
