@@ -65,7 +65,8 @@ impl KafkaAdmin {
         let mut connection = self.client.connect_checked(broker).await?;
         let listed = connection.call(&ListGroupsRequest).await?;
 
-        // Before Kafka 2.1, the list needs an ACL on the cluster. Later versions omit the denied groups.
+        // Before Kafka 2.1, the list needs an ACL on the cluster, without which nothing is known. Later
+        // versions omit the denied groups, so DescribeGroups must tell those from missing ones.
         let is_list_denied = listed.error == ErrorCode::ClusterAuthorizationFailed;
         if is_list_denied || listed.groups.iter().any(|listed| *listed.group == *group) {
             return Ok(true);

@@ -117,7 +117,7 @@ impl KafkaAdmin {
             });
         }
 
-        reasons.extend(self.retry("leaders", || self.leaderless()).await?);
+        reasons.extend(self.retry("leaders", || self.describe_leaderless()).await?);
         Ok((groups.into_values().collect(), reasons))
     }
 
@@ -131,7 +131,7 @@ impl KafkaAdmin {
     }
 
     /// Reports leaderless partitions of the offsets topic: the only sign that a stopped broker's groups are missing.
-    async fn leaderless(&self) -> Result<Option<String>, AttemptError> {
+    async fn describe_leaderless(&self) -> Result<Option<String>, AttemptError> {
         let found = self.client.clone().leaders([OFFSETS_TOPIC.into()].into(), BTreeSet::new()).await;
         let leaders = found.map_err(AttemptError::Retriable)?;
 
@@ -158,7 +158,8 @@ impl KafkaAdmin {
         };
         let described = self.retry_for_group(what, group, attempt).await;
 
-        // Brokers before 0.10.1 cannot describe a group that only has offsets, and before 0.9 no group.
+        // Brokers before 0.10.1 cannot describe a group that only has offsets, and brokers before 0.9 cannot
+        // describe any group.
         if let Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) = described {
             let has_offsets = !self.committed(group, None).await?.is_empty();
             if has_offsets {
@@ -202,6 +203,7 @@ impl KafkaAdmin {
 
         match self.retry_for_group(format!("deletion of group {group:?}"), group, attempt).await {
             Err(AdminError::Active { group, .. }) => Err(self.active_error(group).await),
+            // If the brokers cannot delete groups, a missing group is still reported as missing.
             Err(unsupported @ AdminError::Unsupported { .. }) => match self.describe(group).await {
                 Err(AdminError::NoSuchGroup { .. } | AdminError::Unsupported { .. }) => {
                     Err(AdminError::NoSuchGroup { group: group.to_owned() })

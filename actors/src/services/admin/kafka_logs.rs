@@ -31,9 +31,9 @@ const NO_SEARCH_BY_TIME: &str = "a search by time needs Kafka 0.10.1 and a messa
 /// The kind of lookup, with its timestamp.
 #[derive(Clone, Copy)]
 enum Question {
-    /// The broker's result, unchanged.
+    /// The offset as ListOffsets returns it, or none; see [`KafkaAdmin::log_offsets`].
     Listed(i64),
-    /// The offset at which a consumer would start.
+    /// The offset at which a consumer would start; see [`KafkaAdmin::log_positions`].
     Position(i64),
     /// Like `Position`, but an error where the broker knows only the times of segments.
     ExactPosition(i64),
@@ -78,8 +78,8 @@ impl KafkaAdmin {
 
     /// The offset of the first record at or after `time`, or else the log end. `time` may be `EARLIEST` or `LATEST`.
     pub(crate) async fn offset_at(&self, key: &TopicPartition, time: i64) -> Result<i64, String> {
-        let is_end = time == EARLIEST || time == LATEST;
-        let question = if is_end { Question::Position(time) } else { Question::ExactPosition(time) };
+        let is_start_or_end = time == EARLIEST || time == LATEST;
+        let question = if is_start_or_end { Question::Position(time) } else { Question::ExactPosition(time) };
 
         let found = self.ask_leaders(std::slice::from_ref(key), question).await.remove(key);
         found.transpose()?.flatten().ok_or_else(|| "the leader returned no offset".to_owned())
@@ -95,7 +95,8 @@ impl KafkaAdmin {
         Ok(reports_compaction(&response))
     }
 
-    /// The effective value of a topic's setting; `None` if the topic is missing or the ACL DescribeConfigs is.
+    /// The effective value of a topic's setting; `None` if the topic does not exist or the client lacks the
+    /// ACL DescribeConfigs.
     pub(crate) async fn topic_setting(
         &self,
         topic: &str,
@@ -115,7 +116,8 @@ impl KafkaAdmin {
         Ok(keys.map(|key| response.value(key).map(str::to_owned)))
     }
 
-    /// Requests settings of a topic. The response has an error if the topic is missing or the ACL DescribeConfigs is.
+    /// Requests settings of a topic. The response has an error if the topic does not exist or the client
+    /// lacks the ACL DescribeConfigs.
     pub(crate) async fn describe_settings(
         &self,
         topic: &str,
@@ -131,8 +133,9 @@ impl KafkaAdmin {
         .await
     }
 
-    /// Starts a writer on the current actix `System`, for the `troupe` program. It compresses with gzip, so that records
-    /// fit that were compressed when they were first produced.
+    /// Starts a writer on the current actix `System`, for the `troupe` program. It compresses with gzip,
+    /// because a record that was compressed when it was first produced may otherwise exceed the topic's size
+    /// limit.
     #[doc(hidden)]
     pub fn output(&self) -> Output {
         let buffer = Buffer::new(Slot::default(), Limits::AWAITED);
@@ -202,9 +205,9 @@ impl KafkaAdmin {
         let queries = by_leader.into_values().map(async |(broker, keys)| {
             let requests = |connection| self.ask_leader(connection, &keys, question);
             let listed = match timeout_at(deadline, self.client.ask(broker, requests)).await {
-                Ok(Ok(listed)) => listed,
-                Ok(Err(error)) => Err(Failure::retriable(error.to_string())),
-                Err(_) => Err(Failure::retriable(format!("broker {} is not responding", broker.id))),
+                Ok(Ok(answer)) => answer,
+                Ok(Err(connection_error)) => Err(Failure::retriable(connection_error.to_string())),
+                Err(_timed_out) => Err(Failure::retriable(format!("broker {} is not responding", broker.id))),
             };
             keys.iter().map(|key| (key.clone(), outcome_of(&listed, key))).collect::<Vec<_>>()
         });
@@ -253,6 +256,7 @@ fn reports_compaction(response: &DescribeConfigsResponse) -> bool {
 
 /// Finds a partition's leader. A missing topic or partition and a fatal error are permanent failures.
 fn leader_of<'a>(leaders: &'a Leaders, key: &TopicPartition) -> Result<&'a BrokerAddress, Failure> {
+    // The pair is the topic's error in the metadata, and its number of partitions.
     match (leaders.refusal(&key.topic), leaders.partitions_of(&key.topic)) {
         (None, 0) | (Some(ErrorCode::UnknownTopicOrPartition), _) => {
             Err(Failure::permanent("there is no such topic"))

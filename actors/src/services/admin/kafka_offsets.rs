@@ -168,7 +168,7 @@ impl KafkaAdmin {
     }
 
     /// Sends a commit once. It is idempotent, so a retriable error on any partition retries the whole
-    /// request.
+    /// request. The exception is an unknown partition, which is reported in that partition's result.
     async fn send_commit(
         &self,
         request: &MemberCommitRequest,
@@ -206,6 +206,7 @@ impl KafkaAdmin {
         let attempt = async || self.delete_offsets(group, topic, &was_sent).await;
 
         match self.retry_for_group(what, group, attempt).await {
+            // Nothing was sent, because the group has no offsets of the topic.
             Ok(()) if !was_sent.load(Relaxed) => {
                 // The brokers also omit the offsets of a topic that the client may not describe.
                 self.check_access([topic]).await?;
@@ -258,7 +259,8 @@ fn read_offsets(
     let group = &*request.group;
     response.error.ok().map_err(|error| AttemptError::needing(Acl::Describe, group, error))?;
 
-    // Without a list of partitions in the request, the response has only those with an offset.
+    // Without a list of partitions in the request, the response has only those with an offset, so an unknown
+    // partition is a real error.
     let names_partitions = request.topics.is_some();
     let mut committed = BTreeMap::new();
     for topic in response.topics {
@@ -301,8 +303,8 @@ fn commit_request(group: &str, commits: &[(TopicPartition, i64, String)]) -> Mem
     MemberCommitRequest { commit, instance: None, epochs: BTreeMap::new() }
 }
 
-/// Fails unless each offset that is stored `now` is that of `commits`, or that from `before` the first
-/// attempt.
+/// Fails if another client has committed: an offset that is stored `now` is neither the one in `commits` nor
+/// the one that was stored `before` the first attempt.
 fn check_no_other_commit(
     commits: &[(TopicPartition, i64, String)],
     before: &BTreeMap<TopicPartition, Committed>,

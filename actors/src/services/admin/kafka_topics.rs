@@ -16,7 +16,8 @@ use super::{AdminError, KafkaAdmin};
 use crate::base::tasks;
 use crate::clients::brokers::{Acl, BrokerAddress, Connection, Topics};
 
-/// The replication factor for brokers that cannot supply their default, if there are that many.
+/// The replication factor if the brokers are too old to apply their own default. A smaller cluster gets one
+/// replica per broker.
 const USUAL_REPLICAS: usize = 3;
 
 /// The leader and the replicas of one partition, from [`KafkaAdmin::describe_topic`]. Each is a broker's id, as in
@@ -57,6 +58,7 @@ impl Change {
         self.may_be_applied.load(Relaxed)
     }
 
+    /// Sends the request, and notes that the change may have been applied if no response arrives.
     async fn send<R: Request>(
         &self,
         controller: &mut Connection,
@@ -120,7 +122,8 @@ impl KafkaAdmin {
         let what = format!("cannot create topic {}", topic.name);
         let is_new = self.retry(what, || self.try_create(topic.clone(), &change)).await?;
 
-        // The ACL Create does not imply Describe, and the topic exists in any case.
+        // A failure to wait is ignored: the topic exists in any case, and the ACL Create does not imply
+        // Describe.
         let _ = self.topic_when_ready(&topic.name).await;
         Ok(is_new)
     }
@@ -175,9 +178,12 @@ impl KafkaAdmin {
         self.topic_when_led(name, 1).await
     }
 
+    /// One attempt. Returns whether the topic is new. An existing topic counts as new if an earlier attempt
+    /// may have created it.
     async fn try_create(&self, mut topic: NewTopic, change: &Change) -> Result<bool, AttemptError> {
         let mut controller = self.controller::<CreateTopicsRequest>().await?;
         if controller.version_of::<CreateTopicsRequest>()? < DEFAULTS_FROM {
+            // Bootstrap addresses have negative ids, and do not count as brokers.
             let brokers = self.brokers().iter().filter(|broker| broker.id >= 0).count();
             topic.partitions.get_or_insert(1);
             topic.replication_factor.get_or_insert(brokers.min(USUAL_REPLICAS) as i16);
@@ -202,7 +208,8 @@ impl KafkaAdmin {
             return Ok(());
         }
 
-        // The brokers refuse both a lower and an equal count. Metadata that shows a lower one has not caught up yet.
+        // The brokers give this error if the topic already has `total` partitions, which is a success, or
+        // more. If the metadata shows fewer than `total`, it has not caught up yet.
         if error == ErrorCode::InvalidPartitions {
             let count = self.existing_topic(name).await?.partitions.len();
             if usize::try_from(total).is_ok_and(|total| count <= total) {
@@ -212,6 +219,8 @@ impl KafkaAdmin {
         Err(change.refused(error, message))
     }
 
+    /// One attempt. Returns whether the topic existed. A missing topic counts as deleted if an earlier
+    /// attempt may have deleted it.
     async fn try_delete(&self, name: &str, change: &Change) -> Result<bool, AttemptError> {
         let mut controller = self.controller::<DeleteTopicsRequest>().await?;
 
@@ -223,7 +232,8 @@ impl KafkaAdmin {
         }
     }
 
-    /// Connects to the broker that takes a request of type `R` for the controller.
+    /// Connects to the broker that the metadata names as the controller. Fails if the brokers do not support
+    /// requests of type `R`.
     async fn controller<R: Request>(&self) -> Result<Connection, AttemptError> {
         // The version is checked first, because brokers that are too old name no controller either.
         let any = self.client.ask_any(self.client.candidates(), |connection| async move { Ok(connection) });
@@ -256,6 +266,7 @@ impl KafkaAdmin {
     /// Waits until every broker that responds reports at least `partitions` partitions, each with a leader.
     async fn topic_when_led(&self, name: &str, partitions: usize) -> Result<Topic, AdminError> {
         self.retry(format!("topic {name}"), async || {
+            // This error remains if no broker responds.
             let mut ready = Err(ErrorCode::BrokerNotAvailable.into());
 
             for view in self.views_of_brokers(name).await {

@@ -1,4 +1,4 @@
-//! Builds the view from the nodes and offsets that were read. No I/O.
+//! Builds a [`GroupView`] from the nodes and offsets that were read. No I/O.
 //!
 //! Each owner node is compared with its owner's registration. The node may name an unregistered member, belong to an
 //! earlier session, or be persistent, in which case it never expires.
@@ -21,7 +21,7 @@ use crate::base::clock;
 use crate::clients::zookeeper::port::Stat;
 use crate::services::admin::Committed;
 
-/// The raw data of a view.
+/// What was read from ZooKeeper and the brokers for one [`GroupView`].
 #[derive(Default)]
 pub(crate) struct Found {
     pub(crate) members: Vec<FoundMember>,
@@ -65,7 +65,8 @@ pub(crate) struct FoundOwner {
     pub(crate) stat: Stat,
 }
 
-/// The time at which reading a view began.
+/// A stopwatch for taking one view: [`begun`](Self::begun) before the first read, and [`ended`](Self::ended)
+/// after the last.
 pub(crate) struct Taking {
     began: Instant,
     now: SystemTime,
@@ -103,7 +104,7 @@ fn assemble(found: Found, known: &Known) -> GroupView {
     GroupView { members, partitions, errors: found.errors, ..GroupView::default() }
 }
 
-/// Marks the members and partitions of the requesting system.
+/// Sets `is_own` on the members whose ids are in `own`, and on the partitions that they read.
 pub(crate) fn with_own(mut view: GroupView, own: &[String]) -> GroupView {
     for member in &mut view.members {
         member.is_own = own.contains(&member.id);
@@ -169,7 +170,8 @@ fn describe_partition(
     known: &Known,
 ) -> GroupPartition {
     let in_kafka = found.committed_kafka.get(key);
-    // After a move, only bridges keep ZooKeeper up to date, and they tag their commits to Kafka.
+    // After a move to the brokers, only bridges keep ZooKeeper up to date, and they tag their commits to
+    // Kafka. So an untagged commit means that the offset in ZooKeeper is out of date.
     let is_superseded = found.is_moved && in_kafka.is_some_and(|committed| committed.metadata != TAG);
     let in_zookeeper = if is_superseded { None } else { found.committed.get(key) };
 

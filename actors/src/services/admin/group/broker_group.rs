@@ -28,7 +28,8 @@ pub(crate) struct BrokerGroup {
 }
 
 impl BrokerGroup {
-    /// Describes the group without the bridges whose consumer ids are `registered`: their nodes describe them.
+    /// Asks the group coordinator for the members. Bridges whose consumer ids are `registered` in ZooKeeper
+    /// are left out, because the view already has them from their nodes.
     pub(super) async fn read(
         kafka: &KafkaAdmin,
         group: &str,

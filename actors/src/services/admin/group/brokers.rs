@@ -10,7 +10,7 @@ use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use crate::clients::brokers::ClusterClient;
 use crate::services::admin::{Committed, KafkaAdmin, LogOffsets};
 
-/// The timeout for broker requests. Later results are omitted from the view.
+/// The timeout for broker requests. A result that takes longer is omitted from the view.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reads the offsets of a member's view from the brokers.

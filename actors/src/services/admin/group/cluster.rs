@@ -1,4 +1,5 @@
-//! Decides whether brokers belong to the Kafka cluster that a group's offsets refer to. Members and tools share it.
+//! Decides whether brokers belong to the Kafka cluster that a group's offsets refer to. Members and tools
+//! use the same rules.
 //!
 //! Where both the group and the brokers have a cluster id, the ids decide. Otherwise the group's history does, so that
 //! a misdirected member cannot take over a group just by being the first to record an id:
@@ -36,6 +37,7 @@ pub(crate) struct GroupCluster<'a> {
 /// A topic whose id the group has recorded.
 pub(crate) struct RecordedTopic {
     pub(crate) name: String,
+    /// The stat of the group's node that records the id.
     pub(crate) stat: Stat,
     /// Whether the brokers report the same id.
     pub(crate) matches: bool,
@@ -54,7 +56,8 @@ impl<'a> GroupCluster<'a> {
         })
     }
 
-    /// Returns an error message if the group has recorded a cluster other than `found`.
+    /// Returns an error message if the group has recorded a cluster id, and the brokers report another as
+    /// `found`.
     pub(crate) fn refusal_by_id(&self, found: Option<&str>) -> Option<String> {
         let recorded = self.recorded.as_deref()?;
         if recorded == found? {
@@ -110,7 +113,9 @@ impl<'a> GroupCluster<'a> {
             }
         }
 
-        // With no id on either side, an operator would have no way to confirm the brokers.
+        // Rules 3 and 4 are only for brokers outside the cluster of the group's ZooKeeper. They are also
+        // skipped if neither the group nor the brokers have a cluster id, because an operator would then have
+        // no way to confirm the brokers.
         if self.is_local(snapshot) || self.has_no_cluster_ids(snapshot) {
             return Ok(None);
         }
@@ -146,7 +151,8 @@ impl<'a> GroupCluster<'a> {
         let is_newer_than_recorded_id = kafka_node.is_some_and(|(_, stat)| stat.czxid > topic.stat.mzxid);
         let is_recreated = self.is_local(snapshot) && is_newer_than_recorded_id;
 
-        // Brokers that report topic ids but no cluster id could never be confirmed.
+        // Brokers that report topic ids but no cluster id could never be confirmed. So they pass if the group
+        // has no cluster id either.
         let is_anonymous = self.has_no_cluster_ids(snapshot) && has_topic_id(snapshot, &topic.name);
         Ok(!is_recreated && !is_anonymous)
     }
@@ -249,7 +255,8 @@ fn has_topic_id(snapshot: &MetadataSnapshot, name: &str) -> bool {
     snapshot.topics.get(name).is_some_and(|topic| topic.id.is_some())
 }
 
-/// Reads one of Kafka's own nodes, which consumers need not be allowed to read.
+/// Reads one of Kafka's own nodes. A denial counts as a missing node, because consumers need not have that
+/// ACL.
 async fn read_kafka_node(nodes: &Nodes, path: &str) -> Result<Option<(Vec<u8>, Stat)>, ZkError> {
     match nodes.data(path).await {
         Err(ZkError::NoAuth(_)) => Ok(None),

@@ -24,10 +24,11 @@ use crate::services::topic_metadata::{KnownTopic, TopicMetadata, read};
 pub(crate) struct Reading {
     pub(crate) group: String,
     pub(crate) nodes: Nodes,
-    /// Topics that no filter matches.
+    /// The topics that a member's topic filter never selects, such as internal ones.
     pub(crate) kept_out: &'static [&'static str],
     pub(crate) topics_from: TopicsFrom,
-    /// Whether to include partitions that only have an offset.
+    /// Whether to include partitions of which only an offset in ZooKeeper is left: nobody owns them or
+    /// subscribes to them.
     pub(crate) shows_left_offsets: bool,
 }
 
@@ -53,9 +54,9 @@ pub(crate) type Topics = BTreeMap<Arc<str>, Vec<i32>>;
 /// The topic metadata of one view.
 #[derive(Default)]
 pub(crate) struct Known {
-    /// A topic without partitions does not exist.
+    /// The sorted partition numbers by topic. An empty list means that the topic does not exist.
     topics: Topics,
-    /// Whether `topics` is complete. If not, a missing topic could not be read.
+    /// Whether a topic that `topics` lacks is known not to exist. Otherwise it may only have been unreadable.
     pub(crate) is_complete: bool,
     /// The topics that any member subscribes to.
     wanted: BTreeSet<Arc<str>>,
@@ -71,7 +72,8 @@ impl Known {
         }
     }
 
-    /// The subscribed topics and those of `keys` that the brokers' metadata omits.
+    /// The topics that the brokers' metadata omits, among the subscribed ones and those of `keys`. Empty
+    /// unless the metadata is complete.
     pub(crate) fn omitted(&self, keys: &[TopicPartition]) -> Vec<Arc<str>> {
         let names = keys.iter().map(|key| &key.topic).chain(&self.wanted);
         names.filter(|name| self.is_complete && !self.topics.contains_key(*name)).cloned().collect()
@@ -105,6 +107,7 @@ impl Reading {
         kafka: Option<&KafkaAdmin>,
     ) -> Result<(Found, Known), String> {
         let mut members = self.read_members().await?;
+        // The marker of a move to the brokers is a child of `ids`, so it was read like a member.
         let is_moved = members.iter().any(|member| member.id == MARKER);
         members.retain(|member| member.id != MARKER);
 
@@ -240,7 +243,7 @@ impl Reading {
             Ok(snapshot) => snapshot,
             Err(why) => {
                 found.errors.push(why);
-                // An invalid subscription is still shown as its member's error.
+                // Called only for its effect: it turns an invalid subscription into its member's error.
                 self.expand_subscriptions(&[], found);
                 return Known::default();
             }

@@ -8,9 +8,15 @@ use crate::data::record::ConsumeError;
 
 /// An error in reading one partition. The other partitions are unaffected.
 ///
-/// The reader keeps trying after [`Retrying`](Self::Retrying). It also does after [`Unavailable`](Self::Unavailable), if
-/// the offset is known or [`retry_in_background`](super::PartitionReadOptions::retry_in_background) is set. Otherwise
-/// the partition is stopped until [`seek`](super::PartitionReader::seek) gives it a position.
+/// | Error | The partition afterwards |
+/// |---|---|
+/// | [`Retrying`](Self::Retrying) | is retried |
+/// | [`Unavailable`](Self::Unavailable) | is retried if its `offset` is known or [`retry_in_background`] is set; otherwise it is stopped |
+/// | any other | is stopped |
+///
+/// A stopped partition resumes when [`seek`](super::PartitionReader::seek) gives it a position.
+///
+/// [`retry_in_background`]: super::PartitionReadOptions::retry_in_background
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartitionReadError {
@@ -46,7 +52,9 @@ pub enum PartitionReadError {
         /// The limit in bytes.
         most: i32,
     },
-    /// No leader has responded within [`patience`](super::PartitionReadOptions::patience).
+    /// The partition has kept failing for the whole [`patience`](super::PartitionReadOptions::patience). It
+    /// has no leader that responds, the leader returns retriable errors, or the lookup that checks for a
+    /// recreated topic fails.
     #[error("{partition} is still unavailable{}: {why}", at_offset(.offset))]
     Unavailable {
         /// The affected partition.

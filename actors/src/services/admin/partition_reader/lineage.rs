@@ -1,9 +1,10 @@
-//! Which log a position belongs to, by the same evidence as in a member: topic ids and leader epochs. No I/O.
+//! Detects that the log was recreated or truncated under a position, from topic ids and leader epochs. A
+//! member uses the same evidence. No I/O.
 
 use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
 
-/// Why a position is not one of the leader's log.
+/// How the log has changed, so that the position is no longer valid.
 pub(super) enum Change {
     Recreated,
     /// The log has other records, or none, from this offset on.
@@ -22,7 +23,8 @@ struct PositionEpoch {
 /// The topic ids and leader epochs that identify the log of one partition's position.
 #[derive(Default)]
 pub(super) struct Lineage {
-    /// The ids that the topic has had, with that of the position last. A broker that is behind still reports an earlier one.
+    /// The ids that the topic has had. The last one is that of the log that is being read. The others are
+    /// kept because a broker that is behind still reports one of them.
     ids: Vec<TopicId>,
     /// Whether a leader has refused the last id since the last Metadata response with an id.
     is_id_refused: bool,
@@ -40,8 +42,9 @@ pub(super) struct Lineage {
 impl Lineage {
     /// Notes the topic's id in a Metadata response, and returns whether it replaces another.
     ///
-    /// An id that was seen before counts only if the leader has refused the last one. The ids may have arrived in the
-    /// wrong order, and the reader would otherwise ask for a deleted topic for ever.
+    /// An id that was seen before usually comes from a broker that is behind, and is ignored. It does count
+    /// if the leader has refused the current id: the ids may have arrived in the wrong order, and the reader
+    /// would otherwise ask for a deleted topic for ever.
     pub(super) fn is_replaced_by(&mut self, id: Option<TopicId>) -> bool {
         let Some(id) = id else { return false };
 
@@ -88,7 +91,8 @@ impl Lineage {
         self.position_epoch = None;
     }
 
-    /// What a new leader must answer before the next fetch (KIP-320).
+    /// The OffsetForLeaderEpoch query that a new leader must answer before the next fetch (KIP-320). `None`
+    /// if this leader has confirmed the position, or an epoch is unknown.
     pub(super) fn question(&self, partition: i32) -> Option<EpochPartition> {
         let PositionEpoch { latest, confirmed_by } = self.position_epoch?;
         let current_leader_epoch = self.leader_epoch?;
@@ -99,7 +103,8 @@ impl Lineage {
         Some(EpochPartition { partition, current_leader_epoch, leader_epoch: latest })
     }
 
-    /// Applies the answer to a question, which is `None` if the leader lacks the API.
+    /// Applies the `answer` to [`Self::question`], and returns how the log has changed, if it has. The answer
+    /// is `None` if the leader lacks the API.
     pub(super) fn judge(
         &mut self,
         asked: EpochPartition,
@@ -111,7 +116,8 @@ impl Lineage {
 
         match answer?.end_offset {
             Some(end) => (end < position).then_some(Change::Truncated(end)),
-            // A new topic restarts at epoch 0.
+            // The leader does not know the epoch. If its own epoch is lower, the topic is a new one, which
+            // has restarted at epoch 0.
             None => (asked.current_leader_epoch < asked.leader_epoch).then_some(Change::Recreated),
         }
     }

@@ -1,7 +1,13 @@
 //! Reads partitions without a group.
 //!
-//! The reader has a fetch loop of its own, because it runs in its caller's task, on brokers that may come from ZooKeeper,
-//! and returns each change of a log as an error. A member without a group needs threads, and resets its positions.
+//! The reader has a fetch loop of its own, although a member can also run without a group. The reader runs in
+//! its caller's task, on brokers that may come from ZooKeeper, and returns each change of a log as an error.
+//! Such a member needs threads, and resets its positions instead.
+//!
+//! A *lookup* is a Metadata request for the leaders. It also reports topic ids, so it *verifies* the fetches
+//! before it: an unchanged id shows that the topic was not recreated meanwhile. A read therefore ends only
+//! after a lookup has followed the last fetch of a topic with an id. If that lookup fails, it is repeated
+//! only for partitions that were fetched by name.
 //!
 //! | Module | Job |
 //! |---|---|
@@ -81,9 +87,9 @@ pub struct PartitionReader {
     busy_brokers: OrderedMap<i32, Duration>,
     /// A leader lookup is in flight.
     is_looking_up: bool,
-    /// A topic with an id was fetched after the last lookup began, and may have been recreated before that fetch.
+    /// A topic with an id was fetched after the last lookup began, so another lookup must verify that fetch.
     is_unverified: bool,
-    /// The lookup in flight follows such a fetch.
+    /// The lookup in flight verifies a fetch: `is_unverified` was set when it began.
     is_verifying: bool,
     /// When the last leader lookup ended.
     looked_up_at: Instant,
@@ -269,7 +275,7 @@ impl PartitionReader {
         loop {
             let Some(walk) = &mut self.walk else {
                 let chunk = self.chunks.pop_front()?;
-                let until = self.partitions.get(&*chunk.partition)?.until(self.options.until);
+                let until = self.partitions.get(&*chunk.partition)?.end_offset(self.options.until);
                 self.walk = Some(Walk::new(chunk, until, &self.options.read));
                 continue;
             };

@@ -22,11 +22,12 @@ use crate::data::registry::NO_EPOCH;
 /// How often timers are checked while no response arrives.
 const TICK: Duration = Duration::from_millis(100);
 /// How long a response may be overdue before the broker's partitions count as unavailable. The request stays open.
-const SILENCE: Duration = Duration::from_secs(2);
+const SILENCE_LIMIT: Duration = Duration::from_secs(2);
 /// Leaders are looked up this often even without an error: a deposed leader keeps answering with empty fetches.
-const REFRESH: Duration = Duration::from_secs(30);
-/// The same where a lookup reveals a recreated topic: the default of `metadata.max.age.ms`.
-const REFRESH_IDS: Duration = Duration::from_secs(5);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+/// The shorter interval while a fetch awaits the lookup that would reveal a recreated topic. It is the
+/// default of `metadata.max.age.ms`.
+const LOOKUP_INTERVAL_WHILE_UNVERIFIED: Duration = Duration::from_secs(5);
 
 /// The partitions of one request to a leader, each with what is asked about it.
 struct LeaderRequest<T> {
@@ -59,8 +60,9 @@ impl PartitionReader {
         let began = Instant::now();
         match timeout(TICK, self.in_flight.next()).await {
             Ok(Some(event)) => self.handle(event),
+            // Nothing is in flight.
             Ok(None) => tokio::time::sleep(TICK).await,
-            Err(_) => {}
+            Err(_timed_out) => {}
         }
 
         self.note_silence(began.elapsed().min(TICK));
@@ -77,8 +79,8 @@ impl PartitionReader {
 
     /// Marks the partitions of brokers whose response is overdue as unavailable.
     ///
-    /// Only the time `waited` here counts, because requests make no progress while the caller handles
-    /// records.
+    /// Only the time that the reader has `waited` for responses counts, because requests make no progress
+    /// while the caller handles records.
     fn note_silence(&mut self, waited: Duration) {
         for time_left in self.busy_brokers.values_mut() {
             *time_left = time_left.saturating_sub(waited);
@@ -119,8 +121,8 @@ impl PartitionReader {
     }
 
     fn is_lookup_due(&self) -> bool {
-        let refresh = if self.is_unverified { REFRESH_IDS } else { REFRESH };
-        if self.looked_up_at.elapsed() >= refresh {
+        let interval = if self.is_unverified { LOOKUP_INTERVAL_WHILE_UNVERIFIED } else { LOOKUP_INTERVAL };
+        if self.looked_up_at.elapsed() >= interval {
             return true;
         }
 
@@ -165,7 +167,8 @@ impl PartitionReader {
         }
     }
 
-    /// Ends a lookup that has followed a fetch. If it has a `failure`, a fetch by name needs another.
+    /// Ends a lookup that verifies earlier fetches. After a `failure`, the partitions that were fetched by
+    /// name need another lookup.
     ///
     /// Suppose that offsets 0 to 2 are read, the topic is recreated, and a fetch by name returns 3 and 4 of
     /// the new one. Without a lookup, the read would end as if it had returned one whole log.
@@ -211,7 +214,7 @@ impl PartitionReader {
 
     /// Asks each idle leader to confirm the positions that an earlier leader has served.
     fn send_validations(&mut self) {
-        let due = self.reserve_leaders(SILENCE, PartitionState::wants_validation);
+        let due = self.reserve_leaders(SILENCE_LIMIT, PartitionState::wants_validation);
         for LeaderRequest { leader, partitions } in due {
             self.in_flight.push(Box::pin(requests::validate(self.client.clone(), leader, partitions)));
         }
@@ -252,7 +255,7 @@ impl PartitionReader {
     fn send_bounds_requests(&mut self) {
         let read_committed = self.options.read.read_committed;
 
-        let due = self.reserve_leaders(SILENCE, PartitionState::wants_bounds);
+        let due = self.reserve_leaders(SILENCE_LIMIT, PartitionState::wants_bounds);
         for LeaderRequest { leader, partitions } in due {
             let request = requests::list(self.client.clone(), leader, read_committed, partitions);
             self.in_flight.push(Box::pin(request));
@@ -282,7 +285,7 @@ impl PartitionReader {
     /// Sends a fetch to each idle leader.
     fn send_fetches(&mut self) {
         let until = self.options.until;
-        let within = SILENCE.saturating_add(self.options.max_wait);
+        let within = SILENCE_LIMIT.saturating_add(self.options.max_wait);
         let due = self.reserve_leaders(within, |state| {
             Some(FetchPartition {
                 partition: state.key.partition,
@@ -344,8 +347,8 @@ impl PartitionReader {
         }
     }
 
-    /// Forgets the empty fetches of the partitions that `broker` may lead. It has returned records, which may
-    /// have filled its response, so an empty part proves nothing.
+    /// Forgets the empty fetches of the partitions that `broker` may lead. Other partitions' records may have
+    /// filled its response, so an empty result does not show that a partition has no more records.
     fn reset_quiet_periods(&mut self, broker: i32) {
         for state in self.partitions.values_mut() {
             if state.leader_id().is_none_or(|id| id == broker) {
@@ -387,7 +390,8 @@ impl PartitionReader {
     }
 }
 
-/// Whether to leave a leader that still answers: it returns no records, and metadata that is not older names another.
+/// Whether to leave a leader that still answers: its last fetch was empty, and the metadata names another
+/// leader without having an older leader epoch.
 fn has_moved(state: &PartitionState, leaders: &Leaders) -> bool {
     if !state.is_quiet() {
         return false;
@@ -413,6 +417,7 @@ fn leaderless(
 
     // A broker that lists no brokers may only just have started.
     let is_omitted = !leaders.brokers.is_empty() && !leaders.includes(&state.key);
+    // A partition counts as missing only while its start position is unresolved.
     if is_omitted && !state.is_begun() {
         return state.omitted(leaders.partitions_of(&state.key.topic));
     }

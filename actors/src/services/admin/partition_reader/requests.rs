@@ -15,14 +15,14 @@ use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartitio
 use tokio::time::Instant;
 
 use super::PartitionReadOptions;
-use super::state::{Bounds, Question};
+use super::state::{Bounds, BoundsQuery};
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{BrokerAddress, ClusterClient, LeaderConnection, Leaders, Listed};
 use crate::services::admin::kafka_logs::is_compacted_at;
 
 /// The size limit of a whole response (Fetch v3 and later).
 const MAX_RESPONSE_BYTES: i32 = 16 << 20;
-/// The number of partitions per fetch on brokers without that limit.
+/// The number of partitions per fetch on brokers that do not support [`MAX_RESPONSE_BYTES`].
 const MAX_PARTITIONS: usize = 8;
 /// The first Fetch version (Kafka 0.10.1) with a response size limit.
 const FIRST_LIMITING_VERSION: i16 = 3;
@@ -104,20 +104,20 @@ pub(super) async fn list(
     client: ClusterClient,
     leader: BrokerAddress,
     read_committed: bool,
-    wanted: Vec<(TopicPartition, Question)>,
+    wanted: Vec<(TopicPartition, BoundsQuery)>,
 ) -> Event {
     let mut keys = Vec::new();
     let mut time_queries = Vec::new();
     let mut stable_queries = Vec::new();
     let mut policy_topics = BTreeSet::new();
-    for (key, question) in wanted {
-        if let Some(time) = question.time {
+    for (key, query) in wanted {
+        if let Some(time) = query.time {
             time_queries.push((key.clone(), time));
         }
         if read_committed {
             stable_queries.push((key.clone(), LATEST));
         }
-        if question.asks_for_policy {
+        if query.asks_for_policy {
             policy_topics.insert(Arc::clone(&key.topic));
         }
         keys.push(key);
@@ -126,8 +126,8 @@ pub(super) async fn list(
     let requests = |connection| async {
         let mut leader = LeaderConnection { connection, read_committed };
 
-        // Each offset only grows, so in this order a later record is not mistaken for one behind a
-        // transaction.
+        // The last stable offsets are read after the high watermarks. Both only grow, so in the other order a
+        // record that arrives between the two requests would seem to be behind an open transaction.
         let at_times = leader.list_ends(&time_queries).await?.asked;
         let [log_starts, high_watermarks] = leader.bounds(&keys).await?;
         let last_stable_offsets = leader.list(stable_queries.clone()).await?;

@@ -18,7 +18,8 @@ pub(super) struct Retry {
     pause: Option<Pause>,
     /// When the current period of patience began.
     patience_began: Option<Instant>,
-    /// Why the partition cannot be read. A single failure does not set it: every leader change causes one.
+    /// Why the partition cannot be read. The first failure does not set it while patience remains, because
+    /// every leader change causes one failure.
     pub(super) cause: Option<String>,
     /// When a failure was last reported. It outlives a recovery, so that a slow broker is not reported at
     /// every fetch.

@@ -39,7 +39,7 @@ pub(super) struct Bounds {
     /// The last stable offset under `read_committed`.
     pub(super) log_end: i64,
     pub(super) high_watermark: i64,
-    /// Asked only if [`Question::asks_for_policy`].
+    /// Asked only if [`BoundsQuery::asks_for_policy`].
     pub(super) is_compacted: bool,
     /// The offset for the requested timestamp.
     pub(super) at_time: Option<i64>,
@@ -61,9 +61,9 @@ impl Bounds {
     }
 }
 
-/// What a partition needs to know beside the ends of its log.
+/// What a partition asks its leader besides the log start and end offsets.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Question {
+pub(super) struct BoundsQuery {
     /// A timestamp to look up.
     pub(super) time: Option<i64>,
     /// Whether to ask for the topic's `cleanup.policy`.
@@ -80,7 +80,8 @@ const TRUNCATION_CHECKS: u32 = 3;
 /// lags until its followers have fetched.
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
 
-/// After this many such periods below the end of a compacted log, the cleaner has removed the last batches whole.
+/// After this many [`QUIET_PERIOD`]s before the end of a compacted log, the reader concludes that the log
+/// cleaner has removed the remaining batches.
 const TAIL_CHECKS: u32 = 3;
 
 /// What the partition needs next from its leader.
@@ -102,7 +103,7 @@ pub(super) struct PartitionState {
     /// The presumed leader.
     pub(super) leader: Option<BrokerAddress>,
     pub(super) lineage: Lineage,
-    /// The progress is that of a deleted topic.
+    /// The topic was recreated, so the progress refers to the deleted one.
     is_outdated: bool,
     place: Place,
     /// The last progress, kept while `place` has none.
@@ -116,7 +117,8 @@ pub(super) struct PartitionState {
     pub(super) retry: Retry,
     /// The explanation of the last authorization error.
     pub(super) denial: Option<String>,
-    /// How often in a row the log ended before the position.
+    /// How often in a row the leader has reported a log that is too short for the position; see
+    /// [`TRUNCATION_CHECKS`].
     short_logs: u32,
     /// Since when fetches have been empty.
     quiet_since: Option<Instant>,
@@ -164,7 +166,7 @@ impl PartitionState {
     }
 
     /// `Some` if the log bounds are needed.
-    pub(super) fn wants_bounds(&self) -> Option<Question> {
+    pub(super) fn wants_bounds(&self) -> Option<BoundsQuery> {
         // The validation comes first, because the point of a truncation is more exact than the end of the
         // log.
         if self.wants_validation().is_some() {
@@ -173,11 +175,13 @@ impl PartitionState {
 
         match self.place {
             Place::At(_) => None,
-            Place::Begin(StartAt::Time(time)) => Some(Question { time: Some(time), ..Question::default() }),
-            Place::Begin(_) | Place::Outside(_) => Some(Question::default()),
+            Place::Begin(StartAt::Time(time)) => {
+                Some(BoundsQuery { time: Some(time), ..BoundsQuery::default() })
+            }
+            Place::Begin(_) | Place::Outside(_) => Some(BoundsQuery::default()),
             Place::End(_) => {
                 let is_last_check = self.quiet_periods + 1 >= TAIL_CHECKS;
-                Some(Question { time: None, asks_for_policy: is_last_check })
+                Some(BoundsQuery { time: None, asks_for_policy: is_last_check })
             }
         }
     }
@@ -202,7 +206,7 @@ impl PartitionState {
     }
 
     /// The offset before which reading ends. `None` if it never ends, or the log end is not known yet.
-    pub(super) fn until(&self, until: ReadUntil) -> Option<i64> {
+    pub(super) fn end_offset(&self, until: ReadUntil) -> Option<i64> {
         match until {
             ReadUntil::Forever => None,
             ReadUntil::LogEnd | ReadUntil::HighWatermark => self.progress().map(|progress| progress.log_end),
@@ -213,7 +217,7 @@ impl PartitionState {
     /// Whether the partition is stopped or has reached its end.
     pub(super) fn is_over(&self, until: ReadUntil) -> bool {
         let reached = |end: i64| matches!(self.place, Place::At(progress) if progress.position >= end);
-        self.stopped || self.until(until).is_some_and(reached)
+        self.stopped || self.end_offset(until).is_some_and(reached)
     }
 
     /// Whether the read may not end before a lookup has followed the last fetch of this partition.
@@ -270,7 +274,8 @@ impl PartitionState {
         self.stopped = true;
     }
 
-    /// Stops the partition, because its log has changed. Returns the error, unless nothing depends on the old log.
+    /// Stops the partition, because its log has changed. Returns the error to report, unless the partition
+    /// was already stopped. A partition without a position is unaffected.
     pub(super) fn changed(&mut self, change: Change) -> Option<PartitionReadError> {
         let position = self.progress()?.position;
 
@@ -299,6 +304,7 @@ impl PartitionState {
 
         let Bounds { log_start, log_end, high_watermark, .. } = bounds;
         let end = if options.until == ReadUntil::HighWatermark { high_watermark } else { log_end };
+        // A log that seems too short is believed only after several checks; see `TRUNCATION_CHECKS`.
         let is_truncated = match self.place {
             Place::Outside(position) => position > log_end,
             Place::End(progress) => progress.position >= end,
@@ -349,8 +355,11 @@ impl PartitionState {
         Failed::Permanent(error)
     }
 
-    /// Counts a period in which fetches were empty before the expected end, and returns whether the partition
-    /// has no further record. At the last stable offset, it logs the open transaction instead.
+    /// Handles a period in which fetches were empty before the expected end. Returns whether compaction has
+    /// removed all remaining records; see [`TAIL_CHECKS`].
+    ///
+    /// If the position is at the last stable offset, an open transaction explains the empty fetches. That is
+    /// logged, and the period is not counted.
     fn check_tail(&mut self, position: i64, bounds: Bounds) -> bool {
         if position < bounds.log_end {
             self.quiet_periods += 1;
@@ -464,7 +473,8 @@ impl PartitionState {
         Ok(Some(Chunk { partition: Arc::clone(&self.key), from, next, records, aborted }))
     }
 
-    /// Schedules another check of the log end if the fetches before it have been empty for [`QUIET_PERIOD`].
+    /// Notes an empty fetch. After [`QUIET_PERIOD`] of empty fetches, a read that stops at the log end looks
+    /// up the leader and the log end again.
     fn note_empty_fetch(&mut self, until: ReadUntil) {
         let now = Instant::now();
         let quiet_since = *self.quiet_since.get_or_insert(now);

@@ -53,7 +53,7 @@ impl Walk {
         }
     }
 
-    /// Returns the next record in `from..until`.
+    /// Returns the next record in `from..until`, or `None` at the end of that range or of the chunk.
     pub(super) fn next(&mut self, decompressor: &mut Decompressor) -> Option<Result<Record, RecordsError>> {
         loop {
             if let Some((batch, cursor)) = &mut self.current

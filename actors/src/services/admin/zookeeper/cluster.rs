@@ -25,7 +25,7 @@ impl ZooKeeperAdmin {
     /// [`AdminError::OtherCluster`]; ZooKeeper or the brokers do not respond; the group name is invalid.
     pub async fn check_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<(), AdminError> {
         check_name("group", group)?;
-        let nodes = self.nodes(group);
+        let nodes = self.group_nodes(group);
         let snapshot = fetch_snapshot(kafka).await?;
         let topics: Vec<_> = snapshot.topics.keys().cloned().collect();
 
@@ -43,7 +43,7 @@ impl ZooKeeperAdmin {
     pub async fn plan_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<ClusterChange, AdminError> {
         self.check_stopped(group).await?;
 
-        let from = GroupCluster::read(&self.nodes(group)).await?.recorded;
+        let from = GroupCluster::read(&self.group_nodes(group)).await?.recorded;
         let to = fetch_snapshot(kafka).await?.cluster_id;
         Ok(ClusterChange { from, to })
     }
@@ -54,7 +54,7 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// As [`plan_cluster`](Self::plan_cluster). After any error it is safe to call this again.
     pub async fn set_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<ClusterChange, AdminError> {
-        let nodes = self.nodes(group);
+        let nodes = self.group_nodes(group);
         let snapshot = fetch_snapshot(kafka).await?;
         self.check_stopped(group).await?;
 
@@ -82,7 +82,7 @@ impl ZooKeeperAdmin {
         Ok(change)
     }
 
-    /// Fails unless the group exists and has no registered member.
+    /// Like [`Self::check_idle`], but also fails if the group does not exist.
     pub(super) async fn check_stopped(&self, group: &str) -> Result<(), AdminError> {
         if !self.group_exists(group).await? {
             return Err(AdminError::NoSuchGroup { group: group.to_owned() });

@@ -67,7 +67,7 @@ impl ZooKeeperAdmin {
         check_name("topic", topic)?;
         self.check_stopped(group).await?;
 
-        // A group without topics is unrelated to this topic, and must remain.
+        // The whole group is deleted only if this is its one topic. A group without any topics must remain.
         let topics = self.topics(&paths).await?;
         let is_only_topic = topics.len() == 1 && topics.contains(topic);
         if is_only_topic && !self.is_moved(group).await? {
@@ -89,7 +89,7 @@ impl ZooKeeperAdmin {
 
     /// The topics for which the group has owner or offset nodes.
     async fn topics(&self, paths: &GroupPaths) -> Result<BTreeSet<String>, AdminError> {
-        let nodes = self.global_nodes();
+        let nodes = self.nodes_without_group();
         let mut topics = BTreeSet::new();
         for root in [paths.owners(), paths.offsets()] {
             topics.extend(nodes.children(&root).await?);
@@ -114,7 +114,8 @@ impl ZooKeeperAdmin {
                 deleted => return Ok(deleted?),
             }
 
-            // The child is the marker of a move, or a member. If that has already left, try again.
+            // `ids` has a child: the marker of a move, or a member. If the member has already left, try
+            // again.
             if self.is_moved(group).await? {
                 return Err(AdminError::Moved { group: group.to_owned() });
             }
@@ -125,13 +126,13 @@ impl ZooKeeperAdmin {
 
     /// Lists a subtree by level, deepest first.
     async fn list_subtree(&self, root: &str) -> Result<Vec<Vec<Node>>, AdminError> {
-        let nodes = self.global_nodes();
+        let nodes = self.nodes_without_group();
         let mut levels = Vec::new();
         let mut to_read = vec![root.to_owned()];
 
         while !to_read.is_empty() {
             let reads = nodes.each(to_read, async |path: String| read_with_children(&nodes, path).await);
-            let results = self.client.unless_silent(root, reads).await?;
+            let results = self.client.abort_if_unreachable(root, reads).await?;
 
             let mut level = Vec::new();
             to_read = Vec::new();
@@ -155,7 +156,7 @@ impl ZooKeeperAdmin {
         levels: Vec<Vec<Node>>,
     ) -> Result<(), AdminError> {
         for mut level in levels {
-            // `delete_ids` has deleted that node. One that exists now belongs to a new member.
+            // `delete_ids` has already deleted `ids`. If it exists now, a new member has created it.
             level.retain(|node| node.path != paths.ids());
 
             let delete = |node| self.delete_node(group, node);

@@ -94,7 +94,7 @@ impl ZooKeeperAdmin {
     /// # Errors
     /// ZooKeeper does not respond.
     pub async fn groups(&self) -> Result<Vec<String>, AdminError> {
-        let mut groups = self.global_nodes().children(paths::CONSUMERS).await?;
+        let mut groups = self.nodes_without_group().children(paths::CONSUMERS).await?;
         groups.shared_sort();
         Ok(groups)
     }
@@ -115,7 +115,7 @@ impl ZooKeeperAdmin {
     pub async fn members(&self, group: &str) -> Result<Vec<String>, AdminError> {
         let paths = group_paths(group)?;
 
-        let mut members = self.nodes(group).children(&paths.ids()).await?;
+        let mut members = self.group_nodes(group).children(&paths.ids()).await?;
         members.retain(|id| id != MARKER);
         members.shared_sort();
         Ok(members)
@@ -138,7 +138,7 @@ impl ZooKeeperAdmin {
         &self,
         protocol: SecurityProtocol,
     ) -> Result<(Vec<BrokerAddress>, Vec<String>), AdminError> {
-        let nodes = self.global_nodes();
+        let nodes = self.nodes_without_group();
         let names = nodes.children(paths::BROKER_IDS).await?;
         let mut ids: Vec<i32> = names.iter().filter_map(|name| name.parse().ok()).collect();
         ids.shared_sort();
@@ -173,7 +173,7 @@ impl ZooKeeperAdmin {
     pub async fn partitions(&self, topic: &str) -> Result<Option<Vec<i32>>, AdminError> {
         check_name("topic", topic)?;
         let path = paths::topic(topic);
-        let Some((data, _)) = self.global_nodes().data(&path).await? else { return Ok(None) };
+        let Some((data, _)) = self.nodes_without_group().data(&path).await? else { return Ok(None) };
 
         let numbers = topic::partition_ids(topic, &data);
         numbers.map(Some).map_err(|error| AdminError::Unreadable { why: error.to_string() })
@@ -184,13 +184,15 @@ impl ZooKeeperAdmin {
         with_runtime(self.client.close()).await;
     }
 
-    fn nodes(&self, group: &str) -> Nodes {
+    /// A reader of nodes, with the paths of `group`.
+    fn group_nodes(&self, group: &str) -> Nodes {
         Nodes::new(group, Arc::new(self.client.clone()))
     }
 
-    /// Like [`Self::nodes`], for a caller that needs no group's paths.
-    fn global_nodes(&self) -> Nodes {
-        self.nodes("")
+    /// Like [`Self::group_nodes`], for a caller that passes whole paths. The reader's own `paths` are
+    /// meaningless.
+    fn nodes_without_group(&self) -> Nodes {
+        self.group_nodes("")
     }
 }
 

@@ -180,7 +180,8 @@ impl ZooKeeperAdmin {
         let is_absent = !self.group_exists(group).await?;
         let mut facts = Facts { is_absent, ..self.registrations(group).await? };
 
-        // A coordinator lookup creates the offsets topic, but bridges have already made one.
+        // Before a coordinator lookup, which would create the offsets topic, the client normally checks that
+        // the topic exists. Bridges have already made such a lookup, so the check is then skipped.
         let has_offsets_topic = facts.stage() != MoveStage::ZooKeeper;
         let kafka = &if has_offsets_topic { kafka.clone().of_groups_in_kafka() } else { kafka.clone() };
         if let Some(described) = kafka.consumers(group).await? {
@@ -199,23 +200,25 @@ impl ZooKeeperAdmin {
         Ok(facts)
     }
 
-    /// Reads the marker first, so that the list has every member that registered before the marker was created.
+    /// Reads the marker and the registered members. The marker is read first, so that the list has every
+    /// member that registered before the marker was created.
     async fn registrations(&self, group: &str) -> Result<Facts, AdminError> {
         let mut facts = Facts { marker: self.marker(group).await?, ..Facts::default() };
         let ids = self.members(group).await?;
 
-        let nodes = self.nodes(group);
+        let nodes = self.group_nodes(group);
         let reads = nodes.each(ids, async |id: String| {
             let registered = read_registered(&nodes, &id).await;
             (id, registered)
         });
-        for (id, registered) in self.client.unless_silent(nodes.paths.root(), reads).await? {
+        for (id, registered) in self.client.abort_if_unreachable(nodes.paths.root(), reads).await? {
             facts.registered.insert(id, registered?);
         }
         Ok(facts)
     }
 
-    /// Reads both offsets of each existing partition. Without `force`, anything unreadable is an error.
+    /// Reads each existing partition's offsets in ZooKeeper and in Kafka. Without `force`, anything
+    /// unreadable is an error.
     async fn stored_offsets(
         &self,
         group: &str,
@@ -225,8 +228,10 @@ impl ZooKeeperAdmin {
         let topics = kafka.topics().await?;
         let reading = self.reading(group, (&topics).into());
         let in_kafka = kafka.committed(group, None).await?;
-        let read =
-            self.client.unless_silent(reading.nodes.paths.root(), reading.read(in_kafka, None)).await?;
+        let read = self
+            .client
+            .abort_if_unreachable(reading.nodes.paths.root(), reading.read(in_kafka, None))
+            .await?;
         let (found, known) = read.map_err(|why| AdminError::Unreadable { why })?;
 
         if !force {
@@ -261,8 +266,8 @@ fn first_read_error(found: &Found) -> Option<&String> {
     found.errors.iter().chain(of_members).chain(of_offsets).next()
 }
 
-/// Reads whether a registered member is a bridge. A node below `bridges` counts only in the registration's
-/// session, because a killed bridge may have had the same id.
+/// Reads whether a registered member is a bridge. Its node below `bridges` counts only if it belongs to the
+/// same session as the registration, because a killed bridge may have had the same id.
 async fn read_registered(nodes: &Nodes, id: &str) -> Result<Registered, ZkError> {
     let Some((data, bridge)) = nodes.data(&bridge::bridge_path(&nodes.paths, id)).await? else {
         return Ok(Registered::Other);

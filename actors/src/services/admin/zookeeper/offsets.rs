@@ -29,7 +29,7 @@ impl ZooKeeperAdmin {
     /// ZooKeeper does not respond, or the name is invalid.
     pub async fn offsets(&self, group: &str) -> Result<Vec<OffsetNode>, AdminError> {
         let paths = group_paths(group)?;
-        let nodes = self.nodes(group);
+        let nodes = self.group_nodes(group);
         let mut keys = self.list_partitions(&paths.offsets()).await?.keys;
         keys.shared_sort();
 
@@ -41,8 +41,11 @@ impl ZooKeeperAdmin {
         });
 
         let mut offsets = Vec::new();
-        for node in self.client.unless_silent(paths.root(), reads).await? {
-            offsets.extend(node?);
+        for node in self.client.abort_if_unreachable(paths.root(), reads).await? {
+            // A node that was deleted since the listing is left out.
+            if let Some(node) = node? {
+                offsets.push(node);
+            }
         }
         Ok(offsets)
     }
@@ -59,8 +62,8 @@ impl ZooKeeperAdmin {
 
     /// Lists the nodes `<topic>/<partition>` below `root`. Fails if any topic cannot be listed.
     pub(super) async fn list_partitions(&self, root: &str) -> Result<Listing, AdminError> {
-        let nodes = self.global_nodes();
-        let listing = self.client.unless_silent(root, partitions_below(&nodes, root)).await?;
+        let nodes = self.nodes_without_group();
+        let listing = self.client.abort_if_unreachable(root, partitions_below(&nodes, root)).await?;
 
         match listing.errors.first() {
             Some(error) => Err(error.clone().into()),
@@ -109,12 +112,13 @@ impl ZooKeeperAdmin {
         text: &str,
         version: Option<i32>,
     ) -> Result<bool, AdminError> {
+        // The client repeats a creation whose response was lost, and the repetition then finds the node.
         let may_have_run = error.is_in_doubt() || matches!(error, ZkError::NodeExists(_));
         if !may_have_run {
             return Ok(false);
         }
 
-        let node = self.global_nodes().data(path).await?;
+        let node = self.nodes_without_group().data(path).await?;
         let next_version = version.map_or(0, |version| version.wrapping_add(1));
         Ok(node.is_some_and(|(data, stat)| data == text.as_bytes() && stat.version == next_version))
     }

@@ -68,7 +68,7 @@ impl RetryingClient {
 
     /// Runs `work`, a series of reads below `path`. Aborts as soon as one request exhausts its retries, because each
     /// remaining one would wait just as long.
-    pub(super) async fn unless_silent<T>(
+    pub(super) async fn abort_if_unreachable<T>(
         &self,
         path: &str,
         work: impl Future<Output = T>,

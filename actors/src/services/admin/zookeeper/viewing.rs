@@ -44,13 +44,14 @@ impl ZooKeeperAdmin {
         }
 
         let root = reading.nodes.paths.root().to_owned();
-        let read = self.client.unless_silent(&root, reading.read(in_kafka, brokers)).await?;
+        let read = self.client.abort_if_unreachable(&root, reading.read(in_kafka, brokers)).await?;
         let (mut found, mut known) = read.map_err(|why| AdminError::Unreadable { why })?;
         found.errors.splice(0..0, errors);
 
         if let Some(brokers) = brokers {
             if let Err(error) = brokers.check_access(known.omitted(&found.partitions)).await {
                 found.errors.push(error.to_string());
+                // An ACL may hide topics, so a missing one is not known to be deleted.
                 known.is_complete = false;
             }
             add_log_offsets(brokers, &known, &mut found).await;
@@ -67,7 +68,7 @@ impl ZooKeeperAdmin {
     pub(super) fn reading(&self, group: &str, topics_from: TopicsFrom) -> Reading {
         Reading {
             group: group.to_owned(),
-            nodes: self.nodes(group),
+            nodes: self.group_nodes(group),
             kept_out: INTERNAL_TOPICS,
             topics_from,
             shows_left_offsets: true,
@@ -80,7 +81,7 @@ impl ZooKeeperAdmin {
     /// ZooKeeper does not respond or denies access, or the group's name is invalid.
     pub async fn owners(&self, group: &str) -> Result<BTreeMap<TopicPartition, String>, AdminError> {
         let root = group_paths(group)?.owners();
-        let nodes = self.nodes(group);
+        let nodes = self.group_nodes(group);
         let listing = self.list_partitions(&root).await?;
         let reads = nodes.each(listing.keys, async |key: TopicPartition| {
             let node = nodes.data(&nodes.paths.owner(&key)).await;
@@ -88,7 +89,7 @@ impl ZooKeeperAdmin {
         });
 
         let mut owners = BTreeMap::new();
-        for (key, node) in self.client.unless_silent(&root, reads).await? {
+        for (key, node) in self.client.abort_if_unreachable(&root, reads).await? {
             if let Some((data, _)) = node? {
                 owners.insert(key, String::from_utf8_lossy(&data).into_owned());
             }
@@ -104,15 +105,16 @@ impl ZooKeeperAdmin {
         }
     }
 
-    /// Takes topics from the brokers if none is registered in ZooKeeper. A cluster that has migrated to KRaft may have
-    /// left stale topic nodes there.
+    /// Chooses the source of topic metadata: ZooKeeper if any broker is registered there, and otherwise the
+    /// `brokers`. A cluster that has migrated to KRaft may have left stale topic nodes in ZooKeeper.
     async fn topics_from(
         &self,
         brokers: Option<&KafkaAdmin>,
         errors: &mut Vec<String>,
     ) -> Result<TopicsFrom, AdminError> {
         let Some(brokers) = brokers else { return Ok(TopicsFrom::ZooKeeper) };
-        let has_registered_brokers = !self.global_nodes().children(paths::BROKER_IDS).await?.is_empty();
+        let has_registered_brokers =
+            !self.nodes_without_group().children(paths::BROKER_IDS).await?.is_empty();
         if has_registered_brokers {
             return Ok(TopicsFrom::ZooKeeper);
         }
