@@ -39,6 +39,15 @@ pub(super) struct Table {
 }
 
 /// Declares a typed constant for each series, and [`TABLES`] with all of them.
+///
+/// ```text
+/// "name of a table on the metrics page" {
+///     CONSTANT: Kind "name_of_the_series" [label, label]
+///         "Help text";
+/// }
+/// ```
+///
+/// `Kind` is `Counter`, `Gauge` or `Histogram`. The order of the entries is that of the page.
 macro_rules! catalog {
     ($(
         $table:literal {$(

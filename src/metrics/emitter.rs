@@ -39,7 +39,7 @@ impl Emitter {
         ::metrics::counter!(counter.0.name, self.labels(labels)).absolute(value);
     }
 
-    /// The common labels, followed by these.
+    /// The common labels, followed by `labels`.
     pub(super) fn labels(&self, labels: &[(&'static str, &str)]) -> Vec<Label> {
         let escaped = |value: &str| match self.backslashes {
             Backslashes::Kept => value.to_owned(),

@@ -16,7 +16,7 @@ const HEALTH: [HealthState; 4] =
 const SESSION: [SessionState; 4] =
     [SessionState::Connecting, SessionState::Connected, SessionState::Suspended, SessionState::Expired];
 
-/// Emits the series of one member, but not of its added members.
+/// Emits the series of one member, but not of the members that were added to its system.
 pub(super) fn emit(member: &StatusSnapshot, to: &Emitter) {
     let info = [("client_id", &*member.client_id), ("version", env!("CARGO_PKG_VERSION"))];
     to.gauge(catalog::MEMBER_INFO, &info, 1.0);

@@ -96,8 +96,11 @@ pub fn emit_details(details: &[Status]) {
     }
 }
 
-/// Renders what [`record`] records, the producers and the histogram as Prometheus text (version 0.0.4). Members that are
-/// `silent` have returned no status, and have only the series of their actors.
+/// Renders Prometheus text (version 0.0.4) with the series of [`record`], of the producers and of the
+/// histogram.
+///
+/// `details` are the statuses from which the `snapshots` were taken out. The `silent` members have returned
+/// no status, and have only the series of their actors.
 pub(crate) fn render_with(
     snapshots: &[StatusSnapshot],
     details: &[Status],

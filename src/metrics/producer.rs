@@ -6,7 +6,8 @@ use super::emitter::{Backslashes, Emitter};
 use super::member::one_if;
 use crate::Producer;
 
-/// Emits the series of the producers that are not closed. Their positions tell apart those with the same client id.
+/// Emits the series of the producers that are not closed. Each one's index in `producers` is a label, which
+/// tells apart those with the same client id.
 pub(super) fn emit(producers: &[Producer], backslashes: Backslashes) {
     for (position, producer) in producers.iter().enumerate() {
         let status = producer.status();

@@ -16,7 +16,8 @@ pub(super) fn emit(status: &Status, to: &Emitter) {
         to.gauge(catalog::STATE_CHANGELOG_LOST, &labels, one_if(state.is_changelog_lost));
         to.counter(catalog::STATE_UNTIMED_RECORDS_TOTAL, &labels, state.untimed_records);
 
-        // The limit is 0 until the partition's stream has taken the claim.
+        // The limit is 0 until the partition's stream has taken the claim. It applies to the whole topic, so
+        // it has only the first label.
         if state.max_bytes > 0 {
             to.gauge(catalog::STATE_MAX_BYTES, &labels[..1], state.max_bytes as f64);
         }

@@ -1,7 +1,9 @@
 //! Decides who may read the routes and who may act, by token, host name and origin.
 //!
-//! Browsers supply the reading token through Basic authentication. They repeat it for scripts and server-sent events, so it
-//! needs no cookie and appears in no URL. They would also repeat it for another site, so actions accept only a bearer token.
+//! There are two tokens: one for reading and one for actions. Browsers supply the reading token through Basic
+//! authentication, and repeat it for scripts and server-sent events, so it needs no cookie and appears in no
+//! URL. They would also attach it to a request that another site causes, so actions accept only a bearer
+//! token.
 
 use std::io;
 
@@ -23,7 +25,9 @@ pub(super) const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch
 #[derive(Clone, Default)]
 pub(super) struct Access {
     token: Option<Secret>,
+    /// The token of operators. Without it, there are no actions.
     action_token: Option<Secret>,
+    /// The allowed values of `Host`; `None` allows any.
     hosts: Option<Vec<Authority>>,
 }
 
@@ -185,8 +189,10 @@ fn host(request: &Request) -> Option<Authority> {
     request.uri().authority().cloned().or_else(|| authority(request.headers().get(HOST)?.as_bytes()))
 }
 
-/// Browsers send `Sec-Fetch-Site` only over HTTPS and to the local host, and `Origin` with every POST. Other clients send
-/// neither.
+/// Whether a browser has sent the request for a page of another origin.
+///
+/// Browsers send `Sec-Fetch-Site` only over HTTPS and to the local host, and `Origin` with every POST. Other
+/// clients send neither, and pass.
 fn is_from_another_origin(request: &Request) -> bool {
     if let Some(site) = request.headers().get(SEC_FETCH_SITE) {
         return site != "same-origin";
@@ -196,7 +202,8 @@ fn is_from_another_origin(request: &Request) -> bool {
     let origin = origin.to_str().ok().and_then(|url| authority(url.split_once("://")?.1.as_bytes()));
     let (Some(origin), Some(host)) = (origin, host(request)) else { return true };
 
-    // nginx's usual `Host $host` turns ops.example:8443 into ops.example
+    // A `Host` without a port matches any port, because nginx's usual `Host $host` turns ops.example:8443
+    // into ops.example.
     let is_same_port = host.port().is_none() || host.port_u16() == origin.port_u16();
     !(is_same_port && origin.host().eq_ignore_ascii_case(host.host()))
 }

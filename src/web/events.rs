@@ -39,7 +39,8 @@ struct Step {
 
 /// Sends the full state, then changes. A page that falls behind gets the full state again.
 fn stream_of(dashboard: Dashboard) -> impl Stream<Item = Result<Bytes, Infallible>> {
-    // A signal ends the stream, because an open one would delay the server's graceful stop.
+    // A shutdown signal of the process ends the stream, because an open stream would delay the server's
+    // graceful stop.
     let signal = Box::pin(async { Signals::already_handled().next().await });
 
     stream::unfold((dashboard, signal, Next::Picture), |(dashboard, mut signal, next)| async move {
@@ -64,7 +65,7 @@ async fn take_step(dashboard: &Dashboard, next: Next) -> Option<Step> {
     }
 }
 
-/// The full state. `None` if the history's arbiter has stopped.
+/// The step that sends the full state. `None` if the history actor has stopped.
 async fn picture(dashboard: &Dashboard) -> Option<Step> {
     let follow = Follow { peers: dashboard.peer_client() };
     let following = dashboard.history.send(follow).await.ok()?;

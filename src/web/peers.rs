@@ -23,10 +23,11 @@ pub(super) const PASSED_ON: HeaderName = HeaderName::from_static("troupe-passed-
 
 /// The most dashboards that are asked.
 const MAX_PEERS: usize = 200;
+/// The timeout for a report, and its wording in an error.
 const REPORT_TIMEOUT: (Duration, &str) = (Duration::from_secs(2), "after 2 s");
 /// An action may wait for running calls, and for a dead letter.
 const ACTION_TIMEOUT: (Duration, &str) = (Duration::from_secs(50), "after 50 s");
-/// Room for a preview in which every byte is escaped.
+/// The size limit of an owner's response. It has room for a preview in which every byte is escaped.
 const MAX_ACTION_BYTES: usize = 256 << 10;
 
 /// The dashboards of all replicas of a service, for [`Dashboard::with_peers`].
@@ -200,7 +201,8 @@ pub(super) struct PassedResponse {
 }
 
 impl PassedRequest {
-    /// Only a status and a JSON object come back, so a peer cannot make this process serve a page or a header.
+    /// Sends the request to `owner`. Only a status and a JSON object come back, so a peer cannot make this
+    /// process serve a page or a header.
     pub(super) async fn send_to(self, owner: &RemoteDashboard) -> Result<PassedResponse, String> {
         let request = http::Request::builder()
             .method(self.method)

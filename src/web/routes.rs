@@ -55,12 +55,13 @@ pub(super) type Request = http::Request<()>;
 /// What a request asks for.
 #[derive(Clone)]
 pub(super) enum Route {
-    /// A link to the page. It is relative, so that it also works behind a proxy that strips a prefix.
+    /// A redirect to the page. It is relative, so that it also works behind a proxy that strips a prefix.
     Redirect(String),
     /// The page, at the path that ends with a slash.
     Root,
     /// An index into [`FILES`].
     File(usize),
+    /// A probe, with the test that every system and producer must pass.
     Probe(fn(&Health) -> bool),
     Metrics,
     Status,
@@ -237,7 +238,8 @@ fn faults(health: &Health) -> &[String] {
     if let Health::Failing { why } = health { why } else { &[] }
 }
 
-/// A system that has shut down has no series. One that does not respond has those of its actors.
+/// Responds with the Prometheus text. A system that has shut down has no series. One that does not respond
+/// has only those of its actors.
 async fn metrics(dashboard: &Dashboard) -> Response {
     let observed = observe_all(&dashboard.sources).await;
 
@@ -273,7 +275,8 @@ struct HistoryQuery {
     partition: Option<i32>,
 }
 
-/// Asks from the server's worker, so that a probe depends on no other thread than the system's.
+/// Samples a system directly instead of through the history actor, so that a probe depends on no other thread
+/// than the system's.
 async fn observe(source: &Source, wanted: Wanted) -> Option<Observation> {
     tokio::time::timeout(TIMEOUT, source.observe(wanted)).await.ok().flatten()
 }

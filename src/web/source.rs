@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use crate::{ConsumerHandle, Fault, Health, Status};
 
 /// How long to wait for a fresh group view before using the previous one.
-const PROMPT: Duration = Duration::from_secs(1);
+const FRESH_VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Answer = Pin<Box<dyn Future<Output = Option<Observation>> + Send>>;
 
@@ -170,6 +170,7 @@ struct LastView {
 }
 
 impl LastView {
+    /// Returns the latest view. Unless a read is under way, it starts one and waits briefly for it.
     async fn read(self: &Arc<Self>, system: &ConsumerHandle) -> Option<GroupView> {
         if !self.is_reading.swap(true, Ordering::AcqRel) {
             let last = Arc::clone(self);
@@ -181,7 +182,7 @@ impl LastView {
             });
 
             // After a timeout the read continues, and a later sample uses its result.
-            let _ = timeout(PROMPT, read).await;
+            let _ = timeout(FRESH_VIEW_TIMEOUT, read).await;
         }
 
         self.view.lock().unwrap_or_else(PoisonError::into_inner).clone()

@@ -16,8 +16,8 @@ use super::routes::Request;
 use crate::{ConsumerHandle, Coordination, TopicPartition};
 use passing_on::pass_on;
 
-/// How long the group may take to name another owner.
-const OWNER_LOOKUP: Duration = Duration::from_secs(5);
+/// How long to wait for the group view that names a partition's owner.
+const OWNER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a request below `actions` asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,6 +34,7 @@ pub(super) enum Operation {
     Resume,
 }
 
+/// Each operation with the name of its route below `actions`.
 pub(super) const OPERATIONS: [(&str, Operation); 9] = [
     ("check", Operation::Check),
     ("record", Operation::Preview),
@@ -69,7 +70,8 @@ enum Refusal {
     Final(StatusCode, String),
     /// Nothing has changed, and another process may have the member or the record.
     NotHere(StatusCode, String),
-    /// This member of the group does not own the partition.
+    /// No member of this process owns the partition. The handle is that of a member that can read the group,
+    /// and so name the owner.
     NotOwned(Box<ConsumerHandle>),
 }
 
@@ -108,6 +110,8 @@ impl Operation {
         OPERATIONS.iter().find(|(_, operation)| *operation == self).map_or("", |(name, _)| name)
     }
 
+    /// Checks the token, and tries the operation in this process. Unless the refusal is final, it then passes
+    /// the request on to a peer. The refusal is the response only if no peer reports the partition.
     pub(super) async fn respond(self, dashboard: &Dashboard, request: &Request) -> Response {
         if let Some(refusal) = dashboard.access.refusal_of_action(request) {
             return refusal;
@@ -134,7 +138,7 @@ impl Operation {
         match refusal {
             Refusal::Final(status, why) | Refusal::NotHere(status, why) => error(status, &why),
             Refusal::NotOwned(member) => {
-                error(StatusCode::CONFLICT, &elsewhere(dashboard, &member, &query.partition()).await)
+                error(StatusCode::CONFLICT, &describe_owner(dashboard, &member, &query.partition()).await)
             }
         }
     }
@@ -238,9 +242,14 @@ fn running_members<'a>(dashboard: &'a Dashboard, query: &Query) -> Vec<&'a Consu
     members
 }
 
-/// Names the owner of a partition that `member` does not own.
-async fn elsewhere(dashboard: &Dashboard, member: &ConsumerHandle, partition: &TopicPartition) -> String {
-    let Ok(Ok(view)) = tokio::time::timeout(OWNER_LOOKUP, member.group()).await else {
+/// The error message for a partition that `member` does not own. It names the owner, if the group view has
+/// one.
+async fn describe_owner(
+    dashboard: &Dashboard,
+    member: &ConsumerHandle,
+    partition: &TopicPartition,
+) -> String {
+    let Ok(Ok(view)) = tokio::time::timeout(OWNER_LOOKUP_TIMEOUT, member.group()).await else {
         return format!(
             "this process does not own {partition}, and cannot read the group; use the owner's dashboard"
         );

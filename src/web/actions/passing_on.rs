@@ -20,8 +20,9 @@ use crate::web::picture::GroupReport;
 use crate::web::response::{Response, error, json};
 use crate::web::routes::Request;
 
-/// How long to wait for the reports that an open page has fetched. A source may keep their actor's thread busy.
-const KNOWN_REPORTS: Duration = Duration::from_millis(500);
+/// How long to wait for the history actor to return the peers' reports that it has fetched for an open page.
+/// A source may keep that actor's thread busy.
+const KNOWN_REPORTS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A peer that has the partition of a query.
 struct Owner {
@@ -44,7 +45,7 @@ pub(super) async fn pass_on(
     }
 
     let owners = find_owners(query, dashboard, &dashboard.peer_client()?).await;
-    // a member that has lost its session may still report the partition
+    // The latest claim wins, because a member that has lost its session may still report the partition.
     let owner = owners.iter().max_by_key(|owner| owner.since)?;
     if owners.iter().any(|other| other.group != owner.group || other.cluster != owner.cluster) {
         let why =
@@ -59,7 +60,7 @@ pub(super) async fn pass_on(
     };
 
     match passed.send_to(&owner.dashboard).await {
-        // this process has accepted the request, so the operator must learn whose settings differ
+        // This process has admitted the request, so the error names the peer whose settings differ.
         Ok(mut response) if response.status == StatusCode::FORBIDDEN => {
             let owner = owner.dashboard.name();
             let why = response.body.get("error").and_then(Value::as_str).unwrap_or("HTTP 403");
@@ -79,11 +80,15 @@ pub(super) async fn pass_on(
     }
 }
 
+/// The peers that report the query's partition. The reports of an open page are used if they settle the
+/// question; otherwise the peers are asked.
 async fn find_owners(query: &Query, dashboard: &Dashboard, peers: &PeerClient) -> Vec<Owner> {
-    // only then can no second group match, so that the first owner is enough
+    // With both `group` and `cluster`, no second group can match, so the first owner is enough.
     let names_one_group = query.group.is_some() && query.cluster.is_some();
 
-    if names_one_group && let Ok(Ok(known)) = timeout(KNOWN_REPORTS, dashboard.history.send(GetPeers)).await {
+    if names_one_group
+        && let Ok(Ok(known)) = timeout(KNOWN_REPORTS_TIMEOUT, dashboard.history.send(GetPeers)).await
+    {
         let owners = Vec::from_iter(known.iter().flat_map(|peer| owners_in(peer, query)));
         if !owners.is_empty() {
             return owners;

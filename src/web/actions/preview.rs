@@ -10,6 +10,7 @@ use crate::Record;
 
 /// The most bytes of a key, and of the name and the value of each header.
 const FIELD_BYTES: usize = 256;
+/// The most bytes of a record's value.
 const VALUE_BYTES: usize = 2048;
 /// The most bytes of an error, which may quote the whole record.
 const ERROR_BYTES: usize = 4096;

@@ -12,7 +12,7 @@ const WINDOW_MS: i64 = 6_000;
 const RESTARTING_MS: i64 = 10_000;
 /// How long a message that was dropped without a reply is reported.
 const UNANSWERED_MS: i64 = 60_000;
-/// The part of its time from which an actor counts as saturated.
+/// An actor can count as saturated if it is busy for at least this fraction of the time.
 pub(super) const SATURATED: f64 = 0.9;
 /// The mean response time from which a server counts as slow.
 const SLOW_SECONDS: f64 = 0.25;
@@ -98,7 +98,7 @@ impl Recent {
         let requests = now.server_requests.saturating_sub(then.server_requests);
         let busy = (now.busy_time.saturating_sub(then.busy_time).as_secs_f64() / seconds).min(1.0);
         let waited = now.mailbox_time.saturating_sub(then.mailbox_time).as_secs_f64();
-        // a request that hangs adds time, but no further request
+        // A request that hangs adds time but no further request, so the divisor is at least 1.
         let response =
             now.server_time.saturating_sub(then.server_time).as_secs_f64() / requests.max(1) as f64;
 

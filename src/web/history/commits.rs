@@ -1,7 +1,8 @@
 //! Follows the partitions of members in other processes, whose positions are visible only when they commit.
 //!
-//! Between two commits such a partition's lag seems to grow, however fast its owner is. So its trend and its throughput
-//! are measured from one commit to another. A commit that stands still beside lag is the only sign that the owner has stopped.
+//! Between two commits such a partition's lag seems to grow, however fast its owner is. So its trend and its
+//! throughput are measured from one commit to another. The only sign that the owner has stopped is a
+//! committed offset that stays the same although there is lag.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +10,17 @@ use kafka_troupe_proto::schemas::group::per_second;
 
 use crate::web::picture::{Group, Partition};
 
-/// The longest and shortest periods over which a trend is measured.
+/// The longest period over which a trend is measured.
 pub(super) const TREND_MS: i64 = 60_000;
+/// A shorter period than this gives no trend.
 pub(super) const TREND_LEAST_MS: i64 = 8_000;
-/// Reads that are further apart do not date a commit well enough for a rate.
+/// If two reads of the group are further apart than this, the time of a commit between them is too uncertain
+/// for a rate.
 const MAX_READ_GAP_MS: i64 = 10_000;
 /// An owner that has lag counts as stopped once it has not committed for twice its usual interval, but no
 /// sooner than this.
 const MIN_PATIENCE_MS: i64 = 10_000;
-/// The upper bound of that time, which also applies until an interval is known. It is 1.5 times the longest
+/// The longest wait for a commit, which also applies until an interval is known. It is 1.5 times the longest
 /// default of `auto.commit.interval.ms`.
 const MAX_PATIENCE_MS: i64 = 90_000;
 
@@ -33,7 +36,7 @@ struct Reading {
     lag: i64,
 }
 
-/// The period over which a trend is measured. Each of its readings directly followed a commit.
+/// The period over which a trend is measured. Each of its readings directly followed a commit or had no lag.
 #[derive(Clone, Copy)]
 struct Span {
     start: Reading,
@@ -66,10 +69,12 @@ impl Span {
     }
 }
 
+/// What the reads of the group have shown about one partition's commits.
 struct Followed {
     first_read: i64,
     last: Reading,
-    /// The committed offset was the owner's position at this time or later; `None` until a commit is seen.
+    /// The latest time at which the committed offset is known to have been current: that of the read before
+    /// the last commit, or of a later read without lag. `None` until either is seen.
     as_of: Option<i64>,
     span: Option<Span>,
     /// When the last commit was seen.
@@ -93,10 +98,10 @@ impl Commits {
                 let key = (topic.clone(), *number);
                 let mut followed = before.remove(&key).unwrap_or_else(|| Followed::new(reading));
 
-                followed.read(reading);
+                followed.add_reading(reading);
                 partition.still_since = followed.still_since(delay);
                 if partition.committed.is_some() {
-                    followed.describe(partition, group.at);
+                    followed.fill_in(partition, group.at);
                 }
                 self.0.insert(key, followed);
             }
@@ -135,7 +140,7 @@ impl Followed {
         }
     }
 
-    fn read(&mut self, now: Reading) {
+    fn add_reading(&mut self, now: Reading) {
         let before = std::mem::replace(&mut self.last, now);
 
         let has_committed = now.committed != before.committed;
@@ -166,11 +171,13 @@ impl Followed {
         is_overdue.then_some(since)
     }
 
-    fn describe(&self, partition: &mut Partition, now: i64) {
+    /// Sets the partition's age, rate and trend.
+    fn fill_in(&self, partition: &mut Partition, now: i64) {
         partition.age = self.as_of.map(|at| (now - at).max(0) / 1000);
 
         if self.still_since(0).is_some() {
-            // the trend of the plain samples is right for an owner that has stopped
+            // The owner has stopped, so the lag really grows. The trend that `Memory` has computed from the
+            // lag samples stays.
             partition.rate = Some(0.0);
             return;
         }

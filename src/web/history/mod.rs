@@ -36,11 +36,11 @@ use peers::PeerWatch;
 /// The sampling interval.
 pub(super) const EVERY: Duration = Duration::from_secs(2);
 /// The timeout of a sample: more than twice a system's timeout for one of its actors.
-const PATIENCE: Duration = Duration::from_millis(2500);
+const SAMPLE_TIMEOUT: Duration = Duration::from_millis(2500);
 /// Without an open page or a rebalance, the group is read once in this many samples.
-const UNSEEN: u64 = 15;
+const SAMPLES_PER_GROUP_READ: u64 = 15;
 /// How many events a page may fall behind.
-const BEHIND: usize = 8;
+const MAX_PENDING_EVENTS: usize = 8;
 /// The responses of peers within this time reach the pages in one event.
 const GATHERING: Duration = Duration::from_millis(250);
 
@@ -83,8 +83,10 @@ pub(super) struct GetPeers;
 #[rtype(result = "()")]
 pub(super) struct Close;
 
+/// The result of sampling one system.
 enum Answer {
     Ended,
+    /// It has not responded within [`SAMPLE_TIMEOUT`].
     Silent,
     Observed(Box<Observation>),
 }
@@ -93,16 +95,19 @@ enum Answer {
 struct Watched {
     source: Source,
     last: Option<Observation>,
+    /// When the system was found to have shut down, in epoch milliseconds.
     ended: Option<i64>,
+    /// Whether the last sample timed out.
     silent: bool,
 }
 
 pub(super) struct History {
     systems: Vec<Watched>,
+    /// The history of each group, by its key in the picture.
     memory: BTreeMap<String, Memory>,
     keys: Keys,
     process: Arc<str>,
-    /// What this process knows by itself.
+    /// The groups as this process's own systems report them, without the peers' reports.
     picture: Picture,
     /// The report on `picture`, once a peer has asked for it.
     report: Option<Bytes>,
@@ -114,14 +119,14 @@ pub(super) struct History {
     /// `None` once sampling has stopped.
     changes: Option<broadcast::Sender<Bytes>>,
     /// Whether a sample is in flight.
-    asking: bool,
+    is_sampling: bool,
     /// When the last sample completed.
-    sampled: Option<Instant>,
+    sampled_at: Option<Instant>,
     /// The number of rebalances so far. A change triggers a read of the group.
     rebalances: u64,
     has_rebalanced: bool,
     /// The number of samples so far.
-    turn: u64,
+    sample_count: u64,
 }
 
 impl History {
@@ -137,17 +142,17 @@ impl History {
             peers: PeerWatch::default(),
             is_gathering: false,
             shown: None,
-            changes: Some(broadcast::channel(BEHIND).0),
-            asking: false,
-            sampled: None,
+            changes: Some(broadcast::channel(MAX_PENDING_EVENTS).0),
+            is_sampling: false,
+            sampled_at: None,
             rebalances: 0,
             has_rebalanced: false,
-            turn: 0,
+            sample_count: 0,
         }
     }
 
-    /// Starts the actor on a thread of its own, unless a test has paused the clock of this one. That clock
-    /// would not wait for another thread.
+    /// Starts the actor on a thread of its own. If a test has paused the calling thread's clock, the actor
+    /// runs on that thread instead, because a paused clock would not wait for another one.
     pub(super) fn spawn(self) -> Addr<Self> {
         if System::is_registered() && is_clock_paused() {
             return self.start();
@@ -160,7 +165,8 @@ impl History {
         Addr::new(sender)
     }
 
-    /// Runs the actor until the last `Dashboard` is dropped. That wakes it, so its thread need not wait for a tick.
+    /// Runs the actor until the last `Dashboard` is dropped. Closing the mailbox wakes this future, so the
+    /// thread ends without waiting for the next tick.
     async fn run_until_dropped(self, ctx: Context<Self>) {
         let mut actor = ctx.into_future(self);
 
@@ -178,7 +184,7 @@ impl History {
         join_all(self.systems.iter().map(|system| {
             let answer = system.source.observe(wanted);
             async move {
-                match actix::clock::timeout(PATIENCE, answer).await {
+                match actix::clock::timeout(SAMPLE_TIMEOUT, answer).await {
                     Ok(Some(observation)) => Answer::Observed(Box::new(observation)),
                     Ok(None) => Answer::Ended,
                     Err(_) => Answer::Silent,
@@ -188,22 +194,24 @@ impl History {
     }
 
     fn sample(&mut self, ctx: &mut Context<Self>) {
-        if self.asking || self.changes.is_none() {
+        if self.is_sampling || self.changes.is_none() {
             return;
         }
-        self.asking = true;
+        self.is_sampling = true;
 
-        let needs_group = self.is_seen() || self.has_rebalanced || self.turn.is_multiple_of(UNSEEN);
+        let needs_group = self.has_open_page()
+            || self.has_rebalanced
+            || self.sample_count.is_multiple_of(SAMPLES_PER_GROUP_READ);
         let answers = self.ask(if needs_group { Wanted::Group } else { Wanted::Status });
-        self.turn += 1;
+        self.sample_count += 1;
 
         answers.into_actor(self).map(|answers, history, _| history.note(answers)).spawn(ctx);
     }
 
     /// Takes in one sample's answer from each system.
     fn note(&mut self, answers: Vec<Answer>) {
-        self.asking = false;
-        self.sampled = Some(Instant::now());
+        self.is_sampling = false;
+        self.sampled_at = Some(Instant::now());
         let now = now_ms();
 
         for (system, answer) in self.systems.iter_mut().zip(answers) {
@@ -255,7 +263,7 @@ impl History {
 
     /// Sends open pages a patch and each group's latest totals.
     fn publish(&mut self) {
-        let Some(before) = self.shown.take().filter(|_| self.is_seen()) else { return };
+        let Some(before) = self.shown.take().filter(|_| self.has_open_page()) else { return };
         let now = self.whole_picture();
 
         let samples: BTreeMap<_, _> =
@@ -285,15 +293,15 @@ impl History {
         }
 
         self.sample(ctx);
-        if self.is_seen() {
+        if self.has_open_page() {
             self.peers.ask_all(ctx);
         } else {
-            self.peers.rest();
+            self.peers.stop_watching();
             self.shown = None;
         }
     }
 
-    fn is_seen(&self) -> bool {
+    fn has_open_page(&self) -> bool {
         self.changes.as_ref().is_some_and(|changes| changes.receiver_count() > 0)
     }
 
@@ -304,7 +312,7 @@ impl History {
         }
     }
 
-    /// Sends a final event and stops sampling.
+    /// Sends a final event with the name `why`, and stops sampling.
     fn end(&mut self, why: &str) {
         self.send(&event(why, &json!({})));
         self.changes = None;
@@ -334,7 +342,7 @@ impl Handler<Follow> for History {
 
         let changes = self.changes.as_ref().map(broadcast::Sender::subscribe);
         // refresh a possibly stale group, unless the last sample is too recent to give a meaningful rate
-        if self.sampled.is_none_or(|at| at.elapsed() >= EVERY / 2) {
+        if self.sampled_at.is_none_or(|at| at.elapsed() >= EVERY / 2) {
             self.sample(ctx);
         }
         Following { picture, changes }

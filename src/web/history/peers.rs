@@ -42,7 +42,7 @@ impl PeerWatch {
     }
 
     /// Notes that no page is open. The reports would be outdated when the next one opens.
-    pub(super) fn rest(&mut self) {
+    pub(super) fn stop_watching(&mut self) {
         self.client = None;
         self.unresolved = None;
         self.peers.values_mut().for_each(|peer| peer.answer = None);
@@ -56,7 +56,8 @@ impl PeerWatch {
         }
         self.last_round = Some(Instant::now());
 
-        // a name server that hangs must not freeze the reports
+        // The known peers are asked before the lookup, so that a name server that hangs does not freeze the
+        // reports.
         self.ask_known(ctx);
         if self.is_resolving {
             return;

@@ -107,7 +107,8 @@ pub(super) fn by_name(snapshot: &[ActorStatus], metrics: &[ActorMetrics]) -> BTr
 
 /// The totals of each actor of the application, over all streams that share it.
 ///
-/// Four streams that keep one actor fully busy are each busy for only a quarter of the time.
+/// The busy time is the actor's own, because four streams that keep one actor fully busy are each busy for
+/// only a quarter of the time.
 fn shared_totals(metrics: &[ActorMetrics]) -> BTreeMap<String, ActorMetrics> {
     let mut actors = BTreeMap::<String, ActorMetrics>::new();
 

@@ -39,7 +39,7 @@ pub(in crate::web) struct Durable {
 
 impl Durable {
     fn of(state: &StateStatus, member_bytes: usize) -> Self {
-        // Each timer is due for a moment before it fires.
+        // Each timer is due for a moment before it fires, so only one that is clearly overdue is shown.
         let timer = state.due_timer.as_ref().filter(|timer| timer.overdue.as_secs() >= 2);
 
         Self {

@@ -45,7 +45,7 @@ pub(super) fn state_of(fault: &Fault) -> Option<State> {
         RecordRetried | PartitionActorFailed | TimerFailed => State::Retrying,
         OutputUnstored | OutputRejected | TotalRejected if fault.is_failing() => State::Blocked,
         OutputUnstored | OutputRejected | TotalRejected => State::Retrying,
-        // a letter whose first attempt is under way has no cause
+        // A dead letter whose first attempt is under way has no cause yet, and does not count as blocking.
         LetterUnstored | LetterRejected if fault.is_failing() || !fault.cause.is_empty() => State::Blocked,
         DecoderWaiting | Unacknowledged | NoProgress | StateRestoring if fault.is_failing() => State::Stalled,
         DecoderWaiting | Unacknowledged | NoProgress | StateRestoring => State::Waiting,
@@ -68,7 +68,7 @@ pub(super) fn offers_actions(fault: &Fault) -> bool {
 /// The cause that the page shows beside the partition's state.
 pub(super) fn cause_of(fault: &Fault) -> String {
     match fault.kind {
-        // the state says it all
+        // The state `Stuck` needs no further explanation.
         FaultKind::HandlerStuck => String::new(),
         _ => shown(&fault.cause),
     }

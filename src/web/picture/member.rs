@@ -225,7 +225,7 @@ impl Member {
         self.health == "silent"
     }
 
-    /// `None` for a pulled stream.
+    /// The actor that runs a stream's handler. `None` for a stream whose records the application pulls.
     pub(in crate::web) fn handler_of(&self, stream: &str) -> Option<&Actor> {
         self.actors.get(&format!("handler/{stream}"))
     }
@@ -300,7 +300,7 @@ impl Member {
 }
 
 impl Session {
-    /// `None` for a member without a ZooKeeper session.
+    /// `None` for a member that has a session neither with ZooKeeper nor with a group coordinator.
     fn of(member: &StatusSnapshot) -> Option<Self> {
         let session = member.session.as_ref()?;
 
@@ -348,7 +348,7 @@ impl Broker {
     }
 }
 
-/// Adds the members of the group view.
+/// Adds the members of the group view, except those whose ids are known to be of this process.
 pub(super) fn add_foreign(members: &mut BTreeMap<String, Member>, view: &GroupView, local: &LocalIds<'_>) {
     for member in view.members.iter().filter(|member| !local.contains_key(&*member.id)) {
         let foreign = || Member {

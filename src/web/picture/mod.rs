@@ -1,5 +1,13 @@
-//! The JSON of the `picture` event: each group's view, overlaid with the status of the members in this process, and then
-//! with the reports of its peers.
+//! The JSON of the `picture` event, which is everything that the page shows.
+//!
+//! Each group is built in three layers:
+//!
+//! 1. The *group view* lists all members and partitions, as ZooKeeper and the brokers know them.
+//! 2. The *status* of each member in this process adds its faults, actors and positions. It consists of a
+//!    snapshot and the *details* that a snapshot lacks. A *system* is one source of the dashboard, which may
+//!    have several members.
+//! 3. The *reports* of the *peers*, which are the dashboards of other processes, add the same for their
+//!    members.
 
 mod actor;
 mod durable;
@@ -97,7 +105,7 @@ pub(super) struct Group {
     /// The delay of each retry topic and delayed topic in milliseconds.
     #[serde(skip)]
     pub(super) retry_delays: BTreeMap<String, i64>,
-    /// `group` is the id of a member without a group.
+    /// Whether this is a member without a group. The field `group` is then its consumer id.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) groupless: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -120,7 +128,7 @@ pub(super) struct Group {
     pub(super) unread: Vec<String>,
     /// The topics that members of this process name and do not find.
     pub(super) missing: Vec<String>,
-    /// Those of them that are dead-letter topics, whose absence is no fault until a letter waits.
+    /// The dead-letter topics among `missing`. Their absence is no fault until a dead letter waits.
     pub(super) missing_for_letters: Vec<String>,
     /// The last record that a member of this process has skipped or dead-lettered.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -224,7 +232,7 @@ pub(super) struct Rebalance {
     pub(super) released: u32,
     pub(super) claimed: u32,
     pub(super) moved: u32,
-    /// `orders 7, held by billing_b-0`.
+    /// The partitions that the member had to wait for, such as `orders 7, held by billing_b-0`.
     pub(super) waited: Vec<String>,
     pub(super) outcome: Cow<'static, str>,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -239,6 +247,7 @@ pub(super) struct Change {
     pub(super) member: String,
     /// The [`Member::mark`] at that time.
     pub(super) mark: usize,
+    /// Whether the member joined. Otherwise it left.
     pub(super) came: bool,
 }
 
@@ -285,7 +294,7 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
     }
 
     for group in picture.values_mut() {
-        group.cut();
+        group.limit_partitions();
         group.mark_members();
         group.sum_lags();
     }
@@ -428,7 +437,7 @@ impl Group {
     }
 
     /// Drops the partitions beyond [`MOST_PARTITIONS`].
-    fn cut(&mut self) {
+    fn limit_partitions(&mut self) {
         let mut room = MOST_PARTITIONS;
         for partitions in self.topics.values_mut() {
             while partitions.len() > room {

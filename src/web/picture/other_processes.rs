@@ -43,7 +43,7 @@ pub(in crate::web) fn with_other_processes(
 ) -> Picture {
     picture.values_mut().for_each(|group| process.clone_into(&mut group.process));
 
-    // several addresses may lead to one process, and one of them to this
+    // Each process is added once: several addresses may lead to the same one, or to this process.
     let mut added = BTreeSet::from([process]);
     for answer in answers.iter().flatten() {
         if let PeerState::Reported(report) = &answer.state
@@ -56,9 +56,9 @@ pub(in crate::web) fn with_other_processes(
     let peers = answers.as_ref().map(|answers| BTreeMap::from_iter(answers.iter().map(describe)));
     for group in picture.values_mut() {
         group.peers.clone_from(&peers);
-        group.cut();
+        group.limit_partitions();
         group.mark_members();
-        mark_unseen(group);
+        mark_unreported(group);
         update_totals(group);
     }
     picture
@@ -91,7 +91,8 @@ fn add_report(picture: &mut Picture, peer: &str, report: &Report) {
     }
 }
 
-/// Replicas may list the same brokers differently, so a member that the group view knows also identifies the cluster.
+/// Whether a peer's group is this one. Replicas may name the same cluster differently, so it is enough if the
+/// group view lists one of the reported members.
 fn is_same_group(group: &Group, reported: &GroupReport) -> bool {
     let mut ids = reported.members.iter().flat_map(|(id, member)| member.ids.iter().chain([id]));
     let is_same_cluster = group.cluster == reported.cluster || ids.any(|id| group.listed.contains(id));
@@ -114,7 +115,7 @@ fn group_of_peer(reported: &GroupReport, at: i64) -> Group {
 
 fn add_members(group: &mut Group, peer: &str, reported: &GroupReport) {
     for (id, member) in &reported.members {
-        if group.members.get(id).is_some_and(is_seen) {
+        if group.members.get(id).is_some_and(has_own_status) {
             continue;
         }
 
@@ -136,14 +137,15 @@ fn take_listed(group: &mut Group, id: &String, member: &Member) -> Option<Member
     let mut listed = Vec::new();
 
     for id in member.ids.iter().chain([id]) {
-        if group.members.get(id).is_some_and(|member| !is_seen(member)) {
+        if group.members.get(id).is_some_and(|member| !has_own_status(member)) {
             listed.extend(group.members.remove(id));
         }
     }
     listed.into_iter().next()
 }
 
-/// The group view knows a member by its `ids` at the group coordinator, and the page by its consumer id.
+/// Replaces a member's `ids` at the group coordinator, which the group view uses, with the consumer id that
+/// the page uses.
 fn rename_in_partitions(group: &mut Group, ids: &[String], consumer_id: &str) {
     for partition in group.topics.values_mut().flat_map(BTreeMap::values_mut) {
         if ids.contains(&partition.member) {
@@ -169,15 +171,16 @@ fn add_partitions(group: &mut Group, reported: &GroupReport) {
             let known = group.topics.entry(topic.clone()).or_default().entry(*number).or_default();
             if group.share.is_some() {
                 share::add_reported(known, reported);
-            } else if is_owner(reported, known) {
+            } else if is_believed(reported, known) {
                 *known = Partition { peer: true, ..reported.clone() };
             }
         }
     }
 }
 
-/// Whether a report is believed. A member that has lost its session reports its partitions until it notices.
-fn is_owner(reported: &Partition, known: &Partition) -> bool {
+/// Whether a peer's claim to a partition is believed. It is not if another owner is known, because a member
+/// that has lost its session reports its partitions until it notices.
+fn is_believed(reported: &Partition, known: &Partition) -> bool {
     let is_here = known.acked.is_some() && !known.peer;
     let is_unopposed = known.member.is_empty() || known.member == reported.member;
 
@@ -196,21 +199,22 @@ fn add_history(group: &mut Group, peer: &str, reported: &GroupReport) {
 }
 
 /// Whether the member's own status is known.
-fn is_seen(member: &Member) -> bool {
+fn has_own_status(member: &Member) -> bool {
     member.here || member.peer.is_some()
 }
 
 /// Marks the partitions that would count as active only because nobody has reported their state.
-fn mark_unseen(group: &mut Group) {
-    let is_known =
-        |id: &String| group.members.get(id).is_some_and(|member| is_seen(member) && !member.is_silent());
+fn mark_unreported(group: &mut Group) {
+    let is_known = |id: &String| {
+        group.members.get(id).is_some_and(|member| has_own_status(member) && !member.is_silent())
+    };
 
     for partition in group.topics.values_mut().flat_map(BTreeMap::values_mut) {
-        let is_unseen = match &partition.share {
+        let is_unreported = match &partition.share {
             Some(sharing) => !sharing.members.iter().all(is_known),
             None => partition.acked.is_none() || !is_known(&partition.member),
         };
-        if !is_unseen || !partition.state.is_active() {
+        if !is_unreported || !partition.state.is_active() {
             continue;
         }
 
@@ -230,7 +234,8 @@ fn update_totals(group: &mut Group) {
     }
 
     let others = group.members.values().filter(|member| !member.here);
-    let rates = others.map(|member| if is_seen(member) { Some(member.rate) } else { member.committed_rate });
+    let rates =
+        others.map(|member| if has_own_status(member) { Some(member.rate) } else { member.committed_rate });
     // a sum with an unknown part is unknown
     group.totals.records_elsewhere = rates.sum();
     group.totals.lag = total_lag(group.partitions().map(|partition| partition.lag)).unwrap_or(0);

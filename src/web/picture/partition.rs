@@ -23,6 +23,7 @@ pub(in crate::web) struct Partition {
     /// The owner's id; empty if the partition is unowned.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(in crate::web) member: String,
+    /// The owner's consumer thread.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(in crate::web) thread: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -36,7 +37,8 @@ pub(in crate::web) struct Partition {
     pub(in crate::web) end: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) lag: Option<i64>,
-    /// The age of the lag in seconds: of the end offset in this process, of the last commit in another.
+    /// How many seconds old the figure in `lag` is: the age of the end offset for an owner in this process,
+    /// and of the last commit for one in another.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) age: Option<i64>,
     /// The age of the first unacknowledged record in seconds, known only for owners in this process or a peer.
@@ -80,6 +82,7 @@ pub(in crate::web) struct Partition {
     /// The offset at which progress has stopped, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) stands_at: Option<i64>,
+    /// Since when progress has stopped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) stands_since: Option<i64>,
     /// When the next record of a delayed partition is due.
@@ -303,7 +306,7 @@ pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot, faults: &[Fa
         reporter.report(&waiting.topic, waiting.partition, state, &waiting.why);
     }
 
-    // a pause explains any wait, but does not end a stop
+    // A pause overrides a fault that only makes the partition wait, but not one that has stopped it.
     let is_stop = |fault: &&Fault| matches!(fault::state_of(fault), Some(State::Failed | State::Unreadable));
     for fault in faults.iter().filter(|fault| !is_stop(fault)) {
         reporter.report_fault(fault);
@@ -349,6 +352,7 @@ impl Reporter<'_> {
 
     fn report_pause(&mut self, halt: &HaltedPartition) {
         let state = match halt.reason.as_str() {
+            // These halts are reported as faults.
             "failed" | "unreadable" => return,
             "starting" => State::Waiting,
             _ => State::Paused,
@@ -362,6 +366,7 @@ impl Reporter<'_> {
     }
 }
 
+/// A partition that a member of this process owns. Figures that the member lacks come from the `known` entry.
 fn own(status: &StatusSnapshot, owned: &OwnedPartition, known: &Partition) -> Partition {
     Partition {
         member: status.consumer_id.clone(),

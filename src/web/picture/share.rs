@@ -143,6 +143,7 @@ pub(super) fn add_reported(partition: &mut Partition, reported: &Partition) {
     partition.share = Some(sharing);
 }
 
+/// How bad a state is; the higher, the worse.
 fn rank(state: State) -> u8 {
     match state {
         State::Active => 0,
@@ -152,7 +153,10 @@ fn rank(state: State) -> u8 {
     }
 }
 
-/// Makes `member` the one whose state a partition shows, unless another member of this process has a worse `state`.
+/// Returns whether the partition should show the `state` that `member` reports, and if so makes that member
+/// its reporter.
+///
+/// Outside a share group it always should. In one, the state of another member stays unless `state` is worse.
 pub(super) fn take_report(partition: &mut Partition, member: &str, state: State) -> bool {
     let Some(sharing) = &mut partition.share else { return true };
     if sharing.reporter.as_deref() != Some(member) && rank(state) <= rank(partition.state) {

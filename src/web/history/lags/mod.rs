@@ -9,15 +9,17 @@ use std::collections::{BTreeMap, VecDeque};
 use super::actors::SATURATED;
 use crate::web::picture::{Actor, Group, LagCause, Mark, Member, Partition, State};
 
+/// A lag lasts if the partition has not reached the log end of this long ago.
 const LASTING_MS: i64 = 10_000;
-/// Into how many steps that time is divided. This bounds the memory for the long delay of a retry topic.
+/// How many log ends are kept per [`LASTING_MS`] plus the topic's delay. This bounds the memory for the long
+/// delay of a retry topic.
 const STEPS: i64 = 5;
 
 /// The recent log ends of the partitions that this process reads.
 #[derive(Default)]
 pub(super) struct LastingLags(BTreeMap<(String, i32), LogEnds>);
 
-/// Oldest first.
+/// The sampled log ends of one partition, oldest first.
 #[derive(Default)]
 struct LogEnds(VecDeque<LogEnd>);
 
@@ -49,6 +51,7 @@ impl LastingLags {
                 let former_end = ends.add(LogEnd { at: group.at, offset: end }, patience);
                 self.0.insert(key, ends);
 
+                // The position is the log end minus the lag.
                 let overdue_end = former_end.filter(|former_end| end.saturating_sub(lag) < *former_end);
                 partition.lag_cause = overdue_end.and_then(|end| cause_of(partition, end, member));
 
@@ -61,7 +64,7 @@ impl LastingLags {
 }
 
 impl LogEnds {
-    /// Returns the latest end that is at least `patience` old.
+    /// Records the log end `now`, and returns the latest one that is at least `patience` milliseconds old.
     fn add(&mut self, now: LogEnd, patience: i64) -> Option<i64> {
         // the log was truncated or recreated
         if self.0.back().is_some_and(|last| now.offset < last.offset) {
@@ -83,8 +86,8 @@ impl LogEnds {
 
 /// Why the partition has not reached `overdue_end`. `None` if it is meant to wait.
 ///
-/// This follows the records backwards from the handler to the broker. If they wait for the handler, a faster
-/// broker would not help.
+/// The causes are tried from the handler back to the broker, because a faster broker would not help records
+/// that wait for the handler.
 fn cause_of(partition: &Partition, overdue_end: i64, member: &Member) -> Option<LagCause> {
     match partition.state {
         State::Active => {}

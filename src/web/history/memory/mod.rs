@@ -42,6 +42,7 @@ struct LastError {
     key: Option<String>,
 }
 
+/// The history of one group.
 #[derive(Default)]
 pub(super) struct Memory {
     totals: VecDeque<TotalsSample>,
@@ -53,18 +54,19 @@ pub(super) struct Memory {
     actors: ActorLoads,
     lasting_lags: LastingLags,
     /// The counts of each member, and when they were taken.
-    counted: BTreeMap<String, Counts>,
+    counts: BTreeMap<String, Counts>,
     counted_at: Option<i64>,
     rebalances: BTreeMap<String, Rebalance>,
-    /// The members at the last read of the group, with their marks.
+    /// The members at the last read of the group, each with its `Member::mark`.
     members: BTreeMap<String, usize>,
-    read: Option<i64>,
+    /// When the group was last read.
+    group_read_at: Option<i64>,
     changes: BTreeMap<String, Change>,
     errors: BTreeMap<String, Problem>,
     /// The last error by member and location.
     reported: BTreeMap<(String, String), LastError>,
     /// The number of errors that have been recorded, which gives each its key.
-    noted: u64,
+    error_count: u64,
 }
 
 impl Memory {
@@ -90,7 +92,7 @@ impl Memory {
         group.errors = self.errors.clone();
     }
 
-    /// Replaces the last sample's figures of other processes with those that their reports have given `group`.
+    /// Replaces the last sample's totals with those of `group`, which the peers' reports have completed.
     pub(super) fn amend_last(&mut self, group: &Group) {
         if let Some(last) = self.totals.back_mut()
             && last.at == group.at
@@ -101,11 +103,11 @@ impl Memory {
 
     /// Records the members that joined or left since the previous read of the group.
     fn note_changes(&mut self, group: &Group) {
-        if group.read.is_none() || group.read == self.read {
+        if group.read.is_none() || group.read == self.group_read_at {
             return;
         }
 
-        if self.read.is_some() {
+        if self.group_read_at.is_some() {
             for change in self.changes_in(group) {
                 self.changes.insert(format!("{:013} {} {}", change.at, change.member, change.came), change);
             }
@@ -113,7 +115,7 @@ impl Memory {
         }
 
         self.members = group.members.iter().map(|(id, member)| (id.clone(), member.mark)).collect();
-        self.read = group.read;
+        self.group_read_at = group.read;
     }
 
     fn changes_in(&self, group: &Group) -> Vec<Change> {
@@ -126,7 +128,8 @@ impl Memory {
             }
         }
 
-        // The group view can list a member of this process before that knows its own id.
+        // The group view can list a member of this process under its id at the coordinator before the member
+        // knows that id. When the entry later changes to the consumer id, nobody has left.
         let is_renamed = |id: &String| group.members.values().any(|member| member.ids.contains(id));
         for (id, mark) in &self.members {
             if !group.members.contains_key(id) && !is_renamed(id) {
@@ -154,7 +157,7 @@ impl Memory {
 
     /// Fills in the rates of this process's members since the previous sample.
     fn note_rates(&mut self, group: &mut Group) {
-        let previous_counts = std::mem::take(&mut self.counted);
+        let previous_counts = std::mem::take(&mut self.counts);
         let previous_at = self.counted_at.replace(group.at);
         let seconds = previous_at.map_or(0.0, |previous_at| (group.at - previous_at) as f64 / 1e3);
 
@@ -167,7 +170,7 @@ impl Memory {
 
         for (id, member) in group.members.iter_mut().filter(|(_, member)| member.here) {
             let now = member.counts();
-            self.counted.insert(id.clone(), now);
+            self.counts.insert(id.clone(), now);
 
             let Some(before) = previous_counts.get(id).filter(|_| seconds > 0.0) else { continue };
             member.rate = rate(now.records, before.records);
@@ -271,8 +274,8 @@ impl Memory {
 
     /// Adds an entry to the list of recent errors, and returns its key.
     fn note_error(&mut self, at: i64, (member, place): &(String, String), text: &str) -> String {
-        self.noted += 1;
-        let key = format!("{:010}", self.noted);
+        self.error_count += 1;
+        let key = format!("{:010}", self.error_count);
 
         let error = Problem {
             at,
