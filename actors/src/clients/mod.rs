@@ -11,6 +11,9 @@
 //! | `sasl` | SASL mechanisms and their credentials |
 //! | `routes` | TCP connections to a host name with several addresses |
 //!
+//! A *member* is one running consumer of a group. A *tool* is any other user of these clients, such as the
+//! admin.
+//!
 //! Begin with `broker_connection`, and then read `brokers`.
 
 pub mod broker_connection;

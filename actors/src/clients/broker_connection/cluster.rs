@@ -26,7 +26,8 @@ impl ExpectedCluster {
 }
 
 impl BrokerConnection {
-    /// Requests the broker's cluster id and checks it, unless none is expected or the broker has reported that one.
+    /// Requests the broker's cluster id and checks it. Does nothing if no id is expected yet, if the broker
+    /// is too old to report one, or if it has already reported the expected id on this connection.
     pub(super) async fn verify_cluster(&mut self) -> Result<(), ConnectionError> {
         let reports_id = self.versions.choose_for::<MetadataRequest>() >= Some(WITH_CLUSTER_ID);
         let needs_check = reports_id
@@ -45,7 +46,7 @@ impl BrokerConnection {
 
         match self.options.cluster.get().zip(response.cluster_id.clone()) {
             Some((expected, found)) if expected != found => {
-                self.ended(Err(ConnectionProblem::OtherCluster { expected, found }))
+                self.record_outcome(Err(ConnectionProblem::OtherCluster { expected, found }))
             }
             _ => Ok(()),
         }

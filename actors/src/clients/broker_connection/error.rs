@@ -40,7 +40,7 @@ pub enum ConnectionProblem {
     TimedOut {
         /// The operation that timed out.
         what: &'static str,
-        /// The timeout that applied: `socket.timeout.ms`, or the limit of the request's sender.
+        /// The timeout that applied: `socket.timeout.ms`, or a limit that the caller has set instead.
         limit: Duration,
     },
     /// The broker closed the connection before its response was complete.

@@ -1,6 +1,14 @@
 //! Decodes fetch responses as they arrive. Each record set is read from the socket into its own buffer, so a slow
 //! partition does not keep the whole response in memory. A fetcher reads a large response in parts, so that it never
 //! holds all of it.
+//!
+//! | Term | Meaning |
+//! |---|---|
+//! | record set | The record batches of one partition in a response |
+//! | chunk | A size in bytes, which the caller chooses. Only a single batch may exceed it |
+//! | piece | A whole record set, or as many of its batches as fit in a chunk |
+//! | part | The pieces that one call of `read_fetched` returns: about one chunk of records |
+//! | head | Here, the top-level fields of the response's body ([`FetchHead`]) |
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -22,7 +30,7 @@ use crate::base::sync::lock;
 const READ_AHEAD: usize = 4 << 10;
 
 /// The most memory that is allocated for a record set before its bytes arrive: the default size of a chunk.
-const FIRST_RESERVE: usize = 1 << 20;
+const FIRST_RECORDS_RESERVE: usize = 1 << 20;
 
 /// A decoded fetch response.
 #[derive(Debug)]
@@ -59,17 +67,18 @@ struct Input {
 
 /// The rest of a record set.
 struct Unread {
-    /// Its `records` are the start of a batch that the previous piece could not hold, and its `aborted` are the
-    /// transactions that are open there.
+    /// Its `records` are the start of a batch that the previous piece could not hold. Its `aborted` are the
+    /// aborted transactions that began before that batch, and whose markers are still to come.
     partition: FetchedPartition,
-    /// The other aborted transactions, latest first.
+    /// The aborted transactions that no piece has reached yet, latest first.
     to_begin: Vec<AbortedTransaction>,
     /// The number of bytes of the record set after `partition.records`.
     left: usize,
 }
 
 impl Unread {
-    /// A record set of which nothing has been read.
+    /// A record set of which nothing has been read. If it will be split, its aborted transactions are set
+    /// aside, so that each piece can take its own.
     fn new(mut partition: FetchedPartition, records_size: usize, chunk_bytes: usize) -> Self {
         let mut to_begin = Vec::new();
         if records_size > chunk_bytes {
@@ -112,7 +121,7 @@ impl BrokerConnection {
         let mut reader = self.begin_fetch(request, ids, usize::MAX).await?;
         let partitions = self.read_fetched(&mut reader).await?;
 
-        self.ended(Ok(FetchAnswer { partitions, head: reader.head }))
+        self.record_outcome(Ok(FetchAnswer { partitions, head: reader.head }))
     }
 
     /// Sends a fetch request and waits for the head of the response. The rest must be read with
@@ -179,14 +188,15 @@ impl BrokerConnection {
             _ => FetchDecoder::new(version, body_size)?,
         };
         let mut input = Input { decoder, ahead };
-        match input.part(self).await? {
+        match input.decode_next(self).await? {
             FetchPart::Head(head) => Ok((head, input)),
             _ => unreachable!("the decoder yields the head first"),
         }
     }
 }
 
-/// The record bytes that a request allows. Version 3 adds a total limit, which the first batch may exceed.
+/// The record bytes that a request allows. Before version 3, that is the sum of the partitions' limits. From
+/// version 3, it is the request's total limit, or the largest limit of a partition if that is greater.
 fn requested_bytes(request: &FetchRequest, version: i16) -> usize {
     let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     let sizes = partitions.map(|partition| partition.max_bytes);
@@ -215,7 +225,7 @@ impl FetchReader {
         while bytes <= self.chunk_bytes / 2 || self.is_past_last_record_set() {
             let unread = match self.split.take() {
                 Some(unread) => unread,
-                None => match self.input.part(connection).await? {
+                None => match self.input.decode_next(connection).await? {
                     FetchPart::Partition { partition, records_size } => {
                         Unread::new(partition, records_size, self.chunk_bytes)
                     }
@@ -223,6 +233,7 @@ impl FetchReader {
                         self.topic = name;
                         continue;
                     }
+                    // The response has ended.
                     _ => {
                         self.is_complete = true;
                         break;
@@ -230,7 +241,7 @@ impl FetchReader {
                 },
             };
 
-            let piece = self.piece(unread, connection).await?;
+            let piece = self.read_piece(unread, connection).await?;
             bytes += piece.records.len();
             partitions.push((TopicPartition::new(Arc::clone(&self.topic), piece.partition), piece));
         }
@@ -245,7 +256,7 @@ impl FetchReader {
 
     /// Reads the rest of a record set if it fits in a chunk, or else the batches that fit, but at least one. A piece
     /// lists only the aborted transactions that overlap it, so that its cost does not depend on the whole set.
-    async fn piece(
+    async fn read_piece(
         &mut self,
         Unread { mut partition, mut to_begin, left }: Unread,
         connection: &mut BrokerConnection,
@@ -257,7 +268,7 @@ impl FetchReader {
         }
 
         let mut size = total.min(self.chunk_bytes.max(carried.len()));
-        let mut buffer = lock(&connection.options.record_buffers).take(size, FIRST_RESERVE);
+        let mut buffer = lock(&connection.options.record_buffers).take(size, FIRST_RECORDS_RESERVE);
         buffer.bytes.extend_from_slice(&carried);
         let end = loop {
             self.input.move_ahead_to(&mut buffer.bytes, size);
@@ -275,10 +286,11 @@ impl FetchReader {
             // The first batch exceeds a chunk. Until its header tells its size, the piece grows byte by byte.
             let needed = match extent.partial {
                 Some(partial) => partial.size.unwrap_or(size + 1),
+                // The batch is invalid, so the rest of the record set cannot be split.
                 None => total,
             };
             size = needed.min(total);
-            lock(&connection.options.record_buffers).enlarge(&mut buffer, size, FIRST_RESERVE);
+            lock(&connection.options.record_buffers).enlarge(&mut buffer, size, FIRST_RECORDS_RESERVE);
         };
 
         partition.records = lock(&connection.options.record_buffers).freeze(buffer);
@@ -300,7 +312,8 @@ fn split_off_rest(piece: &mut FetchedPartition, end: usize) -> FetchedPartition 
     let mut rest = piece.clone();
     rest.records = piece.records.split_off(end);
     if rest.records.len() > end / 32 {
-        // The piece would hold the memory of the partial batch without being charged for it.
+        // Without a copy, the piece would keep the memory of the partial batch alive, which no memory limit
+        // counts.
         piece.records = Bytes::copy_from_slice(&piece.records);
     }
 
@@ -338,8 +351,12 @@ impl Input {
         self.ahead.advance(moved);
     }
 
-    /// Reads until the decoder yields its next part. The caller reads the records that follow a partition.
-    async fn part(&mut self, connection: &mut BrokerConnection) -> Result<FetchPart, ConnectionProblem> {
+    /// Reads until the decoder yields the next [`FetchPart`]. The caller reads the records that follow a
+    /// partition.
+    async fn decode_next(
+        &mut self,
+        connection: &mut BrokerConnection,
+    ) -> Result<FetchPart, ConnectionProblem> {
         loop {
             if let Some((part, taken)) = self.decoder.next(&self.ahead)? {
                 self.ahead.advance(taken);

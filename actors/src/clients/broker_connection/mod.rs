@@ -127,6 +127,7 @@ impl BrokerConnection {
         }
 
         let dialling = Dialling { host, port, options };
+        // This is a `match` instead of an `if`, so that a feature can remove its first branch.
         let mut connection = match () {
             #[cfg(feature = "sasl")]
             () if dialling.options.sasl.is_some() => dialling.connect_with_sasl().erased().await?,
@@ -143,7 +144,8 @@ impl BrokerConnection {
         self.stream.read_u8().now_or_never().is_none()
     }
 
-    /// Prepares an idle connection for a sender with these `options`, so that nothing precedes its next request.
+    /// Hands an idle connection to a user with these `options`. A login or a check of the cluster that is due
+    /// happens now, so that the user's next request is sent without one before it.
     pub(crate) async fn reuse(&mut self, options: &ConnectOptions) -> Result<(), ConnectionError> {
         self.options.clone_from(options);
         #[cfg(feature = "sasl")]
@@ -154,9 +156,9 @@ impl BrokerConnection {
     /// Opens a connection without negotiating versions.
     async fn dial(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
         let address = ServerAddress::new(host, port).to_string();
-        let dialling = options.open(host, port).erased();
-        let dialled = within(options.socket_timeout, "to connect", dialling).await;
-        let stream = dialled.map_err(|problem| {
+        let opening = options.open(host, port).erased();
+        let opened = within(options.socket_timeout, "to connect", opening).await;
+        let stream = opened.map_err(|problem| {
             let problem = options.explain(problem);
             ConnectionError { hint: hint(&problem, &options), ..ConnectionError::new(&address, problem) }
         })?;
@@ -210,12 +212,12 @@ impl BrokerConnection {
         let version = self.version_of::<R>()?;
 
         self.exchange = Exchange::Pending;
-        let answered = self.exchange(request, version).await;
-        self.ended(answered)
+        let answered = self.round_trip(request, version).await;
+        self.record_outcome(answered)
     }
 
-    /// Records the outcome of a request, and makes an error of its problem.
-    fn ended<T>(&mut self, outcome: Result<T, ConnectionProblem>) -> Result<T, ConnectionError> {
+    /// Marks the exchange as complete or failed, and turns a problem into an error with the broker's address.
+    fn record_outcome<T>(&mut self, outcome: Result<T, ConnectionProblem>) -> Result<T, ConnectionError> {
         self.exchange = if outcome.is_ok() { Exchange::Complete } else { Exchange::Failed };
         outcome.map_err(|problem| self.error(problem))
     }
@@ -245,11 +247,11 @@ impl BrokerConnection {
             self.read_response(version, head?).await
         };
         let answered = answered.await;
-        self.ended(answered)
+        self.record_outcome(answered)
     }
 
     /// Sends a request in `version` and reads its response, without recording the outcome.
-    async fn exchange<R: Request>(
+    async fn round_trip<R: Request>(
         &mut self,
         request: &R,
         version: i16,
@@ -333,21 +335,22 @@ impl BrokerConnection {
         id
     }
 
-    /// Reads a response header, checks that its correlation id is `asked`, and returns the size of the body.
-    async fn read_head(&mut self, asked: i32, limit: usize) -> Result<usize, ConnectionProblem> {
-        self.complete_head(&mut Self::head_buffer(), asked, limit).await
+    /// Reads the head of the response to the request `correlation_id`, and returns the size of the body.
+    /// Fails if the response belongs to another request, or exceeds `limit` bytes.
+    async fn read_head(&mut self, correlation_id: i32, limit: usize) -> Result<usize, ConnectionProblem> {
+        self.complete_head(&mut Self::head_buffer(), correlation_id, limit).await
     }
 
-    /// Like [`Self::read_head`], where `read` may hold the start of the response. Removes the header from `read`.
+    /// Like [`Self::read_head`], where `buffer` may hold the start of the response. Removes the head from it.
     async fn complete_head(
         &mut self,
-        read: &mut BytesMut,
-        asked: i32,
+        buffer: &mut BytesMut,
+        correlation_id: i32,
         limit: usize,
     ) -> Result<usize, ConnectionProblem> {
-        self.fill_head(read, limit).await?;
-        let head = ResponseHead::split_from(read);
-        head.check_correlation(asked)?;
+        self.fill_head(buffer, limit).await?;
+        let head = ResponseHead::split_from(buffer);
+        head.check_correlation(correlation_id)?;
 
         if !self.has_served {
             self.has_served = true;
@@ -440,10 +443,10 @@ struct ResponseHead {
 }
 
 impl ResponseHead {
-    /// Removes the head from `read`, which [`BrokerConnection::fill_head`] must have filled and checked.
-    fn split_from(read: &mut BytesMut) -> Self {
-        let size = read.get_u32() as usize;
-        let correlation_id = read.get_i32();
+    /// Removes the head from `buffer`, which [`BrokerConnection::fill_head`] must have filled and checked.
+    fn split_from(buffer: &mut BytesMut) -> Self {
+        let size = buffer.get_u32() as usize;
+        let correlation_id = buffer.get_i32();
         Self { correlation_id, body_size: size - CORRELATION_ID_BYTES }
     }
 

@@ -25,7 +25,8 @@ pub struct ConnectOptions {
     pub client_id: String,
     /// `socket.timeout.ms` (30 s): longest wait for the connection, and for the next bytes of a response.
     pub socket_timeout: Duration,
-    /// The configured `socket.timeout.ms`. Some senders put a limit of their own in `socket_timeout`.
+    /// The configured `socket.timeout.ms`. It differs from `socket_timeout` where a caller has replaced that
+    /// with a limit of its own, and a timeout's message must then not name the setting.
     pub(super) configured_timeout: Duration,
     /// `retry.backoff.ms`: the pause between the admin's attempts.
     pub(crate) backoff: Duration,
@@ -33,7 +34,8 @@ pub struct ConnectOptions {
     pub transport: Transport,
     /// Brokers that are known not to support ApiVersions.
     pub(super) old_brokers: OldBrokers,
-    /// Addresses that have answered more than ApiVersions, and so require neither TLS nor SASL.
+    /// The addresses that have answered more than ApiVersions. If one of them closes a connection, the error
+    /// does not suggest that it may require TLS or SASL.
     pub(super) served_by: Arc<Mutex<BTreeSet<String>>>,
     pub(super) routes: Arc<Routes>,
     /// One pool for all connections, so that its memory does not grow with their number.

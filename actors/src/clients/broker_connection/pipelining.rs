@@ -39,7 +39,7 @@ impl BrokerConnection {
 
         match sent {
             Ok(correlation_id) => Ok(SentRequest { version, correlation_id }),
-            Err(problem) => self.ended(Err(problem)),
+            Err(problem) => self.record_outcome(Err(problem)),
         }
     }
 
@@ -47,7 +47,7 @@ impl BrokerConnection {
     pub(crate) async fn response_begun(&mut self, head: &mut BytesMut) -> Result<(), ConnectionError> {
         match self.fill_head(head, MAX_RESPONSE_BYTES).await {
             Ok(()) => Ok(()),
-            Err(problem) => self.ended(Err(problem)),
+            Err(problem) => self.record_outcome(Err(problem)),
         }
     }
 
@@ -67,7 +67,7 @@ impl BrokerConnection {
         match outcome {
             // The exchange stays pending until the last response has been read.
             Ok(response) if has_later_requests => Ok(response),
-            outcome => self.ended(outcome),
+            outcome => self.record_outcome(outcome),
         }
     }
 }

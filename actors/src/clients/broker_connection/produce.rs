@@ -22,7 +22,7 @@ impl BrokerConnection {
         let sent = self.write_produce(version, transactional_id, sets).await;
         match sent {
             Ok(correlation_id) => Ok(correlation_id),
-            Err(problem) => self.ended(Err(problem)),
+            Err(problem) => self.record_outcome(Err(problem)),
         }
     }
 
@@ -49,6 +49,7 @@ impl BrokerConnection {
         // The broker's wait for replicas must end before the socket timeout.
         let timeout_ms = i32::try_from((limit / 4 * 3).as_millis()).unwrap_or(i32::MAX);
         let sizes: Vec<_> = sets.iter().map(|(key, [head, body])| (*key, head.len() + body.len())).collect();
+        // For each record set, this has the bytes of the request that precede it.
         let frame = frame_around(header, transactional_id, timeout_ms, &sizes)?;
 
         let parts = frame.iter().zip(sets).flat_map(|(before, (_, [head, body]))| [&before[..], head, body]);

@@ -1,7 +1,7 @@
 //! Recycled buffers for record sets: a fresh large buffer costs more (mapping, page faults) than reading into it.
 //!
-//! A stream is charged for a record set's length, but holds its whole buffer. A buffer is therefore reused only for a
-//! set of almost its size.
+//! Only the length of a record set counts towards a stream's memory limit, but the set keeps its whole buffer
+//! alive. A buffer is therefore reused only for a set of almost its size.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ const SMALL: usize = 16 << 10;
 /// last slice is dropped.
 const KEPT_BYTES: usize = 32 << 20;
 
-/// The free buffers that stay in the pool while record sets of other sizes need new memory.
+/// How many bytes of free buffers may stay in the pool while record sets of other sizes need new memory.
 const SPARE_BYTES: usize = 4 << 20;
 /// How many bytes are allocated between two searches for free buffers.
 const TRIM_AFTER: usize = 256 << 10;
@@ -49,8 +49,9 @@ impl RecordBuffer {
 }
 
 impl RecordBuffers {
-    /// Returns a pooled buffer that fits `size` bytes closely, or else a new one with room for at most `at_first`.
-    pub(super) fn take(&mut self, size: usize, at_first: usize) -> RecordBuffer {
+    /// Returns a pooled buffer that fits `size` bytes closely, or else a new one. A new buffer has room for
+    /// at most `first_reserve` bytes, because the announced `size` may be wrong.
+    pub(super) fn take(&mut self, size: usize, first_reserve: usize) -> RecordBuffer {
         let fitting = size..=size.saturating_add(size / 16);
         let fits =
             |buffer: &mut RecordBuffer| fitting.contains(&buffer.allocated) && buffer.bytes.try_reclaim(size);
@@ -69,12 +70,12 @@ impl RecordBuffers {
             self.trim();
         }
 
-        RecordBuffer { bytes: BytesMut::with_capacity(size.min(at_first)), allocated: 0 }
+        RecordBuffer { bytes: BytesMut::with_capacity(size.min(first_reserve)), allocated: 0 }
     }
 
     /// Moves the buffer's contents to one for `size` bytes, like those that [`take`](Self::take) returns.
-    pub(super) fn enlarge(&mut self, buffer: &mut RecordBuffer, size: usize, at_first: usize) {
-        let mut larger = self.take(size, at_first.max(buffer.bytes.len()));
+    pub(super) fn enlarge(&mut self, buffer: &mut RecordBuffer, size: usize, first_reserve: usize) {
+        let mut larger = self.take(size, first_reserve.max(buffer.bytes.len()));
         larger.bytes.extend_from_slice(&buffer.bytes);
 
         let smaller = std::mem::replace(buffer, larger);

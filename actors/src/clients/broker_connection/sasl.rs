@@ -87,7 +87,8 @@ enum Reply {
 }
 
 impl Dialling<'_> {
-    /// Connects and logs in, unless the broker has just rejected a login.
+    /// Connects and logs in. While the backoff after a rejected login lasts, repeats that error without
+    /// connecting.
     pub(super) async fn connect_with_sasl(self) -> Result<BrokerConnection, ConnectionError> {
         // In-memory brokers need no login.
         let client = match (&self.options.sasl, &self.options.transport) {
@@ -141,9 +142,11 @@ impl BrokerConnection {
 
     /// Opens another connection to the broker, if this one is about to log in again and its principal could change.
     ///
-    /// This is for state that the broker drops when it closes a connection, and that must therefore move before the
-    /// login. Returns `None` too if the attempt fails. The next request then logs in again in place, and reports any
-    /// lasting problem.
+    /// A login as another principal makes the broker close this connection, and drop the share session on it.
+    /// The caller can move its share session to the new connection before that happens.
+    ///
+    /// Returns `None` if no new connection is needed, or if it cannot be opened. After such a failure, the
+    /// next request logs in again on this connection, and reports any lasting problem.
     #[cfg(feature = "share")]
     pub(crate) async fn open_successor(&mut self) -> Option<Self> {
         /// Keeps a renewal from becoming due between this check and the next request.
@@ -155,7 +158,8 @@ impl BrokerConnection {
             return None;
         }
 
-        // A new connection must not evade a quota, nor log in before the next token is due.
+        // The new connection waits as long as a renewal would. Otherwise it would evade the throttle time of
+        // this one, or log in before the next token is due.
         let server = session.server.clone();
         sleep_until(next_request_at.max(session.renew_at).max(session.began + MIN_INTERVAL)).await;
 
@@ -257,7 +261,7 @@ impl BrokerConnection {
             self.versions.choose_for::<SaslAuthenticateRequest>().filter(|_| version >= 1);
         let version = if authenticate_version.is_some() { version } else { 0 };
         let request = SaslHandshakeRequest { mechanism: mechanism.into() };
-        let response = self.exchange(&request, version).await?;
+        let response = self.round_trip(&request, version).await?;
 
         let problem = match response.error {
             ErrorCode::None => return Ok(authenticate_version),
@@ -277,7 +281,7 @@ impl BrokerConnection {
     /// Sends a message in a SaslAuthenticate request.
     async fn send_wrapped(&mut self, message: Vec<u8>, version: i16) -> Result<Reply, ConnectionProblem> {
         let response =
-            self.exchange(&SaslAuthenticateRequest { auth_bytes: message.into() }, version).await?;
+            self.round_trip(&SaslAuthenticateRequest { auth_bytes: message.into() }, version).await?;
 
         match response.error {
             ErrorCode::None => Ok(Reply::Accepted {

@@ -32,6 +32,6 @@ impl BrokerConnection {
             Ok(response)
         };
         let answered = answered.await;
-        self.ended(answered)
+        self.record_outcome(answered)
     }
 }

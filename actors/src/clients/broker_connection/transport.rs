@@ -57,7 +57,7 @@ impl Transport {
 #[derive(Debug)]
 pub(super) enum Socket {
     Tcp(TcpStream),
-    /// The wrapper keeps the auto traits of the public connection type.
+    /// `AssertUnwindSafe` keeps TLS from changing the auto traits of the public `BrokerConnection`.
     #[cfg(feature = "tls-pem")]
     Tls(Box<AssertUnwindSafe<TlsStream<BufReader<TcpStream>>>>),
     #[cfg(feature = "testkit")]

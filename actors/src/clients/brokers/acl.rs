@@ -44,7 +44,8 @@ pub(crate) fn topic_denial(topic: &str) -> String {
 /// Returns those of `topics` that the client may not describe, whether or not they exist. Metadata for all topics omits
 /// them. Kafka 0.10.1 to 0.11 reports them as unknown instead, so none is returned there.
 ///
-/// Uses ListOffsets, which any broker authorizes before it looks for the partition. Metadata by name could create it.
+/// Uses ListOffsets, which any broker authorizes before it looks for the partition. A Metadata request that
+/// names a missing topic could create it.
 pub(crate) async fn denied_topics(
     connection: &mut BrokerConnection,
     topics: BTreeSet<Arc<str>>,

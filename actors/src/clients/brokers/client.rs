@@ -13,12 +13,12 @@ use crate::base::sync::lock;
 use crate::base::tasks::Erase as _;
 use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError};
 
-/// How long a broker may be silent before others are asked too, if its own view matters more than speed. Also how long
-/// a reused connection may be silent before a new one is tried too.
+/// How long a broker may be silent before others are asked too, for a routine request or after a rotation.
+/// Also how long a reused connection may be silent before a new one is tried too.
 const LONG_WAIT: Duration = Duration::from_secs(2);
 /// How often brokers that have failed are asked again while a request waits for a silent one.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Routine requests open no connections to further brokers once this many have one.
+/// Once this many brokers have an idle connection, routine requests ask those brokers first.
 const ENOUGH_BROKERS: usize = 3;
 
 /// One actor's or tool's handle to a [`Cluster`]. See the [module documentation](super).
@@ -28,7 +28,8 @@ pub(crate) struct ClusterClient {
     pub(crate) options: ConnectOptions,
     /// The time after which the caller cancels a request.
     pub(crate) limit: Duration,
-    /// Shared only with clones: if two actors took turns with one rotation, each could always get the same broker.
+    /// Shared only with clones, not with the cluster. If two actors advanced the same rotation alternately,
+    /// each could get the same broker every time.
     turn: Arc<Mutex<Turn>>,
     /// See [`Self::routine`].
     is_routine: bool,
@@ -73,8 +74,11 @@ impl ClusterClient {
         lock(&self.turn).is_over = true;
     }
 
-    /// The brokers in the order in which to ask them: each list of [`Cluster::brokers`] from its turn. A rotation stays
-    /// within the first list that has any, so it does not return to seeds that may be silent.
+    /// The brokers in the order in which to ask them.
+    ///
+    /// The lists of [`Cluster::brokers`] follow one another. The one with the broker that answered last is
+    /// rotated to begin after that broker. A rotation thus stays within the first list that is not empty, and
+    /// does not return to seeds that may be silent.
     pub(crate) fn candidates(&self) -> Vec<BrokerAddress> {
         let Turn { last, is_over } = lock(&self.turn).clone();
         let mut lists = self.cluster.brokers();
@@ -99,7 +103,8 @@ impl ClusterClient {
         candidates
     }
 
-    /// Borrows a connection to `broker`, or opens one. Its next request is sent without a login before it.
+    /// Borrows a connection to `broker`, or opens one. A login that is due happens now, not before the next
+    /// request.
     ///
     /// # Errors
     /// Fails like [`BrokerConnection::connect`].
@@ -189,7 +194,7 @@ impl ClusterClient {
         let brokers =
             if self.cluster.awaits_seeds() { self.first_candidates().erased().await? } else { brokers };
 
-        // The brokers of the first round whose attempts have not ended.
+        // Those of `brokers` whose first attempt has not ended.
         let awaited = Mutex::new(brokers.clone());
         let attempt = |broker| async {
             let answer = self.ask(&broker, &requests).await;
@@ -199,8 +204,9 @@ impl ClusterClient {
         // Several brokers must get their chance even within a short timeout.
         let wait = wait.min(self.options.socket_timeout.min(self.limit) / 4);
 
-        // A silent broker must not hide the return of another, which may have a new address.
-        let returned = async {
+        // While a silent broker is awaited, another may come back, possibly at a new address. So all known
+        // brokers that are not awaited are asked again at intervals.
+        let retries = async {
             loop {
                 sleep(RETRY_INTERVAL).await;
                 let mut others = self.candidates();
@@ -215,10 +221,11 @@ impl ClusterClient {
         let answered = tokio::select! {
             biased;
             answered = first_success(brokers, wait, attempt) => answered,
-            answered = returned => Ok(answered),
+            answered = retries => Ok(answered),
         };
         if answered.is_err() {
-            // All brokers may have new addresses. If the search fails too, their errors still say more.
+            // All brokers may have new addresses, so the next request needs new seeds. If this search fails
+            // too, the brokers' errors are the more useful ones to return.
             let _ = self.cluster.find_seeds().erased().await;
         }
 

@@ -18,16 +18,19 @@ use crate::base::sync::lock;
 
 /// How long a leader lookup is cached at most.
 pub(crate) const LEADER_LIFETIME: Duration = Duration::from_secs(60);
-/// The quiet period of a failure that is reported at every attempt: the longest time between two during an outage.
+/// The quiet period (see [`Cluster::is_new_cause`]) for a failure that recurs at every attempt. It covers the
+/// longest time between two attempts, so that one outage is logged once.
 pub(crate) const RETRY_QUIET_PERIOD: Duration = Duration::from_secs(60);
-/// The quiet period of a failure that is reported once: the time in which one outage reaches all its partitions.
+/// The quiet period for a failure that each partition reports only once. It covers the time in which one
+/// outage reaches all its partitions.
 pub(crate) const OUTAGE_QUIET_PERIOD: Duration = Duration::from_secs(10);
 
 /// The brokers, leaders, coordinators and idle connections that the actors of one member share. They survive restarts
 /// of the actors.
 #[derive(Debug, Default)]
 pub struct Cluster {
-    /// The brokers that the rebalance coordinator read last. The wrapper keeps the auto traits of this public type.
+    /// The brokers that the rebalance coordinator read last. `AssertUnwindSafe` keeps the channel from
+    /// changing the auto traits of this public type.
     registered: AssertUnwindSafe<watch::Sender<Vec<BrokerAddress>>>,
     /// The brokers of the last Metadata response.
     pub(super) reported: Mutex<Vec<BrokerAddress>>,

@@ -58,8 +58,8 @@ impl LeaderConnection {
         &mut self,
         wanted: &[(TopicPartition, i64)],
     ) -> Result<Ends, ConnectionError> {
-        // The log ends are read before the search, or records appended between the two requests would be
-        // skipped.
+        // A search by timestamp that finds nothing falls back to the log end. That is read before the search,
+        // or records appended between the two requests would be skipped.
         let mut fallbacks = self.list(with_time(wanted, is_timestamp, LATEST)).await?;
         let mut asked = self.list(wanted.to_vec()).await?;
 
@@ -77,8 +77,8 @@ impl LeaderConnection {
         // The log starts are needed only for reporting, so a failure is ignored.
         let listing = self.list(with_time(wanted, |time| time != EARLIEST, EARLIEST));
         let begins = match timeout(REPORTING_TIMEOUT, listing).await {
-            Ok(Ok(begins)) => begins,
-            Ok(Err(_)) | Err(_) => Listed::new(),
+            Ok(listed) => listed.unwrap_or_default(),
+            Err(_elapsed) => Listed::new(),
         };
         Ok(Ends { asked, begins })
     }

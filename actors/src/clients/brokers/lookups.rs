@@ -39,7 +39,8 @@ pub(crate) fn metadata_request(version: i16, topics: Option<&Topics>) -> Metadat
     MetadataRequest { topics: named.map(|topics| topics.iter().cloned().collect()) }
 }
 
-/// Names what a response reports for none of its topics: topic ids, leader epochs or both.
+/// Names what all topics of a response lack: topic ids, leader epochs or both. They are the evidence by which
+/// a partition's new owner detects a recreated topic or a truncated log.
 ///
 /// Only the response can tell, because brokers that are merely compatible with Kafka have no Kafka version.
 /// Topics without any leader do not count.
@@ -107,7 +108,8 @@ impl Connection {
         }
     }
 
-    /// Returns the coordinator that this broker names for `key`, or the broker's error code.
+    /// Returns the coordinator that this broker names for `key`. The inner error is the broker's error code,
+    /// and the outer one a failure of the connection.
     async fn coordinator(
         &mut self,
         key: &CoordinatorKey,
@@ -135,8 +137,9 @@ impl ClusterClient {
 
     /// Looks up the leaders of `topics` and caches them. The brokers in `suspects` are asked last.
     ///
-    /// Kafka 0.8 lists no brokers until the cluster has a topic. If no broker has more to say, such a response yields
-    /// leaders without topics or brokers, although its sender may only just have started.
+    /// Kafka 0.8 lists no brokers until the cluster has a topic. If one responds like that and no other
+    /// broker gives a usable response, the result has no topics and no brokers. A 0.8 broker that has only
+    /// just started looks the same.
     pub(crate) async fn leaders(
         self,
         topics: Topics,
@@ -165,7 +168,8 @@ impl ClusterClient {
             }
         };
 
-        // If another lookup is needed, this answer may have been stale.
+        // The next lookup goes to another broker, because the need for it may mean that this answer was
+        // stale.
         self.rotate();
         let leaders = Arc::new(Leaders::new(source, response));
         self.cluster.keep_leaders(topics, &leaders);

@@ -4,13 +4,17 @@
 //! has a [`ClusterClient`] for it. Every request goes through that client, except those of the fetchers, which keep
 //! their own connections.
 //!
+//! The *seeds* are the addresses to begin with: `bootstrap.servers`, or the brokers that a [`SeedFinder`] has
+//! found.
+//!
 //! # Rules
 //! * A request that any broker can answer goes to the broker that answered last, or after a
-//!   [rotation](ClusterClient::rotate) to the next one. While brokers are silent, more are asked side by side, and
-//!   those that have failed are asked again.
-//! * A connection is opened only if all those to its broker are in use.
-//! * [`ClusterClient::ask`] repeats a request on a new connection if a reused one fails or is silent. The sender of
-//!   any other request decides whether to repeat it, and backs off after a second failure at the latest.
+//!   [rotation](ClusterClient::rotate) to the next one. While no response arrives, further brokers are asked
+//!   at the same time, and brokers that have already failed are asked again.
+//! * A connection is opened only if the pool has no idle one to that broker.
+//! * [`ClusterClient::ask`] repeats a request on a new connection if a reused one fails or is silent. A
+//!   caller that borrows a connection itself decides whether to repeat a request, and backs off after a
+//!   second failure at the latest.
 //! * Metadata is requested by name, except where an old broker would create a named topic.
 //! * A failure is logged once per broker and cause ([`Cluster::is_new_cause`]).
 //!

@@ -113,7 +113,8 @@ impl Connection {
     }
 
     /// Whether `error` may only mean that the broker closed this connection as idle, so that a new one is worth
-    /// trying at once. The caller must do so only once, because a lookup may leave another connection to reuse.
+    /// trying at once. The caller must retry like this only once, because a lookup in between may put another
+    /// connection in the pool, which would count as reused again.
     pub(crate) fn was_stale(&self, error: &ConnectionError) -> bool {
         self.is_reused && error.problem.is_hang_up()
     }

@@ -16,12 +16,13 @@ pub(crate) enum OffsetAccess {
     CommitToZookeeper,
 }
 
-/// The refusals of the latest attempts. They outlast a claim, and exist for a partition that could not start.
+/// The refusals of the latest attempts. A refusal stays after the member has released the partition, and is
+/// also noted for a partition whose consumption could not start.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetRefusals(Mutex<OrderedMap<(TopicPartition, OffsetAccess), String>>);
 
 impl OffsetRefusals {
-    /// Notes the outcome of an attempt. `refusal` is `None` for a success, and for a failure that can pass.
+    /// Notes the outcome of an attempt. `refusal` is `None` for a success, and for a temporary failure.
     pub(crate) fn note(&self, partition: &TopicPartition, access: OffsetAccess, refusal: Option<&str>) {
         let key = (partition.clone(), access);
 

@@ -16,7 +16,7 @@ use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, Connec
 
 /// The longest that the check delays a start.
 const LIMIT: Duration = Duration::from_millis(3500);
-/// The check fails after this many refusals. Each may count towards locking the account.
+/// With TLS or SASL, the check fails after this many refusals. Each may count towards locking the account.
 const MAX_REFUSALS: usize = 3;
 /// How many connections in a row must be closed in the same way, to rule out a broker that is starting or stopping.
 const ATTEMPTS: usize = 3;
@@ -61,7 +61,8 @@ pub(crate) async fn check_security(
             }
         }
     });
-    let is_accepted = matches!(tokio::time::timeout(LIMIT, attempts).await, Ok(Ok(EarlyEnd::Accepted)));
+    let end_in_time = tokio::time::timeout(LIMIT, attempts).await.ok();
+    let is_accepted = matches!(end_in_time, Some(Ok(EarlyEnd::Accepted)));
 
     let refusals = lock(&refusals);
     let may_accept_plain_text = options.is_plain() && refusals.len() < brokers.len();

@@ -18,7 +18,9 @@ pub(crate) type Found = Result<Vec<BrokerAddress>, String>;
 
 type Search = Box<dyn Fn() -> BoxFuture<'static, Found> + Send + Sync>;
 
-/// Searches for brokers whenever none of the known ones responds. The wrappers keep the auto traits of the public
+/// Searches for brokers whenever none of the known ones responds.
+///
+/// `AssertUnwindSafe` keeps the fields from changing the auto traits of the public
 /// [`Cluster`](super::Cluster).
 pub(crate) struct SeedFinder {
     search: AssertUnwindSafe<Search>,

@@ -66,7 +66,8 @@ impl RemoteDashboard {
         Ok(addresses.map(at).collect())
     }
 
-    /// Sends a request over a new connection. `timeout` comes with its value in words.
+    /// Sends a request over a new connection. `timeout` limits the time after connecting. Its text, such as
+    /// "after 5 s", appears in the error.
     ///
     /// # Errors
     /// Says why there is no response, or that it is a redirect or exceeds `max_bytes`.

@@ -84,6 +84,7 @@ impl Tickets {
             _ => return cached.map(|ticket| ticket.credentials),
         };
 
+        // `kinit` would overwrite the valid ticket of another principal.
         if cached.is_err() && acquire(None).is_ok() {
             return Err(Rejected(format!(
                 "the Kerberos ticket cache belongs to another principal than {principal}; set the environment variable \

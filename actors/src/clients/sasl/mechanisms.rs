@@ -19,7 +19,8 @@ use rsasl::property::{AuthId, OAuthBearerKV, OAuthBearerToken, Password};
 use super::{LoginError, Mechanism, Step};
 use crate::base::sync::lock;
 
-/// Fewer iterations than Kafka's minimum would help an impostor to guess the password; more would tie up a thread.
+/// The iteration counts that a broker may ask for in SCRAM. The lowest is Kafka's minimum: fewer would help
+/// an impostor to guess the password. More than the highest would tie up a thread.
 const ITERATIONS: RangeInclusive<u32> = 4096..=1_000_000;
 
 static MECHANISMS: &[rsasl::prelude::Mechanism] =
@@ -108,6 +109,7 @@ impl Mechanism for Session {
         match reply {
             None => {}
             Some(reply) if self.get_mechname().as_str().starts_with("SCRAM") => check_scram(reply)?,
+            // PLAIN and OAUTHBEARER have one message, which a broker accepts with an empty reply.
             Some([]) => return Ok(Step::Done),
             // rsasl would report the error reply of OAUTHBEARER as a finished exchange.
             Some(reason) => return Ok(Step::Rejected(String::from_utf8_lossy(reason).into_owned())),

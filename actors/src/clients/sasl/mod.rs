@@ -95,6 +95,7 @@ enum Source {
     Tickets(Arc<kerberos::Tickets>),
 }
 
+/// A broker's last rejection of a login. No login is tried there until `backoff` has passed since `at`.
 struct Rejection {
     why: String,
     at: Instant,
@@ -110,7 +111,8 @@ impl Rejection {
 /// The SASL state that all connections of a member or tool share.
 pub(crate) struct SaslClient {
     pub(crate) mechanism: &'static str,
-    /// Its caches are replaced as a whole, so a panic cannot leave them inconsistent.
+    /// This is unwind safe, because its caches are replaced as a whole and a panic cannot leave them
+    /// inconsistent.
     source: AssertUnwindSafe<Source>,
     /// The last rejection by each broker address, until a login there succeeds.
     rejections: Mutex<OrderedMap<String, Rejection>>,

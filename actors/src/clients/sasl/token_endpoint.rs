@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::LoginError;
 use crate::clients::http::{HttpError, HttpServer, Limits, Timeout};
 
-/// The property that names the token endpoint for brokers.
+/// The name of the property that holds the URL of the token endpoint, or of a token file, for brokers.
 pub(super) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 /// The largest response or token file. By default, brokers accept no larger SASL message.
@@ -64,6 +64,8 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
+    /// `setting` is the property that has named the endpoint: [`URL`] for brokers, or another for a schema
+    /// registry.
     pub(super) fn new(config: &TokenEndpoint, setting: &'static str) -> Result<Self, String> {
         let properties = if setting == URL { BROKER_PROPERTIES } else { REGISTRY_PROPERTIES };
         let limits = Limits {

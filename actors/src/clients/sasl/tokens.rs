@@ -77,6 +77,7 @@ impl Tokens {
             _ => return Err("sasl.mechanism=OAUTHBEARER: the token source is not supported".to_owned()),
         };
 
+        // The first request replaces this error, so a login sees it only if that request never ends.
         let token = Err(Unavailable("the request for an OAuth token was interrupted".into()));
         let now = Instant::now();
         let cache = Mutex::new(Cache { token, expires_at: now, refresh_at: now, backoff: Duration::ZERO });
@@ -186,10 +187,12 @@ async fn call(callback: &TokenCallback) -> Result<(Secret, Option<Duration>), Lo
     let calling = AssertUnwindSafe(async { callback.call().await }).catch_unwind();
 
     let why = match timeout(TIMEOUT, calling).await {
-        Ok(Ok(Ok(token))) => return Ok((token.value, Some(time_until(token.expires_at)))),
-        Ok(Ok(Err(error))) => format!("failed: {error}"),
-        Ok(Err(_)) => "panicked".to_owned(),
-        Err(_) => format!("returned no token within {TIMEOUT:?}"),
+        Err(_elapsed) => format!("returned no token within {TIMEOUT:?}"),
+        Ok(Err(_panic)) => "panicked".to_owned(),
+        Ok(Ok(returned)) => match returned {
+            Ok(token) => return Ok((token.value, Some(time_until(token.expires_at)))),
+            Err(error) => format!("failed: {error}"),
+        },
     };
     Err(Unavailable(format!("the function given to OAuthConfig::callback {why}")))
 }

@@ -38,8 +38,8 @@ pub(crate) use subjects::{context_of, escaped};
 pub(crate) const MAX_BYTES: usize = 4 << 20;
 /// How long a server may be silent before the next one is asked too.
 const SILENCE_LIMIT: Duration = Duration::from_secs(1);
-/// How often a request is repeated while the registry is busy, and a series of requests while it is down. Confluent's clients have the same
-/// default.
+/// How often a request is repeated while the registry is busy, and how often a series of requests is repeated
+/// while it is down. Confluent's clients have the same default.
 const RETRIES: u32 = 3;
 /// The pause before the first retry. Confluent's clients have the same default.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);

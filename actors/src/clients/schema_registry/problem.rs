@@ -40,7 +40,8 @@ pub(crate) enum Problem {
 }
 
 impl Problem {
-    /// Combines the problems of all servers. It has the kind of the first that has answered the request itself.
+    /// Combines the problems of all servers into one with all their texts. Its kind is that of the first
+    /// `Busy` or `Declined`, or else `Down` if any server is down, or else `Unavailable`.
     pub(super) fn of_all(problems: Vec<Self>) -> Self {
         let mut texts: Vec<_> = problems.iter().map(ToString::to_string).collect();
         texts.dedup();
@@ -56,8 +57,9 @@ impl Problem {
     }
 }
 
-/// Interprets a response. A 404 is a verdict only with an error code, because a proxy without a backend may answer 404
-/// too. Any code counts, or a GUID would wait forever for a registry that has none.
+/// Interprets a response. A 404 is a verdict only with an error code, because a proxy without a backend may
+/// answer 404 too. Any error code counts, even one for an unknown path. Otherwise, a lookup by GUID would be
+/// repeated forever at a registry that does not support GUIDs.
 pub(super) fn interpret(
     status: StatusCode,
     retry_after: Option<&HeaderValue>,
@@ -66,15 +68,15 @@ pub(super) fn interpret(
     const ADVICE: &str = "check basic.auth.* or bearer.auth.*, and their permissions";
 
     let why = describe(status, &body);
-    let foreign =
+    let not_a_registry =
         || format!("HTTP {status}, but no schema or error code of a registry; check schema.registry.url");
     let pause = requested_pause(retry_after);
 
     let problem = match (status.as_u16(), body["error_code"].as_u64()) {
         (200..300, _) if body["schema"].is_string() || body["id"].is_u64() => return Ok(body),
-        (200..300, _) => Unavailable(foreign()),
+        (200..300, _) => Unavailable(not_a_registry()),
         (404, Some(_)) => NotFound(why),
-        (404, None) => Declined(foreign(), 404),
+        (404, None) => Declined(not_a_registry(), 404),
         (409 | 422, Some(_)) => Refused(why),
         (401, _) => Unavailable(format!("HTTP {status}; {ADVICE}")),
         (403, _) => Declined(format!("{why}; {ADVICE}"), 403),

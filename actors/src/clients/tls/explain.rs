@@ -27,7 +27,7 @@ impl TlsClient {
         );
 
         let why = match cause.downcast_ref()? {
-            Error::InvalidCertificate(error) => self.server_certificate(error),
+            Error::InvalidCertificate(error) => self.explain_server_certificate(error),
             Error::InvalidMessage(
                 InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
             ) => {
@@ -37,7 +37,7 @@ impl TlsClient {
             Error::PeerIncompatible(_)
             | Error::AlertReceived(Alert::ProtocolVersion | Alert::InsufficientSecurity) => incompatible,
             Error::AlertReceived(Alert::HandshakeFailure) => {
-                format!("{incompatible}. Otherwise, {}", self.client_certificate())
+                format!("{incompatible}. Otherwise, {}", self.explain_client_certificate())
             }
             Error::AlertReceived(
                 alert @ (Alert::BadCertificate
@@ -49,14 +49,14 @@ impl TlsClient {
                 | Alert::UnknownCA
                 | Alert::DecryptError
                 | Alert::AccessDenied),
-            ) => format!("{} (alert: {})", self.client_certificate(), words(alert)),
+            ) => format!("{} (alert: {})", self.explain_client_certificate(), words(alert)),
             _ => return None,
         };
         Some(format!("TLS handshake failed: {why}"))
     }
 
     /// Says why the server has probably refused the client, judging by the client's own certificate.
-    pub(super) fn client_certificate(&self) -> String {
+    pub(super) fn explain_client_certificate(&self) -> String {
         let settings = &self.0.settings;
         let Some(store) = settings.certificate_chain.as_ref().or(settings.keystore.as_ref()) else {
             return format!(
@@ -84,7 +84,7 @@ impl TlsClient {
     }
 
     /// Says why the server's certificate was refused, and what to do about it.
-    fn server_certificate(&self, error: &CertificateError) -> String {
+    fn explain_server_certificate(&self, error: &CertificateError) -> String {
         use CertificateError::*;
 
         let store = truststore(&self.0.settings);
@@ -124,6 +124,7 @@ fn name_mismatch(host: &str, presented: &[String], prefix: &str) -> String {
     let names = presented.iter().map(|name| name.trim_end_matches(['"', ')']));
     let names: Vec<_> = names.filter_map(|name| name.rsplit(['"', '(']).next()).collect();
 
+    // If a name matches by our own rule, it is a wildcard that webpki refuses, such as `*.local`.
     let has_refused_wildcard = names.iter().any(|name| name_matches(name, host));
     let remedy = if has_refused_wildcard {
         ". A wildcard needs two labels after its `*`".to_owned()

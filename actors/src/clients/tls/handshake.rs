@@ -61,8 +61,10 @@ impl TlsClient {
         };
 
         if observed.was_asked.load(Relaxed) {
-            let why =
-                format!("TLS handshake failed ({error}), probably because {}", self.client_certificate());
+            let why = format!(
+                "TLS handshake failed ({error}), probably because {}",
+                self.explain_client_certificate()
+            );
             return Err(io::Error::other(Unusable(why)));
         }
 

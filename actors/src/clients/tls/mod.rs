@@ -59,8 +59,8 @@ struct Shared {
     settings: TlsConfig,
     /// Locked while files are read, so only threads that may block can use it.
     loaded: Mutex<Option<Loaded>>,
-    /// When the client certificate expires, in Unix seconds. A server's alert does not say why it refuses one.
-    /// [`NO_IDENTITY`] until a private key has been loaded.
+    /// When the client certificate expires, in Unix seconds, or [`NO_IDENTITY`] until a private key has been
+    /// loaded. It serves to explain a refusal of the certificate, because a server's alert does not say why.
     identity_expires: AtomicI64,
 }
 
@@ -209,7 +209,8 @@ impl TlsClient {
 
     /// Whether the key store has no private key, and the client may connect without a certificate.
     ///
-    /// Java accepts such a JKS or PKCS12 store too. But a key that has vanished is an unfinished renewal.
+    /// Java accepts such a JKS or PKCS12 store too. But if this client has loaded a key before, a store
+    /// without one is taken for an unfinished renewal, and is an error.
     fn ignores_keystore(&self, keystore: &Content) -> bool {
         let has_had_key = self.0.identity_expires.load(Relaxed) != NO_IDENTITY;
         !has_had_key && keystore.is_keyless_java_store(&self.0.settings)

@@ -18,7 +18,8 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Entries, Problem> {
         ),
     })?;
 
-    // OpenSSL does not mark certificates as trusted.
+    // Java marks its trusted certificates, and a key's own certificate counts too. OpenSSL marks none, so in
+    // a store without keys all of them count.
     let is_trusted =
         |bag: &&CertificateBag| bag.trusted || bag.local_key_id.is_some() || archive.keys.is_empty();
     Ok(Entries {
@@ -59,6 +60,8 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKey
     const DATA_OID: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
     const SHROUDED_KEY_OID: &[u8] = b"\x06\x0b\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01\x02";
 
+    // A store is a version and a list of safes, and a safe is a list of bags. This one has a single bag, with
+    // the key.
     let typed = |oid: &[u8], value: &[u8]| der(SEQUENCE, &[oid, &der(EXPLICIT, value)].concat());
     let list_of = |item: &[u8]| typed(DATA_OID, &der(OCTET_STRING, &der(SEQUENCE, item)));
     let key_bag = typed(SHROUDED_KEY_OID, encrypted);

@@ -87,8 +87,8 @@ impl Content {
         is_java_store && self.keys(settings).is_ok_and(|keys| keys.is_empty())
     }
 
-    /// Parses the store as a key store if there is a `key_password`. A trust store's private keys are not
-    /// needed.
+    /// Parses the store: as a key store if there is a `key_password`, and otherwise as a trust store, whose
+    /// private keys are not needed.
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "nothing is decrypted"))]
     fn parse(&self, settings: &TlsConfig, key_password: Option<&str>) -> Result<Entries, String> {
         let bytes = &self.bytes[..];

@@ -74,7 +74,8 @@ impl Verifier {
         flaws::find(&chain, &self.trusted, self.algorithms.all, &self.store).map_or(error, described)
     }
 
-    /// Parses a certificate of X.509 version 1, if a trust store is configured.
+    /// Parses `der` if the special rules for X.509 version 1 apply: it has that version, and a trust store is
+    /// configured.
     fn version_1<'a>(&self, der: &'a [u8]) -> Option<X509Certificate<'a>> {
         let certificate = x509(der)?;
         let is_version_1 = certificate.version() == X509Version::V1 && certificate.extensions().is_empty();

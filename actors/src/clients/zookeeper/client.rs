@@ -88,7 +88,7 @@ pub(super) trait Library: Send + Sync + 'static {
         writers: Writers,
     ) -> impl Future<Output = ZkResult<MultiOutcome>> + Send;
     fn close(&self) -> impl Future<Output = ZkResult<()>> + Send;
-    fn leave_server(&self, or_connect_again: bool);
+    fn leave_server(&self, even_if_only_server: bool);
 }
 
 /// One session of a library, on its own thread.
@@ -148,16 +148,16 @@ impl<L: Library> Client<L> {
 
         Box::pin(async move {
             if shared.is_over() {
-                return Err(shared.ended(call));
+                return Err(shared.error_after_end(call));
             }
 
             let (mut reply, answer) = oneshot::channel();
             let absolute = shared.spec.servers.absolute(&call.path);
-            let session = shared.clone();
+            let task_shared = shared.clone();
             tasks::spawn_on(&runtime, async move {
                 let turn = async {
                     let slot = slots.acquire().await;
-                    session.authenticated().await;
+                    task_shared.authenticated().await;
                     slot
                 };
                 // A request is skipped if its caller stops waiting while it is queued.
@@ -167,17 +167,19 @@ impl<L: Library> Client<L> {
                     slot = turn => slot,
                 };
 
-                if !session.is_over() {
+                if !task_shared.is_over() {
                     let result = run(library, absolute).await;
                     let _ = reply.send(result);
                 }
             });
 
-            match timeout(limit, answer).await {
-                Ok(Ok(Ok(value))) => Ok(value),
-                Ok(Ok(Err(error))) => Err(shared.translate(error, call)),
-                Ok(Err(_)) => Err(shared.ended(call)),
-                Err(_) => Err(ZkError::Timeout { call, after: limit }),
+            let Ok(received) = timeout(limit, answer).await else {
+                return Err(ZkError::Timeout { call, after: limit });
+            };
+            match received {
+                Ok(result) => result.map_err(|error| shared.translate(error, call)),
+                // The task has ended without a reply, because the client has ended.
+                Err(_) => Err(shared.error_after_end(call)),
             }
         })
     }
@@ -234,7 +236,8 @@ impl<L: Library> ZkClient for Client<L> {
     }
 
     fn multi(&self, mut operations: Vec<MultiOp>) -> ZkFuture<MultiOutcome> {
-        // The new nodes of a multi share one ACL, but the parent of all groups has its own.
+        // All new nodes of a multi get the same ACL, but the parent of all groups must stay open (see
+        // `create`). After `NotApplied`, the caller sends the operations one by one.
         if operations.iter().any(|operation| operation.path == CONSUMERS) {
             return Box::pin(async { Ok(MultiOutcome::NotApplied) });
         }
@@ -261,11 +264,11 @@ impl<L: Library> ZkClient for Client<L> {
         let call = ZkCall::new("close session", "/");
         let after = self.shared.spec.operation_timeout;
         Box::pin(async move {
-            match timeout(after, closed).await {
-                Ok(Ok(Ok(()))) => Ok(()),
-                Ok(_) => Err(ZkError::ConnectionLoss(call)),
-                Err(_) => Err(ZkError::Timeout { call, after }),
-            }
+            let Ok(received) = timeout(after, closed).await else {
+                return Err(ZkError::Timeout { call, after });
+            };
+            let is_closed = received.is_ok_and(|result| result.is_ok());
+            if is_closed { Ok(()) } else { Err(ZkError::ConnectionLoss(call)) }
         })
     }
 
@@ -273,8 +276,8 @@ impl<L: Library> ZkClient for Client<L> {
         self.shared.end();
     }
 
-    fn leave_server(&self, or_connect_again: bool) {
-        self.library.leave_server(or_connect_again);
+    fn leave_server(&self, even_if_only_server: bool) {
+        self.library.leave_server(even_if_only_server);
     }
 
     fn spawn(&self, task: ZkTask) {

@@ -75,7 +75,9 @@ impl Shared {
         self.connected.send_replace(is_connected);
     }
 
-    /// Waits until requests run with the configured identity, which a server forgets with each connection.
+    /// Waits until a connection has logged in, or the client has failed. A server forgets the client's
+    /// identity with each connection, so an earlier request would run anonymously. Without security settings,
+    /// this returns at once.
     pub(super) async fn authenticated(&self) {
         if self.spec.security != ZooKeeperSecurity::default() {
             let _turn = self.waiting.lock().await;
@@ -107,7 +109,7 @@ impl Shared {
     }
 
     /// The error of an operation on a client that has ended.
-    pub(super) fn ended(&self, call: ZkCall) -> ZkError {
+    pub(super) fn error_after_end(&self, call: ZkCall) -> ZkError {
         match self.failure.get() {
             Some(why) => ZkError::Protocol { call, what: why.clone() },
             None => ZkError::SessionExpired(call),
@@ -120,7 +122,8 @@ impl Shared {
         self.end();
     }
 
-    /// Marks the client as broken. The runtime keeps running, so that the session can still be closed.
+    /// Marks the client as broken by the reply to `call`, and returns the error for that call. The runtime
+    /// keeps running, so that the session can still be closed.
     fn broken(&self, call: ZkCall, what: String) -> ZkError {
         let error = ZkError::Protocol { call, what };
         self.report_end(ZkEvent::Broken { why: error.to_string() });
@@ -135,7 +138,7 @@ impl Shared {
             LibraryError::BadVersion => ZkError::BadVersion(call),
             LibraryError::NoAuth | LibraryError::AuthFailed => ZkError::NoAuth(call),
             LibraryError::NotEmpty => ZkError::NotEmpty(call),
-            LibraryError::ConnectionLoss if self.failure.get().is_some() => self.ended(call),
+            LibraryError::ConnectionLoss if self.failure.get().is_some() => self.error_after_end(call),
             // `SessionMoved` concerns a late request on an older connection; the session is intact.
             LibraryError::ConnectionLoss | LibraryError::SessionMoved => ZkError::ConnectionLoss(call),
             LibraryError::SessionExpired => {

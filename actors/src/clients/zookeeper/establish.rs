@@ -83,7 +83,7 @@ async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(
     let opening = Client::open(&spec, events, move |shared| start(shared, servers, first));
     let client = match timeout_at(deadline, opening).await {
         Ok(opened) => opened.map_err(refuse)?,
-        Err(_) => {
+        Err(_elapsed) => {
             return Err(refuse(format!(
                 "{NO_SESSION} {:?}, although {} answered at first: it may be overloaded, have lost its quorum, \
                  or have reached its limit of connections from this host (maxClientCnxns)",
@@ -110,7 +110,7 @@ async fn first_server(
         match timeout_at(deadline, servers.find(spec.session_timeout, probe_limit)).await {
             Ok(Ok(probed)) => return Ok(probed),
             Ok(Err(why)) => last_failure = format!("last tried {why}"),
-            Err(_) => break,
+            Err(_elapsed) => break,
         }
 
         if Instant::now() >= diagnose_at {
@@ -139,6 +139,8 @@ async fn check_chroot(client: &dyn ZkClient, spec: &ConnectSpec, deadline: Insta
             Err(ZkError::NoChroot { connect, chroot: chroot.to_owned() })
         }
         Ok(Err(error)) => Err(ZkError::Connect { connect, why: error.to_string() }),
-        Err(_) => Err(ZkError::Connect { connect, why: format!("timed out checking the chroot {chroot}") }),
+        Err(_elapsed) => {
+            Err(ZkError::Connect { connect, why: format!("timed out checking the chroot {chroot}") })
+        }
     }
 }

@@ -1,12 +1,15 @@
 //! The session timeout, which is negotiated again on every connection.
 //!
-//! A server applies its own bounds when it receives the connect request, and the session expires by the result whether
-//! or not the reply arrives. Three steps keep the lease shorter than the session:
+//! A server applies its own bounds when it receives the connect request, and the session expires by the
+//! result whether or not the reply arrives. The [`Lease`], which is the time until which the member may
+//! deliver and commit, must end before the session can expire. Three steps ensure that:
 //!
-//! 1. The client first opens a throw-away session, and lowers the timeout to the value that the server grants. This also
-//!    covers a request that a stalled server processes much later.
-//! 2. One address may stand for several servers. So before the request is sent, the lease is cut back to what the
-//!    shortest supported timeout allows. Only a heartbeat sent after that extends it again.
+//! 1. The client first opens a throw-away session, and lowers the timeout to the value that the server
+//!    grants. The lower timeout then applies even if the server stalls, and processes the real connect
+//!    request much later.
+//! 2. One address may stand for several servers, so the real request may reach a server with other bounds.
+//!    Before it is sent, the lease is therefore cut back to what the shortest supported timeout allows. Only
+//!    a heartbeat sent after that extends it again.
 //! 3. The timeout in the reply is applied before any heartbeat on that connection is answered.
 //!
 //! The timeout of a session never rises: a new leader restores the value with which the session was created.
@@ -52,7 +55,7 @@ impl Negotiation {
         }
     }
 
-    /// Cuts the lease back to what a session with this timeout allows.
+    /// Cuts the lease back to what a session with this timeout allows: two thirds of the timeout.
     fn shorten_lease(&self, timeout: Duration) {
         if let Some(lease) = &self.lease {
             lease.shorten(self.session, timeout * 2 / 3);

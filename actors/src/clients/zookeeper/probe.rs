@@ -72,8 +72,9 @@ pub(super) fn is_closed(error: &io::Error) -> bool {
     matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
 }
 
-/// Whether a port answers in TLS or, without `tls`, in plain text. ZooKeeper closes a connection of the wrong kind without
-/// a reply, just as it does without a quorum, but it answers these two messages in any state. Neither has a secret.
+/// Whether a port answers in TLS or, without `tls`, in plain text. ZooKeeper closes a connection of the wrong
+/// kind without a reply, just as it does without a quorum, but in any state it answers an empty ClientHello
+/// with an alert, and the command `srvr` with text. Neither message contains a secret.
 pub(super) async fn speaks(address: SocketAddr, tls: bool) -> io::Result<bool> {
     const EMPTY_CLIENT_HELLO: &[u8] = &[0x16, 3, 3, 0, 4, 1, 0, 0, 0];
     const ALERT: u8 = 0x15;

@@ -21,7 +21,8 @@ use super::transport::Transport;
 
 /// Longest wait for one server's answer.
 pub(super) const LONGEST_PROBE: Duration = Duration::from_secs(2);
-/// How long the other names or servers may take once one is usable.
+/// After one name has resolved, or one server has accepted a connection, how much longer to wait for the
+/// others.
 const GRACE: Duration = Duration::from_millis(200);
 /// Least time between two resolutions, so that an outage does not flood DNS.
 const RESOLVE_PAUSE: Duration = Duration::from_millis(500);
@@ -82,7 +83,7 @@ impl Servers {
         self.queue.len()
     }
 
-    /// Whether there is, or may come to be, more than one address.
+    /// Whether there is more than one address, or a name that has not resolved yet and may add another.
     pub(super) fn are_several(&self) -> bool {
         self.count() > 1 || self.names.iter().any(|name| name.addresses.is_empty())
     }
@@ -163,7 +164,8 @@ impl Servers {
         self.queue.make_contiguous().shared_sort_by_key(rank);
     }
 
-    /// Probes each server in turn for up to `patience`, until one grants a session. The error is that of the last.
+    /// Probes each server in turn for up to `patience`, until one grants a session. `wanted` is the session
+    /// timeout to ask for. If all fail, the error describes the last server's failure.
     pub(super) async fn find(&mut self, wanted: Duration, patience: Duration) -> Result<Probed, String> {
         if self.resolved_at.elapsed() >= RESOLVE_PAUSE {
             self.resolve(GRACE).await;
@@ -178,7 +180,7 @@ impl Servers {
             match timeout(patience, self.transport.probe(&host, address, wanted)).await {
                 Ok(Ok(granted)) => return Ok(Probed { address, granted }),
                 Ok(Err(error)) => last_failure = format!("{address}: {}", probe::describe(&error)),
-                Err(_) => last_failure = format!("{address}: timed out"),
+                Err(_elapsed) => last_failure = format!("{address}: timed out"),
             }
         }
         Err(last_failure)
@@ -190,7 +192,8 @@ impl Servers {
         name.map_or_else(|| address.ip().to_string(), |name| name.host.host.clone())
     }
 
-    /// Returns the reason if the settings do not fit a server, and no other server accepts TCP connections and may fit.
+    /// Returns why the settings are wrong, if they fit none of the reachable servers. Returns `None` if they
+    /// may fit one, or if no server is reachable.
     pub(super) async fn mismatch(&mut self, wanted: Duration) -> Option<String> {
         let transport = &self.transport;
         let mut checks = FuturesUnordered::new();

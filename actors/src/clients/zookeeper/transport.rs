@@ -50,7 +50,7 @@ impl Transport {
         address: SocketAddr,
         wanted: Duration,
     ) -> io::Result<Option<String>> {
-        let invalid = match self.probe(host, address, wanted).await {
+        let lasting_error = match self.probe(host, address, wanted).await {
             Ok(_) => return Ok(None),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(error.to_string()),
             Err(error) if probe::is_closed(&error) => None,
@@ -58,7 +58,8 @@ impl Transport {
         };
 
         let uses_tls = !matches!(self, Self::Plain);
-        // The last check excludes a server that accepts both kinds and has just started.
+        // The two kinds are TLS and plain text. The first check is repeated, because a server that accepts
+        // both may have completed its start between the first two checks.
         let speaks_only_other_kind = !speaks(address, uses_tls).await?
             && speaks(address, !uses_tls).await?
             && !speaks(address, uses_tls).await?;
@@ -70,6 +71,6 @@ impl Transport {
             };
             return Ok(Some(why.to_owned()));
         }
-        Ok(invalid)
+        Ok(lasting_error)
     }
 }

@@ -17,7 +17,8 @@ use crate::base::sync::lock;
 use crate::clients::zookeeper::client_thread::Shared;
 use crate::clients::zookeeper::port::NodeChange;
 
-/// A watch as the server counts it.
+/// Identifies a watch. A server keeps one of each kind per node and connection, however many reads have set
+/// it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum Watched {
     Node(String),
@@ -79,16 +80,18 @@ impl Connection {
         Ok((Handle { client, added: sender }, connection))
     }
 
-    /// Runs the library until the connection ends. The library must then wait for a new socket before it can send a
-    /// connect request, and is never polled again, so it cannot renegotiate the session timeout.
+    /// Runs the library until the connection ends.
+    ///
+    /// The library would then reconnect, and so renegotiate the session timeout without reporting it. That
+    /// never happens, because it must first wait for a new socket, and its task is not polled again.
     pub(super) async fn run(&mut self, shared: &Shared) -> SessionState {
         poll_fn(|cx| {
             let is_finished = self.task.poll_unpin(cx).is_ready();
             match self.state.peek_state() {
                 SessionState::SyncConnected if is_finished => Poll::Ready(SessionState::Disconnected),
                 SessionState::SyncConnected => {
-                    // The requests' tasks have not run yet, so an event precedes the replies that followed
-                    // it.
+                    // The tasks that wait for replies have not run yet. An event is therefore reported before
+                    // any reply that the server sent after it.
                     for event in &self.fired(cx) {
                         report(shared, event);
                     }

@@ -86,8 +86,9 @@ impl Login {
         }
 
         shared.negotiation.begin(server.granted);
-        // The heartbeat decides when to leave a silent server, so the library gets the longest limit that it
-        // accepts.
+        // The library's "connection timeout" is how long a server may be silent. Our heartbeat decides when
+        // to leave such a server, so the library gets the longest limit that it accepts: 3/5 of the session
+        // timeout.
         let timeout = shared.negotiation.timeout();
         let connector = connector.with_session_timeout(timeout).with_connection_timeout(timeout * 3 / 5);
 
@@ -95,6 +96,7 @@ impl Login {
         let (handle, mut connection) = opened.map_err(|error| self.failure(&shared.spec.security, error))?;
         shared.negotiation.granted(handle.client.session_timeout());
 
+        // The library must run for the identity check to get its reply.
         tokio::select! {
             state = connection.run(shared) => return Err(match state {
                 SessionState::AuthFailed => Failure::Rejected(DIGEST_REJECTED.to_owned()),
@@ -107,8 +109,12 @@ impl Login {
         Ok((handle, connection))
     }
 
-    /// Sends a write that cannot succeed. The leader orders it after all that the session has seen, so later reads are
-    /// not stale. Its ACL is invalid if the connection has no identity.
+    /// Sends a write that cannot succeed, for two purposes:
+    ///
+    /// * The leader orders the write after everything that the session has seen, so later reads are not
+    ///   stale.
+    /// * The write would grant access to the client's own identity, so `InvalidAcl` shows that the connection
+    ///   has none.
     ///
     /// After a SASL login, this also adds the digest identity, if one is configured.
     async fn check_identity(&self, shared: &Shared, client: &Client) -> Result<(), Failure> {
@@ -193,8 +199,8 @@ impl Tls {
         if !settings.cipher_suites.is_empty() {
             return unsupported("zookeeper.ssl.cipher.suites");
         }
-        // The library always offers both versions, which may exceed a request for 1.2 but cannot guarantee
-        // 1.3.
+        // The library always offers TLS 1.2 and 1.3. Settings that ask for 1.2 may thus get the better
+        // version, which is accepted. Settings that allow only 1.3 could get 1.2.
         if !settings.versions.contains(&TlsVersion::Tls12) {
             return Err("the ZooKeeper client cannot require TLS 1.3, although it prefers it; set \
                         zookeeper.ssl.enabled.protocols=TLSv1.2,TLSv1.3 and require TLS 1.3 on the servers"

@@ -4,9 +4,9 @@
 //! | the library | workaround |
 //! |---|---|
 //! | reconnects without reporting the new session timeout | each instance serves one [`Connection`]; we choose the next server and resume the session there |
-//! | resumes a session without its last transaction, so a lagging server accepts it | a request through the leader precedes all others |
+//! | resumes a session without its last transaction, so a lagging server accepts it | each connection begins with the *identity check*, a write that goes through the leader |
+//! | continues anonymously if the server has no SASL configuration | the identity check detects that, and the login fails |
 //! | presumes expiry after a long pause, although a restarted server may still have the session | only a server's refusal to resume the session counts as expiry |
-//! | continues anonymously if the server has no SASL configuration | that request fails without an identity |
 //! | sends its SASL request before the connect reply, which a busy Netty server can answer first; that fails like a wrong password on ZooKeeper 3.4 | the login is repeated, and only a long run of failures is blamed on the settings |
 //! | reports every TLS failure as "no available hosts" | the probe uses our own TLS client, which names the cause |
 //! | keeps one watcher per read, and panics in a watcher that outlives it | the [`Connection`] owns and deduplicates them |
@@ -40,11 +40,13 @@ pub(super) use login::Login;
 
 /// The minimum interval between connections.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How often the first login may fail without a stated reason, each time after a successful probe. Wrong settings fail
-/// every login, and a busy server that reorders its replies fails one in five to ten, often several in a row.
-const FIRST_ATTEMPTS: usize = 25;
-/// The failures that suffice to name the likely causes before `zookeeper.connection.timeout.ms` ends the attempts.
-const FEWEST_ATTEMPTS: usize = 5;
+/// The client gives up after its first login has failed this often without a stated reason, each time after a
+/// successful probe. Wrong settings fail every login. A busy server that reorders its replies fails one in
+/// five to ten, often several in a row.
+const MAX_FAILURES: usize = 25;
+/// Replaces [`MAX_FAILURES`] once half of `zookeeper.connection.timeout.ms` has passed, so that the error can
+/// name the likely causes before that timeout ends the attempts.
+const MAX_FAILURES_WHEN_LATE: usize = 5;
 
 /// A session of `zookeeper-client`.
 pub(super) struct Direct {
@@ -78,7 +80,7 @@ impl Direct {
     async fn stay_connected(self: Arc<Self>, mut servers: Servers, mut server: Probed, mut login: Login) {
         let shared = &self.shared;
         let mut failures = 0;
-        let half_time = Instant::now() + shared.spec.connection_timeout / 2;
+        let late_from = Instant::now() + shared.spec.connection_timeout / 2;
 
         loop {
             let begun = Instant::now();
@@ -87,19 +89,22 @@ impl Direct {
 
             let host = servers.host(address);
             let limit = LONGEST_PROBE.max(shared.negotiation.timeout() / 3);
-            match timeout(limit, login.connect(shared, &host, server)).await {
-                Ok(Ok((handle, connection))) => match self.serve(handle, connection).await {
-                    SessionState::Closed => return,
-                    _ => shared.set_connected(false),
-                },
-                Ok(Err(Failure::Expired)) => return shared.expired(),
-                Ok(Err(Failure::Rejected(why))) => return shared.fail(format!("{address}: {why}")),
-                Ok(Err(Failure::Disconnected)) if !login.has_session() => failures += 1,
-                Ok(Err(Failure::Disconnected)) | Err(_) => {}
+            // A login that times out does not count as a failure.
+            if let Ok(outcome) = timeout(limit, login.connect(shared, &host, server)).await {
+                match outcome {
+                    Ok((handle, connection)) => match self.serve(handle, connection).await {
+                        SessionState::Closed => return,
+                        _ => shared.set_connected(false),
+                    },
+                    Err(Failure::Expired) => return shared.expired(),
+                    Err(Failure::Rejected(why)) => return shared.fail(format!("{address}: {why}")),
+                    Err(Failure::Disconnected) if !login.has_session() => failures += 1,
+                    Err(Failure::Disconnected) => {}
+                }
             }
 
-            let most_failures = if Instant::now() < half_time { FIRST_ATTEMPTS } else { FEWEST_ATTEMPTS };
-            if failures >= most_failures && !login.has_session() {
+            let max_failures = if Instant::now() < late_from { MAX_FAILURES } else { MAX_FAILURES_WHEN_LATE };
+            if failures >= max_failures && !login.has_session() {
                 return shared.fail(format!("{address}: {}", login.likely_causes()));
             }
 
@@ -210,6 +215,8 @@ impl Library for Direct {
 
         for MultiOp { path, action } in &operations {
             let added = match action {
+                // The library would send a kind of create that ZooKeeper 3.4 lacks. After `NotApplied`, the
+                // caller sends the operations one by one.
                 MultiAction::Create { .. } => return Ok(MultiOutcome::NotApplied),
                 MultiAction::SetData { data, version } => multi.add_set_data(path, data, Some(*version)),
                 MultiAction::Delete { version } => multi.add_delete(path, *version),
@@ -235,6 +242,8 @@ impl Library for Direct {
     }
 
     async fn close(&self) -> ZkResult<()> {
+        // Closing the session takes a connection that has logged in, so this waits if the client is
+        // reconnecting.
         self.shared.authenticated().await;
 
         let mut ended = self.ended.subscribe();
@@ -245,8 +254,8 @@ impl Library for Direct {
         if *ended.borrow() == SessionState::Closed { Ok(()) } else { Err(Code::ConnectionLoss) }
     }
 
-    fn leave_server(&self, or_connect_again: bool) {
-        if or_connect_again || self.has_several.load(Ordering::Relaxed) {
+    fn leave_server(&self, even_if_only_server: bool) {
+        if even_if_only_server || self.has_several.load(Ordering::Relaxed) {
             self.leave.notify_waiters();
         }
     }
@@ -264,6 +273,8 @@ fn code(error: Error) -> Code {
         Error::BadArguments(_) => Code::BadArguments,
         Error::NoChildrenForEphemerals => Code::NoChildrenForEphemerals,
         Error::MarshallingError | Error::UnmarshalError { .. } => Code::MarshallingError,
+        // `zookeeper-async` reports the codes for throttling and quotas, which it does not know, as
+        // `Unimplemented`.
         Error::Throttled | Error::QuotaExceeded | Error::Unimplemented => Code::Unimplemented,
         Error::UnexpectedErrorCode(code) => Code::from(code),
         // Pending requests fail with whatever error ended their connection, including a presumed expiry.
@@ -272,7 +283,14 @@ fn code(error: Error) -> Code {
 }
 
 fn stat(stat: zookeeper_client::Stat) -> Stat {
-    let zookeeper_client::Stat { czxid, mzxid, version, ephemeral_owner, ctime, mtime, num_children, .. } =
-        stat;
-    Stat { czxid, mzxid, version, ephemeral_owner, ctime, mtime, num_children, cversion: stat.cversion }
+    Stat {
+        czxid: stat.czxid,
+        mzxid: stat.mzxid,
+        version: stat.version,
+        ephemeral_owner: stat.ephemeral_owner,
+        ctime: stat.ctime,
+        mtime: stat.mtime,
+        num_children: stat.num_children,
+        cversion: stat.cversion,
+    }
 }

@@ -8,7 +8,7 @@
 //! | detects an unresponsive server only after 4/3 of the session timeout | the heartbeat switches servers after 1/3, through [`Relay`] |
 //! | reports a session closed before the server has read the request | [`Relay`] waits for the server to disconnect |
 //! | can block its own ping with 64 queued requests | at most 32 operations and 8 heartbeats are submitted, counting those that timed out |
-//! | pairs replies with the wrong requests after reading stale bytes | [`Relay`] prevents failed writes; replies, including the heartbeat's, are validated (`Broken`) |
+//! | pairs replies with the wrong requests after reading stale bytes | such bytes remain after a failed write, which [`Relay`] prevents; a reply that does not fit its request, even a heartbeat's, ends the client with `ZkEvent::Broken` |
 //! | logs the session password | its thread has no tracing subscriber; see also `ZOOKEEPER_LOG_FILTER` |
 //! | reconnects to a server without a quorum thousands of times a second | [`Relay`] pauses between connections |
 //! | does not report the negotiated session timeout | [`Relay`] reads each connect reply |
@@ -183,8 +183,8 @@ impl Library for Relayed {
         Ok(())
     }
 
-    fn leave_server(&self, or_connect_again: bool) {
-        self.relay.leave(or_connect_again);
+    fn leave_server(&self, even_if_only_server: bool) {
+        self.relay.leave(even_if_only_server);
     }
 }
 

@@ -85,7 +85,8 @@ pub(super) fn decode(operations: &[MultiOp], reply: &str) -> Option<MultiOutcome
         }
     }
 
-    // The first result shows whether the multi has failed, and then one of the errors must have been the cause.
+    // In a failed multi, every result has the code `NO_OPERATION`. The loop has found no error among them, so
+    // such a reply is invalid.
     let has_failed = bytes.starts_with(&NO_OPERATION.to_be_bytes()) && !operations.is_empty();
     if has_failed { None } else { Some(MultiOutcome::Applied(stats)) }
 }

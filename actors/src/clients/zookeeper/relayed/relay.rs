@@ -32,8 +32,11 @@ use crate::clients::zookeeper::servers::{LONGEST_PROBE, Probed, Servers};
 
 /// The limit on connections that have not sent their connect request yet. A further one displaces the oldest.
 pub(super) const MAX_UNIDENTIFIED: usize = 8;
-/// The library abandons a connection that has no session after 2 s. One that has waited this long for a server is closed
-/// instead of forwarded, so that the next has time for its handshake and an abandoned request never reaches a server.
+/// The longest that a connection of the library may wait for a server and still be forwarded.
+///
+/// The library abandons a connection that has no session after 2 s. Closing a late connection lets the
+/// library open a new one, which has time for its handshake, and keeps an abandoned connect request from
+/// reaching a server.
 const STALE: Duration = Duration::from_millis(500);
 /// The minimum interval between connections, because a server without a quorum closes each one immediately.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -48,12 +51,12 @@ pub(super) struct Relay {
     search: Mutex<Search>,
     /// Whether there was more than one server at the last search.
     has_several: AtomicBool,
-    /// The id and password in the latest connect reply.
-    granted: std::sync::Mutex<Vec<u8>>,
-    /// The id and password of the library's session.
-    reserved: OnceLock<Vec<u8>>,
+    /// The session key (id and password) in the latest connect reply.
+    latest_key: std::sync::Mutex<Vec<u8>>,
+    /// The key of the library's session, once it has one. Only connections with this key are admitted then.
+    reserved_key: OnceLock<Vec<u8>>,
     /// Incremented to drop the current server connection.
-    left: watch::Sender<u64>,
+    disconnects: watch::Sender<u64>,
     /// The number of admitted, open connections.
     open: watch::Sender<usize>,
 }
@@ -67,6 +70,7 @@ struct Search {
 /// The side that ended a connection.
 enum End {
     Library,
+    /// The server has ended the connection, or the relay has dropped the server.
     Server,
 }
 
@@ -83,9 +87,9 @@ impl Relay {
             shared,
             has_several: AtomicBool::new(servers.are_several()),
             search: Mutex::new(Search { servers, found: Some(first) }),
-            granted: std::sync::Mutex::default(),
-            reserved: OnceLock::new(),
-            left: watch::Sender::new(0),
+            latest_key: std::sync::Mutex::default(),
+            reserved_key: OnceLock::new(),
+            disconnects: watch::Sender::new(0),
             open: watch::Sender::new(0),
         });
         tasks::spawn(relay.clone().accept(listener));
@@ -94,25 +98,25 @@ impl Relay {
 
     /// Reserves the relay for the session that the library has just received.
     pub(super) fn reserve(&self) {
-        self.reserved.get_or_init(|| lock(&self.granted).clone());
+        self.reserved_key.get_or_init(|| lock(&self.latest_key).clone());
     }
 
     /// Whether a connect request may be forwarded: any before the reservation, and then only the session's
     /// own.
     fn admits(&self, connect: &[u8]) -> bool {
-        self.reserved.get().is_none_or(|session| frames::resumes(connect, session))
+        self.reserved_key.get().is_none_or(|session| frames::resumes(connect, session))
     }
 
-    /// Drops the current connection if there is another address, or if `or_connect_again` is set.
-    pub(super) fn leave(&self, or_connect_again: bool) {
-        if self.has_several.load(Ordering::Relaxed) || or_connect_again {
+    /// Drops the current connection if there is another address, or if `even_if_only_server` is set.
+    pub(super) fn leave(&self, even_if_only_server: bool) {
+        if self.has_several.load(Ordering::Relaxed) || even_if_only_server {
             self.disconnect();
         }
     }
 
     /// Drops the current connection, even if the next one goes to the same server.
     pub(super) fn disconnect(&self) {
-        self.left.send_modify(|times| *times += 1);
+        self.disconnects.send_modify(|times| *times += 1);
     }
 
     /// Waits until no connection is open.
@@ -162,8 +166,8 @@ impl Relay {
         }
         sleep_until(begun + PAUSE).await;
 
-        // This avoids a TCP reset. After a failed write, the library would parse unread bytes as the next
-        // server's reply.
+        // Reading to the end before closing avoids a TCP reset, which would make a write of the library fail.
+        // After a failed write, the library would parse its unread bytes as the next server's reply.
         let _ = library.shutdown().await;
         let _ = timeout(CLOSE_TIMEOUT, copy(&mut library, &mut sink())).await;
         self.open.send_modify(|open| *open -= 1);
@@ -179,9 +183,10 @@ impl Relay {
     ) {
         self.shared.negotiation.begin(probed.granted);
 
-        // The previous connection ends first. Earlier calls of `leave` referred to its server, so the new connection subscribes only now.
+        // The previous connection ends first. This one subscribes only afterwards, because earlier calls of
+        // `leave` referred to the previous server.
         self.disconnect();
-        let mut left = self.left.subscribe();
+        let mut disconnects = self.disconnects.subscribe();
 
         let _ = library.set_nodelay(true);
         let (from_library, to_library) = library.split();
@@ -189,7 +194,7 @@ impl Relay {
         let (sent, unanswered) = mpsc::unbounded_channel();
         let end = tokio::select! {
             biased;
-            _ = left.changed() => End::Server,
+            _ = disconnects.changed() => End::Server,
             end = self.requests(connect, from_library, &mut to_server, sent) => end.unwrap_or(End::Library),
             Err(error) = self.replies(&mut from_server, to_library, unanswered) => {
                 if error.kind() == io::ErrorKind::InvalidData {
@@ -243,13 +248,13 @@ impl Relay {
     ) -> io::Result<()> {
         let mut server = BufReader::new(server);
 
-        // The error loses its kind, because after an invalid handshake the session can still move to another
-        // server.
+        // `io::Error::other` hides the kind `InvalidData`, which would end the client. After an invalid
+        // handshake, the session can still move to another server.
         let (mut frame, session) = probe::connect_reply(&mut server).await.map_err(io::Error::other)?;
         if let Some(granted) = probe::timeout_of(&session) {
             self.shared.negotiation.granted(granted);
         }
-        *lock(&self.granted) = frames::session_key(&session);
+        *lock(&self.latest_key) = frames::session_key(&session);
 
         loop {
             library.write_all(&frame).await?;
