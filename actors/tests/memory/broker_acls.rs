@@ -2,6 +2,7 @@
 
 use kafka_troupe_actors::testkit::TopicAccess;
 use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic, NO_SESSION_EPOCH};
+use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use kafka_troupe_proto::kafka::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRequest};
 use kafka_troupe_proto::kafka::offset_fetch::OffsetFetchRequest;
 
@@ -69,4 +70,16 @@ async fn a_denied_fetch_is_not_redirected_to_a_follower() {
 
     let (_, refused) = &response.partitions[0];
     assert_eq!((refused.error, refused.preferred_read_replica), (ErrorCode::TopicAuthorizationFailed, None));
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn a_broker_with_frozen_metadata_keeps_refusing_a_denied_topic() {
+    let brokers = brokers_with(1, "orders", 1);
+    brokers.set_topic_access("orders", TopicAccess::Nothing);
+    brokers.freeze_metadata(0);
+
+    let request = MetadataRequest { topics: Some(vec!["orders".into()]) };
+    let response = connect(&brokers).await.call(&request).await.unwrap();
+
+    assert_eq!(response.topics[0].error, ErrorCode::TopicAuthorizationFailed);
 }

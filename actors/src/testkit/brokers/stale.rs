@@ -49,6 +49,9 @@ impl MemoryBrokers {
         copy.topics.clone_from(&state.topics);
         copy.topic_ids.clone_from(&state.topic_ids);
         copy.cluster_ids.clone_from(&state.cluster_ids);
+        copy.hides_topic_ids = state.hides_topic_ids;
+        copy.access.clone_from(&state.access);
+        copy.advertised.clone_from(&state.advertised);
         copy.coordinator.elect(coordinator);
         drop(copy);
 
