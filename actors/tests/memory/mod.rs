@@ -3,6 +3,7 @@
 mod admin;
 mod broker_acls;
 mod broker_logs;
+mod broker_transactions;
 mod conformance;
 mod dead_letters;
 mod fetching;

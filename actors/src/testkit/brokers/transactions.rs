@@ -303,7 +303,9 @@ impl State {
             fate,
             is_late: false,
         });
-        self.transactions.entry(id).or_default().offsets.extend(offsets);
+        if let Some(transactional) = self.transactions.get_mut(&id) {
+            transactional.offsets.extend(offsets);
+        }
 
         to_transactional_response(response)
     }
