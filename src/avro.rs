@@ -20,7 +20,8 @@
 //!
 //! # fn subscribe(config: &kafka_troupe::ConsumerConfig) -> anyhow::Result<()> {
 //! let registry = Registry::from_config(config)?; // schema.registry.url
-//! let orders = Subscription::topic("orders").decoder(Avro::<Order>::new(&registry)).handle_async(async |order| {
+//! let decoder = Avro::<Order>::new(&registry);
+//! let orders = Subscription::topic("orders").decoder(decoder).handle_async(async |order| {
 //!     println!("order {}", order.decoded().id);
 //!     anyhow::Ok(())
 //! });

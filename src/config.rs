@@ -1,7 +1,7 @@
 //! The settings of members and producers, and those of TLS and SASL.
 //!
-//! Each setting is a property with Kafka's own name. Set it with a typed method, as text, from a file or from the
-//! environment:
+//! Each setting is a property with Kafka's own name. Set it with a typed method, as text, from a file or from
+//! the environment:
 //!
 //! ```
 //! use kafka_troupe::ConsumerConfig;
@@ -17,8 +17,8 @@
 //! # Ok::<(), kafka_troupe::config::ConfigErrors>(())
 //! ```
 //!
-//! The guides list [every property](crate::guide::configuration), and explain [security](crate::guide::security) and the
-//! [syntax of files](crate::guide::input_files).
+//! The guides list [every property](crate::guide::configuration), and explain
+//! [security](crate::guide::security) and the [syntax of files](crate::guide::input_files).
 
 pub use kafka_troupe_proto::ConnectString;
 pub use kafka_troupe_proto::config::{

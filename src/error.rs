@@ -1,6 +1,7 @@
 //! The errors that Troupe returns.
 //!
-//! Most programs pass them on with `?`. Name one to handle a single cause, such as a partition that has moved:
+//! Most programs pass them on with `?`. Name one to handle a single cause, such as a partition that has
+//! moved:
 //!
 //! ```
 //! use kafka_troupe::error::CommitError;

@@ -1,4 +1,5 @@
-//! Reads input files as the `troupe` tools do: within a size limit, and in the encoding that they were saved in.
+//! Reads input files as the `troupe` tools do: within a size limit, and in the encoding that they were saved
+//! in.
 //!
 //! ```no_run
 //! use kafka_troupe::{ConsumerConfig, files};

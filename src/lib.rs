@@ -1,6 +1,7 @@
-//! An actor-model Kafka consumer framework. You write a handler, as an async closure or an actix actor, and Troupe runs
-//! the consumer group around it: retries, commits, rebalances and monitoring. Its groups are coordinated by brokers,
-//! beside Java and librdkafka members, or through ZooKeeper, beside members of Kafka's old Scala consumer (0.8.2 to 1.1).
+//! An actor-model Kafka consumer framework. You write a handler, as an async closure or an actix actor, and
+//! Troupe runs the consumer group around it: retries, commits, rebalances and monitoring. Its groups are
+//! coordinated by brokers, beside Java and librdkafka members, or through ZooKeeper, beside members of
+//! Kafka's old Scala consumer (0.8.2 to 1.1).
 //!
 //! ```no_run
 //! use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
@@ -38,8 +39,8 @@
 //! 4. [`ConsumerSystem::builder`] starts a member of the group with those subscriptions.
 //! 5. Its [`ConsumerHandle`] watches, controls and stops the member.
 //!
-//! In a consumer group, every record is delivered at least once, and each partition has one reader at a time. The
-//! [guarantees](guide::guarantees) say what a failure repeats.
+//! In a consumer group, every record is delivered at least once, and each partition has one reader at a time.
+//! The [guarantees](guide::guarantees) say what a failure repeats.
 //!
 //! # Where to look
 //!
@@ -89,14 +90,14 @@
 //!
 //! # Design and stability
 //!
-//! This crate is a facade over [`actors`] (mailboxes, sockets, timers and supervision) and [`proto`] (wire codecs,
-//! znode formats and the group protocol, without I/O). Their pages hold the less common types that appear in this
-//! crate's signatures. Pure state machines decide every rebalance and commit, and a model checker runs the same ones
-//! as production.
+//! This crate is a facade over [`actors`] (mailboxes, sockets, timers and supervision) and [`proto`] (wire
+//! codecs, znode formats and the group protocol, without I/O). Their pages hold the less common types that
+//! appear in this crate's signatures. Pure state machines decide every rebalance and commit, and a model
+//! checker runs the same ones as production.
 //!
-//! Programs written for any 0.1 release keep working, including those that use items which are now hidden from the
-//! documentation. An item that is hidden from its first release on is public only for Troupe's own crates, and may
-//! change at any time.
+//! Programs written for any 0.1 release keep working, including those that use items which are now hidden
+//! from the documentation. An item that is hidden from its first release on is public only for Troupe's own
+//! crates, and may change at any time.
 #![deny(missing_docs)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -143,7 +144,8 @@ pub use kafka_troupe_proto::{
     FailurePolicy, Gather, InFlight, LetterFormat, Origin, Then, TopicFilter, TopicPartition,
 };
 
-// Earlier paths, which keep working. They are not deprecated, because that would break a program with `deny(warnings)`.
+// Earlier paths, which keep working. They are not deprecated, because that would break a program with
+// `deny(warnings)`.
 #[cfg(feature = "json")]
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use decoder::Json;

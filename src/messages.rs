@@ -6,8 +6,9 @@
 //! | To a [rebalance listener](crate::actors::rebalance_listener) | [`BeforeStartingPartitions`], [`BeforeReleasingPartitions`], [`OwnershipLost`] | Closures, such as [`Builder::on_assigned`](crate::Builder::on_assigned) |
 //! | To a handler | [`Record`](crate::Record), [`RecordBatch`](crate::RecordBatch), [`Gathered`](crate::Gathered), [`Flush`](crate::Flush), [`Attach`](crate::Attach) | Closures, such as [`Subscription::handle_async`](crate::Subscription::handle_async) |
 //!
-//! An [`Ask`] sends a message of your own to the actor of one partition. The guides to [actors](crate::guide::actors) and
-//! [state](crate::guide::state) have examples. An actor with a buffer of its own commits through [`BufferOffsets`].
+//! An [`Ask`] sends a message of your own to the actor of one partition. The guides to
+//! [actors](crate::guide::actors) and [state](crate::guide::state) have examples. An actor with a buffer of
+//! its own commits through [`BufferOffsets`].
 
 pub use kafka_troupe_actors::consumer_system::{
     Ask, BufferOffsets, Commit, Group, Pause, PauseTopic, Resume, ResumeTopic, Seek, Shutdown,

@@ -1,6 +1,7 @@
 //! A schema registry with Confluent's API, and the Protobuf and JSON keys and values whose schemas are in it.
 //!
-//! The guides have the recipes for [Protobuf](crate::guide::protobuf) and [JSON Schema](crate::guide::json_schema), and say
+//! The guides have the recipes for [Protobuf](crate::guide::protobuf) and
+//! [JSON Schema](crate::guide::json_schema), and say
 //! [what happens when the registry fails](crate::guide::schema_registry). Avro has a module of its own.
 //!
 //! | To | Use | Feature |

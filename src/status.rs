@@ -1,8 +1,8 @@
 //! The health, faults and figures of a member or a producer.
 //!
 //! [`ConsumerHandle::health`](crate::ConsumerHandle::health) answers a probe, and
-//! [`ConsumerHandle::status`](crate::ConsumerHandle::status) returns every figure. Without the features `web` and `axum`,
-//! you can serve a probe from any HTTP server:
+//! [`ConsumerHandle::status`](crate::ConsumerHandle::status) returns every figure. Without the features `web`
+//! and `axum`, you can serve a probe from any HTTP server:
 //!
 //! ```
 //! use kafka_troupe::ConsumerHandle;

@@ -23,15 +23,16 @@ use crate::system::group_view::GroupReader;
 /// The name with which [`CrashChild`] selects all fetchers.
 const ALL_FETCHERS: &str = "broker-fetchers";
 
-/// Makes every member of this process deliver records even when its lease has ended, so that two members can read a
-/// partition. This exists to show that a checker detects them, and cannot be undone.
+/// Makes every member of this process deliver records even when its lease has ended, so that two members can
+/// read a partition. This exists to show that a checker detects them, and cannot be undone.
 #[doc(hidden)]
 pub fn disable_leases() {
     crate::data::lease::LEASES_DISABLED.store(true, std::sync::atomic::Ordering::SeqCst);
 }
 
-/// Makes every transactional member of this process prove its membership with frequent plain commits, which can discard
-/// a transaction's offsets. This exists to show that a checker detects the repeated output, and cannot be undone.
+/// Makes every transactional member of this process prove its membership with frequent plain commits, which
+/// can discard a transaction's offsets. This exists to show that a checker detects the repeated output, and
+/// cannot be undone.
 #[doc(hidden)]
 pub fn send_plain_commits() {
     crate::actors::offset_committer::PLAIN_PROOFS.store(true, std::sync::atomic::Ordering::SeqCst);
@@ -43,7 +44,8 @@ pub fn crash_writer(producer: &crate::system::producer::Producer) {
     producer.writer().slot.do_send(Crash);
 }
 
-/// Kills the simulated process of a member at once, and returns it. Returns `None` if the member has no such process.
+/// Kills the simulated process of a member at once, and returns it. Returns `None` if the member has no such
+/// process.
 #[cfg(feature = "testkit")]
 #[doc(hidden)]
 pub fn kill_process(member: &ConsumerHandle) -> Option<crate::base::process::MemoryProcess> {
@@ -74,8 +76,8 @@ pub struct Crash;
 #[rtype(result = "()")]
 pub struct CrashChild(pub String);
 
-/// Terminates the receiving actor without cleanup. A `ConsumerSystem` terminates all its actors, as if the process had
-/// been killed.
+/// Terminates the receiving actor without cleanup. A `ConsumerSystem` terminates all its actors, as if the
+/// process had been killed.
 #[derive(Message, Clone, Copy, Debug)]
 #[rtype(result = "()")]
 pub struct Vanish;

@@ -1,8 +1,8 @@
-//! The actors of Troupe: mailboxes, sockets and timers around the pure decisions of `kafka-troupe-proto`. Applications
-//! use the crate `kafka-troupe`, whose `docs/architecture.md` describes this one.
+//! The actors of Troupe: mailboxes, sockets and timers around the pure decisions of `kafka-troupe-proto`.
+//! Applications use the crate `kafka-troupe`, whose `docs/architecture.md` describes this one.
 //!
-//! These pages show only what an application needs: the items that `kafka-troupe` re-exports, and the types in their
-//! signatures. To read about the actors themselves, pass `--document-private-items` to `cargo doc`.
+//! These pages show only what an application needs: the items that `kafka-troupe` re-exports, and the types
+//! in their signatures. To read about the actors themselves, pass `--document-private-items` to `cargo doc`.
 #![deny(missing_docs)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -28,7 +28,8 @@ mod layer_tests;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 
-/// The interface of a ZooKeeper client, for [`Builder::connector`](consumer_system::Builder::connector), and its errors.
+/// The interface of a ZooKeeper client, for [`Builder::connector`](consumer_system::Builder::connector), and
+/// its errors.
 pub mod zookeeper {
     pub use crate::zk_session::port::*;
     pub use crate::zk_session::{

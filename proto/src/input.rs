@@ -8,7 +8,8 @@ use thiserror::Error;
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Why a line with NUL characters is invalid.
-pub(crate) const HAS_NUL: &str = "has NUL characters: the file is binary or damaged, or mixes UTF-16 with another encoding; save it as UTF-8";
+pub(crate) const HAS_NUL: &str = "has NUL characters: the file is binary or damaged, or mixes UTF-16 with \
+                                  another encoding; save it as UTF-8";
 
 /// A kind of input file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,11 +30,16 @@ pub enum FileKind {
 #[non_exhaustive]
 pub enum InputError {
     /// The file exceeds [`FileKind::max_bytes`].
-    #[error("the file exceeds the limit of {} MiB for {}: check that it is the right file", .0.max_bytes() >> 20, .0)]
+    #[error(
+        "the file exceeds the limit of {} MiB for {}: check that it is the right file",
+        .0.max_bytes() >> 20,
+        .0
+    )]
     TooLarge(FileKind),
     /// The bytes are not valid in the file's encoding.
     #[error(
-        "line {line} is not valid {encoding}: the file is damaged or uses another encoding there; save it as UTF-8"
+        "line {line} is not valid {encoding}: the file is damaged or uses another encoding there; save it as \
+         UTF-8"
     )]
     #[non_exhaustive]
     Encoding {
@@ -65,8 +71,8 @@ impl FileKind {
 
     /// Decodes a text file in UTF-8 or UTF-16, with or without a byte order mark.
     ///
-    /// Any other text is read as Latin-1, as Java reads properties. Exported offsets are the exception: a wrong
-    /// guess there would write offsets to another group.
+    /// Any other text is read as Latin-1, as Java reads properties. Exported offsets are the exception: a
+    /// wrong guess there would write offsets to another group.
     ///
     /// # Errors
     /// The file is too large, is an archive or a workbook, or is invalid in its encoding.
@@ -140,8 +146,8 @@ fn invalid_after(valid: &str, encoding: &'static str) -> InputError {
     InputError::Encoding { line: lines(valid).count() + usize::from(starts_a_line), encoding }
 }
 
-/// The lines of a text, numbered from 1. A line ends with LF, CRLF or CR. Any line may start with a byte order mark,
-/// because files get concatenated.
+/// The lines of a text, numbered from 1. A line ends with LF, CRLF or CR. Any line may start with a byte
+/// order mark, because files get concatenated.
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let lines =
         text.split_terminator('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'));

@@ -7,8 +7,8 @@ pub fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
-/// Kafka's `Utils.abs(hash) % count` since 0.8.2, which maps `i32::MIN` to 0. Kafka 0.8.1 cleared the sign bit instead
-/// (KAFKA-1469).
+/// Kafka's `Utils.abs(hash) % count` since 0.8.2, which maps `i32::MIN` to 0. Kafka 0.8.1 cleared the sign
+/// bit instead (KAFKA-1469).
 pub fn java_index(hash: i32, count: NonZeroU32) -> u32 {
     hash.checked_abs().unwrap_or(0).unsigned_abs() % count
 }

@@ -1,4 +1,5 @@
-//! Rewrites what Confluent's server accepts in a JSON Schema, and the standard does not, to its standard form.
+//! Rewrites what Confluent's server accepts in a JSON Schema, and the standard does not, to its standard
+//! form.
 
 use std::fmt::Write;
 
@@ -13,7 +14,8 @@ const DATA: [&str; 4] = ["const", "default", "enum", "examples"];
 const BY_NAME: [&str; 6] =
     ["$defs", "definitions", "dependencies", "dependentSchemas", "patternProperties", "properties"];
 
-/// Rewrites the patterns, references and ids of a schema that was found at the URI `base`. A standard schema stays as it is.
+/// Rewrites the patterns, references and ids of a schema that was found at the URI `base`. A standard schema
+/// stays as it is.
 ///
 /// It recurses as deep as the schema is nested, which serde_json limits.
 pub fn standardize(schema: &mut Value, base: &str) {
@@ -69,8 +71,8 @@ fn standardize_keywords(keywords: &mut Map<String, Value>, mut base_has_path: bo
 
 /// Escapes the characters that a URI cannot have, as in `#/definitions/Größe`.
 ///
-/// A URI such as `money.json` cannot be resolved against a base without a path, such as `urn:shop:order`. Java then
-/// leaves it as it is, so here it gets the default base.
+/// A URI such as `money.json` cannot be resolved against a base without a path, such as `urn:shop:order`.
+/// Java then leaves it as it is, so here it gets the default base.
 fn standard_uri(uri: &str, base_has_path: bool) -> String {
     let names_document = !uri.is_empty() && !uri.starts_with('#');
     let needs_base = !base_has_path && names_document && scheme_of(uri).is_none();
@@ -101,7 +103,8 @@ fn scheme_of(uri: &str) -> Option<&str> {
     (!scheme.is_empty() && scheme.chars().all(is_in_scheme)).then_some(scheme)
 }
 
-/// Whether an absolute URI has a path of segments, as `https://shop.example/order` does and `urn:shop:order` does not.
+/// Whether an absolute URI has a path of segments, as `https://shop.example/order` does and `urn:shop:order`
+/// does not.
 fn has_path(uri: &str) -> bool {
     scheme_of(uri).is_none_or(|scheme| uri[scheme.len()..].starts_with(":/"))
 }

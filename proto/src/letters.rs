@@ -21,11 +21,12 @@ const ATTEMPTS: &str = "retry_topic-attempts";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum LetterFormat {
-    /// The value is a Protobuf [`DeadLetter`] that holds the record and its failure. This works with every broker.
+    /// The value is a Protobuf [`DeadLetter`] that holds the record and its failure. This works with every
+    /// broker.
     #[default]
     Envelope,
-    /// The record keeps its key, value and headers, and gains the `kafka_dlt-*` headers of Spring Kafka. Existing
-    /// deserializers can read it. This needs the message format of Kafka 0.11.
+    /// The record keeps its key, value and headers, and gains the `kafka_dlt-*` headers of Spring Kafka.
+    /// Existing deserializers can read it. This needs the message format of Kafka 0.11.
     Spring,
 }
 

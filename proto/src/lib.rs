@@ -1,10 +1,11 @@
 //! Wire codecs, znode formats and the group protocol of Troupe: pure functions of bytes and values.
 //!
-//! This crate has no async code, clock, randomness, logging or I/O, so the actors, the model checker and the simulation
-//! all run the same code. The one exception is that [`config`] reads the environment variables and files to which a
-//! property refers.
+//! This crate has no async code, clock, randomness, logging or I/O, so the actors, the model checker and the
+//! simulation all run the same code. The one exception is that [`config`] reads the environment variables and
+//! files to which a property refers.
 //!
-//! These pages show only what an application needs. With `--cfg semver_checks`, rustdoc also shows the hidden modules:
+//! These pages show only what an application needs. With `--cfg semver_checks`, rustdoc also shows the hidden
+//! modules:
 //!
 //! - `kafka`: codecs for requests, responses and record batches.
 //! - `zk`: znode paths and formats, and topic filters.

@@ -9,13 +9,14 @@ pub enum Partitioner {
     /// The default of Kafka's Java producer, and librdkafka's `murmur2_random`.
     #[default]
     Murmur2,
-    /// librdkafka's default, `consistent_random`, which rust-rdkafka and confluent-kafka use. That partitioner sends an
-    /// empty key to a random partition.
+    /// librdkafka's default, `consistent_random`, which rust-rdkafka and confluent-kafka use. That
+    /// partitioner sends an empty key to a random partition.
     Crc32,
 }
 
 impl Partitioner {
-    /// The partitioner that librdkafka calls `name`. Its variants without `_random` differ only for records without a key.
+    /// The partitioner that librdkafka calls `name`. Its variants without `_random` differ only for records
+    /// without a key.
     #[doc(hidden)]
     pub fn named(name: &str) -> Option<Self> {
         match name {

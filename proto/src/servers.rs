@@ -116,7 +116,8 @@ pub(crate) fn split_host_port(entry: &str) -> Option<(&str, Option<&str>)> {
         return None;
     }
 
-    // A `:` in the port means IPv6 without brackets. An `@` means credentials, which a port error would print.
+    // A `:` in the port means IPv6 without brackets. An `@` means credentials, which a port error would
+    // print.
     if port.is_some_and(|port| port.contains([':', '@'])) {
         return None;
     }

@@ -48,8 +48,9 @@
 
 /// Makes each page of `docs` a module, and its code a doctest.
 ///
-/// A page links to another as `[text][page.md#heading]`, and ends with definitions that lead to the files. The first
-/// definition of a link wins, so those of `links.md` replace them here. `docs/contributing.md` says how both are generated.
+/// A page links to another as `[text][page.md#heading]`, and ends with definitions that lead to the files.
+/// The first definition of a link wins, so those of `links.md` replace them here. `docs/contributing.md` says
+/// how both are generated.
 macro_rules! guides {
     ($($(#[$attribute:meta])* $module:ident: $file:literal,)*) => {$(
         $(#[$attribute])*

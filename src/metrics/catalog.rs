@@ -283,7 +283,8 @@ catalog! {
         SHARE_RELEASED_RECORDS_TOTAL: Counter "troupe_share_released_records_total" [topic, partition]
             "Records released unfinished, such as at a shutdown, which uses up a delivery";
         SHARE_RETURNED_RECORDS_TOTAL: Counter "troupe_share_returned_records_total" [topic, partition]
-            "Records left to other members because no handler could begin them in time, which uses up their first delivery";
+            "Records left to other members because no handler could begin them in time, which uses up their \
+             first delivery";
         SHARE_RENEWED_LOCKS_TOTAL: Counter "troupe_share_renewed_locks_total" [topic, partition]
             "Confirmed renewals, counted per record";
         SHARE_LOST_LOCKS_TOTAL: Counter "troupe_share_lost_locks_total" [topic, partition]
@@ -349,14 +350,16 @@ catalog! {
         STATE_MAX_BYTES: Gauge "troupe_state_max_bytes" [topic]
             "The limit for the sum of the member's partitions";
         STATE_RESTORING: Gauge "troupe_state_restoring" [topic, partition]
-            "1 while the partition has no state yet, because it restores that, waits for a former group or is stopped";
+            "1 while the partition has no state yet, because it restores that, waits for a former group or \
+             is stopped";
         STATE_RESTORE_REMAINING_OFFSETS: Gauge "troupe_state_restore_remaining_offsets" [topic, partition]
             "Offsets of the changelog that the restore has yet to read; absent without a restore";
         STATE_TIMER_OVERDUE_SECONDS: Gauge "troupe_state_timer_overdue_seconds" [topic, partition, waits_for]
-            "Time since the oldest due timer or expiry could have fired; it waits for source, input, retry, resume, output or actor; \
-             absent if none is due";
+            "Time since the oldest due timer or expiry could have fired; it waits for source, input, retry, \
+             resume, output or actor; absent if none is due";
         STATE_UNTIMED_RECORDS_TOTAL: Counter "troupe_state_untimed_records_total" [topic, partition]
-            "Records that got the wall clock instead of record time, because their timestamps were missing or in the future";
+            "Records that got the wall clock instead of record time, because their timestamps were missing \
+             or in the future";
         STATE_CHANGELOG_LOST: Gauge "troupe_state_changelog_lost" [topic, partition]
             "1 if the changelog was deleted or recreated, so that the state exists only in memory";
     }

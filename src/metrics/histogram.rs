@@ -1,5 +1,6 @@
-//! The histogram of handler durations. A recorder of the `metrics` crate takes single samples and no bucket counts, so
-//! the text is written here, and an application's recorder gets the series as counters and a gauge.
+//! The histogram of handler durations. A recorder of the `metrics` crate takes single samples and no bucket
+//! counts, so the text is written here, and an application's recorder gets the series as counters and a
+//! gauge.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

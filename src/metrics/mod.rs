@@ -7,11 +7,12 @@
 //! # }
 //! ```
 //!
-//! [`scrape`] renders the [`Status`] of each system, keeping no state between calls. [`emit_status`] passes a status
-//! to the application's recorder instead. A recorder keeps stale series, so give it an idle timeout
+//! [`scrape`] renders the [`Status`] of each system, keeping no state between calls. [`emit_status`] passes a
+//! status to the application's recorder instead. A recorder keeps stale series, so give it an idle timeout
 //! (`PrometheusBuilder::idle_timeout`) and emit more often than that.
 //!
-//! The guides list [every series](crate::guide::metrics) and the recommended [alerts](crate::guide::operations#alerts).
+//! The guides list [every series](crate::guide::metrics) and the recommended
+//! [alerts](crate::guide::operations#alerts).
 
 mod actors;
 mod catalog;
@@ -67,8 +68,8 @@ pub fn emit_status(status: &Status) {
     }
 }
 
-/// Records the series of `producers` with the current recorder of the `metrics` crate. Pass all of them in one call
-/// and always in the same order, because their positions are a label.
+/// Records the series of `producers` with the current recorder of the `metrics` crate. Pass all of them in
+/// one call and always in the same order, because their positions are a label.
 pub fn emit_producers(producers: &[Producer]) {
     describe();
     producer::emit(producers, Backslashes::Kept);
@@ -124,7 +125,8 @@ pub(crate) fn render_with(
     recorder.handle().render() + &histogram::render(details)
 }
 
-/// Records the series of `snapshots`, and those of the other fields of `details`. Both include their added members.
+/// Records the series of `snapshots`, and those of the other fields of `details`. Both include their added
+/// members.
 fn record(snapshots: &[StatusSnapshot], details: &[Status], backslashes: Backslashes) {
     describe();
 

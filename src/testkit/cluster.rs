@@ -23,8 +23,8 @@ use crate::{Builder, ConsumerHandle, ConsumerSystem, Producer, StartError, Table
 const ZOOKEEPER: &str = "zookeeper:2181";
 const BOOTSTRAP_SERVER: &str = "broker-0:9092";
 
-/// In-memory ZooKeeper and Kafka brokers, for members that start inside [`run`](super::run). Clones share the same
-/// cluster.
+/// In-memory ZooKeeper and Kafka brokers, for members that start inside [`run`](super::run). Clones share the
+/// same cluster.
 #[derive(Clone, Debug)]
 pub struct TestCluster {
     servers: Arc<Servers>,
@@ -61,14 +61,14 @@ impl TestCluster {
         cluster
     }
 
-    /// Creates brokers `0..count` that do not register in ZooKeeper, like those of a KRaft cluster. Members need
-    /// `bootstrap.servers` to find them, which [`config`](Self::config) sets.
+    /// Creates brokers `0..count` that do not register in ZooKeeper, like those of a KRaft cluster. Members
+    /// need `bootstrap.servers` to find them, which [`config`](Self::config) sets.
     pub fn kraft(count: i32) -> Self {
         Self::without_zookeeper(count).property("zookeeper.connect", ZOOKEEPER)
     }
 
-    /// Creates brokers `0..count` that also coordinate the groups: [`config`](Self::config) sets `bootstrap.servers`
-    /// and no `zookeeper.connect`.
+    /// Creates brokers `0..count` that also coordinate the groups: [`config`](Self::config) sets
+    /// `bootstrap.servers` and no `zookeeper.connect`.
     pub fn without_zookeeper(count: i32) -> Self {
         Self::create(count).property("bootstrap.servers", BOOTSTRAP_SERVER)
     }
@@ -83,8 +83,8 @@ impl TestCluster {
         Self { servers: Arc::new(servers), properties: Vec::new() }
     }
 
-    /// Adds a property, such as `group.protocol=consumer`, to each [`config`](Self::config) of the returned value.
-    /// Earlier clones share the servers but keep their own properties.
+    /// Adds a property, such as `group.protocol=consumer`, to each [`config`](Self::config) of the returned
+    /// value. Earlier clones share the servers but keep their own properties.
     pub fn property(mut self, key: &str, value: &str) -> Self {
         self.properties.push((key.to_owned(), value.to_owned()));
         self
@@ -96,14 +96,15 @@ impl TestCluster {
         self
     }
 
-    /// Creates a topic with `cleanup.policy=compact`, such as the changelog of durable state, and returns the cluster. Its
-    /// records stay until you call [`compact`](Self::compact).
+    /// Creates a topic with `cleanup.policy=compact`, such as the changelog of durable state, and returns the
+    /// cluster. Its records stay until you call [`compact`](Self::compact).
     pub fn compacted_topic(self, name: &str, partitions: usize) -> Self {
         self.servers.brokers.set_cleanup_policy(name, "compact");
         self.topic(name, partitions)
     }
 
-    /// Runs the log cleaner on a topic, which leaves only the last committed record of each key, including tombstones.
+    /// Runs the log cleaner on a topic, which leaves only the last committed record of each key, including
+    /// tombstones.
     ///
     /// # Panics
     /// Panics if the topic does not exist.
@@ -124,19 +125,19 @@ impl TestCluster {
         self.servers.brokers.delete_topic(name);
     }
 
-    /// Returns a minimal configuration for a member of `group`. It sets `auto.offset.reset=smallest`, so the member
-    /// also receives records that were produced before it started.
+    /// Returns a minimal configuration for a member of `group`. It sets `auto.offset.reset=smallest`, so the
+    /// member also receives records that were produced before it started.
     pub fn config(&self, group: &str) -> ConsumerConfigBuilder {
         let config = ConsumerConfig::builder().group_id(group).property("auto.offset.reset", "smallest");
         self.properties.iter().fold(config, |config, (key, value)| config.property(key, value))
     }
 
-    /// Returns a builder for a member that connects to this cluster instead of the servers in `config`. Members without
-    /// a `consumer.id` are named `member-1`, `member-2` and so on. In a ZooKeeper group, partitions are assigned in the
-    /// lexicographic order of the names.
+    /// Returns a builder for a member that connects to this cluster instead of the servers in `config`.
+    /// Members without a `consumer.id` are named `member-1`, `member-2` and so on. In a ZooKeeper group,
+    /// partitions are assigned in the lexicographic order of the names.
     ///
-    /// The first member of a share group gives the group its `auto.offset.reset` and `isolation.level`, unless the test
-    /// has set them on the group.
+    /// The first member of a share group gives the group its `auto.offset.reset` and `isolation.level`,
+    /// unless the test has set them on the group.
     pub fn builder(&self, mut config: ConsumerConfig) -> Builder {
         let name = self.name_member(&mut config);
 
@@ -145,10 +146,11 @@ impl TestCluster {
         self.builder_in(config, process)
     }
 
-    /// Runs `start` in a new simulated process, with a builder as from [`builder`](Self::builder), and returns its result.
+    /// Runs `start` in a new simulated process, with a builder as from [`builder`](Self::builder), and
+    /// returns its result.
     ///
-    /// [`kill`](Self::kill) then also ends the actors that `start` starts and its tasks of `actix::spawn`. Use this for
-    /// `send_to`, whose calls run in your own actor, and for a loop that pulls records.
+    /// [`kill`](Self::kill) then also ends the actors that `start` starts and its tasks of `actix::spawn`.
+    /// Use this for `send_to`, whose calls run in your own actor, and for a loop that pulls records.
     ///
     /// ```
     /// use futures_util::StreamExt as _;
@@ -160,7 +162,8 @@ impl TestCluster {
     ///     let config = cluster.config("billing").build().unwrap();
     ///
     ///     let member = cluster.start_process(config, async |builder| {
-    ///         let member = builder.subscription(Subscription::topic("orders").pull()).start().await.unwrap();
+    ///         let builder = builder.subscription(Subscription::topic("orders").pull());
+    ///         let member = builder.start().await.unwrap();
     ///         let mut orders = member.streams("orders").remove(0);
     ///         actix::spawn(async move {
     ///             while let Some(Ok(order)) = orders.next().await {
@@ -329,8 +332,8 @@ impl TestCluster {
         TestGroup::new(self.clone(), group)
     }
 
-    /// Returns a live view of a member's group. For a member with `troupe.coordination=none`, the view has the progress of
-    /// that member alone, and no members, owners or committed offsets.
+    /// Returns a live view of a member's group. For a member with `troupe.coordination=none`, the view has
+    /// the progress of that member alone, and no members, owners or committed offsets.
     pub fn group_of(&self, member: &ConsumerHandle) -> TestGroup {
         self.group(member.progress_name())
     }
@@ -352,8 +355,9 @@ impl TestCluster {
         self.servers.brokers.refuse_fetches(&TopicPartition::new(topic, partition), error, times);
     }
 
-    /// Expires a member's sessions with ZooKeeper and the group coordinator. The member loses its partitions and then
-    /// rejoins the group. A group coordinator notifies the member only in the response to its next request.
+    /// Expires a member's sessions with ZooKeeper and the group coordinator. The member loses its partitions
+    /// and then rejoins the group. A group coordinator notifies the member only in the response to its next
+    /// request.
     ///
     /// # Panics
     /// Panics if the member has shut down or is not registered in this cluster.
@@ -371,11 +375,12 @@ impl TestCluster {
         }
     }
 
-    /// Stops a member as `kill -9` does: it neither commits nor leaves. Other members take over its partitions once its
-    /// session has timed out.
+    /// Stops a member as `kill -9` does: it neither commits nor leaves. Other members take over its
+    /// partitions once its session has timed out.
     ///
-    /// The running calls of its handlers and rebalance closures are dropped where they wait, and so are the actors and the
-    /// tasks of `actix::spawn` that they have started. Members that were [added](ConsumerHandle::subscribe) to it end too.
+    /// The running calls of its handlers and rebalance closures are dropped where they wait, and so are the
+    /// actors and the tasks of `actix::spawn` that they have started. Members that were
+    /// [added](ConsumerHandle::subscribe) to it end too.
     ///
     /// Unlike after a real kill, destructors, `Actor::stopped` and the tasks of `tokio::spawn` still run. The
     /// test's own actors and loops also keep running, unless [`start_process`](Self::start_process) has

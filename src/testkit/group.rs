@@ -44,8 +44,8 @@ impl TestGroup {
         is_at_coordinator || self.cluster.zookeeper().node(&self.paths.id(id)).is_some()
     }
 
-    /// Returns the consumer thread that owns a partition, as `<member id>-<stream number>`. The partitions of a
-    /// share group have no owner.
+    /// Returns the consumer thread that owns a partition, as `<member id>-<stream number>`. The partitions of
+    /// a share group have no owner.
     pub fn owner(&self, topic: &str, partition: i32) -> Option<String> {
         let partition = TopicPartition::new(topic, partition);
         self.text(&self.paths.owner(&partition)).or_else(|| self.assigned_thread(&partition))
@@ -70,7 +70,8 @@ impl TestGroup {
         self.cluster.brokers().group(&self.name)
     }
 
-    /// Returns a partition's committed offset (the next one to consume): the larger of ZooKeeper's and Kafka's.
+    /// Returns a partition's committed offset (the next one to consume): the larger of ZooKeeper's and
+    /// Kafka's.
     pub fn committed(&self, topic: &str, partition: i32) -> Option<i64> {
         let partition = TopicPartition::new(topic, partition);
         let in_zookeeper = self.text(&self.paths.offset(&partition)).and_then(|text| text.parse().ok());
@@ -106,8 +107,8 @@ impl TestGroup {
         }
     }
 
-    /// Returns the state and delivery count of each offset of a partition in a share group, from where the group began.
-    /// The list is empty until the group's first fetch.
+    /// Returns the state and delivery count of each offset of a partition in a share group, from where the
+    /// group began. The list is empty until the group's first fetch.
     #[cfg(feature = "share")]
     pub fn share_records(&self, topic: &str, partition: i32) -> Vec<super::ShareRecord> {
         self.cluster.brokers().share_records(&self.name, &TopicPartition::new(topic, partition))
@@ -122,18 +123,20 @@ impl TestGroup {
         self.positions(topic).iter().map(Position::lag).sum()
     }
 
-    /// Waits until every partition of a topic has an owner and a start offset, so that records produced afterwards are
-    /// delivered whatever `auto.offset.reset` says.
+    /// Waits until every partition of a topic has an owner and a start offset, so that records produced
+    /// afterwards are delivered whatever `auto.offset.reset` says.
     ///
     /// # Panics
-    /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
+    /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending
+    /// partitions.
     #[track_caller]
     pub fn until_owned(&self, topic: &str) -> impl Future<Output = ()> + use<> {
         self.until(topic, |position| position.handled.is_some() && position.thread.is_some())
     }
 
-    /// Waits until the group has this number of members, its rebalance has ended, and every partition of a topic has an
-    /// owner and a start offset. In a ZooKeeper group, the owners must also stay unchanged for five seconds.
+    /// Waits until the group has this number of members, its rebalance has ended, and every partition of a
+    /// topic has an owner and a start offset. In a ZooKeeper group, the owners must also stay unchanged for
+    /// five seconds.
     ///
     /// # Panics
     /// Panics if the topic does not exist, or after five minutes of the paused clock, naming what is pending.
@@ -195,12 +198,14 @@ impl TestGroup {
         Ok(owners)
     }
 
-    /// Waits until every record of a topic is handled, skipped, or moved to a retry or dead-letter topic, and its output
-    /// is stored. In a retry topic, the time until a record is due does not count toward the limit below. In a share group,
-    /// a record that the broker has dropped at the delivery limit also counts as handled.
+    /// Waits until every record of a topic is handled, skipped, or moved to a retry or dead-letter topic, and
+    /// its output is stored. In a retry topic, the time until a record is due does not count toward the limit
+    /// below. In a share group, a record that the broker has dropped at the delivery limit also counts as
+    /// handled.
     ///
     /// # Panics
-    /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
+    /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending
+    /// partitions.
     #[track_caller]
     pub fn until_handled(&self, topic: &str) -> impl Future<Output = ()> + use<> {
         self.until(topic, Position::is_handled)
@@ -209,7 +214,8 @@ impl TestGroup {
     /// Waits until every partition of a topic is committed up to its end.
     ///
     /// # Panics
-    /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
+    /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending
+    /// partitions.
     #[track_caller]
     pub fn until_committed(&self, topic: &str) -> impl Future<Output = ()> + use<> {
         self.until(topic, Position::is_committed)

@@ -1,8 +1,8 @@
 //! Tests your application without a broker.
 //!
 //! [`run`] runs a test on a paused clock, a [`TestCluster`] holds its brokers and ZooKeeper in memory, and a
-//! [`TestRecord`] tests a handler alone. A [`Simulation`] searches for the crash, repeat or zombie that corrupts your data.
-//! The guide to [testing](crate::guide::testing) has whole tests.
+//! [`TestRecord`] tests a handler alone. A [`Simulation`] searches for the crash, repeat or zombie that
+//! corrupts your data. The guide to [testing](crate::guide::testing) has whole tests.
 
 mod cluster;
 mod group;

@@ -5,7 +5,8 @@ use kafka_troupe_proto::kafka::records::NewRecord;
 
 use crate::{Record, TopicPartition};
 
-/// A record for [`TestCluster::produce`](super::TestCluster::produce), or for [a direct call](Self::into_record) of a handler.
+/// A record for [`TestCluster::produce`](super::TestCluster::produce), or for
+/// [a direct call](Self::into_record) of a handler.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TestRecord {
     pub(super) partition: Option<i32>,
@@ -32,7 +33,8 @@ impl TestRecord {
         self
     }
 
-    /// Sets the partition. By default the key selects it, and records without a key are distributed round-robin.
+    /// Sets the partition. By default the key selects it, and records without a key are distributed
+    /// round-robin.
     pub fn partition(mut self, partition: i32) -> Self {
         self.partition = Some(partition);
         self
@@ -60,8 +62,9 @@ impl TestRecord {
         self.key.as_deref().map(|key| String::from_utf8_lossy(key).into_owned())
     }
 
-    /// Returns the [`Record`] that a handler would receive at `offset` of `topic`, in partition 0 unless one is set. It needs
-    /// no cluster and no runtime. No member has delivered it, so it is never fenced, and `Output::emit` refuses it.
+    /// Returns the [`Record`] that a handler would receive at `offset` of `topic`, in partition 0 unless one
+    /// is set. It needs no cluster and no runtime. No member has delivered it, so it is never fenced, and
+    /// `Output::emit` refuses it.
     ///
     /// ```
     /// use kafka_troupe::decoder::Utf8;

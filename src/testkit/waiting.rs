@@ -22,10 +22,12 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) -> impl Future<Output 
     wait(PATIENCE, move || if holds() { Ok(()) } else { Err(what.clone()) })
 }
 
-/// Waits like [`until`] for a condition that has to await, such as a member's [health](crate::ConsumerHandle::health).
+/// Waits like [`until`] for a condition that has to await, such as a member's
+/// [health](crate::ConsumerHandle::health).
 ///
 /// # Panics
-/// Panics after five minutes of the paused clock, even if `holds` hangs, with `what` and the caller's location.
+/// Panics after five minutes of the paused clock, even if `holds` hangs, with `what` and the caller's
+/// location.
 #[track_caller]
 pub fn until_async(what: &str, mut holds: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
     let asked_at = Location::caller();

@@ -32,8 +32,9 @@ pub(super) struct Access {
 }
 
 impl Dashboard {
-    /// Requires `token`, as `Authorization: Bearer` or as the password for which a browser asks. Requests without it
-    /// get 401, except that probes respond without details. White space around the token is ignored.
+    /// Requires `token`, as `Authorization: Bearer` or as the password for which a browser asks. Requests
+    /// without it get 401, except that probes respond without details. White space around the token is
+    /// ignored.
     ///
     /// # Errors
     /// The token is empty, is not printable ASCII, or is that of [`with_actions`](Self::with_actions).
@@ -42,9 +43,10 @@ impl Dashboard {
         Ok(self)
     }
 
-    /// Lets an operator who has `token` see the key and the value of a record that holds up its partition, and retry, skip
-    /// or dead-letter it. The operator can also pause and resume partitions. The page and the
-    /// [routes below `actions`](crate::guide::operations#actions) offer this for the systems that are a `ConsumerHandle`.
+    /// Lets an operator who has `token` see the key and the value of a record that holds up its partition,
+    /// and retry, skip or dead-letter it. The operator can also pause and resume partitions. The page and the
+    /// [routes below `actions`](crate::guide::operations#actions) offer this for the systems that are a
+    /// `ConsumerHandle`.
     ///
     /// Without this call those routes do not exist. Call it before the routes are mounted.
     ///
@@ -55,8 +57,8 @@ impl Dashboard {
         Ok(self)
     }
 
-    /// Serves only requests whose `Host` is one of `hosts`, which prevents DNS rebinding. A host without a port matches
-    /// any port. Other requests get 403, except that probes respond without details.
+    /// Serves only requests whose `Host` is one of `hosts`, which prevents DNS rebinding. A host without a
+    /// port matches any port. Other requests get 403, except that probes respond without details.
     ///
     /// # Errors
     /// An entry is not of the form `name`, `name:port` or `[IPv6 address]`.
@@ -138,8 +140,8 @@ impl Access {
         }
 
         if is_from_another_origin(request) {
-            let why = "the request comes from another origin; use the dashboard's own page, and let a proxy keep the \
-                       Host header";
+            let why = "the request comes from another origin; use the dashboard's own page, and let a proxy \
+                       keep the Host header";
             return Some(error(StatusCode::FORBIDDEN, why));
         }
 
@@ -150,7 +152,8 @@ impl Access {
                 return None;
             }
 
-            // This is a 403, because after a 401 a browser would forget the reader's login and ask for it again.
+            // This is a 403, because after a 401 a browser would forget the reader's login and ask for it
+            // again.
             return Some(error(StatusCode::FORBIDDEN, "the token is not that of Dashboard::with_actions"));
         }
 

@@ -37,8 +37,8 @@ pub fn scope(path: &str, dashboard: &Dashboard) -> Scope {
     mount(path, routes::all(path, dashboard), dashboard).service(other_paths)
 }
 
-/// Builds only `/livez`, `/readyz` and `/healthz` for actix-web under `path`. They need no token and report no names
-/// or reasons.
+/// Builds only `/livez`, `/readyz` and `/healthz` for actix-web under `path`. They need no token and report
+/// no names or reasons.
 pub fn probe_scope(path: &str, dashboard: &Dashboard) -> Scope {
     mount(path, routes::probes(), &dashboard.without_details())
 }

@@ -9,17 +9,17 @@ use super::Dashboard;
 use super::response::Body;
 use super::routes::{self, Mounted, Request};
 
-/// Builds the routes for axum under `path`, such as `/troupe`, or `""` for the server's root. Add them to your own
-/// router with [`Router::merge`].
+/// Builds the routes for axum under `path`, such as `/troupe`, or `""` for the server's root. Add them to
+/// your own router with [`Router::merge`].
 ///
-/// The router also works under [`Router::nest`]. If `path` is then empty, axum does not route the prefix with a trailing
-/// slash, so the prefix redirects to `index.html` below it.
+/// The router also works under [`Router::nest`]. If `path` is then empty, axum does not route the prefix with
+/// a trailing slash, so the prefix redirects to `index.html` below it.
 pub fn router<S: Clone + Send + Sync + 'static>(path: &str, dashboard: &Dashboard) -> Router<S> {
     mount(path, routes::all(path, dashboard), dashboard)
 }
 
-/// Builds only `/livez`, `/readyz` and `/healthz` for axum under `path`. They need no token and report no names or
-/// reasons.
+/// Builds only `/livez`, `/readyz` and `/healthz` for axum under `path`. They need no token and report no
+/// names or reasons.
 pub fn probe_router<S: Clone + Send + Sync + 'static>(path: &str, dashboard: &Dashboard) -> Router<S> {
     mount(path, routes::probes(), &dashboard.without_details())
 }

@@ -1,5 +1,5 @@
-//! Probes, metrics, status and a dashboard of the application's groups, for actix-web (feature `web`) and axum (feature
-//! `axum`).
+//! Probes, metrics, status and a dashboard of the application's groups, for actix-web (feature `web`) and
+//! axum (feature `axum`).
 //!
 //! ```no_run
 //! use kafka_troupe::web::{self, Dashboard};
@@ -24,10 +24,10 @@
 //! # }
 //! ```
 //!
-//! The routes are open to everyone unless you use [`Dashboard::with_token`] or [`Dashboard::with_allowed_hosts`].
-//! They change nothing unless you use [`Dashboard::with_actions`]. Behind a load balancer, use [`Dashboard::with_peers`].
-//! The operations guide describes the [routes](crate::guide::operations#routes) and the
-//! [dashboard](crate::guide::operations#dashboard).
+//! The routes are open to everyone unless you use [`Dashboard::with_token`] or
+//! [`Dashboard::with_allowed_hosts`]. They change nothing unless you use [`Dashboard::with_actions`]. Behind
+//! a load balancer, use [`Dashboard::with_peers`]. The operations guide describes the
+//! [routes](crate::guide::operations#routes) and the [dashboard](crate::guide::operations#dashboard).
 
 mod access;
 mod actions;
@@ -61,7 +61,8 @@ use peers::Directory;
 pub use peers::Peers;
 pub use source::{Observation, Source};
 
-/// The state behind the routes: the systems and 30 minutes of their history. Create one per process and clone it.
+/// The state behind the routes: the systems and 30 minutes of their history. Create one per process and clone
+/// it.
 #[derive(Clone)]
 pub struct Dashboard {
     history: Addr<History>,
@@ -89,8 +90,8 @@ impl Dashboard {
         Self { history, process, sources, producers: Arc::default(), access: Access::default(), peers: None }
     }
 
-    /// Serves the probes and metrics of a process that has no member. There is no group to show, so the page redirects
-    /// to `/healthz`.
+    /// Serves the probes and metrics of a process that has no member. There is no group to show, so the page
+    /// redirects to `/healthz`.
     ///
     /// # Panics
     /// Like [`new`](Self::new).
@@ -105,7 +106,8 @@ impl Dashboard {
         Self { producers: self.producers.iter().cloned().chain(producers).collect(), ..self }
     }
 
-    /// Stops sampling and disconnects open pages. Call this before you stop the server, which would wait for them.
+    /// Stops sampling and disconnects open pages. Call this before you stop the server, which would wait for
+    /// them.
     pub fn close(&self) {
         self.history.do_send(Close);
     }

@@ -1,4 +1,5 @@
-//! JSON merge patches (RFC 7396). A patch uses `null` for a removed member, so the inputs must not contain `null`.
+//! JSON merge patches (RFC 7396). A patch uses `null` for a removed member, so the inputs must not contain
+//! `null`.
 
 use serde_json::{Map, Value};
 

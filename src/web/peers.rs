@@ -1,6 +1,7 @@
 //! The dashboards of the service's other replicas: where they are, and how this process asks them.
 //!
-//! Every address comes from [`Peers`]. Nothing in a request, in a peer's response or in the group's metadata can add one.
+//! Every address comes from [`Peers`]. Nothing in a request, in a peer's response or in the group's metadata
+//! can add one.
 
 use std::io;
 use std::sync::Arc;
@@ -32,8 +33,8 @@ const MAX_ACTION_BYTES: usize = 256 << 10;
 
 /// The dashboards of all replicas of a service, for [`Dashboard::with_peers`].
 ///
-/// Each URL leads to a dashboard's page, such as `http://billing-1:8080/troupe`. This process may be among them, so all
-/// replicas can have the same setting.
+/// Each URL leads to a dashboard's page, such as `http://billing-1:8080/troupe`. This process may be among
+/// them, so all replicas can have the same setting.
 #[derive(Clone, Debug)]
 pub struct Peers {
     addresses: Addresses,
@@ -53,13 +54,14 @@ impl Peers {
         Self { addresses: Addresses::List(urls), tls: TlsConfig::default() }
     }
 
-    /// One dashboard at each address of the URL's host, such as a headless Service of Kubernetes. The name is resolved
-    /// again whenever the peers are asked, and may have up to 200 addresses.
+    /// One dashboard at each address of the URL's host, such as a headless Service of Kubernetes. The name is
+    /// resolved again whenever the peers are asked, and may have up to 200 addresses.
     pub fn dns(url: impl Into<String>) -> Self {
         Self { addresses: Addresses::Dns(url.into()), tls: TlsConfig::default() }
     }
 
-    /// Sets the trust store and the client certificate for `https:` URLs. By default the system's roots are trusted.
+    /// Sets the trust store and the client certificate for `https:` URLs. By default the system's roots are
+    /// trusted.
     #[must_use]
     pub fn with_tls(self, tls: TlsConfig) -> Self {
         Self { tls, ..self }
@@ -67,8 +69,9 @@ impl Peers {
 }
 
 impl Dashboard {
-    /// Shows the faults, rates and actors of the members in the `peers`' processes, and passes each preview and action on to
-    /// the process that owns its partition. Use this if a load balancer spreads requests over several replicas.
+    /// Shows the faults, rates and actors of the members in the `peers`' processes, and passes each preview
+    /// and action on to the process that owns its partition. Use this if a load balancer spreads requests
+    /// over several replicas.
     ///
     /// ```no_run
     /// use kafka_troupe::web::{Dashboard, Peers};
@@ -78,9 +81,10 @@ impl Dashboard {
     /// # }
     /// ```
     ///
-    /// All replicas need the same tokens, which are sent to these addresses. Peers are asked only while a page is open, and
-    /// for an action. Probes and metrics still describe this process alone. Call this before the routes are mounted.
-    /// Clones of a dashboard share one picture, so the page of an earlier clone may show the peers too.
+    /// All replicas need the same tokens, which are sent to these addresses. Peers are asked only while a
+    /// page is open, and for an action. Probes and metrics still describe this process alone. Call this
+    /// before the routes are mounted. Clones of a dashboard share one picture, so the page of an earlier
+    /// clone may show the peers too.
     ///
     /// # Errors
     /// A URL is invalid, or a list has more than 200.

@@ -11,8 +11,8 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Serialize;
 
 /// Forbids external resources, inline code, form submission and framing by other origins.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-                      base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src \
+                      'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
 
 /// The headers of every response.
 pub(super) const HEADERS: [(HeaderName, &str); 4] = [

@@ -27,7 +27,8 @@ pub(super) enum Wanted {
     Group,
 }
 
-/// One sample of a system's state. Create it from a [`Status`], or from a snapshot that another process has sent.
+/// One sample of a system's state. Create it from a [`Status`], or from a snapshot that another process has
+/// sent.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Observation {
@@ -41,8 +42,8 @@ pub struct Observation {
 }
 
 impl Observation {
-    /// Creates an observation from a snapshot alone. The dashboard then does not show the age of the lag, and does not
-    /// recognise a member without ZooKeeper in the group view.
+    /// Creates an observation from a snapshot alone. The dashboard then does not show the age of the lag, and
+    /// does not recognise a member without ZooKeeper in the group view.
     pub fn new(status: StatusSnapshot, group: Option<GroupView>) -> Self {
         Self { status, group, details: Vec::new() }
     }
@@ -52,8 +53,8 @@ impl Observation {
         self.details.iter().find(|details| details.consumer_id == member.consumer_id)
     }
 
-    /// The faults of one of the system's members, the minor ones first. Their kinds are approximate if the source supplies
-    /// only the snapshot.
+    /// The faults of one of the system's members, the minor ones first. Their kinds are approximate if the
+    /// source supplies only the snapshot.
     pub(super) fn faults_of(&self, member: &StatusSnapshot) -> Vec<Fault> {
         let mut faults = Vec::new();
         if let Some(details) = self.details_of(member) {
@@ -87,7 +88,8 @@ impl From<Status> for Observation {
     }
 }
 
-/// A system for the dashboard: a [`ConsumerHandle`], or any other provider of a status, such as a remote member.
+/// A system for the dashboard: a [`ConsumerHandle`], or any other provider of a status, such as a remote
+/// member.
 #[derive(Clone)]
 pub struct Source {
     pub(super) cluster: Arc<str>,
@@ -98,8 +100,9 @@ pub struct Source {
 }
 
 impl Source {
-    /// Creates a source that samples by calling `observe`, whose argument says whether the group view is wanted. `None`
-    /// means that the system has shut down, and ends the calls. `cluster` is a label, usually the servers' address.
+    /// Creates a source that samples by calling `observe`, whose argument says whether the group view is
+    /// wanted. `None` means that the system has shut down, and ends the calls. `cluster` is a label, usually
+    /// the servers' address.
     pub fn from_fn<F, Fut>(cluster: &str, observe: F) -> Self
     where
         F: Fn(bool) -> Fut + Send + Sync + 'static,
@@ -162,7 +165,8 @@ impl From<ConsumerHandle> for Source {
     }
 }
 
-/// Reads the group in the background, so that a slow read (for example, of a lost broker) does not delay the status.
+/// Reads the group in the background, so that a slow read (for example, of a lost broker) does not delay the
+/// status.
 #[derive(Default)]
 struct LastView {
     view: Mutex<Option<GroupView>>,

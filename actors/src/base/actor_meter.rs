@@ -1,4 +1,5 @@
-//! The figures of each actor. They are kept outside the actor, so they survive its restarts, and can be read while it hangs.
+//! The figures of each actor. They are kept outside the actor, so they survive its restarts, and can be read
+//! while it hangs.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -15,28 +16,32 @@ use crate::base::occupancy::{Occupancy, Stay};
 use crate::base::panics::witnessed;
 use crate::base::sync::lock;
 
-/// The figures of one actor of a member, since the member started. They include the actor's earlier instances.
+/// The figures of one actor of a member, since the member started. They include the actor's earlier
+/// instances.
 ///
-/// Only [`waiting`](Self::waiting) can fall. Each duration includes what is still in progress, so it keeps growing while
-/// the actor hangs. Requests for the status are not counted.
+/// Only [`waiting`](Self::waiting) can fall. Each duration includes what is still in progress, so it keeps
+/// growing while the actor hangs. Requests for the status are not counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ActorMetrics {
-    /// The actor's name, such as `rebalance-coordinator`. The handlers of the stream `orders-0` are `handler/orders-0`.
+    /// The actor's name, such as `rebalance-coordinator`. The handlers of the stream `orders-0` are
+    /// `handler/orders-0`.
     pub name: String,
     /// The messages that the actor has taken from its mailbox. For a handler, the calls that have ended.
     pub messages: u64,
-    /// The messages that Troupe has sent to the actor, and that it has not taken yet. For a handler, the fetched records
-    /// that it has not received yet, estimated from their offsets.
+    /// The messages that Troupe has sent to the actor, and that it has not taken yet. For a handler, the
+    /// fetched records that it has not received yet, estimated from their offsets.
     pub waiting: u64,
-    /// The sum of the time that all messages have waited. Divide it by [`messages`](Self::messages) for the mean.
+    /// The sum of the time that all messages have waited. Divide it by [`messages`](Self::messages) for the
+    /// mean.
     pub mailbox_time: Duration,
-    /// The time for which the actor has run on its thread. For a handler, the time for which it has had a call in progress.
+    /// The time for which the actor has run on its thread. For a handler, the time for which it has had a
+    /// call in progress.
     pub busy_time: Duration,
     /// The requests that the actor has sent to ZooKeeper or to a broker.
     pub server_requests: u64,
-    /// The sum of the time that those requests have waited for a response, without the time for which a broker may hold a
-    /// fetch that finds no records.
+    /// The sum of the time that those requests have waited for a response, without the time for which a
+    /// broker may hold a fetch that finds no records.
     pub server_time: Duration,
     /// How often the actor has ended unexpectedly, and was restarted.
     pub restarts: u64,
@@ -48,16 +53,18 @@ pub struct ActorMetrics {
     pub shared: Option<SharedActorMetrics>,
 }
 
-/// The figures of an actor that the application has started, over all streams that deliver records to it. They include the
-/// actors that it has replaced.
+/// The figures of an actor that the application has started, over all streams that deliver records to it.
+/// They include the actors that it has replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SharedActorMetrics {
-    /// The actor's name, which is the same for all its streams: `actor/orders` if its first subscription reads `orders`.
+    /// The actor's name, which is the same for all its streams: `actor/orders` if its first subscription
+    /// reads `orders`.
     pub name: String,
     /// The time for which the actor has had a call of any stream in progress.
     pub busy_time: Duration,
-    /// The messages of `send_to` or `send_batches_to` that the actor has dropped without a reply, after a panic or a stop.
+    /// The messages of `send_to` or `send_batches_to` that the actor has dropped without a reply, after a
+    /// panic or a stop.
     pub unanswered: u64,
 }
 
@@ -87,7 +94,8 @@ impl Counter {
 
 /// The messages of an actor that a program can also start by itself, outside a member.
 ///
-/// Such an actor has no meter, and its messages arrive without the envelope that counts them. Its handlers count them here.
+/// Such an actor has no meter, and its messages arrive without the envelope that counts them. Its handlers
+/// count them here.
 #[derive(Debug, Default)]
 pub(crate) struct HandledMessages(u64);
 
@@ -159,8 +167,8 @@ impl fmt::Debug for ActorMeter {
 }
 
 impl ActorMeter {
-    /// The meter of the running actor, within its constructor, its handlers and the futures of its context. Anywhere else,
-    /// such as in a spawned task, this returns a new meter that nobody reads.
+    /// The meter of the running actor, within its constructor, its handlers and the futures of its context.
+    /// Anywhere else, such as in a spawned task, this returns a new meter that nobody reads.
     pub(crate) fn current() -> Self {
         CURRENT.try_with(Self::clone).unwrap_or_default()
     }
@@ -185,7 +193,8 @@ impl ActorMeter {
         CURRENT.scope(self, metered).await;
     }
 
-    /// The meter of the actor with this name, which this meter's actor starts. It is created at the first call.
+    /// The meter of the actor with this name, which this meter's actor starts. It is created at the first
+    /// call.
     pub(crate) fn child(&self, name: &str) -> Self {
         lock(&self.0.children).entry(name.to_owned()).or_default().clone()
     }
@@ -196,7 +205,8 @@ impl ActorMeter {
         self.0.shared_actor.get_or_init(|| actor);
     }
 
-    /// Further counters of the actor, which must not begin again at 0 after a restart. Each type has one value.
+    /// Further counters of the actor, which must not begin again at 0 after a restart. Each type has one
+    /// value.
     pub(crate) fn kept<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
         let mut kept = lock(&self.0.kept);
         if let Some(known) = kept.iter().find_map(|value| Arc::clone(value).downcast().ok()) {
@@ -228,7 +238,8 @@ impl ActorMeter {
         self.begin_long_poll(Duration::ZERO)
     }
 
-    /// Like [`begin_request`](Self::begin_request), for a request that the server is asked to hold for `hold`.
+    /// Like [`begin_request`](Self::begin_request), for a request that the server is asked to hold for
+    /// `hold`.
     pub(crate) fn begin_long_poll(&self, hold: Duration) -> Stay {
         self.0.server_requests.add(1);
         self.0.server.enter_with_grace(hold)

@@ -1,12 +1,14 @@
-//! The lease's clocks and the wall clock. Timers use [`tokio::time::Instant`], which a test may pause. On request
-//! (feature `testkit`) these clocks follow that one. Read time only through them, or paused tests measure real time.
+//! The lease's clocks and the wall clock. Timers use [`tokio::time::Instant`], which a test may pause. On
+//! request (feature `testkit`) these clocks follow that one. Read time only through them, or paused tests
+//! measure real time.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
 use super::platform;
 
-/// Reads the lease's clock, in nanoseconds. It is monotonic, is never 0, and advances while the machine sleeps.
+/// Reads the lease's clock, in nanoseconds. It is monotonic, is never 0, and advances while the machine
+/// sleeps.
 pub(crate) fn lease_nanos() -> u64 {
     #[cfg(feature = "testkit")]
     if let Some(nanos) = paused::lease_nanos() {
@@ -15,8 +17,8 @@ pub(crate) fn lease_nanos() -> u64 {
     platform::lease_nanos()
 }
 
-/// A reading of the coarse clock, which advances every 1 to 10 ms. Two readings differ if the process was stopped or the
-/// machine slept between them.
+/// A reading of the coarse clock, which advances every 1 to 10 ms. Two readings differ if the process was
+/// stopped or the machine slept between them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Tick(u64);
 
@@ -76,7 +78,8 @@ pub(crate) fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The wall-clock time, for reports and timestamps, never for decisions. The test clock starts at the Unix epoch.
+/// The wall-clock time, for reports and timestamps, never for decisions. The test clock starts at the Unix
+/// epoch.
 pub(crate) fn now() -> SystemTime {
     SystemTime::UNIX_EPOCH + since_1970()
 }

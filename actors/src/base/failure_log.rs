@@ -9,14 +9,18 @@ use crate::base::sync::lock;
 
 /// How long a logged cause is only counted.
 const INTERVAL: Duration = Duration::from_secs(30);
-/// The most causes that are logged with one message in an interval. Errors that quote their record all differ.
+/// The most causes that are logged with one message in an interval. Errors that quote their record all
+/// differ.
 const MOST_CAUSES: usize = 3;
 
-/// Logs a failure with the error text `why` at a level, or at `debug` if the [`FailureLog`] finds it repeated.
+/// Logs a failure with the error text `why` at a level, or at `debug` if the [`FailureLog`] finds it
+/// repeated.
 macro_rules! log_failure {
     (target: $target:expr, $log:expr, $level:ident, $message:expr, $why:expr, $($fields:tt)+) => {
         match $log.admit($message, $why) {
-            Some(line) => tracing::$level!(target: $target, $($fields)+, repeats = line.repeats, "{}", $message),
+            Some(line) => {
+                tracing::$level!(target: $target, $($fields)+, repeats = line.repeats, "{}", $message)
+            }
             None => tracing::debug!(target: $target, $($fields)+, "{}", $message),
         }
     };

@@ -1,7 +1,8 @@
 //! The targets of log lines whose code has moved since their release.
 //!
 //! A line's target is its module's path by default, and applications filter by it, as with
-//! `RUST_LOG=kafka_troupe_actors::system::consumer_system::stalls=off`. A line that moves therefore names its old target.
+//! `RUST_LOG=kafka_troupe_actors::system::consumer_system::stalls=off`. A line that moves therefore names its
+//! old target.
 
 #[cfg(feature = "registry")]
 pub(crate) const AVRO_QUERY: &str = "kafka_troupe_actors::services::avro::query";

@@ -1,7 +1,8 @@
 //! Starts Troupe's own actors, and counts the messages to them.
 //!
-//! actix does not expose the length of a mailbox. So an [`Address`] wraps each message in a [`Mail`], which counts as waiting
-//! until the actor opens it. A message that is sent to the plain `Addr` is handled as usual, and is not counted.
+//! actix does not expose the length of a mailbox. So an [`Address`] wraps each message in a [`Mail`], which
+//! counts as waiting until the actor opens it. A message that is sent to the plain `Addr` is handled as
+//! usual, and is not counted.
 
 use std::fmt;
 use std::pin::Pin;
@@ -155,8 +156,8 @@ impl<A: Actor> Address<A> {
         }
     }
 
-    /// Sends a message at once, and returns the future of its reply. As with `Addr::send`, the actor discards the message if
-    /// that future is dropped before the message's turn.
+    /// Sends a message at once, and returns the future of its reply. As with `Addr::send`, the actor discards
+    /// the message if that future is dropped before the message's turn.
     pub(crate) fn send<M>(&self, message: M) -> Reply<M::Result>
     where
         M: Message<Result: Send> + Send + 'static,
@@ -252,7 +253,8 @@ fn start_on(
     tasks::spawn_in(arbiter, move || Box::pin(meter.run(create)));
 }
 
-/// A `Recipient` of events, which are counted if it comes from an [`Address`]. Outlets are equal if their actor is the same.
+/// A `Recipient` of events, which are counted if it comes from an [`Address`]. Outlets are equal if their
+/// actor is the same.
 pub(crate) struct Outlet<M: Message<Result = ()> + Send> {
     recipient: Recipient<M>,
     counted: Option<Arc<dyn Fn(M) + Send + Sync>>,

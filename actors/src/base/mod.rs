@@ -1,4 +1,5 @@
-//! The operating system, clocks, locks, retries, logs, mailboxes and supervision. This layer knows nothing about Kafka.
+//! The operating system, clocks, locks, retries, logs, mailboxes and supervision. This layer knows nothing
+//! about Kafka.
 
 pub(crate) mod actor_meter;
 pub(crate) mod clock;

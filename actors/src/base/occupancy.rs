@@ -1,4 +1,5 @@
-//! Measures how long things stay somewhere, such as messages in a mailbox, including those that are still there.
+//! Measures how long things stay somewhere, such as messages in a mailbox, including those that are still
+//! there.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,10 +1,11 @@
 //! Limits how many operations on single partitions are in progress at once.
 //!
-//! An operation holds 2 to 6 KB of futures, messages and requests. If 5,000 partitions started together, their operations
-//! would need more memory than the partitions themselves, and the allocator would keep it afterwards.
+//! An operation holds 2 to 6 KB of futures, messages and requests. If 5,000 partitions started together,
+//! their operations would need more memory than the partitions themselves, and the allocator would keep it
+//! afterwards.
 //!
-//! The limit must not multiply a timeout. If a server is silent and each request fails after 60 s, five batches in a row
-//! would take five minutes. So after [`STALL`], all remaining operations begin.
+//! The limit must not multiply a timeout. If a server is silent and each request fails after 60 s, five
+//! batches in a row would take five minutes. So after [`STALL`], all remaining operations begin.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use tokio::time::timeout;
 
 /// The limit for operations that send their own requests, as those on znodes do.
 pub(crate) const OWN_REQUESTS: usize = 256;
-/// The limit for operations that share a request, as reads and resets of offsets in Kafka do. One request can hold that many.
+/// The limit for operations that share a request, as reads and resets of offsets in Kafka do. One request can
+/// hold that many.
 pub(crate) const SHARED_REQUESTS: usize = 1024;
 
 /// How long operations wait for those before them.
@@ -59,7 +61,8 @@ async fn finish<F: Future>(running: &mut FuturesOrdered<F>, results: &mut Vec<F:
 /// An operation that has not begun. It is much smaller than its future.
 type Operation = Box<dyn FnOnce() -> LocalBoxFuture<'static, ()> + Send>;
 
-/// Runs operations as tasks of this thread, a limited number at once. They begin in order, and end when this is dropped.
+/// Runs operations as tasks of this thread, a limited number at once. They begin in order, and end when this
+/// is dropped.
 pub(crate) struct PacedTasks {
     slots: Arc<Semaphore>,
     tasks: JoinSet<()>,

@@ -1,7 +1,7 @@
 //! A process in memory: tasks that share a test's thread, and that a kill ends together (feature `testkit`).
 //!
-//! Each process has its own `LocalSet`, so whatever its tasks start with `actix::spawn` or `Actor::start` belongs to it
-//! too. A task of `tokio::spawn` belongs to the runtime, and outlasts a kill.
+//! Each process has its own `LocalSet`, so whatever its tasks start with `actix::spawn` or `Actor::start`
+//! belongs to it too. A task of `tokio::spawn` belongs to the runtime, and outlasts a kill.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

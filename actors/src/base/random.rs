@@ -2,8 +2,8 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-/// Returns a random number. On the paused clock the numbers of a thread are the same in every run, so that a simulation
-/// repeats exactly.
+/// Returns a random number. On the paused clock the numbers of a thread are the same in every run, so that a
+/// simulation repeats exactly.
 pub(crate) fn unique() -> u64 {
     #[cfg(feature = "testkit")]
     if let Some(number) = super::clock::paused::next_number() {

@@ -24,8 +24,8 @@ impl<T: Clone> SharedRequest<T> {
         Self { spacing, last: Mutex::default() }
     }
 
-    /// Returns the response to a request that began at `since` or later. `request` runs only if there is none. If this call is
-    /// dropped, the next caller sends its own.
+    /// Returns the response to a request that began at `since` or later. `request` runs only if there is
+    /// none. If this call is dropped, the next caller sends its own.
     pub(crate) async fn response(&self, since: Instant, request: impl Future<Output = T>) -> T {
         let mut last = self.last.lock().await;
 

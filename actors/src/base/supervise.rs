@@ -1,6 +1,6 @@
-//! Actor supervision. A panic ends an actix actor silently, and actix's `Supervisor` only restarts one that stops: at
-//! once, with the same state and without limit. So each of our actors holds an [`ExitGuard`], and its parent uses a
-//! [`RestartBudget`] to decide whether and when to restart it.
+//! Actor supervision. A panic ends an actix actor silently, and actix's `Supervisor` only restarts one that
+//! stops: at once, with the same state and without limit. So each of our actors holds an [`ExitGuard`], and
+//! its parent uses a [`RestartBudget`] to decide whether and when to restart it.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -25,8 +25,8 @@ pub struct ChildExited {
     pub life: u64,
 }
 
-/// Sends [`ChildExited`] to the parent when dropped, unless it was dismissed. `thread::panicking()` cannot detect an
-/// actor's panic, because the actor's context is dropped after the unwind.
+/// Sends [`ChildExited`] to the parent when dropped, unless it was dismissed. `thread::panicking()` cannot
+/// detect an actor's panic, because the actor's context is dropped after the unwind.
 pub struct ExitGuard {
     parent: Outlet<ChildExited>,
     notice: Option<ChildExited>,
@@ -42,7 +42,8 @@ impl ExitGuard {
         Self { parent, notice: Some(ChildExited { child: child.into(), life }) }
     }
 
-    /// Marks the exit as intended. Do not call this in `Actor::stopped`, which actix also calls after a panic.
+    /// Marks the exit as intended. Do not call this in `Actor::stopped`, which actix also calls after a
+    /// panic.
     pub fn dismiss(&mut self) {
         self.notice = None;
     }
@@ -89,8 +90,9 @@ impl RestartBudget {
     }
 }
 
-/// A stable address for a restartable actor: peers keep the slot, and the parent stores each new instance in it. A
-/// failed request may only mean that the actor is restarting. Only an empty slot means that it will not return.
+/// A stable address for a restartable actor: peers keep the slot, and the parent stores each new instance in
+/// it. A failed request may only mean that the actor is restarting. Only an empty slot means that it will not
+/// return.
 pub struct Slot<A: Actor>(Arc<RwLock<Option<Address<A>>>>);
 
 impl<A: Actor> Clone for Slot<A> {
@@ -137,7 +139,8 @@ impl<A: Actor> Slot<A> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Sends without waiting. The message is dropped if the actor is not running; a restart rebuilds its state.
+    /// Sends without waiting. The message is dropped if the actor is not running; a restart rebuilds its
+    /// state.
     pub fn do_send<M>(&self, message: M)
     where
         M: Message + Send + 'static,

@@ -1,7 +1,7 @@
 //! Spawns and joins futures behind a `dyn` pointer.
 //!
-//! tokio compiles up to four copies of its task for each type of future, and `join_all` a whole scheduler. Sharing one
-//! copy shortens every application's build, for one more allocation per future.
+//! tokio compiles up to four copies of its task for each type of future, and `join_all` a whole scheduler.
+//! Sharing one copy shortens every application's build, for one more allocation per future.
 
 use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
@@ -38,8 +38,8 @@ pub(crate) trait Erase: Future + Send + Sized {
 
 impl<F: Future + Send> Erase for F {}
 
-/// Lets a public future use timers and sockets even if its caller has no tokio runtime, as under a plain `block_on`. It then
-/// borrows a runtime that starts on first use, and lasts as long as the process.
+/// Lets a public future use timers and sockets even if its caller has no tokio runtime, as under a plain
+/// `block_on`. It then borrows a runtime that starts on first use, and lasts as long as the process.
 pub(crate) fn with_runtime<F: Future>(future: F) -> Compat<F> {
     Compat::new(future)
 }
@@ -49,7 +49,8 @@ pub(crate) fn spawn_local(task: impl Future<Output = ()> + 'static) -> JoinHandl
     actix::spawn(task.boxed_local())
 }
 
-/// Creates a task on the thread of `arbiter`, and runs it there. In the testkit it belongs to the caller's process.
+/// Creates a task on the thread of `arbiter`, and runs it there. In the testkit it belongs to the caller's
+/// process.
 pub(crate) fn spawn_in(
     arbiter: &ArbiterHandle,
     create: impl FnOnce() -> LocalBoxFuture<'static, ()> + Send + 'static,

@@ -1,4 +1,5 @@
-//! Connections to brokers, ZooKeeper, token endpoints, schema registries and dashboards. No other layer opens a socket.
+//! Connections to brokers, ZooKeeper, token endpoints, schema registries and dashboards. No other layer opens
+//! a socket.
 //!
 //! | Module | Job |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! Tells a simulation what has become of the records: the commits of a group, offset resets, and the verdicts of a
-//! failure policy.
+//! Tells a simulation what has become of the records: the commits of a group, offset resets, and the verdicts
+//! of a failure policy.
 //!
 //! Without the feature `testkit` nothing can observe, and every function here compiles to nothing.
 
@@ -97,8 +97,8 @@ mod enabled {
         static OBSERVER: Cell<Option<fn(Decision)>> = const { Cell::new(None) };
     }
 
-    /// Calls `observer` for each decision on this thread from now on. It may run under a lock of a server in memory, and
-    /// must therefore call none of them.
+    /// Calls `observer` for each decision on this thread from now on. It may run under a lock of a server in
+    /// memory, and must therefore call none of them.
     pub fn observe_decisions(observer: fn(Decision)) {
         OBSERVER.set(Some(observer));
     }

@@ -1,4 +1,5 @@
-//! The combinations that can lose records, and that a member can see. It warns of each once, and names the safe call.
+//! The combinations that can lose records, and that a member can see. It warns of each once, and names the
+//! safe call.
 //!
 //! `docs/guarantees.md` lists them. A combination that correct programs use too belongs only in the manual.
 
@@ -24,42 +25,46 @@ impl Hazard {
     fn warning(self) -> &'static str {
         match self {
             Self::FlushWithTransactions => {
-                "flush_and_commit protects no buffer with troupe.exactly.once, because transactions commit each acknowledged \
-                 record; store a batch in one call of handle_gathered, or defer its records in handle_partitions"
+                "flush_and_commit protects no buffer with troupe.exactly.once, because transactions commit \
+                 each acknowledged record; store a batch in one call of handle_gathered, or defer its \
+                 records in handle_partitions"
             }
             Self::FlushWithAutomaticCommits => {
-                "flush_and_commit protects no buffer while commits are automatic; set enable.auto.commit=false and remove \
-                 commit_after, or store a batch in one call of handle_gathered"
+                "flush_and_commit protects no buffer while commits are automatic; set \
+                 enable.auto.commit=false and remove commit_after, or store a batch in one call of \
+                 handle_gathered"
             }
             Self::UnflushedRelease => {
-                "automatic commits do not wait for on_revoked or a listener, so records that only that call stores can be \
-                 lost; store a batch in one call of handle_gathered, or without troupe.exactly.once set \
-                 enable.auto.commit=false and call flush_and_commit"
+                "automatic commits do not wait for on_revoked or a listener, so records that only that call \
+                 stores can be lost; store a batch in one call of handle_gathered, or without \
+                 troupe.exactly.once set enable.auto.commit=false and call flush_and_commit"
             }
             Self::CommitPastRunningCall => {
-                "commit_record can pass an earlier record whose call is still running, which a crash would lose; with \
-                 several calls in flight, use commit or commit_after"
+                "commit_record can pass an earlier record whose call is still running, which a crash would \
+                 lose; with several calls in flight, use commit or commit_after"
             }
             Self::PresumedAcknowledgement => {
-                "a seek or an offset reset has acknowledged pulled records, because their loop has never called ack(); if the \
-                 loop finishes records later, subscribe with pull_with_acks"
+                "a seek or an offset reset has acknowledged pulled records, because their loop has never \
+                 called ack(); if the loop finishes records later, subscribe with pull_with_acks"
             }
             Self::OutputBehindStoredOffset => {
-                "an offset from on_assigned or a listener can be ahead of output that a crash has lost; if it is a stored one, \
-                 call emits_for_repeats() on the builder, and emit again for each record that is stored already; without a \
-                 group or automatic commits, await Output::send before the offset is stored"
+                "an offset from on_assigned or a listener can be ahead of output that a crash has lost; if \
+                 it is a stored one, call emits_for_repeats() on the builder, and emit again for each record \
+                 that is stored already; without a group or automatic commits, await Output::send before the \
+                 offset is stored"
             }
             Self::LetterBehindStoredOffset => {
-                "later records do not wait for this dead letter, so a stored offset can pass it before it is safe; if the \
-                 application stores offsets, call stores_offsets() on the builder"
+                "later records do not wait for this dead letter, so a stored offset can pass it before it is \
+                 safe; if the application stores offsets, call stores_offsets() on the builder"
             }
             Self::OvertakingStoredOffset => {
-                "a start offset skips uncommitted records, although their subscription lets later records finish first; if the \
-                 application stores offsets, call stores_offsets() on the builder, or use Record::id as a unique key"
+                "a start offset skips uncommitted records, although their subscription lets later records \
+                 finish first; if the application stores offsets, call stores_offsets() on the builder, or \
+                 use Record::id as a unique key"
             }
             Self::OutputWithoutInput => {
-                "PartitionClaim::emit was called while no record was deferred, so nothing repeats that output after a crash; \
-                 use close_window, which emits before it acknowledges, or Output::send"
+                "PartitionClaim::emit was called while no record was deferred, so nothing repeats that \
+                 output after a crash; use close_window, which emits before it acknowledges, or Output::send"
             }
         }
     }

@@ -1,18 +1,20 @@
 //! The lease: the deadline until which this process may act as a member of its group.
 //!
-//! The server can expire a membership without the member noticing: the network is partitioned, or the process is
-//! stopped (SIGSTOP, suspend, a paused virtual machine). The right to deliver or commit is therefore a *deadline* that
-//! is checked each time. A message would not do, because a resumed process would drain its mailbox first.
+//! The server can expire a membership without the member noticing: the network is partitioned, or the process
+//! is stopped (SIGSTOP, suspend, a paused virtual machine). The right to deliver or commit is therefore a
+//! *deadline* that is checked each time. A message would not do, because a resumed process would drain its
+//! mailbox first.
 //!
-//! * Only a heartbeat that the server confirms extends the lease, counted from when it was *sent*. After a pause longer
-//!   than the lease, only a heartbeat sent after the pause can resume delivery.
-//! * Whoever renews the lease must make it end before the membership can expire. With ZooKeeper it lasts at most 2/3 of
-//!   the session timeout (`zk_session::heartbeat`), and each reconnect shortens it (`zookeeper::negotiation`).
-//! * A lease covers one *session*, an uninterrupted period of membership. Claims of an earlier session are not covered,
-//!   even if the rebalance coordinator has not handled the expiry yet.
+//! * Only a heartbeat that the server confirms extends the lease, counted from when it was *sent*. After a
+//!   pause longer than the lease, only a heartbeat sent after the pause can resume delivery.
+//! * Whoever renews the lease must make it end before the membership can expire. With ZooKeeper it lasts at
+//!   most 2/3 of the session timeout (`zk_session::heartbeat`), and each reconnect shortens it
+//!   (`zookeeper::negotiation`).
+//! * A lease covers one *session*, an uninterrupted period of membership. Claims of an earlier session are
+//!   not covered, even if the rebalance coordinator has not handled the expiry yet.
 //! * Time is measured with a clock that advances while the machine sleeps (`base::platform`).
-//! * A bridge member has two memberships. The broker group's lease then *limits* the ZooKeeper lease: writers publish
-//!   the earlier of both deadlines, so a check still reads only one.
+//! * A bridge member has two memberships. The broker group's lease then *limits* the ZooKeeper lease: writers
+//!   publish the earlier of both deadlines, so a check still reads only one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -76,13 +78,15 @@ impl LeaseCheck {
     }
 }
 
-/// The shared deadline before which a group member may deliver records and commit offsets (INV-1). Starts closed.
+/// The shared deadline before which a group member may deliver records and commit offsets (INV-1). Starts
+/// closed.
 ///
-/// A check costs one atomic load and one clock read. Writers take a lock, so that a late heartbeat response cannot
-/// reopen a closed session.
+/// A check costs one atomic load and one clock read. Writers take a lock, so that a late heartbeat response
+/// cannot reopen a closed session.
 #[derive(Debug, Default)]
 pub struct Lease {
-    /// Nanoseconds of the lease's clock, or [`CLOSED`]. This is the earlier of the lease's own deadline and its limit.
+    /// Nanoseconds of the lease's clock, or [`CLOSED`]. This is the earlier of the lease's own deadline and
+    /// its limit.
     deadline: AtomicU64,
     /// The session to which the deadline applies.
     holder: AtomicU64,
@@ -137,19 +141,20 @@ impl Lease {
         deadline != CLOSED && BootInstant::now().0 < deadline
     }
 
-    /// Whether `session` holds the lease now. A claim of an earlier session is not covered by the next one's lease.
+    /// Whether `session` holds the lease now. A claim of an earlier session is not covered by the next one's
+    /// lease.
     pub fn is_live_in(&self, session: SessionEpoch) -> bool {
-        // Load the deadline first. The writer stores a new holder before its deadline, so if the holder is still
-        // `session` afterwards, the deadline did not belong to a later session.
+        // Load the deadline first. The writer stores a new holder before its deadline, so if the holder is
+        // still `session` afterwards, the deadline did not belong to a later session.
         self.is_live() && self.holder.load(Ordering::Acquire) == session.0
     }
 
-    /// A cheaper [`is_live_in`](Self::is_live_in) for per-record checks: reads the precise clock only once per tick of
-    /// the coarse clock.
+    /// A cheaper [`is_live_in`](Self::is_live_in) for per-record checks: reads the precise clock only once
+    /// per tick of the coarse clock.
     ///
-    /// Pauses are still detected, because the first check after a stop of the process or a sleep of the machine sees a
-    /// new tick. The lease can be overrun by less than one tick, which is negligible compared with its safety margin (a
-    /// third of the session timeout with ZooKeeper).
+    /// Pauses are still detected, because the first check after a stop of the process or a sleep of the
+    /// machine sees a new tick. The lease can be overrun by less than one tick, which is negligible compared
+    /// with its safety margin (a third of the session timeout with ZooKeeper).
     #[inline]
     pub fn is_still_live_in(&self, session: SessionEpoch, last: &mut LeaseCheck) -> bool {
         let deadline = self.deadline.load(Ordering::Acquire);
@@ -167,7 +172,8 @@ impl Lease {
         self.holder.load(Ordering::Acquire) == session.0
     }
 
-    /// Whether [`is_still_live_in`](Self::is_still_live_in) would return `true` without reading the precise clock.
+    /// Whether [`is_still_live_in`](Self::is_still_live_in) would return `true` without reading the precise
+    /// clock.
     #[inline(always)]
     pub(crate) fn is_unchanged(&self, session: SessionEpoch, last: &LeaseCheck) -> bool {
         let deadline = self.deadline.load(Ordering::Acquire);
@@ -177,7 +183,8 @@ impl Lease {
             && clock::tick() == last.tick
     }
 
-    /// Returns the time left, or zero if the lease is closed or expired. A bridge's second lease is not considered.
+    /// Returns the time left, or zero if the lease is closed or expired. A bridge's second lease is not
+    /// considered.
     pub fn remaining(&self) -> Duration {
         BootInstant(lock(&self.writer).own_deadline).since(BootInstant::now())
     }
@@ -187,8 +194,8 @@ impl Lease {
         BootInstant(self.own_deadline_in(&lock(&self.writer), session)).since(BootInstant::now())
     }
 
-    /// Extends the deadline of `session` to `until`, if that is later. Returns `false` and changes nothing if the
-    /// session is closed or older than the current holder.
+    /// Extends the deadline of `session` to `until`, if that is later. Returns `false` and changes nothing if
+    /// the session is closed or older than the current holder.
     pub fn extend_to(&self, session: SessionEpoch, until: BootInstant) -> bool {
         let mut writer = lock(&self.writer);
         let holder = self.holder.load(Ordering::Acquire);
@@ -197,7 +204,8 @@ impl Lease {
         }
 
         if session.0 > holder {
-            // The lease is closed first, so that no check reads the old deadline together with the new holder.
+            // The lease is closed first, so that no check reads the old deadline together with the new
+            // holder.
             self.deadline.store(CLOSED, Ordering::Release);
             self.holder.store(session.0, Ordering::Release);
             writer.own_deadline = CLOSED;
@@ -232,8 +240,8 @@ impl Lease {
         (shortened.session == session).then_some(shortened.at)
     }
 
-    /// Permanently closes `session` and all earlier ones: delivery stops at the next check. A newer session is not
-    /// affected.
+    /// Permanently closes `session` and all earlier ones: delivery stops at the next check. A newer session
+    /// is not affected.
     pub fn close(&self, session: SessionEpoch) {
         let mut writer = lock(&self.writer);
         writer.closed = writer.closed.max(session);
@@ -244,7 +252,8 @@ impl Lease {
         }
     }
 
-    /// Makes `other` live only while this lease is live in `session`, until the next call. `None` lifts the limit.
+    /// Makes `other` live only while this lease is live in `session`, until the next call. `None` lifts the
+    /// limit.
     pub(crate) fn limit(&self, other: &Arc<Self>, session: Option<SessionEpoch>) {
         let mut writer = lock(&self.writer);
         writer.limited = session.map(|session| LimitedLease { lease: Arc::clone(other), session });
@@ -255,7 +264,8 @@ impl Lease {
         }
     }
 
-    /// The session of the lease that limits this one. For a bridge, it is the broker session whose grant it follows.
+    /// The session of the lease that limits this one. For a bridge, it is the broker session whose grant it
+    /// follows.
     pub(crate) fn limited_by(&self) -> Option<SessionEpoch> {
         lock(&self.writer).limit.map(|limit| limit.session)
     }

@@ -76,8 +76,8 @@ impl Membership {
         SessionEpoch(earlier_sessions + 1)
     }
 
-    /// Replaces the identity. Watchers are notified even if it is equal, because a completed rebalance is a reason to
-    /// retry a commit.
+    /// Replaces the identity. Watchers are notified even if it is equal, because a completed rebalance is a
+    /// reason to retry a commit.
     pub fn publish(&self, identity: MemberIdentity) {
         self.identity.send_replace(Some(identity));
     }
@@ -105,7 +105,8 @@ impl Membership {
         *lock(&self.granted_topics) = topics;
     }
 
-    /// Whether the latest grant lists topic ids, and the id of `topic` is not among them. An unknown id is not excluded.
+    /// Whether the latest grant lists topic ids, and the id of `topic` is not among them. An unknown id is
+    /// not excluded.
     pub fn grant_excludes(&self, topic: Option<TopicIdentity>) -> bool {
         let Some(TopicIdentity::Id(id)) = topic else { return false };
         lock(&self.granted_topics).as_ref().is_some_and(|granted| !granted.contains(&id))

@@ -21,7 +21,8 @@ pub struct ShareStatus {
     pub partitions: BTreeMap<TopicPartition, SharePartitionStatus>,
 }
 
-/// What a member of a share group has done with the records of one partition. The counts begin at the member's start.
+/// What a member of a share group has done with the records of one partition. The counts begin at the
+/// member's start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SharePartitionStatus {
@@ -43,8 +44,8 @@ pub struct SharePartitionStatus {
     pub rejected: u64,
     /// The records that the member has released unfinished, such as at a shutdown, which uses up a delivery.
     pub released: u64,
-    /// The records that the member has left to other members, because its handlers could not begin them in time. This uses
-    /// up their first delivery. They are not among the `released` ones.
+    /// The records that the member has left to other members, because its handlers could not begin them in
+    /// time. This uses up their first delivery. They are not among the `released` ones.
     pub returned: u64,
     /// The renewals that the broker has confirmed, counted per record.
     pub renewed: u64,

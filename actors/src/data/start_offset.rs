@@ -1,8 +1,9 @@
 //! Decides what becomes of a start offset that the application has supplied, whatever its source.
 //!
-//! The group's committed offset stands for records whose output is stored. An offset in the application's store stands only
-//! for rows. Suppose that 100 is committed, the store has 130, and the output of 100 to 129 has died with its process. A start
-//! at 130 loses that output. A start at 100 does not, but repeats 30 records, which only some applications recognize.
+//! The group's committed offset stands for records whose output is stored. An offset in the application's
+//! store stands only for rows. Suppose that 100 is committed, the store has 130, and the output of 100 to 129
+//! has died with its process. A start at 130 loses that output. A start at 100 does not, but repeats 30
+//! records, which only some applications recognize.
 //!
 //! | Source | Declaration | Transactions | Offset 130 | Offset 70 |
 //! |---|---|---|---|---|
@@ -75,13 +76,15 @@ pub(crate) struct Facts {
     pub(crate) source: Source,
     pub(crate) declaration: Declaration,
     pub(crate) is_transactional: bool,
-    /// The partition has durable state. The offset of its actor is then that of a mark, which was committed with its output.
+    /// The partition has durable state. The offset of its actor is then that of a mark, which was committed
+    /// with its output.
     pub(crate) has_state: bool,
     /// The next offset to deliver, which is the committed one until delivery begins.
     pub(crate) position: Option<i64>,
     /// The offset from which no input has had output, if that is known.
     pub(crate) output_end: Option<i64>,
-    /// The first offset from which the claim has read without a jump. `None` if even an offset equal to `position` is a seek.
+    /// The first offset from which the claim has read without a jump. `None` if even an offset equal to
+    /// `position` is a seek.
     pub(crate) read_from: Option<i64>,
     /// The application has sought deliberately, through its member or its stream.
     pub(crate) is_sought: bool,
@@ -119,13 +122,15 @@ pub(crate) fn decide(offset: i64, facts: Facts) -> Start {
 
     if let Some(change) = facts.log_change
         && would_skip_after(change, offset, facts.position)
-        // The rest of a truncated log keeps its offsets, so a deliberate seek past the cut still has a meaning.
+        // The rest of a truncated log keeps its offsets, so a deliberate seek past the cut still has a
+        // meaning.
         && (is_stored || change != LogChange::Truncated)
     {
         return Start::Stay(WhyIgnored::OtherLog(change));
     }
 
-    // Other programs rely on the documented rule that the offset of a closure or a late listener follows their seek.
+    // Other programs rely on the documented rule that the offset of a closure or a late listener follows
+    // their seek.
     if facts.is_sought && (source == Source::Actor || declaration == Declaration::EmitsForRepeats) {
         return Start::Stay(WhyIgnored::Sought);
     }
@@ -143,8 +148,8 @@ pub(crate) fn decide(offset: i64, facts: Facts) -> Start {
         _ => (declaration.keeps_to_commit(is_transactional), declaration == Declaration::EmitsForRepeats),
     };
 
-    // The store has 7, and 8 is committed because record 7 became a dead letter. That is no restored store. If the record
-    // succeeds this time, its output must be written.
+    // The store has 7, and 8 is committed because record 7 became a dead letter. That is no restored store.
+    // If the record succeeds this time, its output must be written.
     let repeats_output = facts.output_end.is_none_or(|output_end| offset < output_end);
 
     if !keeps_to_commit {
@@ -158,9 +163,11 @@ pub(crate) fn decide(offset: i64, facts: Facts) -> Start {
     }
 }
 
-/// Whether an offset from before `change` would skip records of the log as it is now. Offset 0 skips nothing in any log.
+/// Whether an offset from before `change` would skip records of the log as it is now. Offset 0 skips nothing
+/// in any log.
 ///
-/// The application has stored 500, and the topic is recreated. A start at 500 would skip the new records 0 to 499.
+/// The application has stored 500, and the topic is recreated. A start at 500 would skip the new records 0
+/// to 499.
 pub(crate) fn would_skip_after(change: LogChange, offset: i64, position: Option<i64>) -> bool {
     let unskipped = if change == LogChange::Replaced { 0 } else { position.unwrap_or(0) };
     offset > unskipped

@@ -7,12 +7,12 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::base::sync::lock;
 
-/// A tokio runtime that the application owns, for the sockets, timers and tasks that handlers create. Use it if handlers
-/// share a connection pool or an HTTP client with the rest of the application.
+/// A tokio runtime that the application owns, for the sockets, timers and tasks that handlers create. Use it
+/// if handlers share a connection pool or an HTTP client with the rest of the application.
 ///
-/// By default each stream has a runtime of its own, which ends with the member. A pooled connection that a handler has opened
-/// there then fails for its next user. With this runtime, the connection keeps working until the last clone and the last
-/// [`ConsumerHandle`](crate::ConsumerHandle) that uses it are dropped.
+/// By default each stream has a runtime of its own, which ends with the member. A pooled connection that a
+/// handler has opened there then fails for its next user. With this runtime, the connection keeps working
+/// until the last clone and the last [`ConsumerHandle`](crate::ConsumerHandle) that uses it are dropped.
 ///
 /// ```
 /// use kafka_troupe::{ConsumerSystem, StreamRuntime, Subscription};
@@ -24,9 +24,10 @@ use crate::base::sync::lock;
 /// # Ok(()) }
 /// ```
 ///
-/// Handlers still run on the threads of their streams. Actors, calls and the tasks of `actix::spawn` end with their member,
-/// and only the tasks of `tokio::spawn` continue. The runtime has worker threads of its own, one per core, so a handler that
-/// blocks its stream delays no other user of the pool. Any number of members can use it, at once or in turn.
+/// Handlers still run on the threads of their streams. Actors, calls and the tasks of `actix::spawn` end with
+/// their member, and only the tasks of `tokio::spawn` continue. The runtime has worker threads of its own,
+/// one per core, so a handler that blocks its stream delays no other user of the pool. Any number of members
+/// can use it, at once or in turn.
 #[derive(Clone, Default)]
 pub struct StreamRuntime(Arc<LazyRuntime>);
 

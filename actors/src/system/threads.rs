@@ -42,8 +42,8 @@ enum ThreadKind {
 }
 
 impl Thread {
-    /// Spawns a thread with an actix `System` that is independent of the application's. `at_end` runs after the
-    /// thread's actors have been dropped.
+    /// Spawns a thread with an actix `System` that is independent of the application's. `at_end` runs after
+    /// the thread's actors have been dropped.
     pub(super) fn own(name: &str, at_end: impl FnOnce() + Send + 'static) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (system_sender, system_receiver) = channel();
@@ -63,8 +63,9 @@ impl Thread {
         Ok(Self { name: name.to_owned(), kind: ThreadKind::Own(system, thread), alive })
     }
 
-    /// An arbiter for code of the application, which `name` describes. Its `System::current()` is the application's, but
-    /// `System::stop` does not end it: the member first lets its handlers finish, as in any shutdown.
+    /// An arbiter for code of the application, which `name` describes. Its `System::current()` is the
+    /// application's, but `System::stop` does not end it: the member first lets its handlers finish, as in
+    /// any shutdown.
     ///
     /// The arbiter uses the `shared` runtime if there is one, and otherwise creates its own.
     pub(super) fn of_handler(
@@ -151,8 +152,8 @@ thread_local! {
 
 /// Creates a runtime for one handler's thread, which drops `alive_sender` as it ends.
 ///
-/// That happens after the arbiter's local tasks have been dropped, and so after every `Actor::stopped`. It happens before
-/// the runtime waits for the application's blocking tasks, so those do not delay a join.
+/// That happens after the arbiter's local tasks have been dropped, and so after every `Actor::stopped`. It
+/// happens before the runtime waits for the application's blocking tasks, so those do not delay a join.
 fn runtime_holding(alive_sender: Sender<()>) -> io::Result<Runtime> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
 
@@ -166,15 +167,15 @@ fn runtime_holding(alive_sender: Sender<()>) -> io::Result<Runtime> {
 
 /// Makes `runtime` the current one until the calling thread ends.
 ///
-/// actix drops an arbiter's actors and tasks after it has left the runtime. A destructor that spawns would panic there, as
-/// that of a pooled connection does, and a second such panic would abort the process.
+/// actix drops an arbiter's actors and tasks after it has left the runtime. A destructor that spawns would
+/// panic there, as that of a pooled connection does, and a second such panic would abort the process.
 fn enter_until_thread_ends(runtime: &Runtime) {
     // the thread's own state holds the runtime's handle, so nothing leaks
     std::mem::forget(runtime.enter());
 }
 
-/// An arbiter that no `System` stops. An arbiter registers with the `System` of the thread that creates it, so a
-/// short-lived thread with a `System` of its own creates this one.
+/// An arbiter that no `System` stops. An arbiter registers with the `System` of the thread that creates it,
+/// so a short-lived thread with a `System` of its own creates this one.
 fn detached_arbiter(
     runtime: impl FnOnce() -> io::Result<Arc<Runtime>> + Send + 'static,
 ) -> io::Result<Arbiter> {

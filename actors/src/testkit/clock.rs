@@ -9,8 +9,8 @@ use tokio::runtime::Handle;
 use crate::base::clock::paused::{self, FollowTokio};
 use crate::base::panics::panic_of;
 
-/// Runs `work` to completion on this thread, in a new actix system with tokio's clock paused. The clock jumps to the
-/// next timer whenever all tasks are idle, and leases follow it. The runtime does not support sockets.
+/// Runs `work` to completion on this thread, in a new actix system with tokio's clock paused. The clock jumps
+/// to the next timer whenever all tasks are idle, and leases follow it. The runtime does not support sockets.
 ///
 /// # Panics
 /// Panics in async code, so mark the test with `#[test]` instead of `#[tokio::test]`.
@@ -47,8 +47,8 @@ fn block_on(work: LocalBoxFuture<'_, ()>) {
     });
 }
 
-/// Whether this thread runs the futures of a runtime. A thread that has only entered one, or that runs its blocking
-/// tasks, may start another.
+/// Whether this thread runs the futures of a runtime. A thread that has only entered one, or that runs its
+/// blocking tasks, may start another.
 fn is_in_async_code() -> bool {
     let Ok(runtime) = Handle::try_current() else { return false };
 
@@ -56,7 +56,8 @@ fn is_in_async_code() -> bool {
     panic_of(|| runtime.block_on(async {})).is_some()
 }
 
-/// Imitates a machine that has slept for `time` on the paused clock: leases age by that much, but no timer fires.
+/// Imitates a machine that has slept for `time` on the paused clock: leases age by that much, but no timer
+/// fires.
 #[doc(hidden)]
 pub fn suspend(time: Duration) {
     paused::suspend(time);

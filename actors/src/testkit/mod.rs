@@ -1,8 +1,8 @@
-//! In-memory ZooKeeper and brokers and a paused clock, which let a test run a whole group on one thread. Requires the
-//! `testkit` feature.
+//! In-memory ZooKeeper and brokers and a paused clock, which let a test run a whole group on one thread.
+//! Requires the `testkit` feature.
 //!
-//! The fakes pass the same conformance tests as the real servers (`tests/support/conformance`).
-//! Injected faults, such as a lost connection, an expired session or a leader change, take effect immediately. A
+//! The fakes pass the same conformance tests as the real servers (`tests/support/conformance`). Injected
+//! faults, such as a lost connection, an expired session or a leader change, take effect immediately. A
 //! [`Pace`] adds network latency.
 
 pub mod clock;
@@ -43,7 +43,8 @@ pub use crate::services::writer::HeldRecord;
 #[doc(hidden)]
 pub use crate::system::producer::observing::{Enqueued, observe_enqueues};
 
-/// Returns the latency of the next request or response, and is called once for each. The default latency is zero.
+/// Returns the latency of the next request or response, and is called once for each. The default latency is
+/// zero.
 pub type Pace = Arc<dyn Fn() -> Duration + Send + Sync>;
 
 /// Returns the fetch settings of the default configuration, with the given connection options.

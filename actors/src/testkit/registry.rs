@@ -24,14 +24,14 @@ const SCHEMA_NOT_FOUND: u32 = 40403;
 /// A subject without a context prefix, which selects the default context.
 const UNQUALIFIED_SUBJECT: &str = "";
 
-/// A schema registry in memory, for tests. Clones share its content. It holds Avro, Protobuf and JSON schemas. Requires the
-/// feature `testkit`, and `registry` or a format that includes it.
+/// A schema registry in memory, for tests. Clones share its content. It holds Avro, Protobuf and JSON
+/// schemas. Requires the feature `testkit`, and `registry` or a format that includes it.
 ///
 /// Give the application a [`client`](Self::client), and encode the test's records with the encoders of
 /// `Registry::subject`. It checks no compatibility between the versions of a subject.
 ///
-/// As on Confluent's server, a subject such as `:.eu:orders-value` is in the context `.eu`, and each context counts its ids
-/// from 1.
+/// As on Confluent's server, a subject such as `:.eu:orders-value` is in the context `.eu`, and each context
+/// counts its ids from 1.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryRegistry(Arc<Mutex<State>>);
 
@@ -70,8 +70,8 @@ impl MemoryRegistry {
         Registry::new(RegistryClient::InMemory(Arc::new(answer)), schemas.max(1), None)
     }
 
-    /// Adds a version to a subject without any check, and returns its id. `schema` has the JSON form of the REST API: the
-    /// text in `schema`, and optionally `schemaType`, `references` and `ruleSet`.
+    /// Adds a version to a subject without any check, and returns its id. `schema` has the JSON form of the
+    /// REST API: the text in `schema`, and optionally `schemaType`, `references` and `ruleSet`.
     pub fn insert(&self, subject: &str, schema: &Value) -> u32 {
         lock(&self.0).insert(subject, schema) as u32
     }

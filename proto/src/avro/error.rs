@@ -99,8 +99,8 @@ impl serde::de::Error for Error {
 
     fn missing_field(field: &'static str) -> Self {
         Self::new(format_args!(
-            "missing field `{field}`; if it was renamed, give it `#[serde(alias)]` with its new name; if it was removed, \
-             give it `#[serde(default)]`, or a default in `.reader_schema(..)`"
+            "missing field `{field}`; if it was renamed, give it `#[serde(alias)]` with its new name; if it \
+             was removed, give it `#[serde(default)]`, or a default in `.reader_schema(..)`"
         ))
     }
 

@@ -1,8 +1,8 @@
 //! Reads only those attributes of a schema's JSON that describe its data.
 //!
-//! serde_json refuses some JSON that registries store, such as half an emoji in a `doc` or the number `1e400`. It does not
-//! check a value that is ignored, so such a schema can still be read without the attributes that do not
-//! matter.
+//! serde_json refuses some JSON that registries store, such as half an emoji in a `doc` or the number
+//! `1e400`. It does not check a value that is ignored, so such a schema can still be read without the
+//! attributes that do not matter.
 
 use std::fmt;
 

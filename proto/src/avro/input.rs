@@ -5,7 +5,8 @@
 use super::error::Error;
 use super::layout::{Kind, Layout, Logical, Node};
 
-/// How many values that take no bytes, such as nulls, the data may have in addition to one for each of its bytes.
+/// How many values that take no bytes, such as nulls, the data may have in addition to one for each of its
+/// bytes.
 const MAX_EMPTY: usize = 1 << 16;
 /// The most bytes and the largest scale of a decimal. They are limited because the time to print a decimal
 /// grows faster than its length.
@@ -49,8 +50,8 @@ pub(super) fn check(layout: &Layout, bytes: &[u8]) -> Result<(), Flaw> {
     if input.rest.is_empty() { Ok(()) } else { Err(Flaw::TrailingBytes) }
 }
 
-/// Whether the schema alone keeps its data within the limits on depth and empty values. Every value then has at least
-/// one byte. The answer is `false` for a recursive schema, and for a very large one.
+/// Whether the schema alone keeps its data within the limits on depth and empty values. Every value then has
+/// at least one byte. The answer is `false` for a recursive schema, and for a very large one.
 pub(super) fn is_bounded(layout: &Layout) -> bool {
     const MAX_VISITS: usize = 10_000;
 

@@ -142,7 +142,8 @@ fn take_doc(attributes: &mut Attributes) -> Option<String> {
     attributes.remove("doc")?.as_str().map(str::to_owned)
 }
 
-/// Replaces each character that the library rejects in a name, as Debezium's mode `avro_unicode` does: `-` becomes `_u002d`.
+/// Replaces each character that the library rejects in a name, as Debezium's mode `avro_unicode` does: `-`
+/// becomes `_u002d`.
 fn valid_name(full: &str) -> AvroResult<Name> {
     Name::new(full).or_else(|_| {
         let parts: Vec<_> = full.split('.').map(escape).collect();

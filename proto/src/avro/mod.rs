@@ -10,9 +10,9 @@
 //! | `scalar`, `decimal`, `time` | The conversions of simple values |
 //! | `generic`, `json`, `library` | The values and schemas of `apache-avro` |
 //!
-//! The mapping is Troupe's own, because the existing crates do not suffice.
-//! `apache-avro` 0.23 matches branches by position, writes the bytes of a default as UTF-8
-//! and rejects names that Java accepts. `serde_avro_fast` 2.1 writes no defaults and limits decimals to 96 bits.
+//! The mapping is Troupe's own, because the existing crates do not suffice. `apache-avro` 0.23 matches
+//! branches by position, writes the bytes of a default as UTF-8 and rejects names that Java accepts.
+//! `serde_avro_fast` 2.1 writes no defaults and limits decimals to 96 bits.
 
 mod branches;
 mod de;

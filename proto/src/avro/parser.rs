@@ -1,5 +1,5 @@
-//! Parses schemas. It accepts what Confluent's Java client or `apache-avro` accepts: comments, any namespace, a use of a
-//! type before its definition, a repeated definition, and invalid defaults and logical types.
+//! Parses schemas. It accepts what Confluent's Java client or `apache-avro` accepts: comments, any namespace,
+//! a use of a type before its definition, a repeated definition, and invalid defaults and logical types.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,7 +1,9 @@
-//! Rewrites data from the writer's schema to the reader's, by the rules in "Schema Resolution" of the Avro specification.
+//! Rewrites data from the writer's schema to the reader's, by the rules in "Schema Resolution" of the Avro
+//! specification.
 //!
-//! `apache-avro` resolves a decoded value, without the writer's schema. It therefore ignores the aliases of fields, and
-//! chooses among the records of a union by their fields instead of their names. Both misread data without an error.
+//! `apache-avro` resolves a decoded value, without the writer's schema. It therefore ignores the aliases of
+//! fields, and chooses among the records of a union by their fields instead of their names. Both misread data
+//! without an error.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -298,8 +300,9 @@ impl Planner<'_> {
     /// The position of the branch of the reader's union that takes the written type: the first of the best
     /// rank.
     ///
-    /// If no name matches, Java takes the first record whose fields suit (`Resolver.ReaderUnion.firstMatchingBranch`), which can
-    /// read a withdrawal as a deposit. Here, a name may differ only where there is nothing to confuse.
+    /// If no name matches, Java takes the first record whose fields suit
+    /// (`Resolver.ReaderUnion.firstMatchingBranch`), which can read a withdrawal as a deposit. Here, a name
+    /// may differ only where there is nothing to confuse.
     fn best_branch(&self, pair: Pair) -> Option<usize> {
         let written = &self.writer[pair.written];
         let union = &self.reader[pair.read];
@@ -403,7 +406,8 @@ fn rank(written: &Node, read: &Node, leeway: Leeway) -> Option<Rank> {
     }
 }
 
-/// The conversion between two simple types. A value keeps its meaning: milliseconds are not read as microseconds.
+/// The conversion between two simple types. A value keeps its meaning: milliseconds are not read as
+/// microseconds.
 fn conversion(written: &Node, read: &Node) -> Option<Conversion> {
     let promotion = promotion(&written.kind, &read.kind);
     match (written.logical, read.logical) {

@@ -1,4 +1,5 @@
-//! Writes a simple value as any type that holds it unchanged. Serde, generic values and defaults share these rules.
+//! Writes a simple value as any type that holds it unchanged. Serde, generic values and defaults share these
+//! rules.
 
 use std::fmt;
 

@@ -1,7 +1,7 @@
 //! Maps, collecting and sorting with little machine code, for everything outside the path of records.
 //!
-//! The standard library compiles its sort anew for each comparison, and `collect` into a B-tree includes one. Each copy
-//! takes about 8 KB, which every application's release build must optimize.
+//! The standard library compiles its sort anew for each comparison, and `collect` into a B-tree includes one.
+//! Each copy takes about 8 KB, which every application's release build must optimize.
 
 mod ordered_map;
 

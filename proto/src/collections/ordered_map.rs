@@ -12,7 +12,8 @@ const IDLE_CAPACITY: usize = 1024;
 
 /// A map that iterates in the order of its keys, like a `BTreeMap`, whose methods it mirrors.
 ///
-/// The tree holds only the places of the values, so all maps with one type of key share its 10 to 15 KB of code.
+/// The tree holds only the places of the values, so all maps with one type of key share its 10 to 15 KB of
+/// code.
 #[derive(Clone)]
 pub struct OrderedMap<K, V> {
     /// The index in `values` for each key. Each value has exactly one key.
@@ -126,7 +127,8 @@ impl<K: Ord, V> OrderedMap<K, V> {
         self.free_if_empty();
     }
 
-    /// Frees the room of a map that was large for a moment, such as that of the partitions which are starting.
+    /// Frees the room of a map that was large for a moment, such as that of the partitions which are
+    /// starting.
     fn free_if_empty(&mut self) {
         if self.values.is_empty() && self.values.capacity() > IDLE_CAPACITY {
             self.values = Slab::new();

@@ -14,7 +14,8 @@ pub enum Assignor {
     Range,
     /// `roundrobin`, Java's `RoundRobinAssignor`: assigns all partitions of all topics in turn.
     RoundRobin,
-    /// `cooperative-sticky`, Java's `CooperativeStickyAssignor`: moves few partitions, while the others keep flowing.
+    /// `cooperative-sticky`, Java's `CooperativeStickyAssignor`: moves few partitions, while the others keep
+    /// flowing.
     CooperativeSticky,
 }
 
@@ -33,7 +34,8 @@ impl Assignor {
         self != Self::CooperativeSticky
     }
 
-    /// Parses protocol names or Java class names, also in the form `[class a, class b]` of the Java consumer's log.
+    /// Parses protocol names or Java class names, also in the form `[class a, class b]` of the Java
+    /// consumer's log.
     pub(super) fn parse_list(text: &str) -> Result<Vec<Self>, String> {
         let text = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
 
@@ -60,7 +62,8 @@ impl Assignor {
             "roundrobin" | "roundrobinassignor" => Ok(Self::RoundRobin),
             "cooperative-sticky" | "cooperativestickyassignor" => Ok(Self::CooperativeSticky),
             "sticky" | "stickyassignor" => Err(format!(
-                "{name:?} is not supported; use cooperative-sticky, which the group's other members must also list"
+                "{name:?} is not supported; use cooperative-sticky, which the group's other members must \
+                 also list"
             )),
             _ => Err(format!(
                 "{name:?} is not one of range, roundrobin, cooperative-sticky, or their Java classes"

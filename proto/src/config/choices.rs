@@ -37,12 +37,14 @@ choice! {
         Zookeeper = "zookeeper",
         /// `kafka`: a broker coordinates the group, as for the Java consumer. Requires Kafka 0.9 or later.
         Kafka = "kafka",
-        /// `bridge`: the member uses both, so that a running group can move between ZooKeeper and the brokers.
+        /// `bridge`: the member uses both, so that a running group can move between ZooKeeper and the
+        /// brokers.
         Bridge = "bridge",
-        /// `none`: the member has no group. It reads every partition itself, and keeps its positions in memory.
+        /// `none`: the member has no group. It reads every partition itself, and keeps its positions in
+        /// memory.
         None = "none",
-        /// `share`: members of a share group take records from the same partitions, in no order. Requires Kafka 4.2 or later,
-        /// and the feature `share`.
+        /// `share`: members of a share group take records from the same partitions, in no order. Requires
+        /// Kafka 4.2 or later, and the feature `share`.
         Share = "share",
     }
 }
@@ -73,7 +75,8 @@ choice! {
 choice! {
     /// Where offsets are committed: `offsets.storage`.
     OffsetsStorage {
-        /// `zookeeper`: commits are fenced, so a member that lost a partition cannot overwrite its successor's offset.
+        /// `zookeeper`: commits are fenced, so a member that lost a partition cannot overwrite its
+        /// successor's offset.
         Zookeeper = "zookeeper",
         /// `kafka`: cheaper for many partitions, but fenced only if brokers coordinate the group.
         Kafka = "kafka",
@@ -91,8 +94,8 @@ choice! {
 }
 
 choice! {
-    /// The round-robin variant: `troupe.roundrobin.peers`. Kafka 1.0 changed the partition order, so a group that mixes
-    /// variants never settles.
+    /// The round-robin variant: `troupe.roundrobin.peers`. Kafka 1.0 changed the partition order, so a group
+    /// that mixes variants never settles.
     RoundRobinPeers {
         /// `before-1.0`: members of Kafka 0.8.2 to 0.11. Those before 0.10.2 refuse unequal subscriptions.
         Before1 = "before-1.0",
@@ -105,7 +108,8 @@ choice! {
     /// The topics that `exclude.internal.topics` excludes: `troupe.internal.topics.peers`. Kafka 0.11 added
     /// `__transaction_state`, so older and newer members assign that topic differently.
     InternalTopicsPeers {
-        /// `before-0.11`: members of Kafka 0.8.2 to 0.10.2, which treat only `__consumer_offsets` as internal.
+        /// `before-0.11`: members of Kafka 0.8.2 to 0.10.2, which treat only `__consumer_offsets` as
+        /// internal.
         Before0_11 = "before-0.11",
         /// `0.11`: members of Kafka 0.11 to 1.1, or of Troupe only.
         From0_11 = "0.11",

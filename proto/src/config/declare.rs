@@ -21,8 +21,8 @@ macro_rules! declare {
     ) => {
         /// A validated consumer configuration.
         ///
-        /// Create one with [`ConsumerConfig::builder`], [`ConsumerConfig::from_env`], [`ConsumerConfig::from_properties`] or
-        /// [`ConsumerConfig::from_pairs`].
+        /// Create one with [`ConsumerConfig::builder`], [`ConsumerConfig::from_env`],
+        /// [`ConsumerConfig::from_properties`] or [`ConsumerConfig::from_pairs`].
         #[derive(Clone, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub struct ConsumerConfig { $(

@@ -31,13 +31,14 @@ impl ConsumerConfig {
 }
 
 impl ConsumerConfigBuilder {
-    /// Sets a property for each environment variable that starts with `prefix` and an underscore. With the prefix
-    /// `KAFKA`, `KAFKA_BOOTSTRAP_SERVERS` sets `bootstrap.servers`: `_` stands for `.`, `__` for `_`, and `___` for `-`.
-    /// The variables override earlier calls, and later calls override them. But `tls`, `sasl` and `auto_commit_enable`
-    /// override the variables of their settings in either order, and an invalid variable always fails the build.
+    /// Sets a property for each environment variable that starts with `prefix` and an underscore. With the
+    /// prefix `KAFKA`, `KAFKA_BOOTSTRAP_SERVERS` sets `bootstrap.servers`: `_` stands for `.`, `__` for `_`,
+    /// and `___` for `-`. The variables override earlier calls, and later calls override them. But `tls`,
+    /// `sasl` and `auto_commit_enable` override the variables of their settings in either order, and an
+    /// invalid variable always fails the build.
     ///
-    /// An unknown variable causes a warning, unless it is empty, `prefix` is empty, or Kubernetes sets it for a service,
-    /// like `KAFKA_PORT` and `KAFKA_SERVICE_HOST`.
+    /// An unknown variable causes a warning, unless it is empty, `prefix` is empty, or Kubernetes sets it for
+    /// a service, like `KAFKA_PORT` and `KAFKA_SERVICE_HOST`.
     pub fn env(self, prefix: &str) -> Self {
         self.variables(prefix, std::env::vars_os())
     }
@@ -148,7 +149,8 @@ impl Variables {
             }
             ConfigError::Missing { property: "zookeeper.connect" } => {
                 let why = format!(
-                    "required; set {prefix}BOOTSTRAP_SERVERS, or {prefix}ZOOKEEPER_CONNECT for a ZooKeeper group"
+                    "required; set {prefix}BOOTSTRAP_SERVERS, or {prefix}ZOOKEEPER_CONNECT for a ZooKeeper \
+                     group"
                 );
                 *problem = ConfigError::invalid("bootstrap.servers", why);
             }
@@ -177,7 +179,8 @@ fn key_of(name: &str) -> String {
     keys().find(|known| known.eq_ignore_ascii_case(&key)).map_or(key, str::to_owned)
 }
 
-/// Whether Kubernetes sets this variable for a service: `X_SERVICE_HOST`, `X_SERVICE_PORT*`, `X_PORT` or `X_PORT_80_TCP*`.
+/// Whether Kubernetes sets this variable for a service: `X_SERVICE_HOST`, `X_SERVICE_PORT*`, `X_PORT` or
+/// `X_PORT_80_TCP*`.
 fn is_kubernetes_service_variable(name: &str, value: &str) -> bool {
     let is_protocol =
         |word: &str| ["tcp", "udp", "sctp"].iter().any(|protocol| protocol.eq_ignore_ascii_case(word));

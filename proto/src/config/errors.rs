@@ -141,7 +141,8 @@ pub enum PropertyNotice {
         /// The property that takes precedence.
         by: &'static str,
     },
-    /// A value in a file has a single backslash, which Java reads as an escape and librdkafka keeps. Java's reading applies.
+    /// A value in a file has a single backslash, which Java reads as an escape and librdkafka keeps. Java's
+    /// reading applies.
     #[non_exhaustive]
     Backslash {
         /// The key.

@@ -112,7 +112,8 @@ impl ConsumerConfigBuilder {
     /// Replaces intervals of zero with [`SHORT_INTERVAL`]. Warns if the user may have meant to stop commits.
     fn replace_zero_intervals(&mut self) {
         if self.auto_commit_interval == Some(Duration::ZERO) && self.auto_commit_enable != Some(false) {
-            let about = "0 commits every 100 ms; to turn commits off as librdkafka does, set enable.auto.commit=false";
+            let about = "0 commits every 100 ms; to turn commits off as librdkafka does, set \
+                         enable.auto.commit=false";
             self.notices.push(PropertyNotice::Differs { key: "auto.commit.interval.ms", about });
         }
 

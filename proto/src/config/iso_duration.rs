@@ -26,8 +26,8 @@ const TIME_UNITS: &[Unit] = &[HOUR, MINUTE, SECOND];
 /// A fraction of a second is a number of nanoseconds.
 const FRACTION_DIGITS: usize = 9;
 
-/// Parses a duration in the format of Java's `Duration`: `PnDTnHnMnS`, without signs and in any letter case. Seconds
-/// may have up to 9 fractional digits, after a point or a comma.
+/// Parses a duration in the format of Java's `Duration`: `PnDTnHnMnS`, without signs and in any letter case.
+/// Seconds may have up to 9 fractional digits, after a point or a comma.
 ///
 /// # Errors
 /// Returns a message with the reason and an example of a valid duration.

@@ -24,8 +24,8 @@ struct LogicalLine {
 /// Decodes the bytes of a properties file in UTF-8, UTF-16 or Latin-1.
 ///
 /// # Errors
-/// The file exceeds 1 MiB or 10,000 properties, cannot be decoded, or is another kind of file. Java's syntax accepts
-/// almost any text, so a log named by mistake would otherwise start a consumer with the defaults.
+/// The file exceeds 1 MiB or 10,000 properties, cannot be decoded, or is another kind of file. Java's syntax
+/// accepts almost any text, so a log named by mistake would otherwise start a consumer with the defaults.
 pub fn decode(bytes: &[u8]) -> Result<String, InputError> {
     let text = FileKind::Properties.decode(bytes)?;
     let lines = logical_lines(&text);

@@ -1,7 +1,8 @@
-//! Configuration: every property of the old consumer, the Java consumer's group properties, and Troupe's own under `troupe.`.
+//! Configuration: every property of the old consumer, the Java consumer's group properties, and Troupe's own
+//! under `troupe.`.
 //!
-//! One table (`table.rs`) declares each property's key, type, default, unit, validation and description. It generates
-//! [`ConsumerConfig`], its builder, the property parsers and the list that [`properties`] returns.
+//! One table (`table.rs`) declares each property's key, type, default, unit, validation and description. It
+//! generates [`ConsumerConfig`], its builder, the property parsers and the list that [`properties`] returns.
 //! [`SecurityConfig`] holds the settings for TLS, SASL and ZooKeeper authentication.
 //!
 //! A property's value may contain `${env:NAME}`, `${file:path:key}` or `${directory:path:file}`. Building the
@@ -91,8 +92,8 @@ pub struct Parsed {
 }
 
 impl ConsumerConfig {
-    /// The topics excluded from whitelist and blacklist subscriptions, according to `exclude.internal.topics` and
-    /// `troupe.internal.topics.peers`.
+    /// The topics excluded from whitelist and blacklist subscriptions, according to `exclude.internal.topics`
+    /// and `troupe.internal.topics.peers`.
     pub fn kept_out_topics(&self) -> &'static [&'static str] {
         match (self.exclude_internal_topics, self.internal_topics_peers) {
             (false, _) => &[],
@@ -101,13 +102,15 @@ impl ConsumerConfig {
         }
     }
 
-    /// The warnings that [`ConsumerConfigBuilder::build`] could not return. A member logs them when it starts.
+    /// The warnings that [`ConsumerConfigBuilder::build`] could not return. A member logs them when it
+    /// starts.
     #[doc(hidden)]
     pub fn unreported(&self) -> &[PropertyNotice] {
         &self.unreported.0
     }
 
-    /// The settings of the schema registry. Their errors fail no configuration, because only some programs use a registry.
+    /// The settings of the schema registry. Their errors fail no configuration, because only some programs
+    /// use a registry.
     #[doc(hidden)]
     pub fn registry(&self) -> Result<&RegistryConfig, &ConfigError> {
         self.registry.as_ref()
@@ -119,8 +122,8 @@ impl ConsumerConfig {
         ConsumerConfigBuilder::default()
     }
 
-    /// Reads the text of a Java `.properties` file for the old or the Java consumer. All problems are reported
-    /// at once.
+    /// Reads the text of a Java `.properties` file for the old or the Java consumer. All problems are
+    /// reported at once.
     pub fn from_properties(text: &str) -> Result<Parsed, ConfigErrors> {
         Self::builder().properties(text).build_with_report()
     }
@@ -243,7 +246,8 @@ impl ConsumerConfigBuilder {
         Ok(ConsumerConfig { unreported: errors::Unreported(report), ..config })
     }
 
-    /// Builds the configuration like [`build`](Self::build), but returns the warnings, which the caller must report.
+    /// Builds the configuration like [`build`](Self::build), but returns the warnings, which the caller must
+    /// report.
     pub fn build_with_report(self) -> Result<Parsed, ConfigErrors> {
         let (parsed, problems) = self.finish();
         if problems.is_empty() { Ok(parsed) } else { Err(ConfigErrors(problems)) }

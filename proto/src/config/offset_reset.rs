@@ -13,17 +13,20 @@ const TO_TIME: &str = "to_time:";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum OffsetReset {
-    /// `smallest` (or `earliest`): start at the oldest retained record. Skips nothing, but may redeliver records.
+    /// `smallest` (or `earliest`): start at the oldest retained record. Skips nothing, but may redeliver
+    /// records.
     Smallest,
     /// `largest` (or `latest`): start at the end of the log, skipping all existing records.
     Largest,
     /// `none`: report an error and do not start the partition. The old consumer rejects this value.
     None,
-    /// `by_duration:<ISO-8601 duration>`, such as `by_duration:PT6H` (KIP-1106): start at the first record no older
-    /// than the duration, or else at the end of the log. See [`ToTime`](Self::ToTime) for brokers before 0.10.1.
+    /// `by_duration:<ISO-8601 duration>`, such as `by_duration:PT6H` (KIP-1106): start at the first record no
+    /// older than the duration, or else at the end of the log. See [`ToTime`](Self::ToTime) for brokers
+    /// before 0.10.1.
     ByDuration(Duration),
-    /// `to_time:<ms since 1970>`: start at the first record at or after that time, or else at the end of the log.
-    /// Brokers before 0.10.1 return the start of a log segment, at or before that record. Specific to Troupe.
+    /// `to_time:<ms since 1970>`: start at the first record at or after that time, or else at the end of the
+    /// log. Brokers before 0.10.1 return the start of a log segment, at or before that record. Specific to
+    /// Troupe.
     ToTime(i64),
 }
 
@@ -61,7 +64,8 @@ impl FromStr for OffsetReset {
             "largest" | "latest" | "end" => Ok(Self::Largest),
             "none" | "error" => Ok(Self::None),
             _ => Err(format!(
-                "{text:?} is not one of smallest, largest, none, {BY_DURATION}<ISO-8601 duration>, {TO_TIME}<ms since 1970>"
+                "{text:?} is not one of smallest, largest, none, {BY_DURATION}<ISO-8601 duration>, \
+                 {TO_TIME}<ms since 1970>"
             )),
         }
     }

@@ -1,4 +1,5 @@
-//! The old consumer's properties and how Troupe differs, and the keys of other clients that appear in the same files.
+//! The old consumer's properties and how Troupe differs, and the keys of other clients that appear in the
+//! same files.
 
 /// The keys of the old consumer (`kafka.consumer.ConsumerConfig` of 0.8.2 to 1.1) that Troupe applies in the
 /// same way, or ignores. In a ZooKeeper group, these and the [`DIFFERENT`] keys keep their old defaults.

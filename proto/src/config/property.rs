@@ -64,8 +64,8 @@ pub fn properties() -> impl Iterator<Item = &'static Property> {
     TABLE.iter()
 }
 
-/// Kafka 0.7 properties and their replacements. These are not aliases: like Kafka 0.8 and later, Troupe ignores them
-/// with a warning.
+/// Kafka 0.7 properties and their replacements. These are not aliases: like Kafka 0.8 and later, Troupe
+/// ignores them with a warning.
 pub const RENAMED: &[(&str, Option<&str>)] = &[
     ("zk.connect", Some("zookeeper.connect")),
     ("zk.sessiontimeout.ms", Some("zookeeper.session.timeout.ms")),
@@ -85,7 +85,8 @@ pub const RENAMED: &[(&str, Option<&str>)] = &[
 ];
 
 pub(super) const AUTO_COMMIT: &str = "auto.commit.enable";
-/// The Java consumer's name for `auto.commit.enable`. Ignoring it would commit offsets against the user's intent.
+/// The Java consumer's name for `auto.commit.enable`. Ignoring it would commit offsets against the user's
+/// intent.
 pub(super) const JAVA_AUTO_COMMIT: &str = "enable.auto.commit";
 
 /// The keys that Troupe applies or explains under some coordination.

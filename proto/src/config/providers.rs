@@ -1,7 +1,9 @@
-//! Kafka's config providers: `${env:NAME}`, `${file:path:key}` and `${directory:path:file}` in a property's value.
+//! Kafka's config providers: `${env:NAME}`, `${file:path:key}` and `${directory:path:file}` in a property's
+//! value.
 //!
-//! This module is the crate's only I/O, and runs only for a property that names a variable or a file. References are
-//! resolved when a configuration is built, as in Java, so that a built configuration never contains one.
+//! This module is the crate's only I/O, and runs only for a property that names a variable or a file.
+//! References are resolved when a configuration is built, as in Java, so that a built configuration never
+//! contains one.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -107,7 +109,8 @@ impl Providers {
         self.0.get(&format!("{PROVIDERS}.{name}.{option}")).map(Secret::expose)
     }
 
-    /// The simple class name of a provider. Kafka's own three need no declaration unless `config.providers` is set.
+    /// The simple class name of a provider. Kafka's own three need no declaration unless `config.providers`
+    /// is set.
     fn class(&self, name: &str) -> Option<&str> {
         if let Some(list) = self.0.get(PROVIDERS) {
             let is_listed = !name.is_empty() && list.expose().split(',').any(|listed| listed.trim() == name);
@@ -139,8 +142,8 @@ impl Providers {
                 Ok(content.trim_end_matches(['\r', '\n']).to_owned())
             }
             _ => Err(format!(
-                "{PROVIDERS}.{name}.class is not supported: Troupe cannot load Java classes; use EnvVarConfigProvider, \
-                 FileConfigProvider or DirectoryConfigProvider"
+                "{PROVIDERS}.{name}.class is not supported: Troupe cannot load Java classes; use \
+                 EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider"
             )),
         }
     }
@@ -198,7 +201,8 @@ fn is_within(path: &Path, allowed_paths: &str) -> bool {
     allowed_paths.split(',').map(str::trim).any(|allowed| !allowed.is_empty() && path.starts_with(allowed))
 }
 
-/// Splits `path:key` at the first colon that does not belong to a Windows drive. Without a colon, the path is empty.
+/// Splits `path:key` at the first colon that does not belong to a Windows drive. Without a colon, the path is
+/// empty.
 fn split_path(argument: &str) -> (&str, &str) {
     let mut components = Path::new(argument).components();
     let drive_len = match (components.next(), components.next()) {

@@ -1,7 +1,8 @@
 //! Tells unknown keys from the pieces of a secret.
 //!
-//! Java's syntax reads any line as a property, so a password that has fallen onto its own line becomes a key and a
-//! value. No message shows the value of an unknown key. The key is shown only if its form and position allow it.
+//! Java's syntax reads any line as a property, so a password that has fallen onto its own line becomes a key
+//! and a value. No message shows the value of an unknown key. The key is shown only if its form and position
+//! allow it.
 
 use std::collections::BTreeSet;
 

@@ -1,11 +1,13 @@
-//! When an offset node in ZooKeeper may be written, so that a former owner cannot overwrite its successor (rule 10).
+//! When an offset node in ZooKeeper may be written, so that a former owner cannot overwrite its successor
+//! (rule 10).
 //!
-//! Each write is conditional on the last known version. On a conflict, the committer reads the offset first and the
-//! owner node second, and [`resolve`] decides.
+//! Each write is conditional on the last known version. On a conflict, the committer reads the offset first
+//! and the owner node second, and [`resolve`] decides.
 //!
-//! The order of those reads matters. If the member still owns the partition after it has read the offset's version, no
-//! successor has written that version, and a successor's later write makes this member's next one fail. In the opposite
-//! order, a successor could claim and commit between the reads, and the former owner would write over that commit.
+//! The order of those reads matters. If the member still owns the partition after it has read the offset's
+//! version, no successor has written that version, and a successor's later write makes this member's next one
+//! fail. In the opposite order, a successor could claim and commit between the reads, and the former owner
+//! would write over that commit.
 
 use super::Owner;
 use crate::group::SessionNumber;
@@ -55,7 +57,8 @@ pub enum Refusal {
     NotDelivered,
 }
 
-/// Validates an explicit commit. `delivered` is the next offset to deliver; it and `stored` are negative if absent.
+/// Validates an explicit commit. `delivered` is the next offset to deliver; it and `stored` are negative if
+/// absent.
 ///
 /// # Errors
 /// Returns a [`Refusal`] if `offset` is negative or outside `stored..=delivered`.
@@ -71,9 +74,9 @@ pub fn may_commit(offset: i64, stored: i64, delivered: i64) -> Result<(), Refusa
     }
 }
 
-/// Returns the value that a commit writes, which is at least `stored` (negative if absent). Returns `None` if `offset`
-/// is not ahead, unless `takes_back` is set. That means that a seek has failed but may have written its offset to the
-/// node, which this commit must overwrite.
+/// Returns the value that a commit writes, which is at least `stored` (negative if absent). Returns `None` if
+/// `offset` is not ahead, unless `takes_back` is set. That means that a seek has failed but may have written
+/// its offset to the node, which this commit must overwrite.
 pub fn to_write(offset: i64, stored: i64, takes_back: bool) -> Option<i64> {
     let is_needed = offset >= 0 && (offset > stored || takes_back);
     if !is_needed {

@@ -1,7 +1,7 @@
 //! What happens to a record that cannot be decoded or handled.
 //!
-//! A handler failure is retried with exponential backoff, and then [`Then`] applies. A decode error is not retried,
-//! because the decoder would fail again.
+//! A handler failure is retried with exponential backoff, and then [`Then`] applies. A decode error is not
+//! retried, because the decoder would fail again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,15 +19,16 @@ const DEFAULT_RETRIES: u32 = 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Then {
-    /// Stop the record's partition (the default). The partition stays owned and the record unacknowledged, until a
-    /// resume, a skip, a seek or the next claim. The stream's other partitions continue.
+    /// Stop the record's partition (the default). The partition stays owned and the record unacknowledged,
+    /// until a resume, a skip, a seek or the next claim. The stream's other partitions continue.
     #[default]
     StopPartition,
     /// Stop all partitions of the record's stream, including those assigned later.
     StopStream,
     /// Count, report and acknowledge the record.
     Skip,
-    /// Write the record, its origin and the error to this topic. No commit passes the record until that is stored.
+    /// Write the record, its origin and the error to this topic. No commit passes the record until that is
+    /// stored.
     DeadLetter(Arc<str>),
 }
 
@@ -86,11 +87,13 @@ pub enum Remedy {
 
 /// How a failed record is retried, and what happens when the retries run out.
 ///
-/// The default retries 10 times, with a delay that doubles from 100 ms up to 10 s, and then stops the partition
-/// **until an operator acts**. No record is skipped unless the policy says so. A subscription on which no policy is set
-/// has `FailurePolicy::default().keep_retrying()`, and so [recovers](Self::keep_retrying) from a longer outage.
+/// The default retries 10 times, with a delay that doubles from 100 ms up to 10 s, and then stops the
+/// partition **until an operator acts**. No record is skipped unless the policy says so. A subscription on
+/// which no policy is set has `FailurePolicy::default().keep_retrying()`, and so
+/// [recovers](Self::keep_retrying) from a longer outage.
 ///
-/// A handler can mark an error as permanent, which is not retried, or as transient, which is retried without a limit.
+/// A handler can mark an error as permanent, which is not retried, or as transient, which is retried without
+/// a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FailurePolicy {
     /// `None` means unlimited.
@@ -146,14 +149,14 @@ impl FailurePolicy {
         }
     }
 
-    /// Retries a failed record until it succeeds. Decode errors still follow [`undecodable`](Self::undecodable), and
-    /// permanent errors [`then`](Self::then).
+    /// Retries a failed record until it succeeds. Decode errors still follow
+    /// [`undecodable`](Self::undecodable), and permanent errors [`then`](Self::then).
     pub fn retry_forever() -> Self {
         Self { retries: None, ..Self::retry(0) }
     }
 
-    /// Sets the retry delay, which doubles from `first` (default 100 ms) up to `most` (default 10 s). With no delay, a
-    /// record that always fails keeps its thread busy.
+    /// Sets the retry delay, which doubles from `first` (default 100 ms) up to `most` (default 10 s). With no
+    /// delay, a record that always fails keeps its thread busy.
     pub fn backoff(mut self, first: Duration, most: Duration) -> Self {
         self.first = first;
         self.most = most;
@@ -171,37 +174,39 @@ impl FailurePolicy {
         self
     }
 
-    /// Retries a record every 10 s after its last retry has led to [`Then::StopPartition`], so that the partition recovers
-    /// when the cause is gone. The partition is reported as stopped meanwhile. Permanent errors and decode errors are not
-    /// retried.
+    /// Retries a record every 10 s after its last retry has led to [`Then::StopPartition`], so that the
+    /// partition recovers when the cause is gone. The partition is reported as stopped meanwhile. Permanent
+    /// errors and decode errors are not retried.
     pub fn keep_retrying(mut self) -> Self {
         self.keeps_retrying = true;
         self
     }
 
-    /// Treats a call that exceeds the subscription's timeout like a transient error: the record is retried without a limit,
-    /// and is never skipped or dead-lettered for that. By default, a timeout uses up a retry.
+    /// Treats a call that exceeds the subscription's timeout like a transient error: the record is retried
+    /// without a limit, and is never skipped or dead-lettered for that. By default, a timeout uses up a
+    /// retry.
     ///
-    /// Set this if an outage can make calls hang, as it does with most connection pools. A record that always hangs then
-    /// holds up its partition until an operator acts, and health names it.
+    /// Set this if an outage can make calls hang, as it does with most connection pools. A record that always
+    /// hangs then holds up its partition until an operator acts, and health names it.
     pub fn transient_timeouts(mut self) -> Self {
         self.timeouts_are_transient = true;
         self
     }
 
-    /// Sets the action for a decode error, which is never retried. The default is that of [`then`](Self::then).
+    /// Sets the action for a decode error, which is never retried. The default is that of
+    /// [`then`](Self::then).
     pub fn undecodable(mut self, then: Then) -> Self {
         self.undecodable = Some(then);
         self
     }
 
-    /// Sets the action for a record whose output, retry or dead letter its topic rejects, for example as too large. With the
-    /// default, [`Then::StopPartition`], the partition waits while the write is retried. The start refuses
-    /// [`Then::StopStream`].
+    /// Sets the action for a record whose output, retry or dead letter its topic rejects, for example as too
+    /// large. With the default, [`Then::StopPartition`], the partition waits while the write is retried. The
+    /// start refuses [`Then::StopStream`].
     ///
-    /// Without transactions, the record's other output can still be stored. A batch handler or a partition's actor, and any
-    /// handler with transactions, receives the partition's other uncommitted records again. A missing topic or ACL is no
-    /// fault of a record, and always makes the partition wait.
+    /// Without transactions, the record's other output can still be stored. A batch handler or a partition's
+    /// actor, and any handler with transactions, receives the partition's other uncommitted records again. A
+    /// missing topic or ACL is no fault of a record, and always makes the partition wait.
     ///
     /// This never applies to a total, which is the output of several records. See
     /// [`discard_rejected_totals`](Self::discard_rejected_totals).
@@ -210,34 +215,37 @@ impl FailurePolicy {
         self
     }
 
-    /// Drops a total that its topic rejects, and logs and counts it. **The records in that total are committed without it.**
-    /// By default the partition waits, until the topic accepts the total or an operator discards it.
+    /// Drops a total that its topic rejects, and logs and counts it. **The records in that total are
+    /// committed without it.** By default the partition waits, until the topic accepts the total or an
+    /// operator discards it.
     ///
-    /// A total is output of `PartitionClaim::emit` or `Output::emit_total`, or other output of a partition's actor that may
-    /// be the result of several deferred records. Other totals of the same window are still stored.
+    /// A total is output of `PartitionClaim::emit` or `Output::emit_total`, or other output of a partition's
+    /// actor that may be the result of several deferred records. Other totals of the same window are still
+    /// stored.
     pub fn discard_rejected_totals(mut self) -> Self {
         self.discards_rejected_totals = true;
         self
     }
 
-    /// Skips or dead-letters at most `records` among any `of` consecutive offsets of a partition. A record beyond that limit
-    /// stops its partition instead, so that a bad release cannot empty a topic into dead letters. There is no limit by
-    /// default. The start refuses a limit unless `records` is at least 1 and below `of`.
+    /// Skips or dead-letters at most `records` among any `of` consecutive offsets of a partition. A record
+    /// beyond that limit stops its partition instead, so that a bad release cannot empty a topic into dead
+    /// letters. There is no limit by default. The start refuses a limit unless `records` is at least 1 and
+    /// below `of`.
     ///
-    /// A record of a retry topic counts in the partition from which it came. Each member keeps its own count, which begins
-    /// again when the stopped partition is resumed.
+    /// A record of a retry topic counts in the partition from which it came. Each member keeps its own count,
+    /// which begins again when the stopped partition is resumed.
     pub fn give_up_at_most(mut self, records: u32, of: u32) -> Self {
         self.limit = Some((records, of));
         self
     }
 
-    /// Moves a record whose retries have failed through these topics, each with its delay, so that its partition
-    /// continues. **Later records overtake it**, even those with the same key. If their order matters, mark the
-    /// error with `.transient()`, which retries the record in place.
+    /// Moves a record whose retries have failed through these topics, each with its delay, so that its
+    /// partition continues. **Later records overtake it**, even those with the same key. If their order
+    /// matters, mark the error with `.transient()`, which retries the record in place.
     ///
-    /// The member reads the topics with the same decoder, handler and retries. [`then`](Self::then) applies after the
-    /// last topic, and at once to a permanent error. The topics must exist, belong to
-    /// this subscription and group alone, and keep records for longer than their delay. They need Kafka 0.11.
+    /// The member reads the topics with the same decoder, handler and retries. [`then`](Self::then) applies
+    /// after the last topic, and at once to a permanent error. The topics must exist, belong to this
+    /// subscription and group alone, and keep records for longer than their delay. They need Kafka 0.11.
     pub fn retry_topics<T: Into<Arc<str>>>(
         mut self,
         topics: impl IntoIterator<Item = (T, Duration)>,
@@ -246,8 +254,8 @@ impl FailurePolicy {
         self
     }
 
-    /// Allows [`retry_topics`](Self::retry_topics) in a subscription with `InFlight::by_key`, which otherwise refuses them
-    /// because they break the order of a key.
+    /// Allows [`retry_topics`](Self::retry_topics) in a subscription with `InFlight::by_key`, which otherwise
+    /// refuses them because they break the order of a key.
     pub fn allow_reordering(mut self) -> Self {
         self.allows_reordering = true;
         self
@@ -314,8 +322,8 @@ impl FailurePolicy {
 
     /// Decides on a failed write, in a consumer group and in a share group.
     ///
-    /// Only a topic that has examined a record and refuses it leads to anything but waiting. A missing topic, partition or
-    /// ACL would fail all other records too.
+    /// Only a topic that has examined a record and refuses it leads to anything but waiting. A missing topic,
+    /// partition or ACL would fail all other records too.
     pub fn remedy(&self, record: Unstored<'_>, problem: &OutputProblem) -> Remedy {
         if !problem.is_rejection() {
             return Remedy::Wait;

@@ -1,4 +1,5 @@
-//! The group protocol as pure functions: what all members compute from the same znodes, and how one member acts on it.
+//! The group protocol as pure functions: what all members compute from the same znodes, and how one member
+//! acts on it.
 //!
 //! - [`GroupSnapshot`]: one read of the group's znodes.
 //! - [`Strategy`]: partition assignment, identical to the Scala consumer's.
@@ -8,7 +9,8 @@
 //! - [`FailurePolicy`]: what happens to a record that cannot be decoded or handled.
 //! - [`commit`]: when an offset may be written.
 //! - `start`: where a claim starts.
-//! - [`verify`], [`offsets_copy`], [`reset`]: the logic of the tools that check a group and copy or reset its offsets.
+//! - [`verify`], [`offsets_copy`], [`reset`]: the logic of the tools that check a group and copy or reset its
+//!   offsets.
 //!
 #![doc = include_str!("rules.md")]
 

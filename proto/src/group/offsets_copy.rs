@@ -1,9 +1,9 @@
 //! Plans a copy of a group's offsets between ZooKeeper and Kafka.
 //!
-//! An offset is lowered only on request. While the group has members, a copy could overwrite their commits, which Kafka
-//! does not fence. It then writes only unowned partitions that the target lacks, as a migration from dual commit to
-//! Kafka may require. It also requires the members to use both stores, which it infers from every owned partition
-//! having an offset in the target.
+//! An offset is lowered only on request. While the group has members, a copy could overwrite their commits,
+//! which Kafka does not fence. It then writes only unowned partitions that the target lacks, as a migration
+//! from dual commit to Kafka may require. It also requires the members to use both stores, which it infers
+//! from every owned partition having an offset in the target.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,8 @@ impl Copying {
     /// Chooses the action for each partition that has an offset in the source.
     ///
     /// # Errors
-    /// Returns the owned partitions that have no offset in the target, which shows that members do not commit there.
+    /// Returns the owned partitions that have no offset in the target, which shows that members do not commit
+    /// there.
     pub fn plan(&self) -> Result<BTreeMap<TopicPartition, Step>, Vec<TopicPartition>> {
         let from = || self.from.iter().filter(|(_, offset)| **offset >= 0);
 

@@ -20,10 +20,10 @@ pub struct Member {
 impl Member {
     /// Expands a member's subscription to topics, in the way that all members must.
     ///
-    /// Named topics are kept even if they do not exist. A filter selects from `all`, the existing topics, except the
-    /// internal topics that the *caller* excludes
-    /// ([`kept_out_topics`](crate::config::ConsumerConfig::kept_out_topics)). Fails if the filter is invalid or
-    /// unsupported.
+    /// Named topics are kept even if they do not exist. A filter selects from `all`, the existing topics,
+    /// except the internal topics that the *caller* excludes
+    /// ([`kept_out_topics`](crate::config::ConsumerConfig::kept_out_topics)). Fails if the filter is invalid
+    /// or unsupported.
     pub fn expand(
         id: impl Into<String>,
         subscription: &Subscription,

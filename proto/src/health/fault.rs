@@ -9,8 +9,8 @@ use crate::TopicPartition;
 /// One reason why a member is failing. `Status::faults` lists them. The faults of a simulation, such as
 /// `Zombie`, are another type: `testkit::Fault`.
 ///
-/// Match on [`kind`](Self::kind). The texts are for people, and any release may reword them. `Display` gives the sentence
-/// that [`Health::Failing`](super::Health::Failing) lists.
+/// Match on [`kind`](Self::kind). The texts are for people, and any release may reword them. `Display` gives
+/// the sentence that [`Health::Failing`](super::Health::Failing) lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Fault {
@@ -80,11 +80,12 @@ impl Section {
 }
 
 /// `claim.emit` makes a total even of one record's own result.
-const OWN_RESULT: &str = "if this is the result of one record, write it with output.emit(&record, ..), so that rejected_output applies";
+const OWN_RESULT: &str = "if this is the result of one record, write it with output.emit(&record, ..), so \
+                          that rejected_output applies";
 
 impl Fault {
-    /// What an operator can do about this kind of fault. `None` if that depends on the [`cause`](Self::cause), which then
-    /// names the remedy if one is known.
+    /// What an operator can do about this kind of fault. `None` if that depends on the
+    /// [`cause`](Self::cause), which then names the remedy if one is known.
     pub fn advice(&self) -> Option<String> {
         use FaultKind::*;
 
@@ -152,7 +153,8 @@ impl Fault {
         Self { partition: Some(partition), offset: Some(offset), ..self }
     }
 
-    /// Sets when the fault began and when the status is taken, in epoch milliseconds. A start of 0 is unknown.
+    /// Sets when the fault began and when the status is taken, in epoch milliseconds. A start of 0 is
+    /// unknown.
     pub fn lasting(self, since_ms: i64, taken_ms: i64) -> Self {
         let duration = |millis: i64| Duration::from_millis(millis.max(0).unsigned_abs());
         let since = UNIX_EPOCH.checked_add(duration(since_ms)).filter(|_| since_ms > 0);
@@ -234,7 +236,8 @@ impl Fault {
                 format!("the handler of stream {subject} has failed to start {times} in {seconds} s: {cause}")
             }
             Section::Stuck => format!(
-                "the handler of {partition} is stuck: {subject} has been handling offset {offset} for {seconds} s"
+                "the handler of {partition} is stuck: {subject} has been handling offset {offset} for \
+                 {seconds} s"
             ),
             Section::Retried if self.attempts == 0 => {
                 format!("{partition} has waited at offset {offset} for {seconds} s: {cause}")
@@ -245,7 +248,8 @@ impl Fault {
             Section::Letters => {
                 let cause = if cause.is_empty() { "no response yet" } else { cause };
                 format!(
-                    "{partition} is blocked at offset {offset}: its dead letter could not be written to {subject} for {seconds} s: {cause}"
+                    "{partition} is blocked at offset {offset}: its dead letter could not be written to \
+                     {subject} for {seconds} s: {cause}"
                 )
             }
             Section::Commits => {

@@ -33,7 +33,8 @@ fault_kinds! {
     MissingTopic = "missing_topic",
     /// Records of co-partitioned topics that have the same key do not reach the same member.
     SeparatedTopics = "separated_topics",
-    /// The member's table refuses lookups, because it is full, blocked or stale, or cannot finish its first load.
+    /// The member's table refuses lookups, because it is full, blocked or stale, or cannot finish its first
+    /// load.
     TableUnavailable = "table_unavailable",
     /// Another producer's open transaction keeps a job from ending.
     OpenTransaction = "open_transaction",
@@ -49,7 +50,8 @@ fault_kinds! {
     RecordFailed = "record_failed",
     /// The partition is stopped because a record of another partition has stopped their stream.
     StreamStopped = "stream_stopped",
-    /// The application's actor that handles a partition or a stream has ended, and needs a replacement. No record is at fault.
+    /// The application's actor that handles a partition or a stream has ended, and needs a replacement. No
+    /// record is at fault.
     ActorEnded = "actor_ended",
     /// The handler of a stream cannot be created, or ends before it receives a record.
     HandlerNotStarted = "handler_not_started",
@@ -87,20 +89,21 @@ fault_kinds! {
     Metadata = "metadata",
     /// One of Troupe's own actors does not respond.
     UnresponsiveActor = "unresponsive_actor",
-    /// The partition restores its durable state. That makes the member fail only if the restore stands still for 30 s.
+    /// The partition restores its durable state. That makes the member fail only if the restore stands still
+    /// for 30 s.
     StateRestoring = "state_restoring",
     /// The partition is stopped, because its changelog or a value of its durable state cannot be used.
     StateUnusable = "state_unusable",
-    /// The call of a durable timer keeps failing, or with record time keeps setting a timer that is already due. The
-    /// partition's later timers wait, and with record time its later records too.
+    /// The call of a durable timer keeps failing, or with record time keeps setting a timer that is already
+    /// due. The partition's later timers wait, and with record time its later records too.
     TimerFailed = "timer_failed",
-    /// The partition waits until the group's former name has released it, because both have the same changelog. This does not
-    /// make the member fail.
+    /// The partition waits until the group's former name has released it, because both have the same
+    /// changelog. This does not make the member fail.
     FormerGroup = "former_group",
-    /// The changelog was deleted or recreated, so the partition's durable state exists only in memory. The member still works,
-    /// and so does not fail, but a restart loses that state.
+    /// The changelog was deleted or recreated, so the partition's durable state exists only in memory. The
+    /// member still works, and so does not fail, but a restart loses that state.
     ChangelogLost = "changelog_lost",
-    /// The timers of a topic with `fed_by` wait for a source that has made no progress for 15 s. This does not make the member
-    /// fail, because the source may belong to another.
+    /// The timers of a topic with `fed_by` wait for a source that has made no progress for 15 s. This does
+    /// not make the member fail, because the source may belong to another.
     SourceStalled = "source_stalled",
 }

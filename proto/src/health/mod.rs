@@ -16,14 +16,15 @@ pub use fault::Fault;
 use fault::Section;
 pub use kind::FaultKind;
 
-/// How long a normally transient problem, such as a leader election, may last before the member counts as failing.
+/// How long a normally transient problem, such as a leader election, may last before the member counts as
+/// failing.
 pub const GRACE: Duration = Duration::from_secs(15);
 
 /// Why a stream is stopped whose handler is an actor of the application, which has ended.
 #[doc(hidden)]
-pub const ACTOR_ENDED: &str = "the actor that handles the records has ended, and its mailbox is closed; no record is at \
-                               fault, so restart the process, or replace the actor with ConsumerHandle::replace_actor or \
-                               replace_recipient";
+pub const ACTOR_ENDED: &str = "the actor that handles the records has ended, and its mailbox is closed; no \
+                               record is at fault, so restart the process, or replace the actor with \
+                               ConsumerHandle::replace_actor or replace_recipient";
 
 /// How the report on a partition begins that is stopped because of its durable state.
 #[doc(hidden)]
@@ -37,7 +38,8 @@ const METADATA: &str = "topic-metadata";
 
 /// The health of a member, for probes and alerts.
 ///
-/// A producer is `Suspended` until a broker has responded, then `Healthy` or `Failing`, and `Ended` once it is closed.
+/// A producer is `Suspended` until a broker has responded, then `Healthy` or `Failing`, and `Ended` once it
+/// is closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Health {
@@ -45,8 +47,9 @@ pub enum Health {
     Healthy,
     /// Partitions are being reassigned. Those that stay are still delivered.
     Rebalancing,
-    /// The member has not joined its group yet, or its session may have expired. Delivery stops when the lease ends.
-    /// A member is also suspended until its table has loaded, and while it restores durable state.
+    /// The member has not joined its group yet, or its session may have expired. Delivery stops when the
+    /// lease ends. A member is also suspended until its table has loaded, and while it restores durable
+    /// state.
     Suspended,
     /// The member has a permanent fault, or a transient one that has lasted too long.
     Failing {
@@ -82,8 +85,8 @@ impl Health {
         }
     }
 
-    /// Derives the health from a snapshot: the worst state of the member and its [added](StatusSnapshot::added)
-    /// members. If you have the whole `Status`, use `Status::health`.
+    /// Derives the health from a snapshot: the worst state of the member and its
+    /// [added](StatusSnapshot::added) members. If you have the whole `Status`, use `Status::health`.
     pub fn of(snapshot: &StatusSnapshot) -> Self {
         Self::of_faults(snapshot, &snapshot::faults_in)
     }
@@ -144,7 +147,8 @@ pub fn of_producer(has_connected: bool, is_closed: bool, problem: Option<&str>) 
     }
 }
 
-/// `Leaving` and `Ended` become `Unspecified`: the first shows in the snapshot's phase, and the second has no snapshot.
+/// `Leaving` and `Ended` become `Unspecified`: the first shows in the snapshot's phase, and the second has no
+/// snapshot.
 impl From<Health> for HealthStatus {
     fn from(health: Health) -> Self {
         let (state, why) = match health {
@@ -159,7 +163,8 @@ impl From<Health> for HealthStatus {
 }
 
 impl StatusSnapshot {
-    /// Whether the member has a ZooKeeper session. If not, `session` describes its session with the group coordinator.
+    /// Whether the member has a ZooKeeper session. If not, `session` describes its session with the group
+    /// coordinator.
     pub fn uses_zookeeper(&self) -> bool {
         let is_with_brokers = self
             .actors
@@ -168,7 +173,8 @@ impl StatusSnapshot {
         self.has_actor(ZK_SESSION) || (self.has_group() && !is_with_brokers)
     }
 
-    /// Whether the member belongs to a group. With `troupe.coordination=none` it does not, and has no `session`.
+    /// Whether the member belongs to a group. With `troupe.coordination=none` it does not, and has no
+    /// `session`.
     pub fn has_group(&self) -> bool {
         let has_session =
             self.session.is_some() || self.has_actor(ZK_SESSION) || self.has_actor(GROUP_SESSION);
@@ -179,15 +185,15 @@ impl StatusSnapshot {
         self.actors.iter().any(|actor| actor.name == name)
     }
 
-    /// Whether an expired lease is a problem. Without ZooKeeper, renewing the lease takes commits, which a member
-    /// without partitions cannot make.
+    /// Whether an expired lease is a problem. Without ZooKeeper, renewing the lease takes commits, which a
+    /// member without partitions cannot make.
     pub fn needs_lease(&self) -> bool {
         self.uses_zookeeper() || (self.has_group() && !self.partitions.is_empty())
     }
 }
 
-/// One sentence for each fault that makes the member fail. Those of the whole member share the first, as they share the
-/// snapshot's field `failing`.
+/// One sentence for each fault that makes the member fail. Those of the whole member share the first, as they
+/// share the snapshot's field `failing`.
 fn sentences(faults: &[Fault]) -> Vec<String> {
     let failing = faults.iter().filter(|fault| fault.is_failing());
     let (of_member, others): (Vec<_>, Vec<_>) = failing.partition(|fault| fault.section == Section::Member);
@@ -240,11 +246,16 @@ fn problem_of_session(member: &StatusSnapshot) -> Option<&'static str> {
     Some(why)
 }
 
-/// Escapes the characters that change the direction of text. An error may quote a record, in which U+202E would print the
-/// advice that follows it backwards.
+/// Escapes the characters that change the direction of text. An error may quote a record, in which U+202E
+/// would print the advice that follows it backwards.
 #[doc(hidden)]
 pub fn without_direction_controls(text: &str) -> Cow<'_, str> {
-    let is_control = |character| matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let is_control = |character| {
+        matches!(
+            character,
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+        )
+    };
     if !text.contains(is_control) {
         return Cow::Borrowed(text);
     }

@@ -1,7 +1,8 @@
 //! Converts between faults and the released [`StatusSnapshot`], which has no field for a fault's kind.
 //!
-//! A member [writes](complete) its faults into its snapshot. A snapshot that arrives without its `Status`, for example from
-//! another process, is [read](faults_in) back into faults. Those have the same sentences, but only approximate kinds.
+//! A member [writes](complete) its faults into its snapshot. A snapshot that arrives without its `Status`,
+//! for example from another process, is [read](faults_in) back into faults. Those have the same sentences,
+//! but only approximate kinds.
 
 use super::fault::Section;
 use super::{
@@ -30,8 +31,8 @@ pub(super) const NEEDED: [&str; 8] = [
 /// How every released snapshot begins its report on output that is not stored.
 const UNSTORED_OUTPUT: &str = "its output is not stored";
 
-/// Writes `faults` into the fields `failing`, `stuck` and `retried` of a member's snapshot. Returns them in the order of
-/// health, together with those that the snapshot's figures show.
+/// Writes `faults` into the fields `failing`, `stuck` and `retried` of a member's snapshot. Returns them in
+/// the order of health, together with those that the snapshot's figures show.
 pub fn complete(snapshot: &mut StatusSnapshot, mut faults: Vec<Fault>) -> Vec<Fault> {
     let of_member = faults.iter().filter(|fault| fault.section == Section::Member);
     snapshot.failing = Vec::from_iter(of_member.map(|fault| fault.cause.as_str())).join("; ");
@@ -42,7 +43,8 @@ pub fn complete(snapshot: &mut StatusSnapshot, mut faults: Vec<Fault>) -> Vec<Fa
         let partition = place.partition;
         let since_ms = fault.since_ms();
 
-        // a factory or a flush is in both lists: `stuck` is behind a metric, and `retried` has room for the cause
+        // a factory or a flush is in both lists: `stuck` is behind a metric, and `retried` has room for the
+        // cause
         if matches!(fault.kind, FaultKind::HandlerStuck | FaultKind::FactoryStuck | FaultKind::FlushStuck) {
             let thread = fault.subject.clone();
             snapshot.stuck.push(StuckHandler { topic: topic(), partition, offset, since_ms, thread });
@@ -65,7 +67,8 @@ pub fn complete(snapshot: &mut StatusSnapshot, mut faults: Vec<Fault>) -> Vec<Fa
     faults
 }
 
-/// The faults of one member that is known only from its snapshot, including those that do not make it fail yet.
+/// The faults of one member that is known only from its snapshot, including those that do not make it fail
+/// yet.
 pub fn faults_in(member: &StatusSnapshot) -> Vec<Fault> {
     let taken_ms = member.taken_ms;
     let mut faults = Vec::new();

@@ -21,10 +21,11 @@ const MIN_API_BYTES: usize = 6;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ApiVersionsRequest;
 
-/// Requests the version table, and from version 3 names the client for the broker's metrics and request log (KIP-511).
+/// Requests the version table, and from version 3 names the client for the broker's metrics and request log
+/// (KIP-511).
 ///
-/// Both texts may contain only ASCII letters, digits, `.` and `-`, and must begin and end with a letter or a digit.
-/// Brokers refuse others with `InvalidRequest`.
+/// Both texts may contain only ASCII letters, digits, `.` and `-`, and must begin and end with a letter or a
+/// digit. Brokers refuse others with `InvalidRequest`.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NamedApiVersionsRequest {

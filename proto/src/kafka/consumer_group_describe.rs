@@ -1,5 +1,5 @@
-//! ConsumerGroupDescribe 0 and 1: the state and members of KIP-848 groups, from their group coordinator. Requires Kafka
-//! 4.0, or the preview in 3.7. All versions are flexible.
+//! ConsumerGroupDescribe 0 and 1: the state and members of KIP-848 groups, from their group coordinator.
+//! Requires Kafka 4.0, or the preview in 3.7. All versions are flexible.
 
 use super::consumer_protocol::read_topic_partitions;
 use super::error_code::ErrorCode;

@@ -1,7 +1,7 @@
 //! The consumer protocol: the subscriptions and assignments that members of a classic group exchange.
 //!
-//! Brokers relay these bytes unchecked, so they may come from any client. Later versions only append fields, and
-//! every reader ignores what it does not know. `offsets_topic::ConsumerAssignment` decodes assignments.
+//! Brokers relay these bytes unchecked, so they may come from any client. Later versions only append fields,
+//! and every reader ignores what it does not know. `offsets_topic::ConsumerAssignment` decodes assignments.
 
 use super::frame::VersionRange;
 use super::wire::{Reader, WireError, Writer};
@@ -39,8 +39,8 @@ pub struct ConsumerSubscription {
 }
 
 impl ConsumerSubscription {
-    /// Encodes the subscription for JoinGroup. For the `cooperative` sticky assignor, the user data repeats the
-    /// generation, because Java leaders before 3.4 read it there.
+    /// Encodes the subscription for JoinGroup. For the `cooperative` sticky assignor, the user data repeats
+    /// the generation, because Java leaders before 3.4 read it there.
     ///
     /// # Errors
     /// Fails if a name is longer than 32,767 bytes.
@@ -108,7 +108,8 @@ pub fn encode_assignment<'a>(
 
 /// Reads the generation in the user data of a sticky assignor.
 ///
-/// Java's user data is the generation alone. librdkafka's is the previous assignment followed by the generation.
+/// Java's user data is the generation alone. librdkafka's is the previous assignment followed by the
+/// generation.
 fn sticky_generation(user_data: Bytes) -> Option<i32> {
     let what = "ConsumerProtocolSubscription.user_data";
     let mut reader = Reader::new(user_data);

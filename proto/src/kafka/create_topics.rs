@@ -17,8 +17,8 @@ const MIN_TOPIC_BYTES: usize = 4;
 /// The first version in which the brokers supply a missing partition count or replication factor (KIP-464).
 pub const DEFAULTS_FROM: i16 = 4;
 
-/// A topic to create. What is not set has the brokers' default. Brokers before Kafka 2.4 report none, so there a topic gets
-/// one partition, and one replica per broker up to three.
+/// A topic to create. What is not set has the brokers' default. Brokers before Kafka 2.4 report none, so
+/// there a topic gets one partition, and one replica per broker up to three.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "pass the topic to KafkaAdmin::create_topic"]
 #[non_exhaustive]

@@ -1,4 +1,5 @@
-//! DeleteGroups 0 and 1 (Kafka 1.1 and later): deletes empty groups and their offsets at the group coordinator.
+//! DeleteGroups 0 and 1 (Kafka 1.1 and later): deletes empty groups and their offsets at the group
+//! coordinator.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Extended, Request, Response, VersionRange};

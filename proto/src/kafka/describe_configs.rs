@@ -1,5 +1,5 @@
-//! DescribeConfigs 1 and 2: reads settings, such as the session timeout of a KIP-848 group. Requires Kafka 1.1, and
-//! 4.0 for groups.
+//! DescribeConfigs 1 and 2: reads settings, such as the session timeout of a KIP-848 group. Requires Kafka
+//! 1.1, and 4.0 for groups.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};

@@ -47,8 +47,8 @@ pub struct DescribedGroup {
     pub error: ErrorCode,
     /// The group id.
     pub group: Arc<str>,
-    /// `Stable`, `PreparingRebalance`, `CompletingRebalance` (`AwaitingSync` below 1.1), `Empty`; `Dead` for a group
-    /// that does not exist.
+    /// `Stable`, `PreparingRebalance`, `CompletingRebalance` (`AwaitingSync` below 1.1), `Empty`; `Dead` for
+    /// a group that does not exist.
     pub state: Arc<str>,
     /// `consumer`, or empty if the group only stores offsets.
     pub protocol_type: Arc<str>,

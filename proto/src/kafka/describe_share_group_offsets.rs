@@ -1,5 +1,5 @@
-//! DescribeShareGroupOffsets 0 and 1: the progress of a share group, from its group coordinator. Requires Kafka 4.1.
-//! Version 1, of Kafka 4.2, adds the lag (KIP-1226).
+//! DescribeShareGroupOffsets 0 and 1: the progress of a share group, from its group coordinator. Requires
+//! Kafka 4.1. Version 1, of Kafka 4.2, adds the lag (KIP-1226).
 
 use std::sync::Arc;
 
@@ -39,9 +39,11 @@ pub struct DescribeShareGroupOffsetsResponse {
 /// A share group's progress in one partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ShareProgress {
-    /// The group has finished every record before this offset; `None` until the partition's leader has stored one.
+    /// The group has finished every record before this offset; `None` until the partition's leader has stored
+    /// one.
     pub start_offset: Option<i64>,
-    /// The number of offsets from the start offset on that the group has not finished; `None` if it is not reported.
+    /// The number of offsets from the start offset on that the group has not finished; `None` if it is not
+    /// reported.
     pub lag: Option<i64>,
 }
 

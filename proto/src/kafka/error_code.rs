@@ -18,8 +18,8 @@ pub enum Disposition {
     Reconnect,
     /// The membership in the request is stale: rebalance.
     Rebalance,
-    /// Retrying cannot help until an operator changes something, such as an ACL. Report the error with its topic or
-    /// group; a single operation fails, and a running consumer retries every few seconds.
+    /// Retrying cannot help until an operator changes something, such as an ACL. Report the error with its
+    /// topic or group; a single operation fails, and a running consumer retries every few seconds.
     Fatal,
 }
 
@@ -87,7 +87,8 @@ error_codes! {
     0 None None "No error.";
     1 OffsetOutOfRange ResetOffset "The offset lies before the log's start or after its end.";
     2 CorruptMessage Retry "The broker found an invalid checksum in its log or in the request.";
-    3 UnknownTopicOrPartition FindLeader "The broker does not host the topic or partition: it was moved, deleted or not yet created.";
+    3 UnknownTopicOrPartition FindLeader "The broker does not host the topic or partition: it was moved, \
+                                          deleted or not yet created.";
     4 InvalidFetchSize Fatal "The fetch size is negative.";
     5 LeaderNotAvailable FindLeader "A leader election is in progress.";
     6 NotLeaderOrFollower FindLeader "Leadership has moved.";
@@ -103,12 +104,15 @@ error_codes! {
     17 InvalidTopic Fatal "The topic name is invalid.";
     18 RecordListTooLarge Fatal "The produced batch is larger than a log segment (`segment.bytes`).";
     19 NotEnoughReplicas Retry "Fewer in-sync replicas than `min.insync.replicas`.";
-    20 NotEnoughReplicasAfterAppend Retry "The batch was appended with too few in-sync replicas: a retry may duplicate it.";
+    20 NotEnoughReplicasAfterAppend Retry "The batch was appended with too few in-sync replicas: a retry may \
+                                           duplicate it.";
     21 InvalidRequiredAcks Fatal "`acks` must be -1, 0 or 1.";
-    22 IllegalGeneration Rebalance "The generation is stale or, for a commit without one, a Kafka group of that name is active.";
+    22 IllegalGeneration Rebalance "The generation is stale or, for a commit without one, a Kafka group of \
+                                    that name is active.";
     23 InconsistentGroupProtocol Fatal "The group's members share no assignor.";
     24 InvalidGroupId Fatal "The group id is empty or invalid.";
-    25 UnknownMemberId Rebalance "The member id is unknown or, for a commit without one, a Kafka group of that name is active.";
+    25 UnknownMemberId Rebalance "The member id is unknown or, for a commit without one, a Kafka group of \
+                                  that name is active.";
     26 InvalidSessionTimeout Fatal "The session timeout is outside the broker's limits.";
     27 RebalanceInProgress Rebalance "The group is rebalancing.";
     28 InvalidCommitOffsetSize Fatal "The commit is too large for the offsets topic.";
@@ -121,7 +125,8 @@ error_codes! {
     35 UnsupportedVersion Reconnect "The broker does not support the request version.";
     41 NotController FindLeader "The controller has moved.";
     42 InvalidRequest Fatal "The broker refuses the request as malformed.";
-    43 UnsupportedForMessageFormat Fatal "The topic's message format is too old, for example for a search by time.";
+    43 UnsupportedForMessageFormat Fatal "The topic's message format is too old, for example for a search by \
+                                          time.";
     44 PolicyViolation Fatal "The request violates a broker policy.";
     51 ConcurrentTransactions Retry "A transaction of that producer is still ending.";
     54 SecurityDisabled Fatal "The broker has no authorizer.";
@@ -133,9 +138,11 @@ error_codes! {
     70 FetchSessionIdNotFound Retry "The fetch session was evicted or the broker restarted.";
     71 InvalidFetchSessionEpoch Retry "The fetch session epoch is invalid.";
     72 ListenerNotFound FindLeader "The leader has no matching listener.";
-    74 FencedLeaderEpoch FindLeader "The request's leader epoch is older than the broker's: metadata is stale.";
+    74 FencedLeaderEpoch FindLeader "The request's leader epoch is older than the broker's: metadata is \
+                                     stale.";
     75 UnknownLeaderEpoch Retry "The request's leader epoch is newer than the broker's.";
-    76 UnsupportedCompressionType Fatal "The topic is configured for zstd, which needs Fetch 10 or later (Kafka 2.1).";
+    76 UnsupportedCompressionType Fatal "The topic is configured for zstd, which needs Fetch 10 or later \
+                                         (Kafka 2.1).";
     77 StaleBrokerEpoch Retry "The broker epoch is stale: the broker has restarted.";
     78 OffsetNotAvailable Retry "A new leader does not know its high watermark yet.";
     79 MemberIdRequired Rebalance "Join again with the member id given.";
@@ -152,7 +159,8 @@ error_codes! {
     110 FencedMemberEpoch Rebalance "The coordinator has fenced the member.";
     113 StaleMemberEpoch Rebalance "The member's epoch is old.";
     111 UnreleasedInstanceId Fatal "Another member still uses the same `group.instance.id`.";
-    112 UnsupportedAssignor Fatal "The broker does not offer the assignor that `group.remote.assignor` names.";
+    112 UnsupportedAssignor Fatal "The broker does not offer the assignor that `group.remote.assignor` \
+                                   names.";
 
     // Idempotent producers.
     45 OutOfOrderSequenceNumber Retry "The broker expects another sequence number from this producer.";
@@ -161,10 +169,13 @@ error_codes! {
     59 UnknownProducerId Retry "The broker has forgotten this producer.";
 
     // Transactions.
-    48 InvalidTxnState Fatal "The request does not fit the state of the transaction, which may have timed out.";
+    48 InvalidTxnState Fatal "The request does not fit the state of the transaction, which may have timed \
+                              out.";
     49 InvalidProducerIdMapping Fatal "The transaction coordinator has forgotten this producer.";
-    50 InvalidTransactionTimeout Fatal "`transaction.timeout.ms` is above the broker's `transaction.max.timeout.ms`.";
-    53 TransactionalIdAuthorizationFailed Fatal "Access to the transactional id is denied: an ACL is missing.";
+    50 InvalidTransactionTimeout Fatal "`transaction.timeout.ms` is above the broker's \
+                                        `transaction.max.timeout.ms`.";
+    53 TransactionalIdAuthorizationFailed Fatal "Access to the transactional id is denied: an ACL is \
+                                                 missing.";
     90 ProducerFenced Fatal "The transaction has timed out, or another producer uses the transactional id.";
     120 TransactionAbortable Fatal "The transaction must be aborted.";
 
@@ -179,7 +190,8 @@ error_codes! {
     122 ShareSessionNotFound Reconnect "The share session has ended.";
     123 InvalidShareSessionEpoch Reconnect "The share session epoch is invalid.";
     124 FencedStateEpoch FindLeader "The share coordinator has a later state of the partition.";
-    133 ShareSessionLimitReached Retry "The broker has too many share sessions (`group.share.max.share.sessions`).";
+    133 ShareSessionLimitReached Retry "The broker has too many share sessions \
+                                        (`group.share.max.share.sessions`).";
 }
 
 impl ErrorCode {

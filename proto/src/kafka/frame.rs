@@ -1,4 +1,5 @@
-//! Framing: size prefix, request header, correlation id; and the traits that pair a request with its response.
+//! Framing: size prefix, request header, correlation id; and the traits that pair a request with its
+//! response.
 
 use super::wire::{Reader, WireError, WireProblem, Writer};
 use bytes::{Bytes, BytesMut};
@@ -166,7 +167,8 @@ pub trait Response: Sized {
     }
 }
 
-/// The header that every request begins with (header version 1; tagged fields follow it in a flexible version).
+/// The header that every request begins with (header version 1; tagged fields follow it in a flexible
+/// version).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestHeader<'a> {
     /// The API.

@@ -1,12 +1,14 @@
-//! InitProducerId 0 and 1: requests the id under which brokers recognise a repeated batch. Requires Kafka 0.11.
+//! InitProducerId 0 and 1: requests the id under which brokers recognise a repeated batch. Requires Kafka
+//! 0.11.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 
-/// Requests a new producer id from any broker. With a transactional id and its transaction timeout in milliseconds,
-/// requests a new epoch from the transaction coordinator, which ends the open transaction first.
+/// Requests a new producer id from any broker. With a transactional id and its transaction timeout in
+/// milliseconds, requests a new epoch from the transaction coordinator, which ends the open transaction
+/// first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitProducerIdRequest(pub Option<(std::sync::Arc<str>, i32)>);
 

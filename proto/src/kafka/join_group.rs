@@ -30,7 +30,8 @@ pub struct JoinGroupRequest {
     pub group: Arc<str>,
     /// Kafka property `session.timeout.ms`.
     pub session_timeout_ms: i32,
-    /// From version 1: how long the coordinator waits for this member to rejoin. Version 0 uses the session timeout.
+    /// From version 1: how long the coordinator waits for this member to rejoin. Version 0 uses the session
+    /// timeout.
     pub rebalance_timeout_ms: i32,
     /// The member id; empty for a new member.
     pub member: Arc<str>,

@@ -1,7 +1,7 @@
 //! ListOffsets 0 to 5: the offset at a time, or at an end of the log.
 //!
-//! A new leader refuses a lookup that depends on its high watermark until its followers have fetched. The error is
-//! `OffsetNotAvailable` from version 5, and `LeaderNotAvailable` before (KIP-207).
+//! A new leader refuses a lookup that depends on its high watermark until its followers have fetched. The
+//! error is `OffsetNotAvailable` from version 5, and `LeaderNotAvailable` before (KIP-207).
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Extended, Request, Response, VersionRange};

@@ -6,8 +6,8 @@
 //! | 4, 5, 7 | no automatic creation; offline replicas; leader epochs |
 //! | 9, 10 | the flexible form; topic ids, which reveal a recreated topic |
 //!
-//! Below version 4, a broker with `auto.create.topics.enable` creates any topic requested by name. Request all topics
-//! (`None`) to avoid this.
+//! Below version 4, a broker with `auto.create.topics.enable` creates any topic requested by name. Request
+//! all topics (`None`) to avoid this.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
@@ -85,8 +85,8 @@ pub struct Topic {
     pub name: Arc<str>,
     /// From version 1: whether the topic is internal, like `__consumer_offsets`.
     pub is_internal: bool,
-    /// From version 10: the topic id, which changes when the topic is recreated. Also `None` on ZooKeeper-mode brokers
-    /// with `inter.broker.protocol.version` below 2.8.
+    /// From version 10: the topic id, which changes when the topic is recreated. Also `None` on
+    /// ZooKeeper-mode brokers with `inter.broker.protocol.version` below 2.8.
     pub id: Option<TopicId>,
     /// The partitions, not sorted by index.
     pub partitions: Vec<Partition>,

@@ -1,9 +1,10 @@
 //! The Kafka wire protocol, as far as Troupe needs it: framing, requests, responses, record batches.
 //!
-//! A length field never causes an allocation beyond the size of its frame, and decompression stops at the caller's
-//! limit. Byte strings and record sets are slices of the frame. A decoded response takes at most 24 bytes per byte of
-//! its frame, or 48 in the flexible versions of JoinGroup, OffsetCommit and OffsetFetch. Flexible versions (KIP-482)
-//! are supported only where needed: for topic ids, group types, group membership, share groups and the client's name.
+//! A length field never causes an allocation beyond the size of its frame, and decompression stops at the
+//! caller's limit. Byte strings and record sets are slices of the frame. A decoded response takes at most 24
+//! bytes per byte of its frame, or 48 in the flexible versions of JoinGroup, OffsetCommit and OffsetFetch.
+//! Flexible versions (KIP-482) are supported only where needed: for topic ids, group types, group membership,
+//! share groups and the client's name.
 //!
 //! | module | what |
 //! |---|---|
@@ -26,10 +27,10 @@
 //!   leaves gaps and empty batches. [`records::extent`] finds it without decoding.
 //! - A truncated last batch is normal. If no batch is complete, the first is oversize
 //!   ([`records::RecordSetExtent::is_oversize`]) and needs a larger fetch.
-//! - Decoding stops at a corrupt entry, after returning the records before it. To skip the entry, the caller reads or
-//!   fetches again from the `resume_at` of the [`records::RecordsError`].
-//! - The incorrect LZ4 header checksum of old clients is accepted below magic 2, regardless of the broker's version:
-//!   any broker may still store such entries.
+//! - Decoding stops at a corrupt entry, after returning the records before it. To skip the entry, the caller
+//!   reads or fetches again from the `resume_at` of the [`records::RecordsError`].
+//! - The incorrect LZ4 header checksum of old clients is accepted below magic 2, regardless of the broker's
+//!   version: any broker may still store such entries.
 
 pub mod api_versions;
 pub mod compression;

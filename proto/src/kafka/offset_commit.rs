@@ -1,7 +1,7 @@
 //! OffsetCommit 1 to 9: commits offsets to Kafka. Versions above 2 need a `MemberCommitRequest`.
 //!
-//! A commit without a generation and member id (-1 and empty) is not fenced. The broker accepts it only while no
-//! Kafka-coordinated group of that name is active.
+//! A commit without a generation and member id (-1 and empty) is not fenced. The broker accepts it only while
+//! no Kafka-coordinated group of that name is active.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};

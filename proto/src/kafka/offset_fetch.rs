@@ -27,7 +27,8 @@ pub struct OffsetFetchRequest {
     pub topics: Option<Vec<(Arc<str>, Vec<i32>)>>,
 }
 
-/// Requests stable offsets: from version 7, a partition with a pending transactional commit has error 88 (KIP-447).
+/// Requests stable offsets: from version 7, a partition with a pending transactional commit has error 88
+/// (KIP-447).
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StableOffsetFetchRequest(pub OffsetFetchRequest);
@@ -60,8 +61,8 @@ pub struct FetchedOffsets {
 pub struct FetchedOffset {
     /// The partition index.
     pub partition: i32,
-    /// The next offset to consume; `None` if it is missing or negative (the old consumer stores -1). Valid only if
-    /// there is no error.
+    /// The next offset to consume; `None` if it is missing or negative (the old consumer stores -1). Valid
+    /// only if there is no error.
     pub offset: Option<i64>,
     /// From version 5: the leader epoch of the record before `offset`, if the commit named one (KIP-320).
     pub leader_epoch: Option<i32>,

@@ -1,7 +1,7 @@
 //! OffsetForLeaderEpoch 3 (Kafka 2.3 and later): the end offset of a leader epoch (KIP-320).
 //!
-//! Offsets alone do not reveal a log that was truncated after an unclean election and has since grown. Truncation shows
-//! as a position beyond the end offset that the new leader reports for the position's epoch.
+//! Offsets alone do not reveal a log that was truncated after an unclean election and has since grown.
+//! Truncation shows as a position beyond the end offset that the new leader reports for the position's epoch.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};

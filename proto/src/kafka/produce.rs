@@ -101,7 +101,8 @@ pub struct ProducedBatch {
     pub error: ErrorCode,
     /// The offset of the batch's first record; `None` on error.
     pub base_offset: Option<i64>,
-    /// From version 2: the append time in milliseconds, if the topic has `message.timestamp.type=LogAppendTime`.
+    /// From version 2: the append time in milliseconds, if the topic has
+    /// `message.timestamp.type=LogAppendTime`.
     pub log_append_time: Option<i64>,
 }
 
@@ -226,7 +227,8 @@ fn read_batch(version: i16, reader: &mut Reader) -> Result<ProducedBatch, WireEr
     Ok(batch)
 }
 
-/// Reads the rest of a partition's response. Returns the error message of its first rejected record, or of its batch.
+/// Reads the rest of a partition's response. Returns the error message of its first rejected record, or of
+/// its batch.
 fn read_error_message(version: i16, reader: &mut Reader) -> Result<Option<Arc<str>>, WireError> {
     if version < ERROR_MESSAGES_FROM {
         return Ok(None);

@@ -1,7 +1,8 @@
 //! SaslHandshake 0 and 1, SaslAuthenticate 0 and 1: the SASL exchange before all other requests.
 //!
-//! After handshake 0 (Kafka 0.10), tokens are sent with only an int32 size prefix. After handshake 1 (Kafka 1.0), each
-//! token is a [`SaslAuthenticateRequest`], and the broker gives a reason when authentication fails.
+//! After handshake 0 (Kafka 0.10), tokens are sent with only an int32 size prefix. After handshake 1 (Kafka
+//! 1.0), each token is a [`SaslAuthenticateRequest`], and the broker gives a reason when authentication
+//! fails.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};

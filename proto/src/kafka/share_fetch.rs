@@ -1,5 +1,5 @@
-//! ShareFetch 2 and ShareAcknowledge 2: the requests of a share session (KIP-932). They require Kafka 4.2, which added
-//! record limits (KIP-1206) and the renewal of locks (KIP-1222).
+//! ShareFetch 2 and ShareAcknowledge 2: the requests of a share session (KIP-932). They require Kafka 4.2,
+//! which added record limits (KIP-1206) and the renewal of locks (KIP-1222).
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! ShareGroupDescribe 1: the state and members of share groups, from their group coordinator. Requires Kafka 4.1.
+//! ShareGroupDescribe 1: the state and members of share groups, from their group coordinator. Requires Kafka
+//! 4.1.
 
 use std::sync::Arc;
 

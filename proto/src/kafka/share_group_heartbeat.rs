@@ -17,7 +17,8 @@ pub struct ShareGroupHeartbeatRequest {
     pub epoch: i32,
     /// Kafka property `client.rack`.
     pub rack: Option<Arc<str>>,
-    /// The subscribed topics; `None` if they are unchanged. A request that names them gets the whole assignment.
+    /// The subscribed topics; `None` if they are unchanged. A request that names them gets the whole
+    /// assignment.
     pub topics: Option<Vec<Arc<str>>>,
 }
 

@@ -1,4 +1,5 @@
-//! SyncGroup 0 to 3: distributes the assignment of a classic group. The response arrives when the leader has sent it.
+//! SyncGroup 0 to 3: distributes the assignment of a classic group. The response arrives when the leader has
+//! sent it.
 
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};

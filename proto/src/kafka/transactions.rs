@@ -42,7 +42,8 @@ pub struct AddPartitionsToTxn<'a>(pub &'a TxnProducer, pub &'a [TopicPartition])
 /// Adds the partition of the offsets topic that holds a group's offsets.
 pub struct AddOffsetsToTxn<'a>(pub &'a TxnProducer, pub &'a str);
 
-/// Stores offsets that count once the transaction commits. The member's generation fences the request (KIP-447).
+/// Stores offsets that count once the transaction commits. The member's generation fences the request
+/// (KIP-447).
 pub struct TxnOffsetCommit<'a>(pub &'a TxnProducer, pub &'a MemberCommitRequest);
 
 /// Commits the transaction.

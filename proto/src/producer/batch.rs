@@ -13,7 +13,8 @@ use crate::kafka::wire::varint;
 /// The most bytes of a record's length, attributes, timestamp and offset.
 const MAX_FRAMING_BYTES: usize = 21;
 
-/// The headers of W3C Trace Context. Troupe adds them by itself, so they are dropped where a format has no headers.
+/// The headers of W3C Trace Context. Troupe adds them by itself, so they are dropped where a format has no
+/// headers.
 pub const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
 
 /// The headers that Troupe adds by itself, and omits for a broker that has none.
@@ -121,7 +122,8 @@ pub struct Batch {
     items: Vec<Item>,
     /// The records in the format of magic 2.
     payload: Vec<u8>,
-    /// The bytes of `payload` whose records are no longer in `items`. Such a batch must be encoded again before it is sent.
+    /// The bytes of `payload` whose records are no longer in `items`. Such a batch must be encoded again
+    /// before it is sent.
     removed_bytes: usize,
     /// No record has an earlier ticket.
     earliest: Ticket,
@@ -185,7 +187,8 @@ impl Batch {
         self.items.push(Item { ticket, target, timestamp, body: start..out.len() as u32 });
     }
 
-    /// Removes the records that nobody waits for. The others are copied only once half of the memory is unused.
+    /// Removes the records that nobody waits for. The others are copied only once half of the memory is
+    /// unused.
     fn retain(&mut self, interest: Interest<'_>) {
         if self.earliest >= interest.bound {
             return;
@@ -287,7 +290,8 @@ impl Batch {
         copy
     }
 
-    /// Encodes the batch for a Produce request of `version`. Returns `None` if that version's format cannot hold it.
+    /// Encodes the batch for a Produce request of `version`. Returns `None` if that version's format cannot
+    /// hold it.
     pub fn encode(
         &self,
         version: i16,
@@ -375,8 +379,8 @@ impl Batches {
     /// Appends an empty batch for the record `first`.
     #[inline(never)]
     fn begin(&mut self, first: Queued<'_>, limit: usize) {
-        // A batch is expected to resemble its predecessor. It gets more room than that, because growing it would copy
-        // its records again.
+        // A batch is expected to resemble its predecessor. It gets more room than that, because growing it
+        // would copy its records again.
         let record_bytes = MAX_FRAMING_BYTES + first.body.len();
         let previous_bytes = self.queue.back().map_or(self.last_bytes, Batch::bytes);
         let capacity = (2 * previous_bytes).min(limit).max(record_bytes);

@@ -1,5 +1,5 @@
-//! The fields of a dead letter or a retry that describe its failure. Output must not inherit them, and a letter that is too
-//! large can spare some of them.
+//! The fields of a dead letter or a retry that describe its failure. Output must not inherit them, and a
+//! letter that is too large can spare some of them.
 
 use prost::Message;
 
@@ -47,11 +47,11 @@ pub fn shortened(reason: &str, bytes: usize) -> String {
     format!("{}…", &reason[..end])
 }
 
-/// A letter with the whole failed record, but only the beginning of its error. Returns `None` if the record is no letter
-/// of Troupe's.
+/// A letter with the whole failed record, but only the beginning of its error. Returns `None` if the record
+/// is no letter of Troupe's.
 ///
-/// An *envelope* is a letter whose value is an encoded [`DeadLetter`]. That holds the record's key too, so a long key
-/// outside it is replaced with the record's position.
+/// An *envelope* is a letter whose value is an encoded [`DeadLetter`]. That holds the record's key too, so a
+/// long key outside it is replaced with the record's position.
 pub(super) fn abridged<'a>(
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,

@@ -1,18 +1,21 @@
-//! The producer as a pure machine: it routes records, batches them, numbers the batches and decides every retry. The
-//! caller performs its [`Effect`]s and reports their results. Times are milliseconds on a monotonic clock.
+//! The producer as a pure machine: it routes records, batches them, numbers the batches and decides every
+//! retry. The caller performs its [`Effect`]s and reports their results. Times are milliseconds on a
+//! monotonic clock.
 //!
 //! # Rules
 //! * A record is retried until it is stored or its sender stops waiting ([`Producer::retain`]).
 //! * The records of one sender reach each partition in order. A rejected record delays only its own sender.
-//! * A batch with an unknown outcome is sent again unchanged, so that the broker recognises it. A broker remembers five
-//!   batches per producer and partition, so no more are ever unconfirmed.
-//! * Batches change only under a new epoch, which begins at sequence 0. Brokers keep the epoch per partition, and accept
-//!   a higher one from any producer without a transactional id (KIP-360). If a broker refuses that, a new producer id
-//!   replaces each new epoch.
+//! * A batch with an unknown outcome is sent again unchanged, so that the broker recognises it. A broker
+//!   remembers five batches per producer and partition, so no more are ever unconfirmed.
+//! * Batches change only under a new epoch, which begins at sequence 0. Brokers keep the epoch per partition,
+//!   and accept a higher one from any producer without a transactional id (KIP-360). If a broker refuses
+//!   that, a new producer id replaces each new epoch.
 //! * A partition whose leader refuses compression gets its batches without it.
-//! * Without a producer id, a partition has one batch in flight: a retry can duplicate records, but none overtakes another.
-//! * A [transactional](Producer::transactional) producer gets its epochs from the caller, and writes to a partition only
-//!   once that was added to the transaction. Where it would need a new epoch, it reports a failure, and the caller aborts.
+//! * Without a producer id, a partition has one batch in flight: a retry can duplicate records, but none
+//!   overtakes another.
+//! * A [transactional](Producer::transactional) producer gets its epochs from the caller, and writes to a
+//!   partition only once that was added to the transaction. Where it would need a new epoch, it reports a
+//!   failure, and the caller aborts.
 
 mod batch;
 pub(crate) mod letter_fields;
@@ -47,18 +50,21 @@ use crate::{Compression, Partitioner, TopicPartition};
 pub const LARGEST_RECORD: usize = 1 << 30;
 /// The most unanswered requests per broker, and unconfirmed batches per partition.
 const IN_FLIGHT: usize = 5;
-/// The default and largest size of a batch before compression: half of what brokers and consumers accept by default.
+/// The default and largest size of a batch before compression: half of what brokers and consumers accept by
+/// default.
 pub const BATCH_BYTES: usize = 512 << 10;
 /// A request takes no further batch at this size.
 const REQUEST_BYTES: usize = 4 << 20;
 const LONGEST_BACKOFF_MS: u64 = 2_000;
-/// How long after the cluster has refused a producer id the producer does without one, before it may ask again.
+/// How long after the cluster has refused a producer id the producer does without one, before it may ask
+/// again.
 const ID_REFUSAL_MS: u64 = 60_000;
 
 /// Identifies a record to whoever sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
-    /// Who sent the record, such as a claim's outbox. The records of one sender keep their order in a partition.
+    /// Who sent the record, such as a claim's outbox. The records of one sender keep their order in a
+    /// partition.
     pub sender: u64,
     /// Counts the sender's records.
     pub number: u64,
@@ -97,7 +103,8 @@ pub enum Outcome {
     /// All in-sync replicas have the batch, at this offset if the broker named it.
     Stored(Option<i64>),
     Failed(OutputProblem),
-    /// A failure that healthy brokers cause too, such as closing an idle connection. The first needs no backoff.
+    /// A failure that healthy brokers cause too, such as closing an idle connection. The first needs no
+    /// backoff.
     Stale(OutputProblem),
 }
 
@@ -121,7 +128,8 @@ pub enum Effect {
         partition: TopicPartition,
         offset: Option<i64>,
     },
-    /// An attempt has failed and will be repeated. `tickets` has the affected records, in order for each sender.
+    /// An attempt has failed and will be repeated. `tickets` has the affected records, in order for each
+    /// sender.
     Failed {
         topic: Arc<str>,
         tickets: Vec<Ticket>,
@@ -201,8 +209,8 @@ impl Shared {
 
     /// Must be called whenever a partition forgets its sequence.
     ///
-    /// The partition begins at sequence 0 again. If the leader has stored a batch with sequence 0 in the same epoch,
-    /// it could take the new batch for a duplicate, and confirm it without storing it.
+    /// The partition begins at sequence 0 again. If the leader has stored a batch with sequence 0 in the same
+    /// epoch, it could take the new batch for a duplicate, and confirm it without storing it.
     fn next_epoch(&mut self) {
         // A transactional producer gets its epochs from the caller.
         if self.transaction.is_some() {
@@ -284,7 +292,8 @@ impl Producer {
     pub fn set_time(&mut self, now: u64) {
         self.shared.now = now;
 
-        // A transactional producer cannot begin a new epoch by itself, so it keeps the sequences of idle topics.
+        // A transactional producer cannot begin a new epoch by itself, so it keeps the sequences of idle
+        // topics.
         if self.shared.transaction.is_some() {
             return;
         }
@@ -296,13 +305,15 @@ impl Producer {
         }
     }
 
-    /// Queues [encoded](Outgoing::encode) records, whose tickets count up from `next`. `timestamp` is their default.
+    /// Queues [encoded](Outgoing::encode) records, whose tickets count up from `next`. `timestamp` is their
+    /// default.
     pub fn push(&mut self, next: &mut Ticket, mut records: &[u8], timestamp: i64) {
-        // The ticket is kept in locals. Reloading it from memory would make each record wait for the copy of the
-        // previous one.
+        // The ticket is kept in locals. Reloading it from memory would make each record wait for the copy of
+        // the previous one.
         let Ticket { sender, mut number } = *next;
 
-        // The outer loop only peeks at a record, so that a topic is looked up once for all its consecutive records.
+        // The outer loop only peeks at a record, so that a topic is looked up once for all its consecutive
+        // records.
         while let Some(Encoded { topic: name, .. }) = Encoded::take(&mut { records }) {
             let text = String::from_utf8_lossy(name);
             let topic = match self.topics.get_mut(&*text) {
@@ -336,12 +347,14 @@ impl Producer {
         next.number = number;
     }
 
-    /// Drops the records that their senders no longer wait for. Records that a broker may have received can still be stored.
+    /// Drops the records that their senders no longer wait for. Records that a broker may have received can
+    /// still be stored.
     pub fn retain(&mut self, is_waiting: impl Fn(Ticket) -> bool) {
         self.retain_before(Ticket { sender: u64::MAX, number: u64::MAX }, is_waiting);
     }
 
-    /// Like [`retain`](Self::retain), but keeps all records from `bound` on, and reads only the batches with an earlier one.
+    /// Like [`retain`](Self::retain), but keeps all records from `bound` on, and reads only the batches with
+    /// an earlier one.
     pub fn retain_before(&mut self, bound: Ticket, is_waiting: impl Fn(Ticket) -> bool) {
         let interest = Interest { bound, is_waiting: &is_waiting };
 
@@ -426,8 +439,8 @@ impl Producer {
         self.topics.values().map(Topic::depth).max().unwrap_or(0)
     }
 
-    /// Drops a record that its topic has rejected, or has no partition for. Returns `false` if that is not so, or another
-    /// attempt has begun.
+    /// Drops a record that its topic has rejected, or has no partition for. Returns `false` if that is not
+    /// so, or another attempt has begun.
     pub fn drop_rejected(&mut self, ticket: Ticket) -> bool {
         self.topics.values_mut().any(|topic| topic.drop_rejected(ticket))
     }
@@ -483,9 +496,11 @@ impl Producer {
     }
 }
 
-/// Takes at most one batch from each of a broker's partitions, and returns them in the order of their partitions.
+/// Takes at most one batch from each of a broker's partitions, and returns them in the order of their
+/// partitions.
 ///
-/// The partitions that have waited longest go first, so that a full request does not always leave out the same ones.
+/// The partitions that have waited longest go first, so that a full request does not always leave out the
+/// same ones.
 fn fill_request(
     of_broker: &mut [DuePartition<'_>],
     request_number: u64,

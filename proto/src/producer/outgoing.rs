@@ -13,7 +13,8 @@ type Field<'a> = Option<Cow<'a, [u8]>>;
 
 /// The longest topic name that any broker accepts.
 const LONGEST_NAME: usize = u8::MAX as usize;
-/// The size of an encoded record's head, which its topic's name and its body follow. Numbers are little-endian.
+/// The size of an encoded record's head, which its topic's name and its body follow. Numbers are
+/// little-endian.
 ///
 /// | Bytes | Field |
 /// |---|---|
@@ -35,7 +36,8 @@ const EXACTLY: u8 = 1;
 const MODULO: u8 = 2;
 const LETTER: u8 = 3;
 
-/// A key, a value or a header value of an [`Outgoing`] record: borrowed or owned bytes or text, or an `Option` of them.
+/// A key, a value or a header value of an [`Outgoing`] record: borrowed or owned bytes or text, or an
+/// `Option` of them.
 pub trait IntoField<'a> {
     /// Returns the bytes, or `None` for null.
     fn into_field(self) -> Option<Cow<'a, [u8]>>;
@@ -90,13 +92,16 @@ pub(super) enum Target {
     Letter(i32),
 }
 
-/// A record to write to a topic. Its key and value are null until they are set, so a record with only a key is a
-/// tombstone.
+/// A record to write to a topic. Its key and value are null until they are set, so a record with only a key
+/// is a tombstone.
 ///
 /// ```
 /// # extern crate kafka_troupe_proto as kafka_troupe;
 /// use kafka_troupe::producer::Outgoing;
-/// let invoice = Outgoing::to("invoices").key("customer-7").value(format!("{} EUR", 12)).header("source", "billing");
+/// let invoice = Outgoing::to("invoices")
+///     .key("customer-7")
+///     .value(format!("{} EUR", 12))
+///     .header("source", "billing");
 /// ```
 #[derive(Clone, Debug)]
 #[must_use = "pass the record to Output::emit, Output::send or Producer::send"]
@@ -117,8 +122,8 @@ impl<'a> Outgoing<'a> {
         Self { topic, target: Target::ByKey, timestamp: None, key: None, value: None, headers: Vec::new() }
     }
 
-    /// Sets the key, from which the property `partitioner` derives the partition. Records without a key are spread over
-    /// the available partitions.
+    /// Sets the key, from which the property `partitioner` derives the partition. Records without a key are
+    /// spread over the available partitions.
     #[inline]
     pub fn key(mut self, key: impl IntoField<'a>) -> Self {
         self.key = key.into_field();
@@ -138,9 +143,9 @@ impl<'a> Outgoing<'a> {
         self
     }
 
-    /// Appends the headers of a consumed record, except those with which Troupe has described a failure of that record in
-    /// a retry or dead-letter topic. They would give the new record the origin of the old one. To copy them too, use
-    /// [`all_headers`](Self::all_headers).
+    /// Appends the headers of a consumed record, except those with which Troupe has described a failure of
+    /// that record in a retry or dead-letter topic. They would give the new record the origin of the old one.
+    /// To copy them too, use [`all_headers`](Self::all_headers).
     pub fn headers(mut self, headers: impl IntoIterator<Item = Header<'a>>) -> Self {
         let start = self.headers.len();
         self = self.all_headers(headers);
@@ -153,8 +158,8 @@ impl<'a> Outgoing<'a> {
         self
     }
 
-    /// Appends every header of a consumed record, byte for byte. Use it to copy a dead letter or a retry, which then keeps
-    /// its origin and its failure. For a handler's output, use [`headers`](Self::headers).
+    /// Appends every header of a consumed record, byte for byte. Use it to copy a dead letter or a retry,
+    /// which then keeps its origin and its failure. For a handler's output, use [`headers`](Self::headers).
     pub fn all_headers(mut self, headers: impl IntoIterator<Item = Header<'a>>) -> Self {
         for header in headers {
             self.add_raw_header(header.key, header.value);
@@ -191,7 +196,8 @@ impl<'a> Outgoing<'a> {
         self.headers.push((name.into(), value.into_field()));
     }
 
-    /// Marks a dead letter or a retry of a record of this partition. If it is too large, it is compressed and abridged.
+    /// Marks a dead letter or a retry of a record of this partition. If it is too large, it is compressed and
+    /// abridged.
     pub fn letter_from(mut self, partition: i32) -> Self {
         self.target = Target::Letter(partition);
         self
@@ -259,7 +265,8 @@ impl<'a> Outgoing<'a> {
         Err(OutputProblem::Invalid { why })
     }
 
-    /// Appends a record that has passed [`check`](Self::check), for [`Producer::push`](super::Producer::push).
+    /// Appends a record that has passed [`check`](Self::check), for
+    /// [`Producer::push`](super::Producer::push).
     #[inline]
     pub fn encode(&self, out: &mut Vec<u8>) {
         let (kind, number) = match self.target {

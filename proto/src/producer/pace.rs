@@ -1,9 +1,10 @@
-//! How much unstored output a transaction may have, so that the brokers can store it before the transaction times out.
+//! How much unstored output a transaction may have, so that the brokers can store it before the transaction
+//! times out.
 //!
-//! A quota lets about ten seconds' worth of bytes through at full speed, and then mutes the connection for longer after
-//! each request. The speed of earlier writes therefore proves little, and these rules apply:
-//! * The *window* of unstored bytes grows by an eighth of what is stored in time. When a quota begins to throttle, the
-//!   window is about one second's worth.
+//! A quota lets about ten seconds' worth of bytes through at full speed, and then mutes the connection for
+//! longer after each request. The speed of earlier writes therefore proves little, and these rules apply:
+//! * The *window* of unstored bytes grows by an eighth of what is stored in time. When a quota begins to
+//!   throttle, the window is about one second's worth.
 //! * No output is added while a partition's queue needs many requests, or while a connection is muted.
 //! * A throttled response halves the window, a late one takes its bytes off, and a timeout leaves a quarter.
 
@@ -80,7 +81,8 @@ impl Pace {
         self.lower(self.window / 2);
     }
 
-    /// A transaction has timed out with output that is not stored. The brokers have confirmed `stored` of its bytes.
+    /// A transaction has timed out with output that is not stored. The brokers have confirmed `stored` of its
+    /// bytes.
     pub fn timed_out(&mut self, stored: usize) {
         let achieved = self.window.min(stored.max(INITIAL_WINDOW));
         self.window = (achieved / 4).max(1);

@@ -7,8 +7,9 @@
 //!           └── after 5 s ── parked ◀─┘ one record is rejected
 //! ```
 //!
-//! The *window* holds the batches that have been sent. To *take it back* is to return them to the unsent ones, where they
-//! may change. A rejected record is *parked* with the later ones of its sender, so that other senders can go on.
+//! The *window* holds the batches that have been sent. To *take it back* is to return them to the unsent
+//! ones, where they may change. A rejected record is *parked* with the later ones of its sender, so that
+//! other senders can go on.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -43,8 +44,8 @@ pub(super) struct Partition {
     next_sequence: Option<Sequence>,
     /// Until when several batches may be in flight, because the leader is trusted to know the producer.
     ///
-    /// A broker accepts any sequence from a producer that it does not know. If the batch at sequence 0 failed, it would
-    /// store the one at sequence 10 ahead of it.
+    /// A broker accepts any sequence from a producer that it does not know. If the batch at sequence 0
+    /// failed, it would store the one at sequence 10 ahead of it.
     pipelines_until: u64,
     /// The failure for which the window is taken back, once none of it is in flight.
     take_back_cause: Option<OutputProblem>,
@@ -156,7 +157,8 @@ impl Partition {
         self.next_sequence.is_none() && self.window.is_empty() && !self.is_legacy
     }
 
-    /// Queues the parked records again when that is due. Returns the times at which a wait of this partition ends.
+    /// Queues the parked records again when that is due. Returns the times at which a wait of this partition
+    /// ends.
     pub(super) fn tick(&mut self, now: u64) -> [u64; 2] {
         if self.unpark_at <= now && !self.parked.is_empty() {
             let parked = std::mem::take(&mut self.parked);
@@ -168,7 +170,8 @@ impl Partition {
 
     /// Takes the next batch that may be sent to the leader, `broker`.
     pub(super) fn send(&mut self, broker: i32, shared: &mut Shared) -> Option<Sending> {
-        // A batch may follow one in flight only to the same broker, and only while that broker checks their order.
+        // A batch may follow one in flight only to the same broker, and only while that broker checks their
+        // order.
         if self
             .awaited_broker()
             .is_some_and(|awaited| awaited != broker || self.pipelines_until <= shared.now)
@@ -203,7 +206,8 @@ impl Partition {
         })
     }
 
-    /// Gives the first unsent batch its sequence and moves it to the window, unless it must wait for a producer id.
+    /// Gives the first unsent batch its sequence and moves it to the window, unless it must wait for a
+    /// producer id.
     fn extend_window(&mut self, shared: &mut Shared) {
         if self.needs_producer_id() {
             self.next_sequence = match shared.first_sequence() {
@@ -244,7 +248,8 @@ impl Partition {
         }
     }
 
-    /// Reports the batch at this `index` of the window as stored. The window advances only with its first batch.
+    /// Reports the batch at this `index` of the window as stored. The window advances only with its first
+    /// batch.
     fn batch_stored(&mut self, index: usize, offset: Option<i64>, shared: &mut Shared) {
         let sent = &mut self.window[index];
         sent.state = BatchState::Stored;
@@ -306,7 +311,8 @@ impl Partition {
             return;
         };
 
-        // These errors may be about compression, so the batch is tried without it. If that fails too, they were not.
+        // These errors may be about compression, so the batch is tried without it. If that fails too, they
+        // were not.
         if matches!(error, UnsupportedForMessageFormat | UnsupportedCompressionType) {
             let was_compressed = self.compression == CompressionSupport::Accepted
                 && self.window[0].batch.codec(shared.codec) != Compression::None;
@@ -334,7 +340,8 @@ impl Partition {
             OutOfOrderSequenceNumber | UnknownProducerId if !begins_own_epoch => {
                 self.take_back_cause = Some(problem.clone());
             }
-            // The leader does not accept the producer's epoch, so a new producer id replaces each further epoch.
+            // The leader does not accept the producer's epoch, so a new producer id replaces each further
+            // epoch.
             OutOfOrderSequenceNumber
             | UnknownProducerId
             | InvalidProducerEpoch
@@ -351,7 +358,8 @@ impl Partition {
                 self.take_back_cause = Some(problem.clone());
                 shared.forget_producer_id();
             }
-            // The partition has no producer id. Once Write on the topic is granted, a new request for one may succeed.
+            // The partition has no producer id. Once Write on the topic is granted, a new request for one may
+            // succeed.
             TopicAuthorizationFailed if self.next_sequence.is_none() => {
                 self.take_back_cause = Some(problem.clone());
                 shared.forget_producer_id();
@@ -371,11 +379,12 @@ impl Partition {
         self.backoff.failed(shared);
     }
 
-    /// Returns the window to the unsent batches, which may then change: they get the sequences of a new epoch.
+    /// Returns the window to the unsent batches, which may then change: they get the sequences of a new
+    /// epoch.
     ///
-    /// A transaction has only one epoch, so it uses the same sequences again. If a broker may have stored a batch
-    /// under them, it could take different records for a duplicate. A failure is reported then, so that the caller
-    /// aborts.
+    /// A transaction has only one epoch, so it uses the same sequences again. If a broker may have stored a
+    /// batch under them, it could take different records for a duplicate. A failure is reported then, so that
+    /// the caller aborts.
     fn take_back(&mut self, shared: &mut Shared) {
         let reused_sequence = if shared.transaction.is_some() {
             self.window.front().and_then(|first| first.sequence)
@@ -399,7 +408,8 @@ impl Partition {
         shared.next_epoch();
     }
 
-    /// Narrows down which record of the first batch the leader has rejected, by halving the batch until one is left.
+    /// Narrows down which record of the first batch the leader has rejected, by halving the batch until one
+    /// is left.
     fn isolate(&mut self, problem: OutputProblem, shared: &mut Shared) {
         let Some(batch) = self.unsent.queue.pop_front() else { return };
         let tickets: Vec<_> = batch.tickets().collect();
@@ -450,8 +460,8 @@ impl Partition {
         self.park_followers(ticket.sender);
     }
 
-    /// Moves a sender's unsent records behind its rejected one. The batches that [`isolate`](Self::isolate) has halved
-    /// stay apart, so that in a run of rejected records, each costs two requests.
+    /// Moves a sender's unsent records behind its rejected one. The batches that [`isolate`](Self::isolate)
+    /// has halved stay apart, so that in a run of rejected records, each costs two requests.
     fn park_followers(&mut self, sender: u64) {
         for batch in std::mem::take(&mut self.unsent.queue) {
             if batch.tickets().all(|ticket| ticket.sender == sender) {
@@ -464,8 +474,8 @@ impl Partition {
         }
     }
 
-    /// Drops a parked record, and queues those behind it again. Returns `false` if it is not the rejected one of its
-    /// sender.
+    /// Drops a parked record, and queues those behind it again. Returns `false` if it is not the rejected one
+    /// of its sender.
     pub(super) fn drop_rejected(&mut self, ticket: Ticket) -> bool {
         let is_rejected = self.parked.get(&ticket.sender).and_then(first_of) == Some(ticket);
         if is_rejected && let Some(parked) = self.parked.remove(&ticket.sender) {
@@ -479,8 +489,8 @@ impl Partition {
         let has_wanted = |sent: &SentBatch| sent.batch.tickets().any(|ticket| interest.includes(ticket));
         let has_unwanted = |sent: &SentBatch| sent.batch.tickets().any(|ticket| !interest.includes(ticket));
 
-        // A batch with the records 1 and 2 got no response, and record 1 is given up. If record 2 were sent in a new
-        // batch, the broker could store it twice, so the batch stays as it is.
+        // A batch with the records 1 and 2 got no response, and record 1 is given up. If record 2 were sent
+        // in a new batch, the broker could store it twice, so the batch stays as it is.
         let may_change = |sent: &SentBatch| !sent.is_in_doubt || !has_wanted(sent);
         if self.awaited_broker().is_none()
             && self.window.iter().any(has_unwanted)

@@ -16,7 +16,8 @@ pub enum OutputProblem {
     },
     /// The record exceeds `troupe.output.record.max.bytes`.
     #[error(
-        "the record has {bytes} bytes, and troupe.output.record.max.bytes is {limit}; raise that property, and the topic's max.message.bytes if necessary"
+        "the record has {bytes} bytes, and troupe.output.record.max.bytes is {limit}; raise that property, \
+         and the topic's max.message.bytes if necessary"
     )]
     AboveLimit {
         /// The size of the key, the value and the headers.
@@ -26,7 +27,8 @@ pub enum OutputProblem {
     },
     /// The record exceeds the size limit of its topic.
     #[error(
-        "the record takes {bytes} bytes, which is too large ({error}); raise the topic's max.message.bytes above that"
+        "the record takes {bytes} bytes, which is too large ({error}); raise the topic's max.message.bytes \
+         above that"
     )]
     TooLarge {
         /// The size of the record's batch, after compression.
@@ -34,7 +36,8 @@ pub enum OutputProblem {
         /// The broker's error code.
         error: ErrorCode,
     },
-    /// The topic does not accept this record, for example because the topic is compacted and the record has no key.
+    /// The topic does not accept this record, for example because the topic is compacted and the record has
+    /// no key.
     #[error("{broker} rejected the record: {error}; {why}")]
     Rejected {
         /// The broker's address.
@@ -96,14 +99,16 @@ pub enum OutputProblem {
     Closed,
     /// The producer's buffer had no room for the record in time.
     #[error(
-        "the buffer has had no room for {waited:?} (max.block.ms); check the producer's health, or raise buffer.memory"
+        "the buffer has had no room for {waited:?} (max.block.ms); check the producer's health, or raise \
+         buffer.memory"
     )]
     #[non_exhaustive]
     BufferFull {
         /// How long the record has waited.
         waited: Duration,
     },
-    /// The leader could not confirm with the transaction coordinator that its partition is part of the transaction.
+    /// The leader could not confirm with the transaction coordinator that its partition is part of the
+    /// transaction.
     #[error("{broker} could not verify the transaction: {why}")]
     #[non_exhaustive]
     Unverified {
@@ -114,7 +119,8 @@ pub enum OutputProblem {
     },
     /// The output of one input or window is more than the brokers store within one transaction.
     #[error(
-        "at least {bytes} bytes of output must commit together, and were not stored within {timeout:?}; raise transaction.timeout.ms or the client's quota, or emit less for one input or window"
+        "at least {bytes} bytes of output must commit together, and were not stored within {timeout:?}; \
+         raise transaction.timeout.ms or the client's quota, or emit less for one input or window"
     )]
     #[non_exhaustive]
     ExceedsTransaction {
@@ -152,8 +158,8 @@ impl OutputProblem {
         Self::ExceedsTransaction { bytes, timeout }
     }
 
-    /// Whether an attempt that has failed in this way may have appended its batch. A leader can lose its leadership or
-    /// its replicas after the append, so only the errors of its earlier checks rule that out.
+    /// Whether an attempt that has failed in this way may have appended its batch. A leader can lose its
+    /// leadership or its replicas after the append, so only the errors of its earlier checks rule that out.
     pub fn leaves_doubt(&self) -> bool {
         let error = match self {
             Self::Refused { error, .. } => error,

@@ -98,13 +98,13 @@ impl Topic {
         now >= self.refresh_at + REFRESH_MS && !self.is_looking_up && self.batches().next().is_none()
     }
 
-    /// Advances the partitions to the current time, and requests a lookup if one is needed. Returns when the next
-    /// wait ends.
+    /// Advances the partitions to the current time, and requests a lookup if one is needed. Returns when the
+    /// next wait ends.
     pub(super) fn tick(&mut self, shared: &mut Shared) -> Option<u64> {
         let now = shared.now;
 
-        // A transactional producer keeps an idle topic for its sequences, so the metadata is refreshed even without
-        // records.
+        // A transactional producer keeps an idle topic for its sequences, so the metadata is refreshed even
+        // without records.
         let forced_refresh = shared.transaction.is_some().then_some(self.refresh_at);
 
         let partition_waits = self.partitions.iter_mut().flat_map(|partition| partition.tick(now));
@@ -176,8 +176,8 @@ impl Topic {
     fn resize(&mut self, leaders: &[Result<i32, String>], shared: &mut Shared) {
         let mut to_route = Vec::new();
 
-        // If the topic had 8 partitions and the metadata shows 4, that may be stale. It is believed only once one of
-        // the partitions 4 to 7 has failed, which means that the topic was recreated.
+        // If the topic had 8 partitions and the metadata shows 4, that may be stale. It is believed only once
+        // one of the partitions 4 to 7 has failed, which means that the topic was recreated.
         let surplus = self.partitions.get(leaders.len()..).unwrap_or_default();
         let has_shrunk = surplus.iter().any(|partition| partition.backoff.failures > 0);
         if has_shrunk && surplus.iter().all(|partition| partition.awaited_broker().is_none()) {

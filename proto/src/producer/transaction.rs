@@ -1,4 +1,5 @@
-//! The order of a transactional producer's requests, as a pure machine (the original protocol of KIP-98 and KIP-447).
+//! The order of a transactional producer's requests, as a pure machine (the original protocol of KIP-98 and
+//! KIP-447).
 //!
 //! ```text
 //!  ┌──────────────────────── committed ─────────────────────────┐
@@ -10,11 +11,12 @@
 //! ```
 //!
 //! # Rules
-//! * A transaction is aborted by InitProducerId, and never by EndTxn. That request also completes a commit that the
-//!   coordinator has begun, and its new epoch fences every request that is still on its way.
-//! * No transaction begins in an epoch that has a request without a response. Suppose that the EndTxn for offset 50 is
-//!   delayed, and its retry succeeds. The next transaction has stored the output of records 50 to 54 when the delayed
-//!   request arrives. That output would be committed without its offset, and be produced again.
+//! * A transaction is aborted by InitProducerId, and never by EndTxn. That request also completes a commit
+//!   that the coordinator has begun, and its new epoch fences every request that is still on its way.
+//! * No transaction begins in an epoch that has a request without a response. Suppose that the EndTxn for
+//!   offset 50 is delayed, and its retry succeeds. The next transaction has stored the output of records 50
+//!   to 54 when the delayed request arrives. That output would be committed without its offset, and be
+//!   produced again.
 //! * After an EndTxn that was never confirmed, the group's stable offsets show whether it committed.
 
 /// The next request.
@@ -150,7 +152,8 @@ impl Transaction {
         match (step, setback) {
             // These steps lie between transactions, so there is nothing to abort.
             (Step::Fence | Step::Resolve, _) | (_, Setback::Retriable) => true,
-            // Only an abort fences the offsets topic, where a delayed request would become part of the next transaction.
+            // Only an abort fences the offsets topic, where a delayed request would become part of the next
+            // transaction.
             (Step::SendOffsets, Setback::Silent) | (_, Setback::Abortable) => false,
             (_, Setback::Silent) => {
                 self.has_unanswered_request = true;

@@ -1,13 +1,14 @@
 //! Tells the records of a failed attempt from those of its retry.
 //!
-//! A handler times out on record 5 and gets it again, while a task of the first call still holds its copy. If that task
-//! could emit, record 5 would have its output twice. So each copy carries the number of its attempt.
+//! A handler times out on record 5 and gets it again, while a task of the first call still holds its copy. If
+//! that task could emit, record 5 would have its output twice. So each copy carries the number of its
+//! attempt.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Together with an offset, identifies one delivery of a record under a claim. Each failure raises the number, so that
-/// a success costs nothing.
+/// Together with an offset, identifies one delivery of a record under a claim. Each failure raises the
+/// number, so that a success costs nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Attempt(pub u64);
 
@@ -18,7 +19,8 @@ pub(super) struct EndedAttempts {
     next: Attempt,
     /// From each offset up to the next one in the map, the first attempt that has not ended.
     ///
-    /// After a failure of `5..7` this is `{5: 1, 7: 0}`: attempt 0 has ended for records 5 and 6, but not for 7.
+    /// After a failure of `5..7` this is `{5: 1, 7: 0}`: attempt 0 has ended for records 5 and 6, but not
+    /// for 7.
     steps: BTreeMap<i64, Attempt>,
 }
 

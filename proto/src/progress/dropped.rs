@@ -1,8 +1,10 @@
-//! The output that was staged and will never be released. Tracing asks for it, to end the spans of those records.
+//! The output that was staged and will never be released. Tracing asks for it, to end the spans of those
+//! records.
 
 use super::Progress;
 
-/// The encoded records that were dropped since the caller last took them; `None` until a caller asks for them.
+/// The encoded records that were dropped since the caller last took them; `None` until a caller asks for
+/// them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Dropped(Option<Vec<Vec<u8>>>);
 
@@ -16,12 +18,14 @@ impl Dropped {
 
 #[doc(hidden)]
 impl Progress {
-    /// From now on, keeps each staged record that is dropped until [`take_dropped`](Self::take_dropped) is called.
+    /// From now on, keeps each staged record that is dropped until [`take_dropped`](Self::take_dropped) is
+    /// called.
     pub fn keep_dropped(&mut self) {
         self.dropped.0.get_or_insert_default();
     }
 
-    /// Returns the encoded records that were dropped since the last call, such as the output of a failed attempt.
+    /// Returns the encoded records that were dropped since the last call, such as the output of a failed
+    /// attempt.
     pub fn take_dropped(&mut self) -> Vec<Vec<u8>> {
         self.dropped.0.as_mut().map(std::mem::take).unwrap_or_default()
     }

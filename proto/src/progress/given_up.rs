@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 /// How many records are remembered after they have finished, for actors that start at an earlier offset.
 const MAX_FINISHED: usize = 1 << 10;
-/// The number of remembered records from which further failures of a handler may go unrecorded. Such a record can be
-/// delivered again, and then meets the failure policy again.
+/// The number of remembered records from which further failures of a handler may go unrecorded. Such a record
+/// can be delivered again, and then meets the failure policy again.
 const MAX_DELIVERED: usize = 1 << 16;
 
 /// A record that is given up.
@@ -15,8 +15,8 @@ pub struct Omission {
     pub next: i64,
     /// The record's leader epoch. After a truncation, another record can have the same offset.
     pub epoch: Option<i32>,
-    /// The record's dead letter is in the claim's outbox. It is lost with the claim, unless it is stored first or, with
-    /// transactions, committed.
+    /// The record's dead letter is in the claim's outbox. It is lost with the claim, unless it is stored
+    /// first or, with transactions, committed.
     pub has_staged_letter: bool,
 }
 
@@ -35,7 +35,8 @@ impl GivenUp {
         self.0.contains_key(&offset)
     }
 
-    /// Remembers a record that a handler has failed on, unless the limit is reached and earlier records are remembered.
+    /// Remembers a record that a handler has failed on, unless the limit is reached and earlier records are
+    /// remembered.
     pub(super) fn insert_delivered(&mut self, offset: i64, omission: Omission, finished: i64) {
         self.forget_finished(finished);
 

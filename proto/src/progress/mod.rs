@@ -5,28 +5,31 @@
 //!          settled               finished                acked
 //! ```
 //!
-//! Suppose that records 0 to 9 are handled, the handler has deferred 7 to 9, and the brokers have not yet stored what
-//! record 4 emitted. Then `acked` is 10, `finished` is 7 and `settled` is 4. A commit stores 4, because after a crash
-//! only a redelivery can bring back the output of 4 and the results of 7 to 9.
+//! Suppose that records 0 to 9 are handled, the handler has deferred 7 to 9, and the brokers have not yet
+//! stored what record 4 emitted. Then `acked` is 10, `finished` is 7 and `settled` is 4. A commit stores 4,
+//! because after a crash only a redelivery can bring back the output of 4 and the results of 7 to 9.
 //!
-//! - An *input* is a consumed record, identified by its offset. *Output* is what a handler emits to other topics.
-//! - A partition's actor may *defer* a handled record until a *receipt* or a flush acknowledges it. A pulled record is
-//!   *open* until the application acknowledges it.
-//! - An *attempt* is one call with a record. What it emits, defers and acknowledges counts only if it succeeds, because
-//!   its retry will do the same again.
-//! - Output is *staged* until it may be written, and then *released*. Without transactions that is when its attempt
-//!   succeeds. With transactions, all inputs up to its own must have finished too.
-//! - Until it is stored, a released record holds commits at the position that was finished before its release. That may
-//!   be before its input: the total of records 0 to 6 is filed under 6, but holds commits at 0.
-//! - A *total* is output that may be the result of several inputs, so that none of them is at fault if it is rejected.
-//! - A *cut* hands released records to a transaction, with the position that it commits. A cut at 7 has all the output
-//!   of the inputs before 7, and none of later ones.
+//! - An *input* is a consumed record, identified by its offset. *Output* is what a handler emits to other
+//!   topics.
+//! - A partition's actor may *defer* a handled record until a *receipt* or a flush acknowledges it. A pulled
+//!   record is *open* until the application acknowledges it.
+//! - An *attempt* is one call with a record. What it emits, defers and acknowledges counts only if it
+//!   succeeds, because its retry will do the same again.
+//! - Output is *staged* until it may be written, and then *released*. Without transactions that is when its
+//!   attempt succeeds. With transactions, all inputs up to its own must have finished too.
+//! - Until it is stored, a released record holds commits at the position that was finished before its
+//!   release. That may be before its input: the total of records 0 to 6 is filed under 6, but holds commits
+//!   at 0.
+//! - A *total* is output that may be the result of several inputs, so that none of them is at fault if it is
+//!   rejected.
+//! - A *cut* hands released records to a transaction, with the position that it commits. A cut at 7 has all
+//!   the output of the inputs before 7, and none of later ones.
 //! - A *replay* delivers finished records again, to rebuild an actor's state, and drops their output.
 //! - A *seal* releases the work of a claim with durable state (`seals.rs`).
 //! - A record that is *given up* is not delivered again. Its dead letter or retry, a *letter*, is its output.
 //!
-//! The caller may report acknowledgements late, as long as [`Progress::advance`] precedes every other call. A handler that
-//! neither emits nor defers therefore never needs the machine.
+//! The caller may report acknowledgements late, as long as [`Progress::advance`] precedes every other call. A
+//! handler that neither emits nor defers therefore never needs the machine.
 
 mod attempts;
 mod cuts;
@@ -108,17 +111,19 @@ pub struct Progress {
     given_up: GivenUp,
     /// The deferred records whose calls have succeeded. They lie before `acked`, except under [`Self::hold`].
     deferred: Option<Deferred>,
-    /// The record of the running call, if the call has deferred it. It joins `deferred` when the call succeeds.
+    /// The record of the running call, if the call has deferred it. It joins `deferred` when the call
+    /// succeeds.
     deferring: Option<i64>,
     /// Pulled records that wait for their acknowledgement.
     open: BTreeSet<i64>,
     /// With transactions: the ends of the acknowledged ranges that wait for an earlier open record.
     ///
-    /// If `10..20` and `20..30` are acknowledged while 0 is open, this holds 20 and 30. Once 0 is acknowledged, each
-    /// range releases its output separately, so that a cut may fall between them.
+    /// If `10..20` and `20..30` are acknowledged while 0 is open, this holds 20 and 30. Once 0 is
+    /// acknowledged, each range releases its output separately, so that a cut may fall between them.
     closed_ends: BTreeSet<i64>,
     postponed: Postponed,
-    /// The inputs whose output counts as a total, although it was emitted for them alone. See [`Self::is_total`].
+    /// The inputs whose output counts as a total, although it was emitted for them alone. See
+    /// [`Self::is_total`].
     inputs_with_totals: BTreeSet<i64>,
     staging: Staging,
     released: Released,
@@ -141,7 +146,8 @@ impl Progress {
 
     /// A new claim at the settled position, or with transactions at the `committed` one.
     ///
-    /// An abort discards stored output too. So a claim that has settled 9 and committed 5 must deliver 5 to 8 again.
+    /// An abort discards stored output too. So a claim that has settled 9 and committed 5 must deliver 5 to 8
+    /// again.
     pub fn renewed(&self, committed: i64) -> Self {
         let position = if self.is_transactional() { committed } else { self.settled() };
 
@@ -179,7 +185,8 @@ impl Progress {
         self.release(position);
     }
 
-    /// Drops all that a partition's actor has not finished. Its successor starts at the new acknowledged position.
+    /// Drops all that a partition's actor has not finished. Its successor starts at the new acknowledged
+    /// position.
     pub fn actor_ended(&mut self) {
         self.dropped.add(self.postponed.take_unbound());
 
@@ -189,8 +196,8 @@ impl Progress {
 
     /// With transactions: delivers from `offset` on, but skips nothing that is not finished.
     ///
-    /// An actor restores a snapshot of offset 3 while 7 is finished. It gets 3 to 6 again, and what it emits for them is
-    /// dropped, because a transaction already has their output.
+    /// An actor restores a snapshot of offset 3 while 7 is finished. It gets 3 to 6 again, and what it emits
+    /// for them is dropped, because a transaction already has their output.
     pub fn replay(&mut self, offset: i64) {
         let first_unfinished = self.finished().max(self.replayed());
 
@@ -256,8 +263,9 @@ impl Progress {
             return Err(Refusal::Acknowledged);
         }
 
-        // An acknowledged record may only emit while a deferral keeps commits before it, and pulled records are never
-        // deferred. Otherwise record 5 could emit after the commit of offset 6, and a crash would lose that output.
+        // An acknowledged record may only emit while a deferral keeps commits before it, and pulled records
+        // are never deferred. Otherwise record 5 could emit after the commit of offset 6, and a crash would
+        // lose that output.
         let is_acknowledged = input < self.acked && !self.open.contains(&input);
         if is_acknowledged && (input < self.finished() || !self.open.is_empty()) {
             return Err(Refusal::Acknowledged);
@@ -276,8 +284,8 @@ impl Progress {
             role = Role::Total;
         }
 
-        // What the call of record 9 emits for 8 must vanish if that call fails. Once one action of a call is postponed,
-        // its further output queues behind that action, to keep their order.
+        // What the call of record 9 emits for 8 must vanish if that call fails. Once one action of a call is
+        // postponed, its further output queues behind that action, to keep their order.
         let must_wait = if is_deferred { caller() == Caller::Call } else { self.postponed.has_actions() };
         if must_wait {
             self.postponed.push_emit(Some(input), role, encode);
@@ -292,7 +300,8 @@ impl Progress {
         Ok(())
     }
 
-    /// Stages output of a partition's actor that has no input. It belongs to the records of the next receipt or flush.
+    /// Stages output of a partition's actor that has no input. It belongs to the records of the next receipt
+    /// or flush.
     pub fn emit_unbound(&mut self, caller: Caller, encode: impl FnOnce(&mut Vec<u8>)) {
         if caller == Caller::Call {
             self.postponed.push_emit(None, Role::Total, encode);
@@ -327,7 +336,8 @@ impl Progress {
             return;
         }
 
-        // A receipt that the running call acknowledges, or that is for its record, counts only if that call succeeds.
+        // A receipt that the running call acknowledges, or that is for its record, counts only if that call
+        // succeeds.
         if caller == Caller::Call || offset >= self.acked {
             self.postponed.push_receipt(offset);
             return;
@@ -392,10 +402,11 @@ impl Progress {
         open_before - self.open.len()
     }
 
-    /// Releases the output of all inputs before `offset`, even of unfinished ones, because a commit names that offset.
+    /// Releases the output of all inputs before `offset`, even of unfinished ones, because a commit names
+    /// that offset.
     ///
-    /// The handler of record 5 emits, and then waits for its own commit of offset 6. That commit waits until the output
-    /// is stored. If the output waited for the handler's success as usual, neither would ever end.
+    /// The handler of record 5 emits, and then waits for its own commit of offset 6. That commit waits until
+    /// the output is stored. If the output waited for the handler's success as usual, neither would ever end.
     pub fn declare_finished(&mut self, offset: i64) {
         let finished_before = self.finished();
         if offset <= finished_before {
@@ -421,8 +432,8 @@ impl Progress {
             return;
         }
 
-        // The fast path of an actor that buffers: behind a deferred record, a call without output or receipts finishes
-        // nothing and releases nothing.
+        // The fast path of an actor that buffers: behind a deferred record, a call without output or receipts
+        // finishes nothing and releases nothing.
         let has_only_deferred = !self.postponed.has_actions() && self.staging.is_empty();
         if has_only_deferred && let Some(deferred) = &mut self.deferred {
             if let Some(offset) = self.deferring.take() {
@@ -457,8 +468,9 @@ impl Progress {
 
     /// The attempts at these inputs have succeeded, perhaps before earlier ones.
     ///
-    /// Record 6 succeeds while 5 is still running. Without transactions, its output is written at once. With them it
-    /// waits for 5: a transaction with that output could only commit offset 5, so a crash would write it twice.
+    /// Record 6 succeeds while 5 is still running. Without transactions, its output is written at once. With
+    /// them it waits for 5: a transaction with that output could only commit offset 5, so a crash would write
+    /// it twice.
     #[inline]
     pub fn succeed(&mut self, inputs: Range<i64>) {
         if !self.is_transactional() {
@@ -520,7 +532,8 @@ impl Progress {
         self.dropped.add(self.postponed.take_actions().into_iter().filter_map(Action::into_record));
         self.deferring = None;
 
-        // A record that is given up is not delivered again, so nothing would stage its dead letter a second time.
+        // A record that is given up is not delivered again, so nothing would stage its dead letter a second
+        // time.
         self.dropped.add(self.staging.discard(inputs.clone(), |input| self.given_up.contains(input)));
 
         // Nothing is delivered before a claim has a position, so its first reset has no attempt to remember.
@@ -533,8 +546,8 @@ impl Progress {
 
 /// What the writer and transactions do.
 impl Progress {
-    /// Hands over the released records before the number `end`, or all. With transactions this is a cut, and `end` must come
-    /// from [`Released::group_of`] or [`Released::group_after`].
+    /// Hands over the released records before the number `end`, or all. With transactions this is a cut, and
+    /// `end` must come from [`Released::group_of`] or [`Released::group_after`].
     pub fn take(&mut self, end: Option<u64>) -> Taken {
         let taken = self.released.take(end);
 
@@ -573,7 +586,8 @@ impl Progress {
 
 /// Deferred records, and the output that may belong to them.
 impl Progress {
-    /// Lets the actions of the running call take effect. `last_input` is the last record that the actor has handled.
+    /// Lets the actions of the running call take effect. `last_input` is the last record that the actor has
+    /// handled.
     fn apply_actions(&mut self, last_input: i64) {
         if last_input >= self.acked && self.call_may_have_emitted_total_as_its_own() {
             // The output of settled inputs is stored, so it can no longer be rejected.
@@ -592,8 +606,8 @@ impl Progress {
         }
     }
 
-    /// Whether the running call acknowledges deferred records, and has emitted nothing for them. What it has emitted for
-    /// its own record may then be their total.
+    /// Whether the running call acknowledges deferred records, and has emitted nothing for them. What it has
+    /// emitted for its own record may then be their total.
     fn call_may_have_emitted_total_as_its_own(&self) -> bool {
         let Some(deferred) = self.deferred else { return false };
 
@@ -610,8 +624,8 @@ impl Progress {
         matches!(action, Action::Emit { input, .. } if input.is_none_or(|input| input < self.acked))
     }
 
-    /// Stages output without an input. With transactions it waits for the next receipt, so that the sum of 0 to 6 is in
-    /// the transaction that commits offset 7.
+    /// Stages output without an input. With transactions it waits for the next receipt, so that the sum of 0
+    /// to 6 is in the transaction that commits offset 7.
     fn stage_unbound(&mut self, last_input: i64, record: Vec<u8>) {
         if self.is_transactional() {
             self.postponed.push_unbound(record);
@@ -646,8 +660,8 @@ impl Progress {
             return;
         }
 
-        // Output without an input is the result of these records. If there is none, the result may be among the output
-        // of a later record, and their offsets must not be committed without that.
+        // Output without an input is the result of these records. If there is none, the result may be among
+        // the output of a later record, and their offsets must not be committed without that.
         let finished_before = self.finished();
         if self.postponed.has_unbound() {
             self.bind_unbound(offset, offset < self.replayed());
@@ -675,8 +689,8 @@ impl Progress {
 
 /// Releasing output.
 impl Progress {
-    /// Releases all output that may be written now. Until it is stored, it holds commits at `finished_before`, the
-    /// finished position before the change that has released it.
+    /// Releases all output that may be written now. Until it is stored, it holds commits at
+    /// `finished_before`, the finished position before the change that has released it.
     #[inline]
     fn release(&mut self, finished_before: i64) {
         // Without deferred records, no receipt will come that the output could belong to.
@@ -685,8 +699,8 @@ impl Progress {
             self.bind_unbound(self.acked - 1, self.acked < self.replayed());
         }
 
-        // Without transactions, a deferred record's output need not wait for its receipt. That of an open record must
-        // wait, because its attempt can still fail.
+        // Without transactions, a deferred record's output need not wait for its receipt. That of an open
+        // record must wait, because its attempt can still fail.
         let waits_for_finish = self.is_transactional() || !self.open.is_empty();
         let position = if waits_for_finish { self.finished() } else { self.acked };
 

@@ -29,7 +29,8 @@ impl Action {
 pub(super) struct Postponed {
     /// What the running call has done for other records than its own, and everything after that, in order.
     ///
-    /// The order matters. A call that emits a total and then acknowledges 0 to 6 has emitted the total of those records.
+    /// The order matters. A call that emits a total and then acknowledges 0 to 6 has emitted the total of
+    /// those records.
     actions: Vec<Action>,
     /// With transactions: output without an input. The next receipt decides which records it belongs to.
     unbound: Vec<Vec<u8>>,

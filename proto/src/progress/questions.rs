@@ -38,7 +38,8 @@ impl Progress {
         first_waiting.map_or(self.acked, |first| first.min(self.acked))
     }
 
-    /// The first offset that is not finished or whose output is not stored. Without transactions, a commit stores it.
+    /// The first offset that is not finished or whose output is not stored. Without transactions, a commit
+    /// stores it.
     pub fn settled(&self) -> i64 {
         match self.released.holds() {
             Some(held_at) => held_at.min(self.finished()),
@@ -51,8 +52,8 @@ impl Progress {
         self.cuts.map(|cuts| cuts.last_cut)
     }
 
-    /// Whether a cut has gone to a transaction since the commit at `committed`. Unless that transaction commits, the claim
-    /// must be [renewed](Self::renewed).
+    /// Whether a cut has gone to a transaction since the commit at `committed`. Unless that transaction
+    /// commits, the claim must be [renewed](Self::renewed).
     pub fn is_cut_since(&self, committed: i64) -> bool {
         self.cuts.is_some_and(|cuts| cuts.last_cut != committed || cuts.has_uncommitted_output)
     }
@@ -76,7 +77,8 @@ impl Progress {
         self.cuts.as_ref().map_or(NO_REPLAY, |cuts| cuts.replayed)
     }
 
-    /// Whether a commit of the offset after these would pass no other unsettled record, and take no later one's output.
+    /// Whether a commit of the offset after these would pass no other unsettled record, and take no later
+    /// one's output.
     pub fn is_next(&self, offsets: &Range<i64>) -> bool {
         let settled = self.settled();
         if !offsets.contains(&settled) {
@@ -92,14 +94,15 @@ impl Progress {
         self.deferred.is_some() || self.deferring.is_some() || self.is_tied()
     }
 
-    /// Whether a commit barrier is in force: receipts have no effect until a later record has finished, because its
-    /// output may be their total.
+    /// Whether a commit barrier is in force: receipts have no effect until a later record has finished,
+    /// because its output may be their total.
     #[inline]
     pub fn is_tied(&self) -> bool {
         self.finished() < self.first_unfinished()
     }
 
-    /// Whether the next acknowledgement should be reported at once, because output or a receipt may wait for it.
+    /// Whether the next acknowledgement should be reported at once, because output or a receipt may wait for
+    /// it.
     #[inline]
     pub fn awaits_ack(&self) -> bool {
         self.staged_memory() > 0 || self.postponed.has_actions()
@@ -107,8 +110,8 @@ impl Progress {
 
     /// Whether the running call has acknowledged a receipt, or has emitted the result of deferred records.
     ///
-    /// The call of record 9 emits the sum of 0 to 8, clears the sum in its actor, and then fails. The machine drops the
-    /// output, but cannot restore the actor's sum, so a retry of record 9 alone would lose it.
+    /// The call of record 9 emits the sum of 0 to 8, clears the sum in its actor, and then fails. The machine
+    /// drops the output, but cannot restore the actor's sum, so a retry of record 9 alone would lose it.
     pub fn call_has_closed_window(&self) -> bool {
         self.postponed.actions().iter().any(|action| match action {
             Action::Receipt(_) => true,
@@ -116,12 +119,13 @@ impl Progress {
         })
     }
 
-    /// Whether the released record with this number may be the result of several inputs. With records 0 to 8 deferred,
-    /// that holds for:
+    /// Whether the released record with this number may be the result of several inputs. With records 0 to 8
+    /// deferred, that holds for:
     ///
     /// - output without an input, and that of [`emit_total`](Self::emit_total);
     /// - output that a timer or a later call emits for one of them, such as record 8;
-    /// - output that the call of record 9 emits for 9, if it also acknowledges any of them and emits no other total.
+    /// - output that the call of record 9 emits for 9, if it also acknowledges any of them and emits no other
+    ///   total.
     pub fn is_total(&self, number: u64) -> bool {
         let is_letter = self.released.letters().contains_key(&number);
         let input_has_totals =

@@ -11,23 +11,28 @@ use super::staging::{Role, Staged};
 /// The capacity that an idle claim keeps, in records.
 const IDLE_CAPACITY: usize = 64;
 
-/// The value in [`Released::sizes`] that marks a record as stored. It is no real size, because no encoded record is empty.
+/// The value in [`Released::sizes`] that marks a record as stored. It is no real size, because no encoded
+/// record is empty.
 const STORED: u32 = 0;
 
-/// The released records of a claim, numbered in the order of their release, from the first that is not stored.
+/// The released records of a claim, numbered in the order of their release, from the first that is not
+/// stored.
 ///
-/// Records that were released together form a *group*, and hold commits at the same position. A cut never divides a
-/// group, because no offset lies between its records. Each seal is a group of its own, even if it moves no position.
+/// Records that were released together form a *group*, and hold commits at the same position. A cut never
+/// divides a group, because no offset lies between its records. Each seal is a group of its own, even if it
+/// moves no position.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Released {
     records: VecDeque<Entry>,
-    /// The size of each record, or [`STORED`] once it is stored. Every stored batch scans these, so they are kept dense.
+    /// The size of each record, or [`STORED`] once it is stored. Every stored batch scans these, so they are
+    /// kept dense.
     sizes: VecDeque<u32>,
     /// The inputs of the unstored dead letters and retries, by their numbers.
     letters: BTreeMap<u64, i64>,
     /// The numbers of the unstored records that were emitted as totals.
     totals: BTreeSet<u64>,
-    /// The number of the front of `records` and `sizes`. That record is not stored yet, but later ones may be.
+    /// The number of the front of `records` and `sizes`. That record is not stored yet, but later ones may
+    /// be.
     first: u64,
     /// The number of the first record that the writer has not taken.
     taken: u64,
@@ -98,7 +103,8 @@ impl Released {
         unstored == self.letters.len()
     }
 
-    /// The number of the first untaken letter if `is_letter`, and otherwise of the first other untaken record.
+    /// The number of the first untaken letter if `is_letter`, and otherwise of the first other untaken
+    /// record.
     pub fn next_untaken(&self, is_letter: bool) -> Option<u64> {
         (self.taken..self.numbers().end).find(|number| self.letters.contains_key(number) == is_letter)
     }
@@ -232,7 +238,8 @@ impl Released {
         letter_inputs
     }
 
-    /// Brokers answer in any order. If records 1 and 2 are stored before 0, all three stay, and commits wait for 0.
+    /// Brokers answer in any order. If records 1 and 2 are stored before 0, all three stay, and commits wait
+    /// for 0.
     fn forget_stored_prefix(&mut self) {
         let stored = self.sizes.iter().take_while(|size| **size == STORED).count();
 

@@ -1,8 +1,9 @@
 //! How a claim with durable state releases its work: in *seals*, which a transaction takes whole.
 //!
-//! The calls of records 0 to 6 and of a timer succeed. The first of them [holds](Progress::hold) the finished position at 0.
-//! [`Progress::seal`] then releases their output together with the changelog's records, so that no commit has one without
-//! the other. A seal of timers alone moves no position, so seals have numbers, which tell how far commits have come.
+//! The calls of records 0 to 6 and of a timer succeed. The first of them [holds](Progress::hold) the finished
+//! position at 0. [`Progress::seal`] then releases their output together with the changelog's records, so
+//! that no commit has one without the other. A seal of timers alone moves no position, so seals have numbers,
+//! which tell how far commits have come.
 
 use std::collections::VecDeque;
 
@@ -10,7 +11,8 @@ use super::Progress;
 use super::postponed::Action;
 use super::staging::Role;
 
-/// How far the seals of a claim have come. Their numbers begin at 1, and continue those of the partition's earlier claims.
+/// How far the seals of a claim have come. Their numbers begin at 1, and continue those of the partition's
+/// earlier claims.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Seals {
     /// The released seals that no transaction has taken, oldest first.
@@ -51,7 +53,8 @@ impl Seals {
         self.committed
     }
 
-    /// An offset of the changelog before which this claim has written only committed seals, if a broker has reported one.
+    /// An offset of the changelog before which this claim has written only committed seals, if a broker has
+    /// reported one.
     pub fn committed_end(&self) -> Option<i64> {
         self.committed_end
     }
@@ -112,16 +115,16 @@ impl Progress {
         self.released.seals = Seals::after(committed);
     }
 
-    /// Keeps all that happens from now on unfinished until the next seal. Call this when a call has succeeded, and before
-    /// its record is acknowledged.
+    /// Keeps all that happens from now on unfinished until the next seal. Call this when a call has
+    /// succeeded, and before its record is acknowledged.
     pub fn hold(&mut self) {
         self.extend_deferral(self.acked);
     }
 
     /// The call of a timer has succeeded, so its output joins the next seal.
     ///
-    /// After the unsealed record 6, that output is filed under 6, and so precedes that of record 7. Without an unsealed record
-    /// it is the last output of its seal, so make that seal before the next record.
+    /// After the unsealed record 6, that output is filed under 6, and so precedes that of record 7. Without
+    /// an unsealed record it is the last output of its seal, so make that seal before the next record.
     pub fn timer_succeeded(&mut self) {
         self.hold();
         self.apply_actions(self.acked - 1);
@@ -138,8 +141,8 @@ impl Progress {
         self.dropped.add(actions.into_iter().filter_map(Action::into_record));
     }
 
-    /// Finishes all calls that have succeeded, and releases their output with the records that `write` adds. It must add at
-    /// least one. A call that is running belongs to a later seal.
+    /// Finishes all calls that have succeeded, and releases their output with the records that `write` adds.
+    /// It must add at least one. A call that is running belongs to a later seal.
     pub fn seal(&mut self, write: impl FnOnce(&mut Sealing<'_>)) {
         let finished_before = self.finished();
         let is_replayed = false;
@@ -156,7 +159,8 @@ impl Progress {
         self.released.seals.uncut.push_back(UncutSeal { number, end });
     }
 
-    /// A broker has stored records of this claim in the changelog, the last of them just before the offset `end`.
+    /// A broker has stored records of this claim in the changelog, the last of them just before the offset
+    /// `end`.
     pub fn changelog_stored(&mut self, end: i64) {
         let seals = &mut self.released.seals;
         seals.stored_end = seals.stored_end.max(Some(end));

@@ -1,7 +1,8 @@
 //! The encoded records that a partition's handler has emitted, until the writer takes them.
 //!
-//! If inputs finish in the order in which they emit, a release only moves a mark in the buffer. If 5 and 6 have emitted
-//! and 6 finishes first, 5 is *overtaken*: the staged records are copied to a map, from which any input can be released.
+//! If inputs finish in the order in which they emit, a release only moves a mark in the buffer. If 5 and 6
+//! have emitted and 6 finishes first, 5 is *overtaken*: the staged records are copied to a map, from which
+//! any input can be released.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::replace;

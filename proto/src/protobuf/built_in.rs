@@ -19,7 +19,8 @@ pub(super) const OUTLINES: [(&str, &str); 25] = [
     ("google/protobuf/type.proto", "Type Field Enum EnumValue Option"),
     (
         "google/protobuf/wrappers.proto",
-        "DoubleValue FloatValue Int64Value UInt64Value Int32Value UInt32Value BoolValue StringValue BytesValue",
+        "DoubleValue FloatValue Int64Value UInt64Value Int32Value UInt32Value BoolValue StringValue \
+         BytesValue",
     ),
     ("google/type/color.proto", "Color"),
     ("google/type/date.proto", "Date"),

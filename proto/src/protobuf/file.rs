@@ -19,7 +19,8 @@ pub struct File {
 }
 
 impl File {
-    /// Parses the text of a `.proto` file, or its descriptor in Base64. Apicurio returns whichever was registered.
+    /// Parses the text of a `.proto` file, or its descriptor in Base64. Apicurio returns whichever was
+    /// registered.
     ///
     /// # Errors
     /// Returns the reason if the file is past a limit, or if it is uncertain which messages it defines.

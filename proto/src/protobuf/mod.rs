@@ -7,8 +7,9 @@
 //! | `built_in` | The messages of the files that need no reference |
 //! | `json` | Prints a message without generated code, for the console consumer |
 //!
-//! No crate serves for this, because they all enforce the rules of `protoc`, and registries do not. Karapace, for
-//! example, serves `reserved 2, "email";`, and Kafka Connect registers `package shop-prod.public.orders;`.
+//! No crate serves for this, because they all enforce the rules of `protoc`, and registries do not. Karapace,
+//! for example, serves `reserved 2, "email";`, and Kafka Connect registers
+//! `package shop-prod.public.orders;`.
 
 mod built_in;
 mod file;

@@ -120,7 +120,8 @@ impl<'t> Statements<'t> {
         Ok(())
     }
 
-    /// Reads to the end of a bracket or a brace that has just been opened, and returns the tokens directly in it.
+    /// Reads to the end of a bracket or a brace that has just been opened, and returns the tokens directly in
+    /// it.
     fn enclosed(&mut self, statement_offset: usize) -> Result<Vec<Token<'t>>, String> {
         let mut outermost = Vec::new();
 

@@ -1,7 +1,7 @@
 //! Reads the names, numbers and types in the text of a `.proto` file.
 //!
-//! It drops whatever does not affect how a message is read: services, reservations and most options. It checks no rule
-//! of the language, and skips a statement that it does not understand.
+//! It drops whatever does not affect how a message is read: services, reservations and most options. It
+//! checks no rule of the language, and skips a statement that it does not understand.
 
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::uninterpreted_option::NamePart;
@@ -137,7 +137,8 @@ impl Parser<'_> {
         Ok(fields)
     }
 
-    /// Reads a field, or skips another statement. As in `protoc`, a map or a group adds its type to `messages`.
+    /// Reads a field, or skips another statement. As in `protoc`, a map or a group adds its type to
+    /// `messages`.
     fn field(
         &mut self,
         statement: &Statement<'_>,
@@ -322,7 +323,8 @@ fn map_field(
     Some(field)
 }
 
-/// The options of a map's entry that the text defines itself. `map_entry` is only set on those that the parser adds.
+/// The options of a map's entry that the text defines itself. `map_entry` is only set on those that the
+/// parser adds.
 fn spelled_out_map_entry() -> MessageOptions {
     let option = UninterpretedOption {
         name: vec![NamePart { name_part: "map_entry".to_owned(), is_extension: false }],

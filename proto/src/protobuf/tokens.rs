@@ -66,7 +66,8 @@ impl<'t> Tokens<'t> {
         format!("{line}:{column}: {message}")
     }
 
-    /// Karapace prints strings without escaping them again, so a string may contain line breaks and unknown escapes.
+    /// Karapace prints strings without escaping them again, so a string may contain line breaks and unknown
+    /// escapes.
     fn quoted(&mut self, quote: char) -> Result<Token<'t>, String> {
         let after_quote = &self.rest[1..];
 

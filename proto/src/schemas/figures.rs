@@ -61,7 +61,8 @@ impl GroupMember {
     #[doc(hidden)]
     pub const IN_KAFKA: &str = "kafka";
 
-    /// Whether the member is registered in ZooKeeper. Other members have no session id, streams or start time.
+    /// Whether the member is registered in ZooKeeper. Other members have no session id, streams or start
+    /// time.
     pub fn is_registered(&self) -> bool {
         self.pattern != Self::IN_KAFKA
     }
@@ -77,7 +78,8 @@ impl GroupMember {
         (!host.is_empty()).then_some(host)
     }
 
-    /// The host in a generated consumer id, `<group>_<host>-<millis>-<hex8>`. An id from `consumer.id` has none.
+    /// The host in a generated consumer id, `<group>_<host>-<millis>-<hex8>`. An id from `consumer.id` has
+    /// none.
     #[doc(hidden)]
     pub fn host_in_id<'a>(group: &str, id: &'a str) -> Option<&'a str> {
         let mut parts = id.strip_prefix(group)?.strip_prefix('_')?.rsplitn(3, '-');
@@ -94,7 +96,8 @@ impl GroupMember {
 }
 
 impl GroupPartition {
-    /// The start of the `error` of a partition that has one owner in ZooKeeper and another in the broker group.
+    /// The start of the `error` of a partition that has one owner in ZooKeeper and another in the broker
+    /// group.
     #[doc(hidden)]
     pub const ALSO_ASSIGNED: &str = "the brokers have also assigned it to";
     /// The `error` of a partition whose owner is unknown because a classic group is rebalancing.

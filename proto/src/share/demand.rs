@@ -2,24 +2,31 @@
 //!
 //! A *place* is the capacity for one handler call: 4 streams with 8 concurrent calls each have 32 places.
 //!
-//! A record that waits in one member is kept from all others, and a partition has only 2,000 locks by default. A
-//! subscription therefore holds as many records as its handlers have places, or as they have finished within the last
-//! *horizon* if that is more. At an even pace, each record is then finished within one horizon.
+//! A record that waits in one member is kept from all others, and a partition has only 2,000 locks by
+//! default. A subscription therefore holds as many records as its handlers have places, or as they have
+//! finished within the last *horizon* if that is more. At an even pace, each record is then finished within
+//! one horizon.
 //!
-//! The pace says nothing about the next records, so there is also a *limit*. For example, a member that has just finished
-//! 1,000 instant jobs would otherwise take all of the next 45, although each of those lasts a second.
+//! The pace says nothing about the next records, so there is also a *limit*. For example, a member that has
+//! just finished 1,000 instant jobs would otherwise take all of the next 45, although each of those lasts a
+//! second.
 //!
 //! The default limit begins small, and the member *earns* a larger one:
 //!
-//! * The *streak* counts the records that were finished since the last *setback*. The limit is a 32nd of the streak.
-//! * A setback is a record that has waited three horizons without beginning, a redelivered record, or a lost lock.
-//! * When a record has waited that long, the member *returns* to the broker what it holds beyond the first limit.
+//! * The *streak* counts the records that were finished since the last *setback*. The limit is a 32nd of the
+//!   streak.
+//! * A setback is a record that has waited three horizons without beginning, a redelivered record, or a lost
+//!   lock.
+//! * When a record has waited that long, the member *returns* to the broker what it holds beyond the first
+//!   limit.
 //!
-//! After 100,000 instant jobs, a member with one place may take 3,125. If it gets 45 slow ones, it returns 37 after 600 ms.
-//! A return uses up a delivery, so only a first delivery is returned, and only in a group that allows at least five.
+//! After 100,000 instant jobs, a member with one place may take 3,125. If it gets 45 slow ones, it returns 37
+//! after 600 ms. A return uses up a delivery, so only a first delivery is returned, and only in a group that
+//! allows at least five.
 //!
-//! A *probe* is a fetch of one record while no other fetch is in flight. A broker gets probes for as long as one of its
-//! partitions may have a record that is near its delivery limit, so that the member never gets two of those at once.
+//! A *probe* is a fetch of one record while no other fetch is in flight. A broker gets probes for as long as
+//! one of its partitions may have a record that is near its delivery limit, so that the member never gets two
+//! of those at once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -41,8 +48,8 @@ const FINISHED_PER_EARNED: usize = 32;
 const TOLERATED_HORIZONS: u32 = 3;
 /// The least delivery limit with which the delivery after a return is still of [low risk](super::Risk::Low).
 const DELIVERIES_FOR_RETURNS: u16 = 5;
-/// From this many records, a fetch locks whole batches. Handlers at that pace finish the excess quickly, and the broker
-/// need not track each offset, which makes it several times faster.
+/// From this many records, a fetch locks whole batches. Handlers at that pace finish the excess quickly, and
+/// the broker need not track each offset, which makes it several times faster.
 const WHOLE_BATCHES_FROM: usize = 2_000;
 
 /// What one fetch may ask for.
@@ -183,15 +190,17 @@ impl Demand {
         self.limit.streak = 0;
     }
 
-    /// How long a record may wait without beginning, before that is a setback. `None` if the limit cannot grow.
+    /// How long a record may wait without beginning, before that is a setback. `None` if the limit cannot
+    /// grow.
     pub fn tolerated_wait(&self) -> Option<Duration> {
         self.limit.can_grow().then(|| self.horizon() * TOLERATED_HORIZONS)
     }
 
     /// How many of the `held` records the member returns, if one has waited for too long.
     ///
-    /// It returns at most a 32nd of what it has finished, except after a fetch that was not [exact](Portion::is_exact).
-    /// Such a fetch can ask for 2,000 records, and get a batch of 9,000 slow ones, which would block their partition.
+    /// It returns at most a 32nd of what it has finished, except after a fetch that was not
+    /// [exact](Portion::is_exact). Such a fetch can ask for 2,000 records, and get a batch of 9,000 slow
+    /// ones, which would block their partition.
     pub fn excess(&self, held: usize) -> usize {
         let excess = held.saturating_sub(self.limit.first);
         let earned = self.limit.credit / FINISHED_PER_EARNED;
@@ -286,7 +295,8 @@ impl Demand {
         self.waiting.iter().copied().find(|broker| self.probing.contains_key(broker))
     }
 
-    /// Returns the portion of `broker`, or queues it. `held` counts the records that the handlers have yet to finish.
+    /// Returns the portion of `broker`, or queues it. `held` counts the records that the handlers have yet to
+    /// finish.
     pub fn reserve(&mut self, broker: i32, held: usize, now: Duration) -> Option<Portion> {
         if !self.waiting.contains(&broker) {
             self.waiting.push_back(broker);
@@ -304,9 +314,9 @@ impl Demand {
             return Some(Portion { records: 1, wait: PROBE_WAIT });
         }
 
-        // Suppose that one place serves three brokers, and only the first has records. While the second waits for a
-        // record, it has all the room, and the handler is idle. So the wait is short if the handlers have been busy
-        // lately.
+        // Suppose that one place serves three brokers, and only the first has records. While the second waits
+        // for a record, it has all the room, and the handler is idle. So the wait is short if the handlers
+        // have been busy lately.
         let keeps_others_waiting = room.left == 0 && self.reserved.len() + 1 < self.brokers;
         let idle_for = now.saturating_sub(self.last_finished);
         let short_wait = (idle_for / 4).min(self.max_wait / self.brokers as u32);

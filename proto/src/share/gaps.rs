@@ -1,11 +1,12 @@
 //! How far a fetch may grow to cross offsets that have no record.
 //!
-//! A broker counts offsets, and a compacted batch keeps those of its removed records. A member that asks for one record
-//! would need 500 fetches for a batch with the offsets 0 to 499, of which only the last has a record. The first response
-//! has the whole batch, so the member learns that 498 empty offsets follow, and asks for them with its next fetch.
+//! A broker counts offsets, and a compacted batch keeps those of its removed records. A member that asks for
+//! one record would need 500 fetches for a batch with the offsets 0 to 499, of which only the last has a
+//! record. The first response has the whole batch, so the member learns that 498 empty offsets follow, and
+//! asks for them with its next fetch.
 //!
-//! Other members may cross the same gap meanwhile, and such a fetch would then take that many records behind it. A member
-//! that has seen others in the partition therefore asks for only a part of the gap at a time.
+//! Other members may cross the same gap meanwhile, and such a fetch would then take that many records behind
+//! it. A member that has seen others in the partition therefore asks for only a part of the gap at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,8 +20,8 @@ const SHORTEST_GAP: usize = 4;
 const PARTS: usize = 8;
 /// Beside other members, a gap is not divided into smaller parts than this.
 const SMALLEST_PART: usize = 8;
-/// For how long a response shows where the partition stands. Other members may cross the gap while this one handles a
-/// job.
+/// For how long a response shows where the partition stands. Other members may cross the gap while this one
+/// handles a job.
 const KNOWN_FOR: Duration = Duration::from_millis(50);
 /// For how long a partition counts as shared after a sign of another member.
 const SHARED_FOR: Duration = Duration::from_secs(10);
@@ -30,7 +31,8 @@ const SHARED_FOR: Duration = Duration::from_secs(10);
 pub struct Acquisition {
     /// From the first to the last acquired offset.
     pub offsets: Range<i64>,
-    /// The first of them begins a batch. A broker skips removed batches by itself, so that is no sign of another member.
+    /// The first of them begins a batch. A broker skips removed batches by itself, so that is no sign of
+    /// another member.
     pub begins_batch: bool,
     /// The first later offset that has a record, or else the end of the last batch.
     pub next_record: i64,
@@ -69,8 +71,8 @@ pub struct Gaps {
 impl Gaps {
     /// Notes where a response has left a partition.
     pub fn note(&mut self, partition: PartitionId, acquired: &Acquisition, now: Duration) {
-        // If the last response ended at offset 9 and this one begins at 15 within a batch, another member has had 10 to
-        // 14.
+        // If the last response ended at offset 9 and this one begins at 15 within a batch, another member has
+        // had 10 to 14.
         let shared_until = match self.positions.get(&partition) {
             Some(last) if acquired.begins_batch || acquired.offsets.start == last.next => last.shared_until,
             None if acquired.begins_batch => Duration::ZERO,
@@ -88,7 +90,8 @@ impl Gaps {
         }
     }
 
-    /// The gap that the next fetch should cross. Such fetches alternate with those of all `wanted` partitions.
+    /// The gap that the next fetch should cross. Such fetches alternate with those of all `wanted`
+    /// partitions.
     pub fn next(&self, wanted: &BTreeSet<PartitionId>, now: Duration) -> Option<Crossing> {
         if self.was_gap_fetch && wanted.len() > 1 {
             return None;

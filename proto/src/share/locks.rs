@@ -1,15 +1,18 @@
 //! The locks of one share session. A *lock* covers one acquired range of offsets, and has one deadline.
 //!
 //! # Rules
-//! * A deadline counts from when the request was sent that acquired or renewed the lock, so it precedes the broker's.
-//! * A lock is renewed after a third of its duration, until the broker has confirmed an acknowledgement of each offset.
-//! * Renewals have requests of their own. They need no write of the broker's state, and so outlast failures of such
-//!   writes.
-//! * One offset that the broker no longer holds fails all acknowledgements of its partition. If a request with the
-//!   locks of 0 to 9 and 10 to 19 fails like that, both become *doubtful*. A doubtful lock is the only one of its
-//!   partition in a request, so that the next failure shows which is lost, and the other can still be acknowledged.
-//! * A lock whose deadline has passed is never extended. A successful renewal proves nothing then, because the broker
-//!   also confirms offsets that another member has finished meanwhile.
+//! * A deadline counts from when the request was sent that acquired or renewed the lock, so it precedes the
+//!   broker's.
+//! * A lock is renewed after a third of its duration, until the broker has confirmed an acknowledgement of
+//!   each offset.
+//! * Renewals have requests of their own. They need no write of the broker's state, and so outlast failures
+//!   of such writes.
+//! * One offset that the broker no longer holds fails all acknowledgements of its partition. If a request
+//!   with the locks of 0 to 9 and 10 to 19 fails like that, both become *doubtful*. A doubtful lock is the
+//!   only one of its partition in a request, so that the next failure shows which is lost, and the other can
+//!   still be acknowledged.
+//! * A lock whose deadline has passed is never extended. A successful renewal proves nothing then, because
+//!   the broker also confirms offsets that another member has finished meanwhile.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -34,7 +37,8 @@ pub enum Change {
     Renewed { until: Duration, records: u64 },
     /// The broker has confirmed an acknowledgement.
     Settled { offsets: Range<i64>, ack: Ack },
-    /// The broker may no longer hold these records for the member. No handler has finished the `unfinished` ones.
+    /// The broker may no longer hold these records for the member. No handler has finished the `unfinished`
+    /// ones.
     Lost { records: u64, unfinished: Vec<Range<i64>>, why: Loss },
     /// The lock has no offsets left.
     Ended,
@@ -144,8 +148,8 @@ impl Locks {
 
 /// Requests. Each that is sent must be followed by [`answered`](Self::answered) or [`end`](Self::end).
 impl Locks {
-    /// Begins a request that renews locks, if one is due. Those that are nearly due join it. Slow renewals alternate
-    /// with acknowledgements, which would otherwise never be sent.
+    /// Begins a request that renews locks, if one is due. Those that are nearly due join it. Slow renewals
+    /// alternate with acknowledgements, which would otherwise never be sent.
     pub fn renew(&mut self, now: Duration) -> Option<Acknowledgements> {
         let all_partitions = |_: &PartitionId| true;
         if self.is_slow && self.has_acknowledgements(now, all_partitions) {
@@ -292,8 +296,8 @@ impl Locks {
         offsets: Range<i64>,
         changes: &mut Changes,
     ) -> (LockId, Duration) {
-        // If the broker delivers offset 7 again, its old lock is lost. An acknowledgement names only offsets, so one
-        // under the old lock would end the new one.
+        // If the broker delivers offset 7 again, its old lock is lost. An acknowledgement names only offsets,
+        // so one under the old lock would end the new one.
         let is_replaced = |_, lock: &Lock| lock.partition == partition && !lock.overlap(&offsets).is_empty();
         self.lose(is_replaced, &Loss::Replaced, changes);
 
@@ -384,8 +388,8 @@ impl Lock {
         first..end
     }
 
-    /// Sets the acknowledgement of those `offsets` that are open. Finishing `3..5` of the open segment `0..10` leaves the
-    /// segments `0..3`, `3..5` and `5..10`.
+    /// Sets the acknowledgement of those `offsets` that are open. Finishing `3..5` of the open segment
+    /// `0..10` leaves the segments `0..3`, `3..5` and `5..10`.
     fn finish(&mut self, offsets: &Range<i64>, ack: Ack) {
         // The order is reversed, because splitting a segment shifts the later ones.
         for index in self.overlap(offsets).rev() {
@@ -409,7 +413,8 @@ impl Lock {
             && self.segments.iter().any(|segment| matches!(segment.state, State::Finished(_)))
     }
 
-    /// Adds the lock to a request: all its offsets to a renewal, and otherwise the finished ones, which become sent.
+    /// Adds the lock to a request: all its offsets to a renewal, and otherwise the finished ones, which
+    /// become sent.
     fn send(&mut self, is_renewal: bool, acks: &mut Vec<(Range<i64>, Ack)>) {
         for segment in &mut self.segments {
             if is_renewal {

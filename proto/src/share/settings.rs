@@ -27,10 +27,11 @@ const DEFAULT_LOCK_LIMIT: u64 = 2_000;
 /// The brokers' default of `group.share.max.partition.max.record.locks`.
 const DEFAULT_MAX_LOCK_LIMIT: u64 = 4_000;
 
-const UNREADABLE_ADVICE: &str = "the settings of the share group cannot be read; grant DescribeConfigs on the group to this client's principal";
+const UNREADABLE_ADVICE: &str = "the settings of the share group cannot be read; grant DescribeConfigs on \
+                                 the group to this client's principal";
 
-/// How near a delivery is to the limit at which the broker gives up its record. With the default limit of five, these are
-/// the deliveries 1 and 2, the delivery 3, and the deliveries 4 and 5.
+/// How near a delivery is to the limit at which the broker gives up its record. With the default limit of
+/// five, these are the deliveries 1 and 2, the delivery 3, and the deliveries 4 and 5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Risk {
     Low,
@@ -43,8 +44,8 @@ pub enum Risk {
 /// What DescribeConfigs reports of a group. The default stands for a group whose settings cannot be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupSettings {
-    /// Where the group begins a new partition. Brokers also report the default, so `None` stands for settings that
-    /// cannot be read.
+    /// Where the group begins a new partition. Brokers also report the default, so `None` stands for settings
+    /// that cannot be read.
     offset_reset: Option<String>,
     isolation: Option<String>,
     forbids_renewal: bool,
@@ -82,8 +83,8 @@ impl From<&DescribeConfigsResponse> for GroupSettings {
 }
 
 impl GroupSettings {
-    /// Whether a limit must be read from a broker's settings, the [`BROKER_KEYS`]. Those say nothing about a group whose
-    /// own settings are unreadable.
+    /// Whether a limit must be read from a broker's settings, the [`BROKER_KEYS`]. Those say nothing about a
+    /// group whose own settings are unreadable.
     pub fn lacks_limits(&self) -> bool {
         let is_readable = self.offset_reset.is_some();
         is_readable && (self.delivery_limit.is_none() || self.lock_limit.is_none())
@@ -111,7 +112,8 @@ impl GroupSettings {
         self.isolation.as_ref().is_none_or(|level| level.eq_ignore_ascii_case("read_committed"))
     }
 
-    /// The likely cause of a partition's [standstill](super::Standstill) under `read_committed`, with the remedy.
+    /// The likely cause of a partition's [standstill](super::Standstill) under `read_committed`, with the
+    /// remedy.
     pub fn explain_standstill(&self, config: &ConsumerConfig, lag: u64) -> String {
         let locks = self.lock_limit();
         let raised = if locks < DEFAULT_MAX_LOCK_LIMIT {
@@ -132,9 +134,9 @@ impl GroupSettings {
         };
 
         format!(
-            "its lag is {lag}. The likely cause is an aborted transaction, whose records fill the partition's {locks} \
-             locks; otherwise a transaction is open, or another member holds the first record. To pass an aborted \
-             transaction of fewer than {raised} records, {preparation}{remedy}"
+            "its lag is {lag}. The likely cause is an aborted transaction, whose records fill the \
+             partition's {locks} locks; otherwise a transaction is open, or another member holds the first \
+             record. To pass an aborted transaction of fewer than {raised} records, {preparation}{remedy}"
         )
     }
 
@@ -162,7 +164,8 @@ impl GroupSettings {
         let set = |key, value: &str| alter_command(config, &format!("{key}={value}"));
         if self.forbids_renewal {
             return Some(format!(
-                "the share group has {RENEWAL_ENABLED_KEY}=false, so each slow or retried call would use up a delivery; run {}",
+                "the share group has {RENEWAL_ENABLED_KEY}=false, so each slow or retried call would use up \
+                 a delivery; run {}",
                 set(RENEWAL_ENABLED_KEY, "true")
             ));
         }
@@ -170,12 +173,13 @@ impl GroupSettings {
         let differs = |property: &str, wanted: &str, key, found: &Option<String>| match found {
             None => {
                 format!(
-                    "{property}={wanted} cannot be checked, because {UNREADABLE_ADVICE}, or remove the property"
+                    "{property}={wanted} cannot be checked, because {UNREADABLE_ADVICE}, or remove the \
+                     property"
                 )
             }
             Some(found) => format!(
-                "{property} is {wanted}, but the share group decides that, and has {key}={found}; remove the property, \
-                 or run {}",
+                "{property} is {wanted}, but the share group decides that, and has {key}={found}; remove the \
+                 property, or run {}",
                 set(key, wanted)
             ),
         };
@@ -188,8 +192,8 @@ impl GroupSettings {
                 OffsetReset::ByDuration(_) => start.to_string(),
                 OffsetReset::None | OffsetReset::ToTime(_) => {
                     return Some(format!(
-                        "auto.offset.reset is {start}, but a share group has only earliest, latest and by_duration; \
-                         choose one of those, or remove the property"
+                        "auto.offset.reset is {start}, but a share group has only earliest, latest and \
+                         by_duration; choose one of those, or remove the property"
                     ));
                 }
             };
@@ -214,7 +218,8 @@ impl GroupSettings {
         let is_readable = self.offset_reset.is_some();
         if !is_readable {
             return vec![format!(
-                "the brokers may skip existing records and drop others after {deliveries}, because {UNREADABLE_ADVICE}"
+                "the brokers may skip existing records and drop others after {deliveries}, because \
+                 {UNREADABLE_ADVICE}"
             )];
         }
 
@@ -222,9 +227,8 @@ impl GroupSettings {
         if self.delivery_limit.is_none() {
             warnings.push(format!(
                 "the brokers' {BROKER_DELIVERY_LIMIT_KEY} is unknown, so the member assumes \
-                 {DEFAULT_DELIVERY_LIMIT}, and can neither \
-                 announce nor protect an earlier last delivery; grant DescribeConfigs on the cluster to this client's \
-                 principal"
+                 {DEFAULT_DELIVERY_LIMIT}, and can neither announce nor protect an earlier last delivery; \
+                 grant DescribeConfigs on the cluster to this client's principal"
             ));
         }
 
@@ -232,21 +236,23 @@ impl GroupSettings {
         let (expected_reset, _) = config.expectations();
         if self.parsed_offset_reset() == Some(OffsetReset::Largest) && expected_reset.is_none() {
             warnings.push(format!(
-                "the share group skips the records that a partition has before the group first fetches it, also in a new \
-                 partition; set auto.offset.reset=latest to accept that, or for the partitions that are still to come run {}",
+                "the share group skips the records that a partition has before the group first fetches it, \
+                 also in a new partition; set auto.offset.reset=latest to accept that, or for the partitions \
+                 that are still to come run {}",
                 alter_command(config, &format!("{OFFSET_RESET_KEY}=earliest"))
             ));
         }
 
         match &self.dead_letter_topic {
             None => warnings.push(format!(
-                "the brokers drop a record after {deliveries}, and each crash or lost connection uses up one; to keep such \
-                 records on Kafka 4.4 or later, create the topic dlq.share with errors.deadletterqueue.group.enable=true, \
-                 and run {}",
+                "the brokers drop a record after {deliveries}, and each crash or lost connection uses up \
+                 one; to keep such records on Kafka 4.4 or later, create the topic dlq.share with \
+                 errors.deadletterqueue.group.enable=true, and run {}",
                 alter_command(config, &format!("{DEAD_LETTER_TOPIC_KEY}=dlq.share,{COPY_RECORDS_KEY}=true"))
             )),
             Some(topic) if !self.copies_records => warnings.push(format!(
-                "the brokers write only the position of a dropped record to {topic}, without its key and value; run {}",
+                "the brokers write only the position of a dropped record to {topic}, without its key and \
+                 value; run {}",
                 alter_command(config, &format!("{COPY_RECORDS_KEY}=true"))
             )),
             Some(_) => {}

@@ -1,7 +1,7 @@
 //! Finds a partition that has lag, and delivers nothing although the member keeps asking.
 //!
-//! The lag includes the records that other members are handling, so a little lag without progress is just a long job. A
-//! partition can be blocked only if its lag is at least its limit of locks.
+//! The lag includes the records that other members are handling, so a little lag without progress is just a
+//! long job. A partition can be blocked only if its lag is at least its limit of locks.
 
 use std::time::Duration;
 

@@ -1,16 +1,16 @@
 //! Keeps a session below a quota that it has met.
 //!
-//! A broker that throttles a share fetch has already locked its records, and omits them from the response. They return
-//! when those locks expire, with one delivery less. A client that merely obeys the throttle time can so lose records
-//! that it has never seen.
+//! A broker that throttles a share fetch has already locked its records, and omits them from the response.
+//! They return when those locks expire, with one delivery less. A client that merely obeys the throttle time
+//! can so lose records that it has never seen.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The time over which brokers average a client's rate by default.
 const WINDOW: Duration = Duration::from_secs(10);
-/// The time in which the limit doubles. It exceeds five times the default lock duration, so that a record does not meet
-/// the quota on each of its five deliveries.
+/// The time in which the limit doubles. It exceeds five times the default lock duration, so that a record
+/// does not meet the quota on each of its five deliveries.
 const RECOVERY: Duration = Duration::from_secs(180);
 /// The lowest limit, in bytes per second.
 const MIN_RATE: f64 = 4096.0;
@@ -81,8 +81,8 @@ impl Throttle {
         self.limit = Some(RateLimit { bytes_per_second: MIN_RATE.max(rate / 2.0), since: now });
     }
 
-    /// Keeps the limit from rising while fetches bring records near their delivery limit, which could not afford to meet
-    /// the quota again. Call this after each such fetch.
+    /// Keeps the limit from rising while fetches bring records near their delivery limit, which could not
+    /// afford to meet the quota again. Call this after each such fetch.
     pub fn postpone_recovery(&mut self, now: Duration) {
         let previous = self.postponed_at.replace(now);
 

@@ -105,7 +105,8 @@ impl Entries {
         self.replace_if(key, entry, |_| true).unwrap_or_default()
     }
 
-    /// Like [`replace`](Self::replace), unless the entries would grow by a number of bytes for which `has_room` is false.
+    /// Like [`replace`](Self::replace), unless the entries would grow by a number of bytes for which
+    /// `has_room` is false.
     #[inline]
     pub(super) fn replace_if(
         &mut self,

@@ -47,7 +47,8 @@ pub struct Mark {
     /// The input topic's partition count.
     #[prost(int32, tag = "7")]
     pub partitions: i32,
-    /// The values and timers that exist after the seal. A restore that finds another number has missed records.
+    /// The values and timers that exist after the seal. A restore that finds another number has missed
+    /// records.
     #[prost(uint64, tag = "8")]
     pub entries: u64,
 }

@@ -5,8 +5,9 @@ use super::Mark;
 /// The claim that has restored a changelog, and what the group's offset says.
 #[derive(Clone, Debug)]
 pub struct Claimant {
-    /// The mark that the claim would write. Its `seal` is the one in the stamp of the committed offset, or 0. Its
-    /// `next_offset` is negative if there is no committed offset, and its `entries` are those that were restored.
+    /// The mark that the claim would write. Its `seal` is the one in the stamp of the committed offset, or 0.
+    /// Its `next_offset` is negative if there is no committed offset, and its `entries` are those that were
+    /// restored.
     pub own: Mark,
     /// The group's earlier names.
     pub former_groups: Vec<String>,
@@ -93,8 +94,8 @@ pub fn judge(
     }
     check_completeness(mark, own)?;
 
-    // Only a member names the last seal in its commit. So if that commit is of a lower offset or of another log, the member
-    // has followed a truncation or a recreation of the topic, and has kept the state.
+    // Only a member names the last seal in its commit. So if that commit is of a lower offset or of another
+    // log, the member has followed a truncation or a recreation of the topic, and has kept the state.
     let is_members_choice = own.seal == mark.seal;
     let has_offset = own.next_offset >= 0;
     let is_other_log = !mark.topic_id.is_empty() && !own.topic_id.is_empty() && mark.topic_id != own.topic_id;

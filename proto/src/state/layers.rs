@@ -4,13 +4,14 @@
 //! attempt ── succeeds ──▶ open ── sealed ──▶ seals ── committed ──▶ (forgotten)
 //! ```
 //!
-//! A write changes the entries at once, so no read has to pass over an earlier deletion. Each *layer* keeps what its writes
-//! have replaced. Suppose that `a=1` is committed, a seal has deleted `a`, and the running call has put `a=3`. The call reads 3.
-//! Any other message of the actor reads what the attempt has replaced, which is nothing. If the call fails and the transaction
-//! aborts, both layers are undone, and both read 1 again.
+//! A write changes the entries at once, so no read has to pass over an earlier deletion. Each *layer* keeps
+//! what its writes have replaced. Suppose that `a=1` is committed, a seal has deleted `a`, and the running
+//! call has put `a=3`. The call reads 3. Any other message of the actor reads what the attempt has replaced,
+//! which is nothing. If the call fails and the transaction aborts, both layers are undone, and both read 1
+//! again.
 //!
-//! The *base* is what remains when all layers are undone. It has only committed writes, so it stays valid whatever becomes of
-//! its actor or its claim.
+//! The *base* is what remains when all layers are undone. It has only committed writes, so it stays valid
+//! whatever becomes of its actor or its claim.
 
 use std::collections::btree_map::Entry as Slot;
 use std::collections::{BTreeMap, VecDeque};
@@ -39,8 +40,8 @@ struct Change {
 }
 
 impl Change {
-    /// The bytes of the key and the value in the changelog. `None` if the layer has both created and deleted the entry, which
-    /// needs no record.
+    /// The bytes of the key and the value in the changelog. `None` if the layer has both created and deleted
+    /// the entry, which needs no record.
     #[inline]
     fn record_bytes(&self, key: &[u8]) -> Option<usize> {
         let needs_record = self.before.is_some() || self.value_bytes.is_some();
@@ -135,8 +136,8 @@ impl Layers {
 
 /// Calls.
 impl Layers {
-    /// Sets or deletes an entry for the running call. Returns `false` instead if the state would grow by a number of bytes
-    /// for which `has_room` is false.
+    /// Sets or deletes an entry for the running call. Returns `false` instead if the state would grow by a
+    /// number of bytes for which `has_room` is false.
     #[inline]
     #[must_use]
     pub fn write(
@@ -198,7 +199,8 @@ impl Layers {
 
 /// Transactions and restores.
 impl Layers {
-    /// Makes the writes since the last seal a seal with this number, and returns them in the order of their keys.
+    /// Makes the writes since the last seal a seal with this number, and returns them in the order of their
+    /// keys.
     pub fn seal(&mut self, number: u64) -> impl Iterator<Item = (&ShortBytes, Option<&Entry>)> {
         self.seals.push_back(Seal { number, changes: take(&mut self.open) });
         self.open_bytes = 0;
@@ -217,7 +219,8 @@ impl Layers {
         self.seals.drain(..committed);
     }
 
-    /// Keeps only the base, because the claim has ended. The changelog shows which of the seals have committed.
+    /// Keeps only the base, because the claim has ended. The changelog shows which of the seals have
+    /// committed.
     pub fn keep_base(&mut self) {
         self.fail();
 
@@ -240,7 +243,8 @@ impl Layers {
         self.successful_size = self.entries.size();
     }
 
-    /// Makes a restore forget its highest key, and returns that key. It keeps all keys below `floor`, and one from there on.
+    /// Makes a restore forget its highest key, and returns that key. It keeps all keys below `floor`, and one
+    /// from there on.
     pub fn forget_highest(&mut self, floor: &ShortBytes) -> Option<ShortBytes> {
         let mut keys = self.entries.keys_descending();
         let highest = keys.next()?.clone();

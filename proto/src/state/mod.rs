@@ -7,8 +7,9 @@
 //! | `format` | The records of the changelog |
 //! | `judging` | Decides whether a restored changelog belongs to its claim |
 //!
-//! An *entry* is a value of a map, or a timer. A *seal* is the writes of some successful calls, which commit together with
-//! their output and their offset ([`progress`](crate::progress)). The *mark* is the last record of a seal in the changelog.
+//! An *entry* is a value of a map, or a timer. A *seal* is the writes of some successful calls, which commit
+//! together with their output and their offset ([`progress`](crate::progress)). The *mark* is the last record
+//! of a seal in the changelog.
 
 mod entries;
 pub mod format;

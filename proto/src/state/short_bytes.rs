@@ -9,7 +9,8 @@ use std::ops::Deref;
 /// The most bytes that fit beside a length and a tag in the 24 bytes of a `Vec`.
 const INLINE: usize = 22;
 
-/// A key or a value. A search of a large map compares short keys within its nodes, and so misses the cache far less often.
+/// A key or a value. A search of a large map compares short keys within its nodes, and so misses the cache
+/// far less often.
 #[derive(Clone)]
 pub struct ShortBytes(Place);
 
@@ -57,7 +58,8 @@ impl Borrow<[u8]> for ShortBytes {
     }
 }
 
-/// The bytes of an inline value as two numbers that have their order. The length comes last, after the zeros that pad them.
+/// The bytes of an inline value as two numbers that have their order. The length comes last, after the zeros
+/// that pad them.
 #[inline]
 fn as_numbers(length: u8, bytes: &[u8; INLINE]) -> (u128, u64) {
     let mut padded = [0; 24];

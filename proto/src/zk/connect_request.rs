@@ -1,8 +1,8 @@
 //! The first frames of a ZooKeeper connection, enough to learn the session timeout that a server grants.
 //!
 //! The client library exposes neither the negotiated timeout nor the session id. A probe connection sends
-//! [`ConnectRequest`], reads [`ConnectResponse`], sends [`close_session`] and disconnects. Integers are big-endian, and
-//! each frame has a four-byte length prefix.
+//! [`ConnectRequest`], reads [`ConnectResponse`], sends [`close_session`] and disconnects. Integers are
+//! big-endian, and each frame has a four-byte length prefix.
 
 use bytes::{Buf, BufMut, BytesMut};
 use thiserror::Error;
@@ -23,9 +23,11 @@ const MAX_RESPONSE_LEN: usize = 128;
 /// Creates or resumes a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectRequest {
-    /// The last transaction seen, or 0 for a new session. A server that lags behind it refuses the connection.
+    /// The last transaction seen, or 0 for a new session. A server that lags behind it refuses the
+    /// connection.
     pub last_zxid: i64,
-    /// The requested session timeout in milliseconds. By default the server clamps it to between 2 and 20 ticks.
+    /// The requested session timeout in milliseconds. By default the server clamps it to between 2 and 20
+    /// ticks.
     pub timeout_ms: i32,
     /// The session to resume, or 0 for a new session.
     pub session_id: i64,
@@ -75,7 +77,8 @@ pub struct ConnectResponse {
 pub enum ConnectFrameError {
     /// The length prefix is out of range.
     #[error(
-        "a ConnectResponse has {MIN_RESPONSE_LEN} to {MAX_RESPONSE_LEN} bytes, not {0}: is this a ZooKeeper server?"
+        "a ConnectResponse has {MIN_RESPONSE_LEN} to {MAX_RESPONSE_LEN} bytes, not {0}: is this a ZooKeeper \
+         server?"
     )]
     Length(i32),
     /// A field that does not fit into the frame.

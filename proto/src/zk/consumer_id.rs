@@ -9,7 +9,8 @@ use thiserror::Error;
 /// Name of one member, `<group>_<host>-<epoch millis>-<hex8>`: the name of its node below `ids`. Cheap to
 /// clone.
 ///
-/// Generated once per member and kept across session expiry. Sorts like a Java string; see [`ConsumerThreadId`].
+/// Generated once per member and kept across session expiry. Sorts like a Java string; see
+/// [`ConsumerThreadId`].
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ConsumerId(Arc<str>);
 
@@ -71,8 +72,9 @@ impl PartialOrd for ConsumerId {
 /// Name of one thread (stream) of one member, `<consumer id>-<index>`: the data of the owner nodes. Cheap to
 /// clone.
 ///
-/// The sort order determines the assignment, so it must match the old consumer's: Java's comparison of the **whole
-/// text** by UTF-16 code units. Hence `x-10` sorts before `x-2`, and the threads of `x` and `x-1` interleave.
+/// The sort order determines the assignment, so it must match the old consumer's: Java's comparison of the
+/// **whole text** by UTF-16 code units. Hence `x-10` sorts before `x-2`, and the threads of `x` and `x-1`
+/// interleave.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ConsumerThreadId {
     text: Arc<str>,

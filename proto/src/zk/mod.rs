@@ -14,7 +14,8 @@
 //! | [`cluster_id`] | `/cluster/id`, and Troupe's own `/consumers/<group>/cluster`, which the old consumer ignores |
 //! | [`connect_request`] | the first frames of a ZooKeeper connection, to learn the negotiated timeout |
 //!
-//! Except for Troupe's own nodes, these formats must match the old Scala consumer's, because a group may mix both.
+//! Except for Troupe's own nodes, these formats must match the old Scala consumer's, because a group may mix
+//! both.
 
 pub mod broker;
 pub mod cluster_id;

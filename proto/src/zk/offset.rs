@@ -6,7 +6,8 @@ use thiserror::Error;
 /// An offset node with invalid content, which the old consumer cannot read either.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "{path} holds {content:?}, which is not an offset: write the next offset to consume in decimal, without spaces or newline, or delete the node"
+    "{path} holds {content:?}, which is not an offset: write the next offset to consume in decimal, without \
+     spaces or newline, or delete the node"
 )]
 #[non_exhaustive]
 pub struct OffsetError {

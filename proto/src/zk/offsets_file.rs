@@ -1,8 +1,8 @@
 //! The file of the old tools `ExportZkOffsets` and `ImportZkOffsets`: one committed offset a line,
 //! `/consumers/<group>/offsets/<topic>/<partition>:<offset>`, with paths relative to the chroot.
 //!
-//! The old import silently stopped at the first empty line; this parser skips empty lines. The old import also split at
-//! the first colon; this parser allows colons in group names.
+//! The old import silently stopped at the first empty line; this parser skips empty lines. The old import
+//! also split at the first colon; this parser allows colons in group names.
 
 use std::fmt;
 

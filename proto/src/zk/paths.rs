@@ -79,7 +79,8 @@ impl GroupPaths {
         format!("{}/topics", self.root)
     }
 
-    /// `…/topics/<topic>`: persistent; see [`topic_ids`](super::topic_ids). The old consumer ignores this node.
+    /// `…/topics/<topic>`: persistent; see [`topic_ids`](super::topic_ids). The old consumer ignores this
+    /// node.
     pub fn topic(&self, topic: &str) -> String {
         format!("{}/topics/{topic}", self.root)
     }

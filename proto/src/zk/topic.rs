@@ -18,7 +18,8 @@ pub struct TopicError {
 
 /// Partition numbers of a topic, in numeric order, from its JSON of version 1 (Kafka ≤2.3), 2 or 3 (≥2.8).
 ///
-/// A node without data or without `partitions` has no partitions. Like the old consumer, this ignores the version.
+/// A node without data or without `partitions` has no partitions. Like the old consumer, this ignores the
+/// version.
 pub fn partition_ids(topic: &str, data: &[u8]) -> Result<Vec<i32>, TopicError> {
     let error = |reason: String| TopicError { topic: topic.to_owned(), reason };
     if data.is_empty() {
@@ -40,8 +41,8 @@ pub fn partition_ids(topic: &str, data: &[u8]) -> Result<Vec<i32>, TopicError> {
     Ok(ids)
 }
 
-/// Whether the data of a topic's [configuration node](super::paths::topic_config) sets a `cleanup.policy` that includes
-/// `compact`. `false` for invalid data.
+/// Whether the data of a topic's [configuration node](super::paths::topic_config) sets a `cleanup.policy`
+/// that includes `compact`. `false` for invalid data.
 pub fn is_compacted(config: &[u8]) -> bool {
     let node: Value = serde_json::from_slice(config).unwrap_or_default();
     node["config"]["cleanup.policy"].as_str().is_some_and(|policy| policy.contains("compact"))

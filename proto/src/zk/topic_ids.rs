@@ -1,9 +1,9 @@
 //! `/consumers/<group>/topics/<topic>`: the id of the topic that the group's offsets belong to.
 //!
-//! Troupe writes this node for groups that get metadata from brokers (`bootstrap.servers`). It lists one topic id per
-//! line, the current one first, and then those of deleted topics of the same name. A cluster never reuses an
-//! id. A member whose metadata has an id from further down the list therefore has stale metadata, unless the
-//! first id was itself recorded from stale metadata.
+//! Troupe writes this node for groups that get metadata from brokers (`bootstrap.servers`). It lists one
+//! topic id per line, the current one first, and then those of deleted topics of the same name. A cluster
+//! never reuses an id. A member whose metadata has an id from further down the list therefore has stale
+//! metadata, unless the first id was itself recorded from stale metadata.
 //! Topics of another cluster are detected beforehand, by the [`cluster_id`](super::cluster_id).
 //!
 //! When the topic is recreated, its new id is prepended. Offsets that were committed before that write of the
@@ -70,8 +70,8 @@ impl fmt::Display for TopicIds {
     }
 }
 
-/// The zxid from which committed offsets belong to the current topic, given the node's version and `mzxid`. Returns 0
-/// if the topic was never recreated.
+/// The zxid from which committed offsets belong to the current topic, given the node's version and `mzxid`.
+/// Returns 0 if the topic was never recreated.
 pub fn since(version: i32, mzxid: i64) -> i64 {
     if version == 0 { 0 } else { mzxid }
 }

@@ -81,7 +81,8 @@ impl<'a> Line<'a> {
         let content = match &self.change {
             Ok(Change::Mark(Mark { seal, group, topic, next_offset, entries, .. })) => {
                 format!(
-                    "mark  seal {seal} of group {group}: {entries} entries, {topic} before offset {next_offset}"
+                    "mark  seal {seal} of group {group}: {entries} entries, {topic} before offset \
+                     {next_offset}"
                 )
             }
             Ok(Change::Write { key, entry }) => write_as_text(key, entry.as_ref()),

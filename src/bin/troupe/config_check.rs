@@ -12,7 +12,8 @@ use crate::exit::{Answer, Failure, Outcome, finish};
 use crate::output::old::print_lines;
 use crate::output::{self, Column, Output, Row, or_dash};
 
-/// How many rows of each treatment the table lists for keys that Troupe does not know and for overridden lines.
+/// How many rows of each treatment the table lists for keys that Troupe does not know and for overridden
+/// lines.
 const MAX_ROWS: usize = 20;
 
 /// The table shows only an excerpt of a longer key.
@@ -25,8 +26,8 @@ const MAX_VALUE_BYTES: usize = 300;
 pub enum Command {
     /// Show how Troupe treats each property of a consumer.properties file
     ///
-    /// Exits with 0 if a consumer can start with this file alone, and with 1 if not. group.id, and bootstrap.servers or
-    /// zookeeper.connect, must be in the file, even if you normally pass them as flags.
+    /// Exits with 0 if a consumer can start with this file alone, and with 1 if not. group.id, and
+    /// bootstrap.servers or zookeeper.connect, must be in the file, even if you normally pass them as flags.
     Check(Args),
 }
 

@@ -85,8 +85,8 @@ troupe completions zsh > \"${fpath[1]}/_troupe\"
 # Install completions for fish
 troupe completions fish > ~/.config/fish/completions/troupe.fish";
 
-/// Appends examples to the help of the command that is invoked as `path`, and of all its subcommands. A command with
-/// subcommands shows the first example of each.
+/// Appends examples to the help of the command that is invoked as `path`, and of all its subcommands. A
+/// command with subcommands shows the first example of each.
 pub fn add(command: Command, path: &str) -> Command {
     let lines: Vec<_> = EXAMPLES.lines().collect();
     let (all, _) = lines.as_chunks::<2>();

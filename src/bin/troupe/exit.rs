@@ -116,8 +116,8 @@ pub fn outcome(failure: Option<Failure>, is_well: bool) -> Outcome {
     }
 }
 
-/// Combines the result of printing with the command's outcome. A closed stdout ends a successful command silently, but
-/// never hides a failed check or a failure.
+/// Combines the result of printing with the command's outcome. A closed stdout ends a successful command
+/// silently, but never hides a failed check or a failure.
 pub fn finish(printed: io::Result<()>, outcome: Outcome) -> Outcome {
     let Err(not_printed) = printed.map_err(Failure::from) else { return outcome };
 

@@ -1,7 +1,7 @@
 //! `troupe`: one program that replaces Kafka's consumer scripts.
 //!
-//! Each command has a module that parses arguments and prints results. Decisions belong to `proto`, and requests to
-//! `actors::admin`. The commands share these modules:
+//! Each command has a module that parses arguments and prints results. Decisions belong to `proto`, and
+//! requests to `actors::admin`. The commands share these modules:
 //!
 //! | Module | Purpose |
 //! |---|---|
@@ -50,8 +50,8 @@ use tracing_subscriber::EnvFilter;
 
 /// Read and write Kafka topics, and inspect and manage consumer groups and their offsets.
 ///
-/// Results go to stdout, and everything else to stderr. RUST_LOG sets the log level (default: warn). Colours are used
-/// only on a terminal; NO_COLOR turns them off.
+/// Results go to stdout, and everything else to stderr. RUST_LOG sets the log level (default: warn). Colours
+/// are used only on a terminal; NO_COLOR turns them off.
 #[derive(Parser)]
 #[command(version, about, after_help = exit::CODES, infer_long_args = true, propagate_version = true)]
 struct Cli {
@@ -78,16 +78,17 @@ enum Command {
     Consume(Box<consume::Args>),
     /// Write each line of the standard input to a topic
     ///
-    /// Replaces kafka-console-producer.sh (kafka.tools.ConsoleProducer), and accepts its flags. Stops at the first
-    /// line that fails, and reports how many records are stored.
+    /// Replaces kafka-console-producer.sh (kafka.tools.ConsoleProducer), and accepts its flags. Stops at the
+    /// first line that fails, and reports how many records are stored.
     Produce(Box<produce::Args>),
     /// Manage topics: create, list
     #[command(subcommand)]
     Topics(topics::Command),
     /// Manage consumer groups: list, describe, delete, reset, set-cluster, move, watch
     ///
-    /// Replaces kafka-consumer-groups.sh (kafka.admin.ConsumerGroupCommand) and kafka-consumer-offset-checker.sh
-    /// (kafka.tools.ConsumerOffsetChecker). Also accepts --list, --describe, --delete and --reset-offsets.
+    /// Replaces kafka-consumer-groups.sh (kafka.admin.ConsumerGroupCommand) and
+    /// kafka-consumer-offset-checker.sh (kafka.tools.ConsumerOffsetChecker). Also accepts --list, --describe,
+    /// --delete and --reset-offsets.
     #[command(subcommand)]
     Groups(groups::Command),
     /// Read and write offsets: export, import, get, dump, partition, copy
@@ -101,7 +102,8 @@ enum Command {
     DeadLetters(dead_letters::Command),
     /// Print the changelog of durable state: its values, timers and marks
     ///
-    /// Prints the committed records in the order of each partition. A later record of a key replaces the earlier ones.
+    /// Prints the committed records in the order of each partition. A later record of a key replaces the
+    /// earlier ones.
     Changelog(changelog::Args),
     /// Check that every partition of a group has one live owner and is being consumed
     ///

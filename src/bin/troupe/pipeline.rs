@@ -13,8 +13,9 @@ pub fn run<F: Future>(operations: impl IntoIterator<Item = F>) -> impl Stream<It
     stream::iter(operations).buffered(WINDOW)
 }
 
-/// Runs the writes concurrently, and starts no more after an error that `is_fatal`. Writes in flight are awaited, so
-/// that their outcomes are known. The results are in order, with `None` for each write that was not started.
+/// Runs the writes concurrently, and starts no more after an error that `is_fatal`. Writes in flight are
+/// awaited, so that their outcomes are known. The results are in order, with `None` for each write that was
+/// not started.
 pub async fn write<F: Future<Output = Result<(), AdminError>>>(
     writes: impl IntoIterator<Item = F>,
     is_fatal: impl Fn(&AdminError) -> bool,

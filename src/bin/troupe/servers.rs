@@ -15,8 +15,8 @@ use crate::exit::Failure;
 use crate::input_file;
 
 /// The advice for a ZooKeeper path at which no brokers are registered.
-pub const CHROOT_HINT: &str = "If Kafka uses a chroot, add it: --zookeeper host:port/chroot. If Kafka runs without \
-                               ZooKeeper, add --bootstrap-server.";
+pub const CHROOT_HINT: &str = "If Kafka uses a chroot, add it: --zookeeper host:port/chroot. If Kafka runs \
+                               without ZooKeeper, add --bootstrap-server.";
 
 /// The consumer properties that matter to a command that does not consume.
 const CONNECTION_KEYS: [&str; 8] = [
@@ -123,7 +123,8 @@ impl Servers {
         self.kafka_with_warnings(zookeeper, |warning| say!("skipped: {warning}")).await
     }
 
-    /// Like [`kafka_beside`](Self::kafka_beside), but passes the warning about each unusable broker to `warn`.
+    /// Like [`kafka_beside`](Self::kafka_beside), but passes the warning about each unusable broker to
+    /// `warn`.
     pub async fn kafka_with_warnings(
         &self,
         zookeeper: &ZooKeeperAdmin,
@@ -266,8 +267,8 @@ pub fn consumer_config(properties: &[(String, String)], zookeeper: ZooKeeperUse)
     parsed.map_err(Failure::usage)
 }
 
-/// Like [`consumer_config`], but ignores the consumer properties outside [`CONNECTION_KEYS`]. Other keys are kept,
-/// because they may ask for TLS or SASL.
+/// Like [`consumer_config`], but ignores the consumer properties outside [`CONNECTION_KEYS`]. Other keys are
+/// kept, because they may ask for TLS or SASL.
 fn connection_config(properties: &[(String, String)], zookeeper: ZooKeeperUse) -> Result<Parsed, Failure> {
     let mut kept = properties.to_vec();
     kept.retain(|(key, _)| CONNECTION_KEYS.contains(&key.as_str()) || !is_consumer_property(key));

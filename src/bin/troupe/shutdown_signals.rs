@@ -6,12 +6,13 @@ use std::time::Duration;
 use kafka_troupe::actors::Signals;
 use tokio::time::Instant;
 
-/// Signals within this interval count as one. `timeout` signals both the process and its group, and Ctrl-C may arrive
-/// both from the terminal and from a wrapper.
+/// Signals within this interval count as one. `timeout` signals both the process and its group, and Ctrl-C
+/// may arrive both from the terminal and from a wrapper.
 const DEBOUNCE: Duration = Duration::from_secs(1);
 
-/// Receives SIGINT, SIGTERM and SIGHUP from its creation on. An ignored SIGHUP (`nohup`) stays ignored; the other two
-/// are handled even if a shell ignores them for background jobs. On Windows, it receives the console's events.
+/// Receives SIGINT, SIGTERM and SIGHUP from its creation on. An ignored SIGHUP (`nohup`) stays ignored; the
+/// other two are handled even if a shell ignores them for background jobs. On Windows, it receives the
+/// console's events.
 pub struct ShutdownSignals {
     signals: Signals,
     /// When the last signal arrived that was not a duplicate.

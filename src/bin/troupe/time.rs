@@ -22,8 +22,8 @@ pub fn text(millis: i64) -> Option<String> {
     Some(Timestamp::from_millisecond(millis).ok()?.to_string())
 }
 
-/// Parses a time, which is UTC unless it has an offset, as in Kafka's tool. Times before 1970 are clamped to 0, because
-/// brokers interpret -1 as the log end and -2 as the log start.
+/// Parses a time, which is UTC unless it has an offset, as in Kafka's tool. Times before 1970 are clamped to
+/// 0, because brokers interpret -1 as the log end and -2 as the log start.
 pub fn parse(text: &str) -> Result<i64, String> {
     let Some(time) = text.parse::<Timestamp>().ok().or_else(|| parse_as_utc(text)) else {
         return Err("expected a time such as 2026-11-30T16:00:00.000 or 2026-11-30T17:00:00+01:00".to_owned());

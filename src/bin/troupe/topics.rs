@@ -30,8 +30,8 @@ pub struct CreateArgs {
     /// The number of partitions (default: the brokers' num.partitions; before Kafka 2.4, 1)
     #[arg(long, value_name = "N", value_parser = value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// The replicas of each partition (default: the brokers' default.replication.factor; before Kafka 2.4, one per
-    /// broker up to 3)
+    /// The replicas of each partition (default: the brokers' default.replication.factor; before Kafka 2.4,
+    /// one per broker up to 3)
     #[arg(long, value_name = "N", value_parser = value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// A setting of the topic, such as cleanup.policy=compact; may be repeated

@@ -70,7 +70,8 @@ impl From<Reason> for Problem {
     }
 }
 
-/// Verifies a group. Problems go to stdout and the verdict to stderr, or the reverse under the name of Kafka's tool.
+/// Verifies a group. Problems go to stdout and the verdict to stderr, or the reverse under the name of
+/// Kafka's tool.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let answer = args.servers.with_zookeeper(async |zookeeper| verify(&args, output, zookeeper).await).await;
 
@@ -174,8 +175,8 @@ async fn poll_until_settled(
     }
 }
 
-/// Withdraws the problem of each lagging partition whose next record is a retry that was not due at `began_ms`. The
-/// problem stays if that record cannot be read.
+/// Withdraws the problem of each lagging partition whose next record is a retry that was not due at
+/// `began_ms`. The problem stays if that record cannot be read.
 async fn excuse_retries(kafka: &KafkaAdmin, view: &GroupView, began_ms: i64, verdict: &mut Verdict) {
     let lagging = view.partitions.iter().filter(|partition| {
         verdict.reasons.iter().any(|reason| is_lag_of(reason, &partition.topic, partition.partition))

@@ -44,8 +44,8 @@ impl Aiming {
 
     /// Takes the first outage that begins at a write, without counting that write.
     ///
-    /// The attempts that an outage stops are never counted. So a kill after the first "insert" for input 7 still follows
-    /// the first one that is applied.
+    /// The attempts that an outage stops are never counted. So a kill after the first "insert" for input 7
+    /// still follows the first one that is applied.
     pub(super) fn take_outage(&mut self, write: &Write<'_>) -> Option<AimedFault> {
         if self.faults.iter().all(|aimed| aimed.outage.is_none()) {
             return None;

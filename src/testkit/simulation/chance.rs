@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-/// Hashes a seed with the name of a choice. Unlike a draw from a [`Chance`], the result does not depend on which other
-/// choices exist, so a new choice changes no other choice of any seed.
+/// Hashes a seed with the name of a choice. Unlike a draw from a [`Chance`], the result does not depend on
+/// which other choices exist, so a new choice changes no other choice of any seed.
 pub fn hash_of(seed: u64, name: &str) -> u64 {
     // FNV-1a, because the standard library's hash may change between Rust versions
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;

@@ -17,11 +17,13 @@ use crate::ConsumerConfig;
 use crate::testkit::group::{Position, TestGroup};
 
 const POLL: Duration = Duration::from_millis(500);
-/// How often all partitions are inspected while the story plainly cannot end. That takes more work than an idle member.
+/// How often all partitions are inspected while the story plainly cannot end. That takes more work than an
+/// idle member.
 const INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a member without a group gets to start all its partitions. It does not read the others.
 const START_WAIT: Duration = Duration::from_secs(20);
-/// How long a member gets to notice that a log was replaced. Until then, its offset in the former log looks finished.
+/// How long a member gets to notice that a log was replaced. Until then, its offset in the former log looks
+/// finished.
 const LOG_CHANGE_WAIT: Duration = Duration::from_secs(20);
 /// An application that keeps feeding itself makes progress forever. Its story fails after this many events.
 const MOST_EVENTS: usize = 1_000_000;
@@ -63,7 +65,8 @@ impl<'a> Completion<'a> {
         }
     }
 
-    /// Returns when every fault has ended and every record is committed. After a stall it fails the run, and never returns.
+    /// Returns when every fault has ended and every record is committed. After a stall it fails the run, and
+    /// never returns.
     pub(super) async fn wait(mut self) {
         let mut faults = self.stage.report().all_faults();
         let mut unfinished_at = Instant::now();
@@ -231,7 +234,8 @@ impl<'a> Completion<'a> {
             || self.has_only_markers_left(position)
     }
 
-    /// Whether the rest of a log holds only transaction markers and aborted records, which no commit needs to pass.
+    /// Whether the rest of a log holds only transaction markers and aborted records, which no commit needs to
+    /// pass.
     fn has_only_markers_left(&self, position: &Position) -> bool {
         if self.input_topics.contains(&position.partition.topic) {
             return false;

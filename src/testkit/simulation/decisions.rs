@@ -1,4 +1,5 @@
-//! Tells what becomes of the records, and knows which of those that a process has received are not committed yet.
+//! Tells what becomes of the records, and knows which of those that a process has received are not committed
+//! yet.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,8 +29,8 @@ pub(super) struct Decisions {
 struct GroupCommits {
     /// The inputs whose commit the story has told.
     told: BTreeSet<InputNumber>,
-    /// The records that each process has received since they were last committed. A process has an entry from its first
-    /// record on.
+    /// The records that each process has received since they were last committed. A process has an entry from
+    /// its first record on.
     uncommitted: BTreeMap<String, BTreeSet<RecordId>>,
 }
 
@@ -116,7 +117,8 @@ impl Decisions {
         self.stage.tell_and_quote(format!("{who} {action} after {attempts}:"), Some(error));
     }
 
-    /// The records that a process has received and its group has not committed. `None` before its first record.
+    /// The records that a process has received and its group has not committed. `None` before its first
+    /// record.
     pub(super) fn uncommitted(&self, receiver: &Receiver<'_>) -> Option<BTreeSet<RecordId>> {
         self.groups.borrow().get(receiver.group)?.uncommitted.get(receiver.name).cloned()
     }

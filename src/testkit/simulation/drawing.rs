@@ -7,7 +7,8 @@ use super::chance::{Chance, hash_of};
 use super::fault::{AnyFault, Fault};
 use super::story::{AimedFault, PlannedFault, Side, Survey, Target, TimedFault};
 
-/// The most faults of a story, apart from its probe. Few faults leave each its full consequences, and shrink quickly.
+/// The most faults of a story, apart from its probe. Few faults leave each its full consequences, and shrink
+/// quickly.
 const MOST_FAULTS: usize = 4;
 /// A run without faults that lasts this long has waited for something after its inputs.
 const LONG_WAIT: Duration = Duration::from_secs(30);
@@ -63,8 +64,8 @@ pub(super) fn draw(seed: u64, menu: &Menu<'_>) -> Vec<PlannedFault> {
     faults
 }
 
-/// Some applications finish long after their last input, as with a flush after a minute or a window of five. Half of their
-/// stories get a further fault within that wait.
+/// Some applications finish long after their last input, as with a flush after a minute or a window of five.
+/// Half of their stories get a further fault within that wait.
 fn draw_late(kinds: &[&AnyFault], menu: &Menu<'_>, chance: &Chance) -> Option<PlannedFault> {
     if menu.survey.lasted < LONG_WAIT || chance.once_in(2) {
         return None;
@@ -78,7 +79,8 @@ fn draw_late(kinds: &[&AnyFault], menu: &Menu<'_>, chance: &Chance) -> Option<Pl
     Some(timed(fault, chance.millis(millis(menu.duration), millis(latest)), chance))
 }
 
-/// Draws the occurrences of recurring faults. Each fault has its own random numbers, so adding one moves no other.
+/// Draws the occurrences of recurring faults. Each fault has its own random numbers, so adding one moves no
+/// other.
 pub(super) fn draw_recurring(seed: u64, recurring: &[Recurring], duration: Duration) -> Vec<PlannedFault> {
     let mut faults = Vec::new();
     for Recurring { fault, mean_gap } in recurring {
@@ -148,7 +150,8 @@ fn aim(
 
     let mut effect = chance.one_of(&targets)?.effect.clone();
 
-    // A run without faults has no repeats, so this is the only way to hit the repeat that an earlier fault causes.
+    // A run without faults has no repeats, so this is the only way to hit the repeat that an earlier fault
+    // causes.
     if let Some(PlannedFault::Aimed(previous)) = earlier.last()
         && previous.effect.name == effect.name
         && chance.once_in(4)

@@ -1,7 +1,8 @@
 //! Decides when a write that is held back is lost with its process.
 //!
-//! Suppose that a handler spawns the "insert" for input 7, and returns `Ok`. A kill loses the row only between the commit
-//! of input 7 and that insert, which are usually in the other order. So the insert waits for the commit.
+//! Suppose that a handler spawns the "insert" for input 7, and returns `Ok`. A kill loses the row only
+//! between the commit of input 7 and that insert, which are usually in the other order. So the insert waits
+//! for the commit.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::ConsumerConfig;
 
 /// How long a write waits beyond the interval of automatic commits, for example for a rebalance.
 const MARGIN: Duration = Duration::from_secs(10);
-/// The interval that is assumed for manual commits. No write waits for a longer one, because its handler may wait too.
+/// The interval that is assumed for manual commits. No write waits for a longer one, because its handler may
+/// wait too.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How the wait of a write ends.
@@ -30,7 +32,8 @@ pub(super) enum Ending {
 
 /// Waits until every record that `writer` has received so far is committed, or for the time limit.
 ///
-/// Nothing says which of those records the write belongs to, so a commit of only some of them ends the wait no sooner.
+/// Nothing says which of those records the write belongs to, so a commit of only some of them ends the wait
+/// no sooner.
 pub(super) async fn wait(decisions: &Decisions, writer: &Member) -> Ending {
     let config = &writer.program.config;
     let receiver = Receiver { name: writer.name(), group: &config.group_id };

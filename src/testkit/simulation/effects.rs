@@ -1,4 +1,5 @@
-//! Applies the application's effects, and the faults that are aimed at them or at the records of its producers.
+//! Applies the application's effects, and the faults that are aimed at them or at the records of its
+//! producers.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -177,7 +178,8 @@ impl Effects {
         self.outages.obstacle(&Attempt { process: &caller.host.name, name, effect: &effect, call })
     }
 
-    /// Lets an effect that has met no [obstacle](Self::obstacle) reach its destination, unless a fault prevents that.
+    /// Lets an effect that has met no [obstacle](Self::obstacle) reach its destination, unless a fault
+    /// prevents that.
     pub(super) fn perform<T: 'static>(
         self: &Rc<Self>,
         caller: &Caller,
@@ -301,7 +303,8 @@ impl Effects {
         };
         self.hit(caller, fault, effect, Remainder::Effect(Box::new(land)));
 
-        // A caller that blocks cannot wait while the others run. To them, a process that stands still is a dead one.
+        // A caller that blocks cannot wait while the others run. To them, a process that stands still is a
+        // dead one.
         if call == Call::BlockingEffect {
             self.end(caller);
             return Response::Never;

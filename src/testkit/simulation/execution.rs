@@ -93,8 +93,9 @@ fn await_outcome(progress: &Receiver<Progress>, settings: &Settings, script: &Sc
             Ok(Progress::Ended(outcome)) => return *outcome,
             Err(RecvTimeoutError::Timeout) if trace.len() == events => {
                 break format!(
-                    "Nothing has happened for {limit:?} of real time. The application may block its thread, as on a \
-                     lock that it holds across an await, or the test may wait for something that never comes."
+                    "Nothing has happened for {limit:?} of real time. The application may block its thread, \
+                     as on a lock that it holds across an await, or the test may wait for something that \
+                     never comes."
                 );
             }
             Err(RecvTimeoutError::Disconnected) => break "The thread of the story has panicked.".to_owned(),

@@ -1,8 +1,10 @@
 //! The kinds of fault.
 
-/// A kind of fault that a [`Simulation`](super::Simulation) injects. Each story has a few of those that apply to its members.
+/// A kind of fault that a [`Simulation`](super::Simulation) injects. Each story has a few of those that apply
+/// to its members.
 ///
-/// Write it as `testkit::Fault` after `use kafka_troupe::*`, which imports another `Fault`: that of a member's health.
+/// Write it as `testkit::Fault` after `use kafka_troupe::*`, which imports another `Fault`: that of a
+/// member's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Fault {
@@ -28,8 +30,8 @@ pub enum Fault {
     LostEffectResponse,
     /// An effect takes up to 40 s. It is applied even if its caller has timed out or was killed by then.
     LateEffect,
-    /// A member is isolated while an effect is on its way. That effect is applied after the member's successor has
-    /// applied its own.
+    /// A member is isolated while an effect is on its way. That effect is applied after the member's
+    /// successor has applied its own.
     Zombie,
     /// An unclean leader election deletes the newest records of an input partition. This fault needs
     /// [`Simulation::with`](super::Simulation::with), because no application can prevent that loss.
@@ -37,17 +39,19 @@ pub enum Fault {
     /// Retention deletes the oldest records of an input partition, handled or not. This fault needs
     /// [`Simulation::with`](super::Simulation::with).
     Retention,
-    /// The effects with one name, or all effects, fail in every process for up to 150 s, as when a database is down.
+    /// The effects with one name, or all effects, fail in every process for up to 150 s, as when a database
+    /// is down.
     ///
     /// Disabling [`FailedEffect`](Self::FailedEffect) also disables this fault.
     EffectOutage,
-    /// The effects with one name, or all effects, hang in every process for up to 240 s, as when a connection pool is
-    /// empty. An effect is applied afterwards only if its caller still waits.
+    /// The effects with one name, or all effects, hang in every process for up to 240 s, as when a connection
+    /// pool is empty. An effect is applied afterwards only if its caller still waits.
     ///
     /// Disabling [`LateEffect`](Self::LateEffect) also disables this fault.
     HungEffects,
-    /// An effect is delayed until the group commits a record of its process. The process is then killed, and the effect is
-    /// never applied. If no such commit comes within the commit interval and 10 s, the effect is applied late.
+    /// An effect is delayed until the group commits a record of its process. The process is then killed, and
+    /// the effect is never applied. If no such commit comes within the commit interval and 10 s, the effect
+    /// is applied late.
     ///
     /// Disabling [`Kill`](Self::Kill) or [`LateEffect`](Self::LateEffect) also disables this fault.
     DroppedEffect,
@@ -91,8 +95,8 @@ impl Fault {
         hits_one_effect || self.is_probe()
     }
 
-    /// Whether the fault is an outage or a drop. Those search for lost records, and a story has at most one *probe*
-    /// beside its other faults.
+    /// Whether the fault is an outage or a drop. Those search for lost records, and a story has at most one
+    /// *probe* beside its other faults.
     pub(super) fn is_probe(self) -> bool {
         self.is_outage() || matches!(self, Self::DroppedEffect | Self::DroppedProduce)
     }
@@ -101,7 +105,8 @@ impl Fault {
         matches!(self, Self::EffectOutage | Self::HungEffects)
     }
 
-    /// The faults that include this one. A test that cannot survive a kill, for example, cannot survive a drop either.
+    /// The faults that include this one. A test that cannot survive a kill, for example, cannot survive a
+    /// drop either.
     pub(super) fn relatives(self) -> &'static [Self] {
         match self {
             Self::Kill => &[Self::DroppedEffect, Self::DroppedProduce],

@@ -27,8 +27,9 @@ const EXIT_TIME: Duration = Duration::from_millis(1);
 /// How often the fleet looks whether `main` has started its member.
 const START_POLL: Duration = Duration::from_millis(100);
 
-/// The words of the errors that a job rightly returns if the story shuts it down: `CatchUpError::Ended`, or `NotCommitted`
-/// if the shutdown interrupts the job's own commit. The error of `main` may be of any type, so only its text can tell.
+/// The words of the errors that a job rightly returns if the story shuts it down: `CatchUpError::Ended`, or
+/// `NotCommitted` if the shutdown interrupts the job's own commit. The error of `main` may be of any type, so
+/// only its text can tell.
 const ERRORS_OF_INTERRUPTED_JOBS: [&str; 2] =
     ["the member ended before it had caught up", "the job's last records are not committed"];
 
@@ -48,7 +49,8 @@ pub struct Member {
     pub(super) program: Rc<Program>,
     process: Process,
     pending: PendingHandle,
-    /// Numbers the live processes of a program from 1. A replacement takes the number over, and with it the instance id.
+    /// Numbers the live processes of a program from 1. A replacement takes the number over, and with it the
+    /// instance id.
     slot: usize,
     is_leaving: Cell<bool>,
 }

@@ -30,7 +30,8 @@ pub(super) struct Input {
     pub(super) at: Duration,
 }
 
-/// Draws when each of `count` inputs is written: some as a backlog, and the others in bursts within `duration`.
+/// Draws when each of `count` inputs is written: some as a backlog, and the others in bursts within
+/// `duration`.
 pub(super) fn draw_arrivals(
     seed: u64,
     first: InputNumber,
@@ -97,7 +98,8 @@ impl Inputs {
         }
     }
 
-    /// The inputs at these offsets, from the last one back to just after the first for which `is_wanted` fails.
+    /// The inputs at these offsets, from the last one back to just after the first for which `is_wanted`
+    /// fails.
     pub(super) fn last_in(
         &self,
         partition: &TopicPartition,
@@ -149,7 +151,8 @@ impl Inputs {
         self.stage.tell(format!("{} receives {what}.", receiver.name));
     }
 
-    /// The inputs for which the running code works: those of its handler's call, or those that its task has pulled last.
+    /// The inputs for which the running code works: those of its handler's call, or those that its task has
+    /// pulled last.
     pub(super) fn current(&self) -> Vec<InputNumber> {
         if let Some(ids) = records_of_call() {
             return self.numbers(&ids);

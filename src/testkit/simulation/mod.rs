@@ -70,8 +70,9 @@ pub mod internals {
 
 /// Tests your handlers under crashes, repeats and zombies.
 ///
-/// A simulation runs your real subscriptions many times, on servers in memory and a paused clock. Each run follows a *story*:
-/// your inputs, a few [faults](Fault), and a seed for the timing. A failing story is shrunk, and printed step by step.
+/// A simulation runs your real subscriptions many times, on servers in memory and a paused clock. Each run
+/// follows a *story*: your inputs, a few [faults](Fault), and a seed for the timing. A failing story is
+/// shrunk, and printed step by step.
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -115,7 +116,8 @@ pub struct Simulation {
 impl Simulation {
     /// Creates a simulation that calls `test` once for each run of a story, on a thread of its own.
     ///
-    /// `test` must create all its state anew, such as the cluster and the store, and must call [`Run::finish`].
+    /// `test` must create all its state anew, such as the cluster and the store, and must call
+    /// [`Run::finish`].
     pub fn new(test: impl AsyncFn(Run) + Send + Sync + 'static) -> Self {
         let test = Arc::new(test);
         let test = move |run| {
@@ -132,7 +134,8 @@ impl Simulation {
         }
     }
 
-    /// Sets the number of stories (default 100). The first has no faults, and shows at which effects the others can aim.
+    /// Sets the number of stories (default 100). The first has no faults, and shows at which effects the
+    /// others can aim.
     ///
     /// # Panics
     /// Panics if `count` is 0.
@@ -143,14 +146,15 @@ impl Simulation {
         self
     }
 
-    /// Sets the seed from which the stories are drawn (default 0). The same seed gives the same stories, until the test or
-    /// Troupe changes. Pass a new one in a nightly job to try further stories.
+    /// Sets the seed from which the stories are drawn (default 0). The same seed gives the same stories,
+    /// until the test or Troupe changes. Pass a new one in a nightly job to try further stories.
     pub fn seed(mut self, seed: u64) -> Self {
         self.extent.seed = seed;
         self
     }
 
-    /// Sets how many stories run at once (default: one for each core). Use 1 if they share the tables of a real database.
+    /// Sets how many stories run at once (default: one for each core). Use 1 if they share the tables of a
+    /// real database.
     ///
     /// # Panics
     /// Panics if `count` is 0.
@@ -161,7 +165,8 @@ impl Simulation {
         self
     }
 
-    /// Enables a kind of fault. All are enabled by default, except [`Fault::Truncation`] and [`Fault::Retention`].
+    /// Enables a kind of fault. All are enabled by default, except [`Fault::Truncation`] and
+    /// [`Fault::Retention`].
     pub fn with(mut self, fault: Fault) -> Self {
         self.settings.faults.insert(fault);
         self
@@ -187,23 +192,24 @@ impl Simulation {
         self
     }
 
-    /// Lets the application panic with a message that contains `text`. Troupe then treats the panic as in production. Any
-    /// other panic fails the story, even in a handler whose retry would succeed.
+    /// Lets the application panic with a message that contains `text`. Troupe then treats the panic as in
+    /// production. Any other panic fails the story, even in a handler whose retry would succeed.
     pub fn allow_panic(mut self, text: &str) -> Self {
         self.settings.allowed_panics.push(text.to_owned());
         self
     }
 
-    /// Accepts an application that behaves differently in two runs of one story. Its failures can then be neither shrunk nor
-    /// replayed reliably. By default the first three stories run twice, and a difference fails the simulation.
+    /// Accepts an application that behaves differently in two runs of one story. Its failures can then be
+    /// neither shrunk nor replayed reliably. By default the first three stories run twice, and a difference
+    /// fails the simulation.
     pub fn allow_unrepeatable(mut self) -> Self {
         self.requires_repeatable = false;
         self
     }
 
-    /// Sets the simulated time without progress after which a story has stalled (default 10 minutes). Raise it if the
-    /// application commits less often, as with long windows. The time of a built-in fault does not count, and neither
-    /// does the session timeout of a killed process.
+    /// Sets the simulated time without progress after which a story has stalled (default 10 minutes). Raise
+    /// it if the application commits less often, as with long windows. The time of a built-in fault does not
+    /// count, and neither does the session timeout of a killed process.
     ///
     /// Without automatic commits, a story waits this long for the last commit too, instead of 70 s.
     pub fn patience(mut self, time: Duration) -> Self {
@@ -212,14 +218,15 @@ impl Simulation {
         self
     }
 
-    /// Sets the real time that an [outside call](Process::outside) may take (default 30 s). A story also fails if nothing
-    /// happens in it for twice that time, as when a handler blocks its thread.
+    /// Sets the real time that an [outside call](Process::outside) may take (default 30 s). A story also
+    /// fails if nothing happens in it for twice that time, as when a handler blocks its thread.
     pub fn real_time_limit(mut self, time: Duration) -> Self {
         self.settings.real_time_limit = time;
         self
     }
 
-    /// Runs the stories, and prints which faults they have tried. `cargo test -- --nocapture` shows that report.
+    /// Runs the stories, and prints which faults they have tried. `cargo test -- --nocapture` shows that
+    /// report.
     ///
     /// # Panics
     /// Panics with the first failing story, after shrinking it.
@@ -238,8 +245,8 @@ impl Simulation {
 
     /// Runs the one story of a line that a failure has printed, and prints all its steps.
     ///
-    /// Keep the line as a regression test. Its faults name your effects and inputs, so they stay in place if other code
-    /// changes. The report says if one of them has found nothing to hit.
+    /// Keep the line as a regression test. Its faults name your effects and inputs, so they stay in place if
+    /// other code changes. The report says if one of them has found nothing to hit.
     ///
     /// # Panics
     /// Panics if the story fails, or if the line is invalid.

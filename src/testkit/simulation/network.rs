@@ -60,8 +60,9 @@ impl Network {
         let seed = self.stage.seed;
         let trace = self.stage.trace.clone();
 
-        // A latency depends on the time, and not on the messages before it. So removing an input changes few others.
-        // None is zero, because the responses in that instant would be followed by requests with the same latency.
+        // A latency depends on the time, and not on the messages before it. So removing an input changes few
+        // others. None is zero, because the responses in that instant would be followed by requests with the
+        // same latency.
         cluster.zookeeper().set_pace(Arc::new(move || {
             let millisecond = trace.elapsed().as_millis() as u64;
             Duration::from_millis(1 + hash_of(seed ^ millisecond, "latency") % MAX_LATENCY_MS)
@@ -113,7 +114,8 @@ impl Network {
         self.requests.spoil_next(api, Fate::LoseResponse);
     }
 
-    /// Cuts a process off from all servers. Call it again now and then, in case the process opens a new session.
+    /// Cuts a process off from all servers. Call it again now and then, in case the process opens a new
+    /// session.
     pub(super) fn isolate(&self, host: &Host) {
         self.requests.cut_off(&host.at_brokers, None);
 

@@ -12,7 +12,8 @@ use super::story::{Call, OutagePlan};
 
 /// How often one blocking effect fails within one instant before its outage ends.
 ///
-/// Blocking code takes no simulated time, so a loop that repeats its effect until it succeeds would never see the end.
+/// Blocking code takes no simulated time, so a loop that repeats its effect until it succeeds would never see
+/// the end.
 const MOST_BLOCKED_ATTEMPTS: usize = 10;
 
 pub(super) struct Outages {

@@ -1,7 +1,7 @@
 //! A second runtime with real sockets and a real clock, for calls to a real server.
 //!
-//! The story's thread blocks during such a call. If it awaited the call instead, the paused clock would jump ahead while
-//! the response is on its way, by a different amount in each run.
+//! The story's thread blocks during such a call. If it awaited the call instead, the paused clock would jump
+//! ahead while the response is on its way, by a different amount in each run.
 
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
@@ -53,8 +53,8 @@ impl Outside {
             Ok(Ok(value)) => value,
             Ok(Err(panic)) => panic!("an outside call has panicked: {}", message_of(&*panic)),
             Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => panic!(
-                "an outside call has not ended within {:?} of real time. If it waits for a lock, make each effect a whole \
-                 transaction; otherwise raise Simulation::real_time_limit",
+                "an outside call has not ended within {:?} of real time. If it waits for a lock, make each \
+                 effect a whole transaction; otherwise raise Simulation::real_time_limit",
                 self.limit
             ),
         }

@@ -24,8 +24,8 @@ thread_local! {
     static CAUGHT: Cell<Option<Panic>> = const { Cell::new(None) };
 }
 
-/// Passes the panics of this thread to `on_panic`, and prints them only if `prints` is set. Other threads keep the hook
-/// that they had.
+/// Passes the panics of this thread to `on_panic`, and prints them only if `prints` is set. Other threads
+/// keep the hook that they had.
 pub(super) fn watch(prints: bool, on_panic: impl Fn(Panic) + 'static) {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {

@@ -1,7 +1,7 @@
 //! Draws the probe of a story: the outage or the drop that searches for a lost record.
 //!
-//! Most faults cause a repeat, but a loss needs one particular fault at one particular write. Chance alone would find it
-//! late, so the first stories follow a plan:
+//! Most faults cause a repeat, but a loss needs one particular fault at one particular write. Chance alone
+//! would find it late, so the first stories follow a plan:
 //!
 //! | Stories | Probe |
 //! |---|---|
@@ -9,7 +9,8 @@
 //! | 4, 6, 8, .. | A long outage: first all effects fail, then those of each name, and then those of each name hang |
 //! | All others | Now and then any probe, at any write |
 //!
-//! A probe is added to the other faults of its story, and has its own random numbers, so it displaces none of them.
+//! A probe is added to the other faults of its story, and has its own random numbers, so it displaces none of
+//! them.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -20,14 +21,14 @@ use super::drawing::{Menu, total_weight};
 use super::fault::{AnyFault, Fault};
 use super::story::{AimedFault, Call, EffectId, OutagePlan, PlannedFault, Side, Target};
 
-/// The numbers of the stories that follow the plan. Its first outage comes after the stories that run twice. The
-/// end limits the time of a test that gives each call a name of its own.
+/// The numbers of the stories that follow the plan. Its first outage comes after the stories that run twice.
+/// The end limits the time of a test that gives each call a name of its own.
 const PLANNED_STORIES: RangeInclusive<usize> = 3..=60;
-/// How many planned drops hit each name. Another fault can spoil a drop, for example by killing its process before the
-/// commit.
+/// How many planned drops hit each name. Another fault can spoil a drop, for example by killing its process
+/// before the commit.
 const DROPS_PER_NAME: usize = 6;
-/// Other faults can restart a record's attempts for the first 100 s or so. A planned outage outlasts those, and then ten
-/// retries with the default backoff, which take 45 s.
+/// Other faults can restart a record's attempts for the first 100 s or so. A planned outage outlasts those,
+/// and then ten retries with the default backoff, which take 45 s.
 const PLANNED_FAILURES: Duration = Duration::from_secs(150);
 /// Likewise, a planned hang outlasts four attempts with a timeout of 30 s.
 const PLANNED_HANG: Duration = Duration::from_secs(240);
@@ -91,8 +92,9 @@ fn planned_drop<'a>(turn: usize, menu: &Menu<'a>) -> Option<Probe<'a>> {
 
 /// The long outages, in the order of their stories.
 ///
-/// An outage of all effects also hits those that follow only an error, such as a write to a table of failures. But it
-/// stops a handler at its first effect, and so cannot show what the errors of a later one do.
+/// An outage of all effects also hits those that follow only an error, such as a write to a table of
+/// failures. But it stops a handler at its first effect, and so cannot show what the errors of a later one
+/// do.
 fn planned_outages<'a>(menu: &Menu<'a>) -> Vec<Probe<'a>> {
     let failing = aims(menu, |fault, _| fault == Fault::EffectOutage);
     let hanging = aims(menu, |fault, _| fault == Fault::HungEffects);
@@ -113,8 +115,8 @@ fn planned_outages<'a>(menu: &Menu<'a>) -> Vec<Probe<'a>> {
     outages
 }
 
-/// Gives a story a probe as often as it would draw one if each kind of probe had the weight 1/2. Probes take long,
-/// and the planned ones find most of what they can.
+/// Gives a story a probe as often as it would draw one if each kind of probe had the weight 1/2. Probes take
+/// long, and the planned ones find most of what they can.
 fn random_probe<'a>(menu: &Menu<'a>, chance: &Chance) -> Option<Probe<'a>> {
     let aims = aims(menu, |_, _| true);
     let kinds = BTreeSet::from_iter(aims.iter().map(|aim| aim.fault)).len();
@@ -146,14 +148,16 @@ fn aims<'a>(menu: &Menu<'a>, is_wanted: impl Fn(Fault, &Target) -> bool) -> Vec<
     Vec::from_iter(aims)
 }
 
-/// Whether a commit might not wait for a write. An automatic commit waits for a handler's call, and so for its effects.
+/// Whether a commit might not wait for a write. An automatic commit waits for a handler's call, and so for
+/// its effects.
 fn may_be_overtaken(target: &Target, menu: &Menu<'_>) -> bool {
     target.call == Call::Enqueue || !target.is_in_handler || menu.has_manual_commits
 }
 
 /// Picks a write that is likely to occur despite the story's other faults.
 fn pick(mut targets: Vec<&Target>, others: &[PlannedFault], chance: &Chance) -> Option<EffectId> {
-    // After a fault, a program may flush less often than in the survey. It then never reaches the highest ordinals.
+    // After a fault, a program may flush less often than in the survey. It then never reaches the highest
+    // ordinals.
     let highest_ordinal = targets.iter().map(|target| target.effect.ordinal).max()?;
     let lowest_ordinal = targets.iter().map(|target| target.effect.ordinal).min()?;
     targets.retain(|target| target.effect.ordinal <= lowest_ordinal.midpoint(highest_ordinal));

@@ -25,8 +25,9 @@ const MOST_ATTEMPTS_AFTER_KILL: u64 = 1_000;
 
 /// One process of the application in a [`Simulation`](super::Simulation). Clones refer to the same process.
 ///
-/// An *effect* is a call that leaves the process, such as a write to a database or a request to a service. Let your fake
-/// make each such call through [`effect`](Self::effect), so that the simulation can aim its faults at it:
+/// An *effect* is a call that leaves the process, such as a write to a database or a request to a service.
+/// Let your fake make each such call through [`effect`](Self::effect), so that the simulation can aim its
+/// faults at it:
 ///
 /// ```
 /// use std::sync::{Arc, Mutex};
@@ -98,18 +99,21 @@ impl Process {
         &self.0.caller
     }
 
-    /// Returns the name of the process in the story, such as `member-2`. No other process of the story has that name.
+    /// Returns the name of the process in the story, such as `member-2`. No other process of the story has
+    /// that name.
     pub fn name(&self) -> &str {
         &self.0.caller.host.name
     }
 
-    /// Makes a call that leaves the process. `apply` runs in one step, like a statement or a whole transaction.
+    /// Makes a call that leaves the process. `apply` runs in one step, like a statement or a whole
+    /// transaction.
     ///
-    /// The call and its response each take a few milliseconds. A story may kill the process before or after `apply`, run
-    /// `apply` much later, or let all such calls fail or hang for minutes. In a killed process the call is not made,
-    /// and this future never completes.
+    /// The call and its response each take a few milliseconds. A story may kill the process before or after
+    /// `apply`, run `apply` much later, or let all such calls fail or hang for minutes. In a killed process
+    /// the call is not made, and this future never completes.
     ///
-    /// `name` appears in the story. Give each kind of call its own, because faults are spread evenly over the names.
+    /// `name` appears in the story. Give each kind of call its own, because faults are spread evenly over the
+    /// names.
     ///
     /// # Errors
     /// Fails if the story says so. `apply` may or may not have run then.
@@ -146,12 +150,13 @@ impl Process {
 
     /// Like [`effect`](Self::effect), for a handler that does not await. The call takes no simulated time.
     ///
-    /// Code that does not await cannot be interrupted. So after a kill it continues to its end, while all its effects fail
-    /// without being applied, and nothing that it does reaches the brokers. After 1,000 such effects it is unwound, so that
-    /// a loop of retries ends too.
+    /// Code that does not await cannot be interrupted. So after a kill it continues to its end, while all its
+    /// effects fail without being applied, and nothing that it does reaches the brokers. After 1,000 such
+    /// effects it is unwound, so that a loop of retries ends too.
     ///
-    /// No commit can overtake this call, and it never hangs. So prefer `effect` in a spawned task or in another actor.
-    /// An outage ends early if the caller tries one effect more than ten times without awaiting.
+    /// No commit can overtake this call, and it never hangs. So prefer `effect` in a spawned task or in
+    /// another actor. An outage ends early if the caller tries one effect more than ten times without
+    /// awaiting.
     ///
     /// # Errors
     /// Fails if the story says so, or if the process has been killed. `apply` may or may not have run then.
@@ -179,7 +184,8 @@ impl Process {
         }
     }
 
-    /// Unwinds the code of a killed process that keeps repeating its effects, because none of them can succeed.
+    /// Unwinds the code of a killed process that keeps repeating its effects, because none of them can
+    /// succeed.
     fn end_endless_retries(&self) {
         let attempts = self.0.attempts_after_kill.fetch_add(1, Relaxed);
 
@@ -190,9 +196,9 @@ impl Process {
 
     /// Like [`effect`](Self::effect), for a call to a real server such as a database.
     ///
-    /// `call` runs on a second runtime, which has sockets and a real clock, while the whole story waits. It must therefore be
-    /// a whole transaction: a lock that it keeps would block the next call forever. Create its connection pool with
-    /// [`Run::outside`](super::Run::outside).
+    /// `call` runs on a second runtime, which has sockets and a real clock, while the whole story waits. It
+    /// must therefore be a whole transaction: a lock that it keeps would block the next call forever. Create
+    /// its connection pool with [`Run::outside`](super::Run::outside).
     ///
     /// # Errors
     /// Fails if the story says so. `call` may or may not have run then.
@@ -209,7 +215,8 @@ impl Process {
         self.effect(name, apply).await
     }
 
-    /// Returns the simulated time. Use it instead of `SystemTime::now`, which differs between the runs of a story.
+    /// Returns the simulated time. Use it instead of `SystemTime::now`, which differs between the runs of a
+    /// story.
     pub fn now(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + CLOCK_START + self.0.trace.elapsed()
     }

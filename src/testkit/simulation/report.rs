@@ -10,7 +10,8 @@ use super::trace::Line;
 /// A story that is longer than this is printed without its middle.
 const MOST_STEPS: usize = 60;
 
-/// What the stories of a [`Simulation`](super::Simulation) have tried. Its text has one line for each kind of fault.
+/// What the stories of a [`Simulation`](super::Simulation) have tried. Its text has one line for each kind of
+/// fault.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     pub(super) stories: usize,
@@ -109,8 +110,8 @@ pub enum Cause {
     Exit,
     /// The same story has run in two different ways.
     Unrepeatable,
-    /// The test is incomplete, for example because it never calls [`Run::finish`](super::Run::finish), or it does what a
-    /// simulation cannot run, such as opening a socket.
+    /// The test is incomplete, for example because it never calls [`Run::finish`](super::Run::finish), or it
+    /// does what a simulation cannot run, such as opening a socket.
     Setup,
 }
 
@@ -118,8 +119,8 @@ pub enum Cause {
 #[derive(Clone, Debug)]
 pub(super) struct Violation {
     pub(super) cause: Cause,
-    /// Tells violations of one cause apart, such as the name of a check or the place of a panic. Unlike the message, it
-    /// stays the same while the story shrinks.
+    /// Tells violations of one cause apart, such as the name of a check or the place of a panic. Unlike the
+    /// message, it stays the same while the story shrinks.
     pub(super) identity: String,
     pub(super) message: String,
 }
@@ -134,7 +135,8 @@ impl Violation {
     }
 }
 
-/// A failing story of a [`Simulation`](super::Simulation), after shrinking. Its text tells the story step by step.
+/// A failing story of a [`Simulation`](super::Simulation), after shrinking. Its text tells the story step by
+/// step.
 #[derive(Clone)]
 pub struct Failure(pub(super) Box<FailedStory>);
 

@@ -39,8 +39,8 @@ const FAULT_DURATION: Duration = Duration::from_secs(12);
 const DEFAULT_FETCH_WAIT: Duration = Duration::from_millis(100);
 const SIMULATED_FETCH_WAIT: Duration = Duration::from_secs(2);
 
-/// One run of a story. The closure of a [`Simulation`](super::Simulation) describes the application with it, calls
-/// [`finish`](Self::finish), and then asserts what the application has stored or sent.
+/// One run of a story. The closure of a [`Simulation`](super::Simulation) describes the application with it,
+/// calls [`finish`](Self::finish), and then asserts what the application has stored or sent.
 #[derive(Clone)]
 pub struct Run(Rc<State>);
 
@@ -120,14 +120,16 @@ impl Run {
         cluster
     }
 
-    /// Keeps `count` processes of the application running, each with one member. `subscribe` adds the subscriptions of a
-    /// process, and is called again for each one that replaces another. Call this method again for a second group.
+    /// Keeps `count` processes of the application running, each with one member. `subscribe` adds the
+    /// subscriptions of a process, and is called again for each one that replaces another. Call this method
+    /// again for a second group.
     ///
-    /// Create inside `subscribe` whatever a crash destroys, such as a cache or an actor. Create the store outside it.
+    /// Create inside `subscribe` whatever a crash destroys, such as a cache or an actor. Create the store
+    /// outside it.
     ///
-    /// Each process gets its own `consumer.id`, and a `group.instance.id` gets a suffix such as `-2`. The default
-    /// `fetch.wait.max.ms` is raised to 2 s, which makes the story faster to compute. A partition that starts or seeks
-    /// can then wait that long for its first record.
+    /// Each process gets its own `consumer.id`, and a `group.instance.id` gets a suffix such as `-2`. The
+    /// default `fetch.wait.max.ms` is raised to 2 s, which makes the story faster to compute. A partition
+    /// that starts or seeks can then wait that long for its first record.
     ///
     /// # Panics
     /// Panics if `count` is 0, if the configuration is invalid, or after the story has begun.
@@ -143,11 +145,11 @@ impl Run {
         });
     }
 
-    /// Like [`members`](Self::members), but `main` starts the member itself. Use this if the application pulls its records,
-    /// or awaits something before it subscribes.
+    /// Like [`members`](Self::members), but `main` starts the member itself. Use this if the application
+    /// pulls its records, or awaits something before it subscribes.
     ///
-    /// A process lasts until `main` has returned and its member has ended. An error of `main` shuts the member down. A kill
-    /// drops `main`, with the actors and the tasks of `actix::spawn` that it has started.
+    /// A process lasts until `main` has returned and its member has ended. An error of `main` shuts the
+    /// member down. A kill drops `main`, with the actors and the tasks of `actix::spawn` that it has started.
     ///
     /// ```
     /// use futures_util::StreamExt as _;
@@ -161,7 +163,8 @@ impl Run {
     ///
     ///         while let Some(order) = orders.next().await {
     ///             let text = order?.text().into_owned();
-    ///             while process.effect("print", { let text = text.clone(); move || println!("{text}") }).await.is_err() {}
+    ///             let print = move || println!("{text}");
+    ///             while process.effect("print", print.clone()).await.is_err() {}
     ///         }
     ///         anyhow::Ok(())
     ///     });
@@ -196,13 +199,15 @@ impl Run {
         self.fleet().add_program(Program { count, config, main: Box::new(main) });
     }
 
-    /// Offers records that the story writes to `topic`, in this order, while its faults occur. Returns those that it will write.
+    /// Offers records that the story writes to `topic`, in this order, while its faults occur. Returns those
+    /// that it will write.
     ///
-    /// **Derive your expectations from the result**, because a failing story is shrunk by leaving inputs out. A few dozen
-    /// inputs with a few keys are enough, and each story must offer the same ones.
+    /// **Derive your expectations from the result**, because a failing story is shrunk by leaving inputs out.
+    /// A few dozen inputs with a few keys are enough, and each story must offer the same ones.
     ///
     /// # Panics
-    /// Panics if the topic or a record's partition does not exist, without inputs or beyond 100,000, or after the story has begun.
+    /// Panics if the topic or a record's partition does not exist, without inputs or beyond 100,000, or after
+    /// the story has begun.
     #[track_caller]
     pub fn inputs<T: Clone + Into<TestRecord>>(
         &self,
@@ -246,14 +251,15 @@ impl Run {
         kept
     }
 
-    /// Adds a condition that must hold throughout the story. It is checked after each effect, and twice a second once the
-    /// inputs are written. The story fails as soon as `holds` returns `false` or panics.
+    /// Adds a condition that must hold throughout the story. It is checked after each effect, and twice a
+    /// second once the inputs are written. The story fails as soon as `holds` returns `false` or panics.
     pub fn always(&self, name: &str, holds: impl Fn() -> bool + 'static) {
         self.stage().add_check(name, holds);
     }
 
-    /// Adds a kind of fault, such as a failover of your store. A story may call `inject` at any time and more than once, with
-    /// a random number from which to choose the details. The fault must be over when `inject` returns.
+    /// Adds a kind of fault, such as a failover of your store. A story may call `inject` at any time and more
+    /// than once, with a random number from which to choose the details. The fault must be over when `inject`
+    /// returns.
     ///
     /// # Panics
     /// Panics after the story has begun.
@@ -269,8 +275,8 @@ impl Run {
         self.0.scheduler.own_faults.borrow_mut().insert(name.to_owned(), Rc::new(inject));
     }
 
-    /// Runs `call` on the runtime of [`Process::outside`], and returns its result. No fault hits it. Use it to connect to a
-    /// real server, to create the story's tables, and to read them at its end.
+    /// Runs `call` on the runtime of [`Process::outside`], and returns its result. No fault hits it. Use it
+    /// to connect to a real server, to create the story's tables, and to read them at its end.
     ///
     /// # Panics
     /// Panics if `call` panics, or exceeds the [real time limit](super::Simulation::real_time_limit).
@@ -278,17 +284,18 @@ impl Run {
         self.0.scheduler.effects.outside().block_on(call)
     }
 
-    /// Returns a name such as `story_4711_12`, which no other run on this machine has at the same time. Use it for the
-    /// story's schema or file, because stories run in parallel and each needs empty tables.
+    /// Returns a name such as `story_4711_12`, which no other run on this machine has at the same time. Use
+    /// it for the story's schema or file, because stories run in parallel and each needs empty tables.
     pub fn unique_name(&self) -> &str {
         &self.0.unique_name
     }
 
-    /// Runs the story: starts the members, writes the inputs and injects the faults. Returns when all faults have ended,
-    /// every record is committed, and the members have shut down.
+    /// Runs the story: starts the members, writes the inputs and injects the faults. Returns when all faults
+    /// have ended, every record is committed, and the members have shut down.
     ///
-    /// That includes retry topics and any other topic that the members read. Without a group every record must be handled
-    /// instead, and without automatic commits that is enough after [70 s](super::Simulation::patience).
+    /// That includes retry topics and any other topic that the members read. Without a group every record
+    /// must be handled instead, and without automatic commits that is enough after
+    /// [70 s](super::Simulation::patience).
     pub async fn finish(&self) {
         loop {
             self.settle().await;
@@ -308,8 +315,8 @@ impl Run {
         self.stage().run_checks();
     }
 
-    /// Like [`finish`](Self::finish), but leaves the members running and returns them, for example to ask their actors. You can
-    /// call `finish` afterwards.
+    /// Like [`finish`](Self::finish), but leaves the members running and returns them, for example to ask
+    /// their actors. You can call `finish` afterwards.
     pub async fn settle(&self) -> Vec<ConsumerHandle> {
         self.0.is_awaited.set(true);
         self.inject_faults().await;
@@ -322,7 +329,8 @@ impl Run {
         self.fleet().running().iter().filter_map(|member| member.handle().cloned()).collect()
     }
 
-    /// Begins the story, unless it has begun. Returns when the last input is written and the last timed fault has begun.
+    /// Begins the story, unless it has begun. Returns when the last input is written and the last timed fault
+    /// has begun.
     #[doc(hidden)]
     pub async fn inject_faults(&self) {
         if self.0.story.borrow().is_some() {
@@ -423,7 +431,8 @@ impl Run {
         self.0.scheduler.effects.targets()
     }
 
-    /// Ends all processes, and drops the test's closures. Those may hold this run, which would then never be freed.
+    /// Ends all processes, and drops the test's closures. Those may hold this run, which would then never be
+    /// freed.
     pub(super) fn clear(&self) {
         self.fleet().clear();
         self.0.scheduler.own_faults.take();
@@ -503,8 +512,9 @@ impl fmt::Debug for Run {
     }
 }
 
-/// Most of a story is spent waiting for a session timeout, and empty fetches would be most of its work. A broker responds
-/// as soon as it has a record, so their length changes little else, unless it waits for more bytes.
+/// Most of a story is spent waiting for a session timeout, and empty fetches would be most of its work. A
+/// broker responds as soon as it has a record, so their length changes little else, unless it waits for more
+/// bytes.
 fn lengthen_idle_fetches(config: &mut ConsumerConfig) {
     if config.fetch_wait_max == DEFAULT_FETCH_WAIT && config.fetch_min_bytes <= 1 {
         config.fetch_wait_max = SIMULATED_FETCH_WAIT.min(config.socket_timeout / 2).max(DEFAULT_FETCH_WAIT);

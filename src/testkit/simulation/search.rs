@@ -14,18 +14,21 @@ use super::trace::Line;
 
 /// How many of the first stories run twice, to show that the application is repeatable.
 const REPEATED_STORIES: usize = 3;
-/// Shrinking ends after this many runs, with the smallest story that it has found. A limit of real time would make the
-/// result depend on the machine.
+/// Shrinking ends after this many runs, with the smallest story that it has found. A limit of real time would
+/// make the result depend on the machine.
 const MOST_SHRINKING_RUNS: usize = 300;
-/// It also ends once its runs have had this many events together, because a run with thousands of inputs takes seconds.
+/// It also ends once its runs have had this many events together, because a run with thousands of inputs
+/// takes seconds.
 const MOST_SHRINKING_EVENTS: usize = 500_000;
 /// The seeds of stories lie below this number, to keep their lines short.
 const SEEDS: u64 = 1_000_000_000;
 
-const USUAL_CAUSES: &str = "The usual causes are the order of a HashMap or HashSet, a select! without `biased`, \
-    SystemTime::now, random numbers, and state that outlasts a story. Use a BTreeMap, Process::now and Process::random.";
-const NEEDS_ALL_INPUTS: &str = "With fewer inputs the test fails even without a fault, so the story keeps them all. For \
-    a shorter one, derive your expectations from what run.inputs(..) returns.";
+const USUAL_CAUSES: &str = "The usual causes are the order of a HashMap or HashSet, a select! without \
+                            `biased`, SystemTime::now, random numbers, and state that outlasts a story. Use \
+                            a BTreeMap, Process::now and Process::random.";
+const NEEDS_ALL_INPUTS: &str = "With fewer inputs the test fails even without a fault, so the story keeps \
+                                them all. For a shorter one, derive your expectations from what \
+                                run.inputs(..) returns.";
 
 pub(super) struct Search<'a> {
     pub(super) test: &'a Test,
@@ -180,7 +183,10 @@ impl ShrinkingBudget {
     fn remark(&self) -> Option<String> {
         self.is_exceeded.then(|| {
             let runs = counted(self.runs, "run", "runs");
-            format!("Shrinking was cut short after {runs}, so a smaller story may fail too. Offer fewer inputs to find it.")
+            format!(
+                "Shrinking was cut short after {runs}, so a smaller story may fail too. Offer fewer \
+                     inputs to find it."
+            )
         })
     }
 }

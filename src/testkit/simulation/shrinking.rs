@@ -33,7 +33,8 @@ pub(super) fn shrink(story: &Story, mut fails: impl FnMut(&Story) -> bool) -> Sh
     }
     search.reduce_outages();
 
-    // `assert_eq!(total, 820)` fails for any story with fewer inputs. Such a story would hide the fault that matters.
+    // `assert_eq!(total, 820)` fails for any story with fewer inputs. Such a story would hide the fault that
+    // matters.
     let needs_all_inputs = search.story.faults.is_empty() && !with_all_inputs.faults.is_empty();
     let story = if needs_all_inputs { with_all_inputs } else { search.story };
 
@@ -87,7 +88,8 @@ impl Search<'_> {
             return true;
         }
 
-        // An effect without an input is known only by its ordinal, and fewer inputs may cause fewer such effects.
+        // An effect without an input is known only by its ordinal, and fewer inputs may cause fewer such
+        // effects.
         let removed = self.story.inputs.len().saturating_sub(candidate.inputs.len()) as u32;
         let mut tried = candidate.clone();
 
@@ -148,7 +150,8 @@ fn with_lower_ordinals(story: &Story, steps: u32) -> Story {
     story
 }
 
-/// Tries to remove all items, then halves, quarters and so on. `still_fails` gets the items that would remain.
+/// Tries to remove all items, then halves, quarters and so on. `still_fails` gets the items that would
+/// remain.
 fn remove_chunks<T: Clone>(mut items: Vec<T>, mut still_fails: impl FnMut(&[T]) -> bool) {
     let mut size = items.len();
 

@@ -104,8 +104,8 @@ impl Stage {
         self.report.borrow_mut()
     }
 
-    /// A duration between two numbers of milliseconds. It depends only on the seed and on `purpose`, so it stays the same
-    /// while the story shrinks.
+    /// A duration between two numbers of milliseconds. It depends only on the seed and on `purpose`, so it
+    /// stays the same while the story shrinks.
     pub(super) fn duration(&self, purpose: &str, shortest: u64, longest: u64) -> Duration {
         Duration::from_millis(shortest + hash_of(self.seed, purpose) % (longest - shortest + 1))
     }

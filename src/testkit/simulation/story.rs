@@ -72,10 +72,11 @@ impl Side {
     }
 }
 
-/// One occurrence of an effect, such as the second "insert" for input 7. The records of producers are counted in the same
-/// way, apart from the effects, and each has the name of its topic.
+/// One occurrence of an effect, such as the second "insert" for input 7. The records of producers are counted
+/// in the same way, apart from the effects, and each has the name of its topic.
 ///
-/// It names no time and no process, so it is still the same effect after another input or fault has been removed.
+/// It names no time and no process, so it is still the same effect after another input or fault has been
+/// removed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct EffectId {
     pub(super) name: String,

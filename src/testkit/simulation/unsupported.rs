@@ -13,10 +13,12 @@ const TOKIO_WITHOUT_IO: &str = "IO is disabled";
 const TOKIO_WITH_ONE_THREAD: &str = "can call blocking only when running on the multi-threaded runtime";
 
 const REMEDY_FOR_IO: &str = "A story has no sockets and no signals. Make each call to a real server with \
-    process.outside(name, future), and connect to it with run.outside(future). Or replace the client with a fake that \
-    calls process.effect. Leave run_until_terminated out, because the story shuts its members down.";
-const REMEDY_FOR_THREADS: &str = "A story runs on one thread. Await process.effect in the handler or in a task, or \
-    call process.blocking_effect directly. For a call to a real server, use process.outside.";
+                             process.outside(name, future), and connect to it with run.outside(future). Or \
+                             replace the client with a fake that calls process.effect. Leave \
+                             run_until_terminated out, because the story shuts its members down.";
+const REMEDY_FOR_THREADS: &str = "A story runs on one thread. Await process.effect in the handler or in a \
+                                  task, or call process.blocking_effect directly. For a call to a real \
+                                  server, use process.outside.";
 
 /// Explains a panic of tokio whose own advice does not apply to a simulation. `who` has panicked.
 pub(super) fn explain(who: &str, panic: &Panic) -> Option<Violation> {
@@ -39,7 +41,8 @@ pub(super) struct StrayCall {
 }
 
 impl StrayCall {
-    /// Tells the story's thread of a call, such as `member-1 begins the effect "insert"`. Returns the explanation.
+    /// Tells the story's thread of a call, such as `member-1 begins the effect "insert"`. Returns the
+    /// explanation.
     pub(super) fn note(&self, call: &str) -> String {
         let message = format!("{call} on another thread, as in spawn_blocking. {REMEDY_FOR_THREADS}");
 

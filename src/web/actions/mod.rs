@@ -215,12 +215,14 @@ async fn member_for(
 
     if owners.len() > 1 {
         let why = format!(
-            "several systems of this process own {partition}; add `group`, or `group` and `cluster`, or in a share group `member` with a consumer id"
+            "several systems of this process own {partition}; add `group`, or `group` and `cluster`, or in a \
+             share group `member` with a consumer id"
         );
         return Err(Refusal::Final(StatusCode::BAD_REQUEST, why));
     }
 
-    let why = "no running member of this process matches; check `group` and `cluster`, or use the owner's dashboard";
+    let why = "no running member of this process matches; check `group` and `cluster`, or use the owner's \
+               dashboard";
     let member = owners.pop().or_else(|| members.first().copied().cloned());
     member.ok_or_else(|| Refusal::NotHere(StatusCode::NOT_FOUND, why.to_owned()))
 }

@@ -1,6 +1,7 @@
 //! Passes a preview or an action on to the peer whose member owns the partition.
 //!
-//! The peers' reports name the owner. The owner checks the operator's token again, and passes nothing on itself.
+//! The peers' reports name the owner. The owner checks the operator's token again, and passes nothing on
+//! itself.
 
 use std::time::Duration;
 
@@ -73,7 +74,8 @@ pub(super) async fn pass_on(
         Err(why) => {
             let owner = owner.dashboard.name();
             let why = format!(
-                "the owner's dashboard at {owner} has not confirmed the request: {why}; look at the partition before you repeat it"
+                "the owner's dashboard at {owner} has not confirmed the request: {why}; look at the \
+                 partition before you repeat it"
             );
             Some(error(StatusCode::SERVICE_UNAVAILABLE, &why))
         }

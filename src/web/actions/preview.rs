@@ -52,7 +52,8 @@ fn headers(record: &Record) -> Value {
     shown.collect()
 }
 
-/// The first `most` bytes as text. Bytes that are no UTF-8, and characters that are invisible or reorder text, are escaped.
+/// The first `most` bytes as text. Bytes that are no UTF-8, and characters that are invisible or reorder
+/// text, are escaped.
 fn preview(bytes: Option<&[u8]>, most: usize) -> Value {
     let Some(bytes) = bytes else { return Value::Null };
 

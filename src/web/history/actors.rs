@@ -1,4 +1,5 @@
-//! Turns the totals of a member's actors into rates, and marks the actors that need attention. Reads no clock.
+//! Turns the totals of a member's actors into rates, and marks the actors that need attention. Reads no
+//! clock.
 
 use std::collections::{BTreeMap, VecDeque};
 

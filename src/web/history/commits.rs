@@ -84,7 +84,8 @@ struct Followed {
 }
 
 impl Commits {
-    /// Sets the age, trend and rate of the partitions that other processes own, and since when their commit stands still.
+    /// Sets the age, trend and rate of the partitions that other processes own, and since when their commit
+    /// stands still.
     pub(super) fn note(&mut self, group: &mut Group) {
         let mut before = std::mem::take(&mut self.0);
         let Some(at) = group.read else { return };
@@ -163,7 +164,8 @@ impl Followed {
         }
     }
 
-    /// Since when the partition has had lag and the same commit, once that exceeds its owner's patience plus `delay`.
+    /// Since when the partition has had lag and the same commit, once that exceeds its owner's patience plus
+    /// `delay`.
     fn still_since(&self, delay: i64) -> Option<i64> {
         let since = self.as_of.unwrap_or(self.first_read);
         let is_overdue = self.last.at - since >= self.patience().saturating_add(delay);

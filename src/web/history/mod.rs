@@ -1,12 +1,12 @@
 //! # History: samples the systems and publishes changes to open pages
 //!
 //! - *Mailbox*: requests `Follow`, `Samples`, `GetReport`, `GetPeers`, `Close`.
-//! - *State*: each system's last observation, a bounded history per group, the peers' last reports, and the state last sent
-//!   to pages.
+//! - *State*: each system's last observation, a bounded history per group, the peers' last reports, and the
+//!   state last sent to pages.
 //! - *Supervision*: none; consuming does not depend on this actor.
 //! - *Thread*: its own, because a handler may block any thread of the application.
-//! - *Talks to*: the systems, every 2 s until they shut down; the peers' dashboards, every 2 s while a page is open; pages,
-//!   by a broadcast. A page that falls behind gets the full state again.
+//! - *Talks to*: the systems, every 2 s until they shut down; the peers' dashboards, every 2 s while a page
+//!   is open; pages, by a broadcast. A page that falls behind gets the full state again.
 
 mod actors;
 mod commits;
@@ -68,7 +68,8 @@ pub(super) struct Samples {
     pub(super) partition: Option<(String, i32)>,
 }
 
-/// Requests the JSON of this process's [`Report`], as of the last sample. `None` once the dashboard is closed.
+/// Requests the JSON of this process's [`Report`], as of the last sample. `None` once the dashboard is
+/// closed.
 #[derive(Message)]
 #[rtype(result = "Option<Bytes>")]
 pub(super) struct GetReport;

@@ -1,7 +1,7 @@
 //! Keeps the latest report of each peer while a page is open.
 //!
-//! A round asks all peers at once, and nothing waits for it. A peer has at most one request in flight, so a slow one is
-//! simply asked less often.
+//! A round asks all peers at once, and nothing waits for it. A peer has at most one request in flight, so a
+//! slow one is simply asked less often.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -199,7 +199,8 @@ impl GivenUp {
 pub(super) struct Totals {
     /// The sum of the known lags.
     pub(super) lag: i64,
-    /// The part of `lag` that this process's members own. The rest is reported by peers, or measured from commits.
+    /// The part of `lag` that this process's members own. The rest is reported by peers, or measured from
+    /// commits.
     pub(super) lag_here: i64,
     /// Records that members in other processes deliver each second or, if no peer reports that, commit.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -208,7 +209,8 @@ pub(super) struct Totals {
     pub(super) records: f64,
     /// Bytes delivered by this process's members each second.
     pub(super) bytes: f64,
-    /// The mean duration in milliseconds of the handler calls that have ended in this process since the last sample.
+    /// The mean duration in milliseconds of the handler calls that have ended in this process since the last
+    /// sample.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) call: Option<f64>,
     /// Failed attempts in this process each second.

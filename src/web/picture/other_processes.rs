@@ -1,7 +1,7 @@
 //! Completes a picture with what is known about the members in other processes.
 //!
-//! A peer's report takes the place of the little that the group view says about its members. A partition that nobody has
-//! reported is marked as unknown, so that the page claims nothing about it.
+//! A peer's report takes the place of the little that the group view says about its members. A partition that
+//! nobody has reported is marked as unknown, so that the page claims nothing about it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

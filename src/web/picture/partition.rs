@@ -41,7 +41,8 @@ pub(in crate::web) struct Partition {
     /// and of the last commit for one in another.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) age: Option<i64>,
-    /// The age of the first unacknowledged record in seconds, known only for owners in this process or a peer.
+    /// The age of the first unacknowledged record in seconds, known only for owners in this process or a
+    /// peer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) behind: Option<u64>,
     /// Records committed each second by an owner in another process.
@@ -288,7 +289,8 @@ fn foreign(listed: &GroupPartition, local: &LocalIds<'_>) -> Partition {
     partition
 }
 
-/// Overlays the partitions that a member of this process owns. Of two states, the one that is applied later stays.
+/// Overlays the partitions that a member of this process owns. Of two states, the one that is applied later
+/// stays.
 pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot, faults: &[Fault]) {
     for owned in &status.partitions {
         let known = entry(topics, &owned.topic, owned.partition);

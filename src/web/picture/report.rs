@@ -1,6 +1,7 @@
 //! What a process tells its peers: the part of its picture that describes its own members.
 //!
-//! Replicas of different releases meet during a rollout. So a reader ignores unknown fields, and a missing field has a default.
+//! Replicas of different releases meet during a rollout. So a reader ignores unknown fields, and a missing
+//! field has a default.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +45,8 @@ impl Report {
         Self { process: process.to_owned(), groups: running.map(GroupReport::of).collect() }
     }
 
-    /// Serializes the report, and leaves out what exceeds the size limit. The peers show such partitions as unknown.
+    /// Serializes the report, and leaves out what exceeds the size limit. The peers show such partitions as
+    /// unknown.
     pub(in crate::web) fn into_json(mut self) -> Bytes {
         let mut room = super::MOST_PARTITIONS;
 

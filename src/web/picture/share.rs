@@ -1,4 +1,5 @@
-//! A share group on the page. Its partitions have several readers, and neither an owner nor a committed offset.
+//! A share group on the page. Its partitions have several readers, and neither an owner nor a committed
+//! offset.
 
 use std::collections::BTreeSet;
 
@@ -92,7 +93,8 @@ impl From<&SharePartitionStatus> for Records {
     }
 }
 
-/// Adds the partitions of the group view. While a page is open, their lag is newer than that of a member's status.
+/// Adds the partitions of the group view. While a page is open, their lag is newer than that of a member's
+/// status.
 pub(super) fn add_view(topics: &mut Topics, view: &GroupView, local: &LocalIds<'_>) {
     for seen in &view.partitions {
         let partition = entry(topics, &seen.topic, seen.partition);
@@ -120,7 +122,8 @@ pub(super) fn add_own(topics: &mut Topics, member: &StatusSnapshot, share: &Shar
     }
 }
 
-/// Adds what a peer's members have done with a partition. The partition shows the worst state of all its readers.
+/// Adds what a peer's members have done with a partition. The partition shows the worst state of all its
+/// readers.
 pub(super) fn add_reported(partition: &mut Partition, reported: &Partition) {
     let Some(of_peer) = &reported.share else { return };
     let mut sharing = partition.share.take().unwrap_or_default();

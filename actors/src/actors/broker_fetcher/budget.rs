@@ -1,8 +1,8 @@
 //! Limits the combined requests of one broker's fetchers to the free space of their streams.
 //!
-//! A stream counts bytes only when they arrive, so each fetcher reserves the bytes that it requests. A reservation is
-//! at most an even share of the free space: a fetcher that waits for data, or for a dead broker, must not starve the
-//! others.
+//! A stream counts bytes only when they arrive, so each fetcher reserves the bytes that it requests. A
+//! reservation is at most an even share of the free space: a fetcher that waits for data, or for a dead
+//! broker, must not starve the others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -43,7 +43,8 @@ impl Budget {
         lock(&self.asked)
     }
 
-    /// Reserves up to `most` bytes of these streams. The minimum is one byte, which still fetches one whole batch.
+    /// Reserves up to `most` bytes of these streams. The minimum is one byte, which still fetches one whole
+    /// batch.
     pub(super) fn reserve(self: &Arc<Self>, streams: Vec<Arc<Credit>>, most: usize) -> Reservation {
         let budget = Arc::clone(self);
         if self.fetchers <= 1 {

@@ -59,8 +59,8 @@ impl Response {
         Ok(self)
     }
 
-    /// Returns the pause before the next fetch. It covers the throttle time and, after an early empty response, the
-    /// rest of the requested wait (capped at `wait_max`), which prevents a busy loop.
+    /// Returns the pause before the next fetch. It covers the throttle time and, after an early empty
+    /// response, the rest of the requested wait (capped at `wait_max`), which prevents a busy loop.
     pub(super) fn pause(&self, took: Duration, wait_max: Duration) -> Duration {
         let unused =
             if self.is_empty { unused_wait(self.asked_wait.min(wait_max), took) } else { Duration::ZERO };
@@ -69,7 +69,8 @@ impl Response {
     }
 }
 
-/// Returns the unused part of the requested wait. Half counts as all of it, because the broker's timer may be early.
+/// Returns the unused part of the requested wait. Half counts as all of it, because the broker's timer may be
+/// early.
 fn unused_wait(asked_wait: Duration, took: Duration) -> Duration {
     if took >= asked_wait / 2 && !asked_wait.is_zero() {
         return Duration::ZERO;

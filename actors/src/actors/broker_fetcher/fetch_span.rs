@@ -15,7 +15,14 @@ const TARGET: &str = "kafka_troupe::fetch";
 /// The span that covers connecting and version negotiation.
 pub(super) fn dialling(broker: &BrokerAddress, fetcher: u32) -> Span {
     let address = format!("{}:{}", broker.host, broker.port);
-    tracing::debug_span!(target: TARGET, "connect", broker = broker.id, fetcher, %address, error = field::Empty)
+    tracing::debug_span!(
+        target: TARGET,
+        "connect",
+        broker = broker.id,
+        fetcher,
+        %address,
+        error = field::Empty
+    )
 }
 
 /// The span that covers a fetch request and its response.
@@ -61,8 +68,8 @@ fn trace_partition(key: &TopicPartition, fetched: &FetchedPartition) {
     );
 }
 
-/// Displays a request's partitions and offsets, as in `orders-0@42`. An incremental fetch lists only those that
-/// changed.
+/// Displays a request's partitions and offsets, as in `orders-0@42`. An incremental fetch lists only those
+/// that changed.
 struct Positions<'a>(&'a FetchRequest);
 
 impl fmt::Display for Positions<'_> {

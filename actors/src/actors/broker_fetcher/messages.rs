@@ -25,11 +25,13 @@ pub struct Assigned {
 pub struct AddPartitions {
     /// The partitions and their streams.
     pub partitions: Vec<Assigned>,
-    /// Whether the broker is a follower. If so, an out-of-range offset is retried at the leader, not reset (KIP-392).
+    /// Whether the broker is a follower. If so, an out-of-range offset is retried at the leader, not reset
+    /// (KIP-392).
     pub follows: bool,
 }
 
-/// Omits `client.rack` from requests for a time, so that the leader stops redirecting to a replica that has failed.
+/// Omits `client.rack` from requests for a time, so that the leader stops redirecting to a replica that has
+/// failed.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct NameNoReplica {
@@ -58,11 +60,13 @@ pub struct PartitionsFailed {
     pub broker: i32,
     /// The partitions and their errors.
     pub partitions: Vec<FailedPartition>,
-    /// A backoff that overrides `refresh.leader.backoff.ms` when a retry is expensive or unlikely to succeed soon.
+    /// A backoff that overrides `refresh.leader.backoff.ms` when a retry is expensive or unlikely to succeed
+    /// soon.
     pub rest: Option<Duration>,
 }
 
-/// Returns partitions to the manager because their leader redirected them to a replica in the client's rack (KIP-392).
+/// Returns partitions to the manager because their leader redirected them to a replica in the client's rack
+/// (KIP-392).
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ReplicaPreferred {

@@ -1,38 +1,44 @@
 //! # BrokerFetcher: a fetch loop for one broker
 //!
-//! Fetches partitions from their leader, or from a follower in the client's rack, and sends the records to the streams
-//! in chunks while a response arrives. A broker has up to `num.consumer.fetchers` fetchers, each with its own
-//! connection and partitions. A connection has one request in flight. The next is sent as soon as the response has been read;
-//! records are decoded later, on the handler's thread. That leaves a gap of one round trip between responses, so a
-//! fetcher may open a second connection to a distant broker (`rotation/handover.rs`).
+//! Fetches partitions from their leader, or from a follower in the client's rack, and sends the records to
+//! the streams in chunks while a response arrives. A broker has up to `num.consumer.fetchers` fetchers, each
+//! with its own connection and partitions. A connection has one request in flight. The next is sent as soon
+//! as the response has been read; records are decoded later, on the handler's thread. That leaves a gap of
+//! one round trip between responses, so a fetcher may open a second connection to a distant broker
+//! (`rotation/handover.rs`).
 //!
-//! - *Mailbox*: requests [`AddPartitions`], [`NameNoReplica`], [`RemovePartitions`], [`Stop`]; event [`CreditGranted`].
+//! - *Mailbox*: requests [`AddPartitions`], [`NameNoReplica`], [`RemovePartitions`], [`Stop`]; event
+//!   [`CreditGranted`].
 //! - *State*: for each of two connections (`FetchConnection`), the partitions (`rotation`), the fetch session
-//!   (`session`), the idle socket, reserved bytes (`budget.rs`), a response that waits for room (`receiving.rs`), a longer
-//!   wait for tiered storage (`slow_reads.rs`), and counters.
-//! - *Supervision*: a failed partition returns to the manager, as do all partitions when a request fails. The manager
-//!   backs off, finds the leader and assigns them again. A panic reaches the manager as `ChildExited`.
+//!   (`session`), the idle socket, reserved bytes (`budget.rs`), a response that waits for room
+//!   (`receiving.rs`), a longer wait for tiered storage (`slow_reads.rs`), and counters.
+//! - *Supervision*: a failed partition returns to the manager, as do all partitions when a request fails. The
+//!   manager backs off, finds the leader and assigns them again. A panic reaches the manager as
+//!   `ChildExited`.
 //! - *Talks to*: the broker; the streams ([`FetchedChunk`](crate::stream_queue::FetchedChunk)); the
 //!   [`FetcherManager`](crate::fetcher_manager::FetcherManager) ([`PartitionsFailed`], [`ReplicaPreferred`]).
 //!
 //! # Rules
-//! * A partition whose queue is full is omitted from requests, so it blocks no other. When all queues are full, the
-//!   fetcher waits without a timer until a stream grants credit.
-//! * For a distant broker, fetches grow past the streams' free bytes (`rotation/growth.rs`). The excess is queued only
-//!   while its stream has room. The response waits briefly for a full stream; then that stream's records are discarded
-//!   and fetched again at the configured size. If a stream runs empty between two responses, or the largest fetch is
-//!   too small, a second connection takes half of the partitions with lag until they have caught up.
-//! * Brokers close idle connections (`connections.max.idle.ms`), which only the next request reveals. If the first
-//!   request after an idle period finds the connection closed and gets no byte of a response, the fetcher reconnects at
-//!   once. It does so only once, or a broker that closes on every request would cause a busy loop.
-//! * From Fetch 13 (Kafka 3.1), a connection sends the topic ids of its claims if all of them have one. A broker refuses
-//!   the id of a deleted topic, and so does one that has not heard of a new topic yet. Like after any other error, the
-//!   partition then returns to the manager.
-//! * Before Fetch 3 (Kafka 0.10.1), a response has no total limit. A request then lists only as many partitions as fit,
-//!   in rotation.
-//! * Those brokers also truncate a batch that exceeds the partition's fetch size. The size is then raised, up to
-//!   `troupe.fetch.message.max.bytes.limit`. Beyond that, the partition is retried every [`OVERSIZE_REST`] until
-//!   retention deletes the batch, or an operator or the application skips it. The fetcher never does so by itself.
+//! * A partition whose queue is full is omitted from requests, so it blocks no other. When all queues are
+//!   full, the fetcher waits without a timer until a stream grants credit.
+//! * For a distant broker, fetches grow past the streams' free bytes (`rotation/growth.rs`). The excess is
+//!   queued only while its stream has room. The response waits briefly for a full stream; then that stream's
+//!   records are discarded and fetched again at the configured size. If a stream runs empty between two
+//!   responses, or the largest fetch is too small, a second connection takes half of the partitions with lag
+//!   until they have caught up.
+//! * Brokers close idle connections (`connections.max.idle.ms`), which only the next request reveals. If the
+//!   first request after an idle period finds the connection closed and gets no byte of a response, the
+//!   fetcher reconnects at once. It does so only once, or a broker that closes on every request would cause a
+//!   busy loop.
+//! * From Fetch 13 (Kafka 3.1), a connection sends the topic ids of its claims if all of them have one. A
+//!   broker refuses the id of a deleted topic, and so does one that has not heard of a new topic yet. Like
+//!   after any other error, the partition then returns to the manager.
+//! * Before Fetch 3 (Kafka 0.10.1), a response has no total limit. A request then lists only as many
+//!   partitions as fit, in rotation.
+//! * Those brokers also truncate a batch that exceeds the partition's fetch size. The size is then raised, up
+//!   to `troupe.fetch.message.max.bytes.limit`. Beyond that, the partition is retried every [`OVERSIZE_REST`]
+//!   until retention deletes the batch, or an operator or the application skips it. The fetcher never does so
+//!   by itself.
 
 mod budget;
 mod fetch;
@@ -75,7 +81,8 @@ pub use settings::FetchSettings;
 use slow_reads::SlowReads;
 pub use stats::FetcherStats;
 
-/// The backoff for a partition whose next batch exceeds the fetch size limit. Each retry transfers a full fetch.
+/// The backoff for a partition whose next batch exceeds the fetch size limit. Each retry transfers a full
+/// fetch.
 pub const OVERSIZE_REST: Duration = Duration::from_secs(5);
 
 /// The actor that runs one fetch loop for one broker. See the [module documentation](self).
@@ -91,7 +98,8 @@ pub struct BrokerFetcher {
     stats: Arc<FetcherStats>,
     /// At the slots [`MAIN`] and [`SECOND`].
     connections: [FetchConnection; 2],
-    /// Whether the second connection may be used. After one failure it is not: the broker may limit connections.
+    /// Whether the second connection may be used. After one failure it is not: the broker may limit
+    /// connections.
     may_use_second: bool,
     /// Requests omit `client.rack` until this time.
     rackless_until: Option<Instant>,
@@ -99,7 +107,8 @@ pub struct BrokerFetcher {
 
 /// The slot of the connection that gets every new partition.
 const MAIN: usize = 0;
-/// The slot of the connection that reads a part of a distant broker's backlog. It is usually empty and disconnected.
+/// The slot of the connection that reads a part of a distant broker's backlog. It is usually empty and
+/// disconnected.
 const SECOND: usize = 1;
 
 /// One connection with its partitions and its request in flight.
@@ -116,7 +125,8 @@ struct FetchConnection {
     busy: bool,
     /// The bytes reserved for the request in flight.
     reservation: Option<Reservation>,
-    /// How many bytes of the response in flight are queued even if their stream is full. Later ones wait for room.
+    /// How many bytes of the response in flight are queued even if their stream is full. Later ones wait for
+    /// room.
     accepted_bytes: usize,
     room_wait: RoomWait,
     /// Whether the connection has been idle since the last response, so that the broker may have closed it.
@@ -139,8 +149,8 @@ pub(crate) struct ManagerOutlets {
 }
 
 impl BrokerFetcher {
-    /// Creates a fetcher, which connects when it gets its first partitions. `index` identifies it among the broker's
-    /// fetchers, which must share `budget`.
+    /// Creates a fetcher, which connects when it gets its first partitions. `index` identifies it among the
+    /// broker's fetchers, which must share `budget`.
     pub fn new(
         broker: BrokerAddress,
         index: u32,
@@ -292,7 +302,8 @@ impl BrokerFetcher {
         let in_session = connection.session.ask(&planned.partitions, &planned.left_out);
 
         let has_grown = planned.max_bytes > planned.reservation.bytes;
-        // Records need room in their stream if they exceed the reservation of a grown fetch, or use the second connection.
+        // Records need room in their stream if they exceed the reservation of a grown fetch, or use the
+        // second connection.
         connection.accepted_bytes = match slot {
             SECOND => 0,
             _ if has_grown => planned.reservation.bytes,
@@ -347,8 +358,8 @@ impl BrokerFetcher {
     fn abandon(&mut self, slot: usize, why: &str, ctx: &mut Context<Self>) {
         let failed = self.connections[slot].rotation.fail_all(Disposition::FindLeader, why);
 
-        // Both calls record the failure, so neither may be skipped. The first tells whether the member has had no such
-        // failure of this broker within `OUTAGE_QUIET_PERIOD`.
+        // Both calls record the failure, so neither may be skipped. The first tells whether the member has
+        // had no such failure of this broker within `OUTAGE_QUIET_PERIOD`.
         let is_new_for_broker = self.settings.cluster.is_new_cause(self.broker.id, why, OUTAGE_QUIET_PERIOD);
         let is_new_for_fetcher = self.stats.failed(why);
         if is_new_for_broker && is_new_for_fetcher {

@@ -13,8 +13,8 @@ pub(super) enum PartitionResult {
     Nothing,
     /// At least one complete batch.
     Records { next_offset: i64, bytes: usize, leader_epoch: i32 },
-    /// Only a partial batch (before Fetch 3). `size` is its full size and `next_offset` the offset after it, as far as its
-    /// header has arrived.
+    /// Only a partial batch (before Fetch 3). `size` is its full size and `next_offset` the offset after it,
+    /// as far as its header has arrived.
     Oversize { size: Option<usize>, next_offset: Option<i64> },
     /// Another replica is nearer (KIP-392).
     ReadFrom(i32),

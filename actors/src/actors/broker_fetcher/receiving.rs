@@ -13,8 +13,8 @@ use super::{BrokerFetcher, MAIN, OVERSIZE_REST, ReplicaPreferred};
 use crate::base::mailbox::Address;
 use crate::clients::broker_connection::ConnectionError;
 
-/// How long one response waits for full streams in total, unless four round trips take longer. The wait delays the
-/// broker's other partitions; ending it means fetching records twice.
+/// How long one response waits for full streams in total, unless four round trips take longer. The wait
+/// delays the broker's other partitions; ending it means fetching records twice.
 const MAX_ROOM_WAIT: Duration = Duration::from_millis(100);
 
 /// The wait of the current response for room in its streams.
@@ -47,7 +47,12 @@ impl BrokerFetcher {
         let response = match outcome {
             Ok(response) => response,
             Err(error) if was_idle && error.unanswered => {
-                tracing::debug!(broker = self.broker.id, fetcher = self.index, why = %error, "idle connection closed; reconnecting");
+                tracing::debug!(
+                    broker = self.broker.id,
+                    fetcher = self.index,
+                    why = %error,
+                    "idle connection closed; reconnecting"
+                );
                 return self.resume_after(slot, Duration::ZERO, ctx);
             }
             Err(error) => return self.abandon(slot, &error.to_string(), ctx),
@@ -57,7 +62,12 @@ impl BrokerFetcher {
             Ok(Continued::Yes) => {}
             Ok(Continued::Lost) => {
                 let error = response.reader.head.error;
-                tracing::debug!(broker = self.broker.id, fetcher = self.index, %error, "fetch session lost; starting a new one");
+                tracing::debug!(
+                    broker = self.broker.id,
+                    fetcher = self.index,
+                    %error,
+                    "fetch session lost; starting a new one"
+                );
             }
             Err(error) => return self.abandon(slot, &error.to_string(), ctx),
         }

@@ -1,7 +1,7 @@
 //! Lengthens the fetch wait for records that a broker cannot read in time.
 //!
-//! Kafka 3.6 and 3.7 cancel a read from tiered storage when the fetch wait ends, and respond with neither records nor
-//! an error (KAFKA-15776).
+//! Kafka 3.6 and 3.7 cancel a read from tiered storage when the fetch wait ends, and respond with neither
+//! records nor an error (KAFKA-15776).
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 /// The first lengthened wait: the Java consumer's default.
 const FIRST_WAIT: Duration = Duration::from_millis(500);
-/// How long the normal wait applies after the longest has failed: long waits delay the broker's other partitions.
+/// How long the normal wait applies after the longest has failed: long waits delay the broker's other
+/// partitions.
 const COOLDOWN: Duration = Duration::from_secs(60);
 
 /// The lengthened wait of one connection.
@@ -24,8 +25,8 @@ pub(super) struct SlowReads {
 }
 
 impl SlowReads {
-    /// Notes a response. `missed`: the wait ran out, and a partition below its log's end got nothing. From the second
-    /// miss in a row the wait doubles, up to `longest`; the new wait is returned.
+    /// Notes a response. `missed`: the wait ran out, and a partition below its log's end got nothing. From
+    /// the second miss in a row the wait doubles, up to `longest`; the new wait is returned.
     pub(super) fn answered(&mut self, missed: bool, waited: Duration, longest: Duration) -> Option<Duration> {
         let is_repeated = self.has_missed && missed;
         self.has_missed = missed;

@@ -58,9 +58,11 @@ pub(super) fn position_reads_at_once(parts: &CoordinatorParts) -> usize {
     if parts.config.zookeeper().is_some() { pacing::OWN_REQUESTS } else { pacing::SHARED_REQUESTS }
 }
 
-/// How a member joins one kind of group, learns its assignment, and excludes other readers from its partitions.
+/// How a member joins one kind of group, learns its assignment, and excludes other readers from its
+/// partitions.
 pub(super) trait Backend: Any + Send + Sync {
-    /// Takes over what a previous instance of the actor held, clears [`Core::recovering`], and joins the group.
+    /// Takes over what a previous instance of the actor held, clears [`Core::recovering`], and joins the
+    /// group.
     fn recover(&mut self, core: &mut Core, ctx: &mut Ctx);
 
     /// Catches up with a session actor that may have been restarted.
@@ -75,7 +77,8 @@ pub(super) trait Backend: Any + Send + Sync {
     /// Called when brokers report that the partitions of any topic have changed.
     fn partitions_changed(&mut self, _: &mut Core, _: &mut Ctx) {}
 
-    /// Corrects the offsets that ZooKeeper and Kafka have returned for a starting partition, before its position is chosen.
+    /// Corrects the offsets that ZooKeeper and Kafka have returned for a starting partition, before its
+    /// position is chosen.
     fn correct_evidence(&self, _: &Core, _: &PartitionStart, _: &mut Evidence) {}
 
     /// Called when a partition has entered the registry.

@@ -42,7 +42,8 @@ pub(super) struct BrokerGroup {
     pub(super) topics: Option<BTreeSet<Arc<str>>>,
     /// Why the member cannot join or renew its lease.
     pub(super) failing: Option<String>,
-    /// Eagerly revoked partitions. One that the application has paused stays paused if the next grant returns it.
+    /// Eagerly revoked partitions. One that the application has paused stays paused if the next grant returns
+    /// it.
     returnable: BTreeSet<TopicPartition>,
     /// Copies of the previous instance's claims, until each is started again or released.
     adopted: OrderedMap<TopicPartition, OwnedPartition>,
@@ -59,7 +60,8 @@ pub(super) fn source(parts: &CoordinatorParts) -> TopicSource {
     }
 }
 
-/// The machine's number for a session. In a broker group it is the number that the lease uses, and no ZooKeeper id.
+/// The machine's number for a session. In a broker group it is the number that the lease uses, and no
+/// ZooKeeper id.
 fn session_number(session: SessionEpoch) -> SessionNumber {
     SessionNumber(session.0.cast_signed())
 }
@@ -69,8 +71,9 @@ fn current_session(core: &Core) -> Option<SessionEpoch> {
     core.parts.membership.identity().map(|member| member.session)
 }
 
-/// The topics to subscribe to, which are those that no ACL denies. A KIP-848 coordinator refuses a whole heartbeat that
-/// lists a denied topic, and a classic leader with other ACLs would assign partitions that this member cannot read.
+/// The topics to subscribe to, which are those that no ACL denies. A KIP-848 coordinator refuses a whole
+/// heartbeat that lists a denied topic, and a classic leader with other ACLs would assign partitions that
+/// this member cannot read.
 fn allowed_topics(topics: &Topics) -> BTreeSet<Arc<str>> {
     topics.iter().filter(|(_, topic)| !topic.is_denied).map(|(name, _)| Arc::clone(name)).collect_tree()
 }
@@ -105,7 +108,8 @@ pub(super) fn read(core: &Core) -> impl Future<Output = Result<GroupRead, String
     }
 }
 
-/// Like [`read`], but first waits for a bootstrap server and checks the security settings and the brokers' version.
+/// Like [`read`], but first waits for a bootstrap server and checks the security settings and the brokers'
+/// version.
 pub(super) fn first_read(core: &Core) -> impl Future<Output = Result<GroupRead, String>> + use<> {
     let parts = Arc::clone(&core.parts);
     let source = core.source.clone();
@@ -221,16 +225,16 @@ impl Backend for BrokerGroup {
         }
     }
 
-    /// Updates the subscription of a member that waits for its first grant. The machine reads no topics until then,
-    /// and an outdated subscription may be what keeps the member out.
+    /// Updates the subscription of a member that waits for its first grant. The machine reads no topics until
+    /// then, and an outdated subscription may be what keeps the member out.
     fn partitions_changed(&mut self, core: &mut Core, ctx: &mut Ctx) {
         if self.topics.is_some() && core.machine.phase() == Phase::Idle {
             Self::join(core, core.machine.generation(), ctx);
         }
     }
 
-    /// Raises an offset below the last commit of the previous instance's claim. That claim was in the same session, so
-    /// there was no other owner in between.
+    /// Raises an offset below the last commit of the previous instance's claim. That claim was in the same
+    /// session, so there was no other owner in between.
     fn correct_evidence(&self, _: &Core, start: &PartitionStart, evidence: &mut Evidence) {
         if let Some(claim) = self.adopted.get(&start.partition)
             && claim.session == start.session
@@ -298,7 +302,8 @@ impl BrokerGroup {
                     if let Some(partition) = this.poll_missing_partitions(core, ctx) {
                         tracing::warn!(
                             %partition,
-                            "an assigned partition is not among those of the subscribed topics; waiting for metadata"
+                            "an assigned partition is not among those of the subscribed topics; waiting for \
+                             metadata"
                         );
                     }
                     Ok(snapshot)
@@ -309,7 +314,8 @@ impl BrokerGroup {
         });
     }
 
-    /// Polls metadata for as long as the grant has a partition that the metadata lacks. Returns the first such partition.
+    /// Polls metadata for as long as the grant has a partition that the metadata lacks. Returns the first
+    /// such partition.
     pub(super) fn poll_missing_partitions(&mut self, core: &Core, ctx: &mut Ctx) -> Option<TopicPartition> {
         replace_task(&mut self.poll_timer, None, ctx);
 
@@ -330,7 +336,8 @@ impl BrokerGroup {
         Some(unknown)
     }
 
-    /// Loses all partitions unless they were claimed in the `current` session. `None` stands for no session, and loses all.
+    /// Loses all partitions unless they were claimed in the `current` session. `None` stands for no session,
+    /// and loses all.
     fn lose_unless_claimed_in(&mut self, core: &mut Core, current: Option<SessionEpoch>, ctx: &mut Ctx) {
         if core.machine.session().is_some() && current != Some(core.session) {
             self.step(core, Input::SessionExpired, ctx);
@@ -339,7 +346,8 @@ impl BrokerGroup {
 
     fn granted(&mut self, core: &mut Core, session: SessionEpoch, grant: Grant, ctx: &mut Ctx) {
         if core.machine.grant() != Some(&grant) {
-            // An eagerly revoked partition that the new grant does not return is no longer this member's, so its pause ends.
+            // An eagerly revoked partition that the new grant does not return is no longer this member's, so
+            // its pause ends.
             let returnable = std::mem::take(&mut self.returnable);
             for partition in returnable.difference(&grant.partitions) {
                 core.parts.registry.released(partition);

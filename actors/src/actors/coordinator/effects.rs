@@ -51,8 +51,8 @@ impl Core {
         self.parts.fetchers.do_send(SetBrokers(brokers));
     }
 
-    /// Stops delivery immediately and cancels pending starts. The claims leave the registry, but remain committable
-    /// until their final commit, so that a rebalance listener can commit them.
+    /// Stops delivery immediately and cancels pending starts. The claims leave the registry, but remain
+    /// committable until their final commit, so that a rebalance listener can commit them.
     fn close(
         &mut self,
         partitions: &BTreeSet<TopicPartition>,
@@ -79,8 +79,8 @@ impl Core {
         claims
     }
 
-    /// Drops lost partitions without a final commit, even those that were already being revoked. Another member may own
-    /// them by now, so nothing more may be delivered or committed under their claims (INV-7).
+    /// Drops lost partitions without a final commit, even those that were already being revoked. Another
+    /// member may own them by now, so nothing more may be delivered or committed under their claims (INV-7).
     fn lose(&mut self, partitions: &BTreeSet<TopicPartition>, why: &str) {
         self.close(partitions, DeliveryGate::close);
 
@@ -100,8 +100,8 @@ impl Core {
 
     /// Revokes partitions, and cuts their handlers off at `deadline` on the machine's clock.
     ///
-    /// The machine releases the partitions only when it receives [`Input::Stopped`], so delivery has ended before another
-    /// member can claim them (INV-2).
+    /// The machine releases the partitions only when it receives [`Input::Stopped`], so delivery has ended
+    /// before another member can claim them (INV-2).
     fn stop(
         &mut self,
         generation: Generation,
@@ -131,7 +131,8 @@ impl CoordinatorParts {
         CallContext { consumer_id: self.consumer_id.as_str().to_owned(), generation }
     }
 
-    /// Stops and commits the partitions of the actor's previous instance. Returns the last rebalance that claimed one.
+    /// Stops and commits the partitions of the actor's previous instance. Returns the last rebalance that
+    /// claimed one.
     pub(super) async fn stop_inherited(self: Arc<Self>) -> Generation {
         let claims = self.registry.committable();
         let drain_deadline = Instant::now() + self.config.drain_timeout;
@@ -147,8 +148,8 @@ impl CoordinatorParts {
             self.fetchers.do_send(StopFetching(partitions));
         }
 
-        // Ask for a final commit even with no partitions: that of the previous instance may still be queued, and must
-        // finish before any position is read or any partition released.
+        // Ask for a final commit even with no partitions: that of the previous instance may still be queued,
+        // and must finish before any position is read or any partition released.
         self.hand_over(claims, call, ReleaseReason::Restarted, drain_deadline, Deadline::new()).await;
 
         generation
@@ -156,8 +157,9 @@ impl CoordinatorParts {
 
     /// Waits for the handlers of closed claims, then for the listener, and makes the final commit.
     ///
-    /// The commit comes after delivery has stopped and before the release, so the next owner resumes where this member
-    /// ended (INV-3). All three steps end by `drain_deadline`, or by `shutdown_deadline` if that comes first.
+    /// The commit comes after delivery has stopped and before the release, so the next owner resumes where
+    /// this member ended (INV-3). All three steps end by `drain_deadline`, or by `shutdown_deadline` if that
+    /// comes first.
     async fn hand_over(
         &self,
         claims: Vec<Arc<OwnedPartition>>,
@@ -187,7 +189,8 @@ impl CoordinatorParts {
 
         // This leaves out the claims that were lost during the waits above.
         let claims = self.registry.settle(claims);
-        // The final commit. If the committer is restarting, nothing is committed and the records are redelivered.
+        // The final commit. If the committer is restarting, nothing is committed and the records are
+        // redelivered.
         let _ = self.committer.send(FlushGeneration { partitions: claims.clone(), until }).await;
         for claim in &claims {
             claim.leave_transactions();
@@ -195,8 +198,8 @@ impl CoordinatorParts {
     }
 }
 
-/// Waits up to `limit` for the handler to finish its current record, and for its output. The wait is bounded because the
-/// next owner may be a Scala member, which stops trying to claim after its last attempt (rule 6).
+/// Waits up to `limit` for the handler to finish its current record, and for its output. The wait is bounded
+/// because the next owner may be a Scala member, which stops trying to claim after its last attempt (rule 6).
 async fn drain(claim: &OwnedPartition, limit: Duration) {
     let partition = &claim.topic_partition;
 
@@ -210,8 +213,8 @@ async fn drain(claim: &OwnedPartition, limit: Duration) {
             offset = claim.positions.handled(),
             ?limit,
             why = "troupe.drain.timeout.ms",
-            "the loop still holds a record that it has committed, which is not delivered again; once it has finished a \
-             record, the loop must pull again, call ack() or drop its stream"
+            "the loop still holds a record that it has committed, which is not delivered again; once it has \
+             finished a record, the loop must pull again, call ack() or drop its stream"
         );
     } else if !has_finished {
         tracing::warn!(
@@ -227,7 +230,8 @@ async fn drain(claim: &OwnedPartition, limit: Duration) {
         tracing::warn!(
             %partition,
             offset,
-            "output was not stored before the release; the records from this offset will be redelivered to the next owner"
+            "output was not stored before the release; the records from this offset will be redelivered to \
+             the next owner"
         );
     }
 }

@@ -8,8 +8,8 @@ use crate::actors::group_session::MembershipEvent;
 use crate::base::sync::lock;
 use crate::data::lease::SessionEpoch;
 
-/// The events that a member's rebalance coordinator has received since the member started, by cause. One rebalance may
-/// answer several events.
+/// The events that a member's rebalance coordinator has received since the member started, by cause. One
+/// rebalance may answer several events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RebalanceEvents {

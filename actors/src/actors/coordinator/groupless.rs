@@ -1,5 +1,5 @@
-//! The back end of a member without a group. It grants itself the partitions that it finds in the metadata, under one
-//! session whose lease has no end.
+//! The back end of a member without a group. It grants itself the partitions that it finds in the metadata,
+//! under one session whose lease has no end.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -19,7 +19,8 @@ use crate::data::lease::{BootInstant, SessionEpoch};
 const EPOCH: SessionEpoch = SessionEpoch(1);
 const SESSION: SessionNumber = SessionNumber(1);
 
-/// The partitions and start offsets that the application has chosen. It outlives a restart of the rebalance coordinator.
+/// The partitions and start offsets that the application has chosen. It outlives a restart of the rebalance
+/// coordinator.
 #[derive(Default)]
 pub(crate) struct Selection {
     /// The topics of which only these partitions are read.
@@ -36,7 +37,8 @@ impl Selection {
         self.partitions.get(&key.topic).is_none_or(|chosen| chosen.contains(&key.partition))
     }
 
-    /// The partitions that the application has listed, or has given a start offset. One with both occurs twice.
+    /// The partitions that the application has listed, or has given a start offset. One with both occurs
+    /// twice.
     pub(crate) fn named(&self) -> impl Iterator<Item = TopicPartition> {
         let listed = self.partitions.iter().flat_map(|(topic, numbers)| {
             numbers.iter().map(|number| TopicPartition::new(Arc::clone(topic), *number))

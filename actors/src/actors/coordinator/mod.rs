@@ -1,11 +1,11 @@
 //! # RebalanceCoordinator: tracks which partitions this member owns
 //!
-//! Translates group events into inputs of [`group::Machine`](Machine), and the machine's effects into messages. The
-//! machine makes all decisions. This actor never blocks, and no record passes through it.
+//! Translates group events into inputs of [`group::Machine`](Machine), and the machine's effects into
+//! messages. The machine makes all decisions. This actor never blocks, and no record passes through it.
 //!
-//! The actor consists of a `Core`, which is the same in every group, and the `Backend` that `troupe.coordination`
-//! selects at construction. The back end steps the machine, runs the effects that depend on the kind of group, and
-//! passes the others to the core.
+//! The actor consists of a `Core`, which is the same in every group, and the `Backend` that
+//! `troupe.coordination` selects at construction. The back end steps the machine, runs the effects that
+//! depend on the kind of group, and passes the others to the core.
 //!
 //! | Part | State | Effects |
 //! |---|---|---|
@@ -15,27 +15,30 @@
 //! | `bridge/` | Both back ends above, the stage of the move | Those of ZooKeeper, and the actions of `Bridge` |
 //! | `groupless.rs` | A chosen partition that is missing | Read the topics, and grant their partitions |
 //!
-//! Before the member first registers, `security.rs` checks that the brokers suit its settings, and `requirements.rs` warns if
-//! they lack what a subscription may need. `topic_ids.rs` tells a recreated topic from a stale broker. `events.rs` counts the
-//! machine's inputs by cause.
+//! Before the member first registers, `security.rs` checks that the brokers suit its settings, and
+//! `requirements.rs` warns if they lack what a subscription may need. `topic_ids.rs` tells a recreated topic
+//! from a stale broker. `events.rs` counts the machine's inputs by cause.
 //!
-//! A further kind of group is one more module that implements `Backend`, and one more arm in `backend::choose`.
+//! A further kind of group is one more module that implements `Backend`, and one more arm in
+//! `backend::choose`.
 //!
 //! - *Mailbox*: requests [`DescribeGroup`], `DescribeAssignment`, [`WaitRegistered`], [`Shutdown`]; events
-//!   [`SessionEvent`](crate::zk_session::SessionEvent) (session state and watches), `MembershipEvent` (grants and
-//!   losses), [`Changes`](crate::topic_metadata::Changes) of topics and brokers,
-//!   [`PartitionsLost`](crate::offset_committer::PartitionsLost), [`ActorRestarted`]. Internal: `AskListener`,
-//!   `OperationDone`, `PositionRead`.
-//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new instance stops all delivery, reads which
-//!   owner nodes or which grant the session has, and continues from there ([`Machine::adopt`]).
-//! - *The core talks to*: `TopicMetadata` (topics and brokers, with `bootstrap.servers`), `OffsetCommitter` (positions,
-//!   final commit), `FetcherManager` (start, stop, brokers, recreated topics), `StreamQueue` (discard chunks),
-//!   brokers (the group's offsets, the check of a topic id), the application's [listener](crate::rebalance_listener). With
-//!   rebalance closures, or a listener that supplies stored offsets, a partition starts halted. The `ConsumerSystem` ends
-//!   that halt when the partition is at its start offset.
+//!   [`SessionEvent`](crate::zk_session::SessionEvent) (session state and watches), `MembershipEvent` (grants
+//!   and losses), [`Changes`](crate::topic_metadata::Changes) of topics and brokers,
+//!   [`PartitionsLost`](crate::offset_committer::PartitionsLost), [`ActorRestarted`]. Internal:
+//!   `AskListener`, `OperationDone`, `PositionRead`.
+//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new instance stops all delivery,
+//!   reads which owner nodes or which grant the session has, and continues from there ([`Machine::adopt`]).
+//! - *The core talks to*: `TopicMetadata` (topics and brokers, with `bootstrap.servers`), `OffsetCommitter`
+//!   (positions, final commit), `FetcherManager` (start, stop, brokers, recreated topics), `StreamQueue`
+//!   (discard chunks), brokers (the group's offsets, the check of a topic id), the application's
+//!   [listener](crate::rebalance_listener). With rebalance closures, or a listener that supplies stored
+//!   offsets, a partition starts halted. The `ConsumerSystem` ends that halt when the partition is at its
+//!   start offset.
 //! - *The back ends talk to*: `ZkSession` (all znodes), `GroupSession` (subscription, completed revocations),
-//!   `OffsetCommitter` (a bridge's tags, commits for the lease), `TopicMetadata` (which topics to poll); brokers (log
-//!   ends, to verify the cluster of a group that has recorded none; for a bridge, the members of the broker group).
+//!   `OffsetCommitter` (a bridge's tags, commits for the lease), `TopicMetadata` (which topics to poll);
+//!   brokers (log ends, to verify the cluster of a group that has recorded none; for a bridge, the members of
+//!   the broker group).
 
 mod backend;
 mod bridge;
@@ -154,7 +157,8 @@ pub struct GroupStatus {
     pub traces: Vec<RebalanceTrace>,
     /// The reason, while assigned partitions have remained unclaimed or unable to start for too long.
     pub failing: Option<String>,
-    /// Other members that stopped rebalancing or compute a different assignment. This member may still be healthy.
+    /// Other members that stopped rebalancing or compute a different assignment. This member may still be
+    /// healthy.
     pub peers: Vec<PeerFault>,
     /// Messages that this actor has handled.
     pub messages: u64,
@@ -168,7 +172,8 @@ pub(crate) struct CoordinatorParts {
     pub(crate) subscription: Subscription,
     /// The topics whose granted partitions share a stream if they have the same number.
     pub(crate) co_partitioned: BTreeSet<Arc<str>>,
-    /// The partitions and offsets that the application has chosen for a member without a group. Empty in a group.
+    /// The partitions and offsets that the application has chosen for a member without a group. Empty in a
+    /// group.
     pub(crate) selection: Arc<Selection>,
     pub(crate) registry: Arc<TopicRegistry>,
     pub(crate) lease: Arc<Lease>,
@@ -218,13 +223,15 @@ struct Core {
     session: SessionEpoch,
     /// Claimed partitions that wait for their position or the listener, with the rebalance that claimed them.
     ///
-    /// Removing an entry cancels the start: its result is ignored unless this map still has the same rebalance for it.
+    /// Removing an entry cancels the start: its result is ignored unless this map still has the same
+    /// rebalance for it.
     starting: OrderedMap<TopicPartition, Generation>,
     /// Claimed partitions that fail to start, with the time of the first failure.
     ///
     /// The machine counts them as owned and reports nothing, so the core reports those that keep failing.
     failing_starts: OrderedMap<TopicPartition, Instant>,
-    /// Partitions to include in the next call to the listener. While there are any, an `AskListener` is on its way.
+    /// Partitions to include in the next call to the listener. While there are any, an `AskListener` is on
+    /// its way.
     ready_for_listener: Vec<ReadyStart>,
     /// The read of the group's offsets in Kafka, which all starts of one rebalance share. It needs no key.
     offsets_in_kafka: SharedReads<(), GroupOffsets>,
@@ -232,14 +239,16 @@ struct Core {
     topics: Topics,
     /// Those of `topics` that this member subscribes to; `None` before the first group read.
     subscribed: Option<BTreeSet<Arc<str>>>,
-    /// The topic incarnation to which each running partition's position refers; `None` if brokers do not report it.
+    /// The topic incarnation to which each running partition's position refers; `None` if brokers do not
+    /// report it.
     incarnations: OrderedMap<TopicPartition, Option<Incarnation>>,
     /// Whether any member subscribed with a filter at the last group read.
     has_topic_filter: bool,
-    /// The tasks that read the positions of starting partitions. As futures of the context, they would all be polled at
-    /// every wake-up.
+    /// The tasks that read the positions of starting partitions. As futures of the context, they would all be
+    /// polled at every wake-up.
     position_reads: PacedTasks,
-    /// The tasks that work on owner nodes. They have their own limit, so that no release waits for reads of offsets.
+    /// The tasks that work on owner nodes. They have their own limit, so that no release waits for reads of
+    /// offsets.
     owner_nodes: PacedTasks,
     /// The tasks that begin without waiting for others.
     operations: JoinSet<()>,

@@ -1,28 +1,33 @@
-//! Handles topics that are deleted and recreated under the same name. The group's snapshot looks unchanged, but an
-//! offset of the old topic would skip records of the new one: if the group had reached 500, it would miss 0 to 499.
+//! Handles topics that are deleted and recreated under the same name. The group's snapshot looks unchanged,
+//! but an offset of the old topic would skip records of the new one: if the group had reached 500, it would
+//! miss 0 to 499.
 //!
-//! * An offset node written before the transaction that created the topic's node belongs to the old topic. No old
-//!   offset may therefore be written after that transaction. Commits stop from when the change is noticed until the
-//!   position is reset, and a deleted topic gets no final commit.
-//! * An offset in Kafka names its topic in its stamp, however late it is written. Without a stamp one gap remains: a
-//!   member commits an old offset between the recreation and the watch event, then dies before it resets the position.
+//! * An offset node written before the transaction that created the topic's node belongs to the old topic. No
+//!   old offset may therefore be written after that transaction. Commits stop from when the change is noticed
+//!   until the position is reset, and a deleted topic gets no final commit.
+//! * An offset in Kafka names its topic in its stamp, however late it is written. Without a stamp one gap
+//!   remains: a member commits an old offset between the recreation and the watch event, then dies before it
+//!   resets the position.
 //! * The claim records that its position is outdated (`Incarnation::is_outdated`), so
 //!   the fact survives a restart of the stream or the fetcher manager.
-//! * A reset that overlaps the recreation could refer to either topic, so it is repeated. The claim counts recreations
-//!   for this purpose. Revoked claims are notified too, until their final commit is done.
-//! * Offset 0 is always valid: it skips nothing, and operators store it before they create a topic. Other offsets that
-//!   are copied to a new ZooKeeper before the topics exist look outdated and are reset. Write them again
-//!   after creating the topics.
-//! * With `bootstrap.servers`, a node of the group replaces the topic's node (`zk::topic_ids`). If brokers report an
-//!   id that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
-//!   Its claims keep their positions, and commit them again if the hold ends with the same id.
-//! * Another id may come from a stale broker, so it counts only once `topic_ids.rs` has confirmed it. If an earlier id counts
-//!   again, the reset goes to the position that the claim, or this member's last one, had in that topic.
-//! * KIP-848 grants topics by id, and other members may get the new topic at once. A claim therefore waits for its
-//!   revocation instead of a reset, and none starts while the grant and the metadata disagree. Until the member
-//!   notices the recreation, its fetches carry the id of the deleted topic, and so read nothing of the new one.
-//! * Without ZooKeeper, the member compares each id with the last one that it has read. Brokers delete the offsets of a
-//!   deleted topic.
+//! * A reset that overlaps the recreation could refer to either topic, so it is repeated. The claim counts
+//!   recreations for this purpose. Revoked claims are notified too, until their final commit is done.
+//! * Offset 0 is always valid: it skips nothing, and operators store it before they create a topic. Other
+//!   offsets that are copied to a new ZooKeeper before the topics exist look outdated and are reset. Write
+//!   them again after creating the topics.
+//! * With `bootstrap.servers`, a node of the group replaces the topic's node (`zk::topic_ids`). If brokers
+//!   report an id that this node lists as superseded, the topic gets no new partitions and no commits. Other
+//!   topics continue. Its claims keep their positions, and commit them again if the hold ends with the same
+//!   id.
+//! * Another id may come from a stale broker, so it counts only once `topic_ids.rs` has confirmed it. If an
+//!   earlier id counts again, the reset goes to the position that the claim, or this member's last one, had
+//!   in that topic.
+//! * KIP-848 grants topics by id, and other members may get the new topic at once. A claim therefore waits
+//!   for its revocation instead of a reset, and none starts while the grant and the metadata disagree. Until
+//!   the member notices the recreation, its fetches carry the id of the deleted topic, and so read nothing of
+//!   the new one.
+//! * Without ZooKeeper, the member compares each id with the last one that it has read. Brokers delete the
+//!   offsets of a deleted topic.
 
 use std::sync::Arc;
 
@@ -45,8 +50,8 @@ pub(super) enum PositionTopic {
 }
 
 impl Core {
-    /// Applies the topics of a group read. Unwatches those that no longer matter, such as deleted topics of a filter
-    /// and topics of a member that left.
+    /// Applies the topics of a group read. Unwatches those that no longer matter, such as deleted topics of a
+    /// filter and topics of a member that left.
     pub(super) fn apply_topics(&mut self, topics: Topics, has_topic_filter: bool) {
         self.has_topic_filter = has_topic_filter;
         let previous = std::mem::replace(&mut self.topics, topics);
@@ -71,8 +76,8 @@ impl Core {
         }
     }
 
-    /// Checks for recreated topics during a shutdown. A leaving member no longer reads its group, but its handlers may
-    /// delay the final commit past a recreation.
+    /// Checks for recreated topics during a shutdown. A leaving member no longer reads its group, but its
+    /// handlers may delay the final commit past a recreation.
     pub(super) fn read_topics_while_leaving(&self, ctx: &mut Ctx) {
         let source = self.source.clone();
         let session = self.session;
@@ -89,8 +94,8 @@ impl Core {
         });
     }
 
-    /// Holds the commits of topics with a disputed id, whose offsets could be attributed to the new topic. A hold ends
-    /// with a read that finds a current id, but not with one that finds no id.
+    /// Holds the commits of topics with a disputed id, whose offsets could be attributed to the new topic. A
+    /// hold ends with a read that finds a current id, but not with one that finds no id.
     ///
     /// Without ZooKeeper, no commit is held. Its stamp names its topic, and a transaction could not wait.
     fn update_holds(&self) {
@@ -112,8 +117,8 @@ impl Core {
         self.topics.get(topic)?.incarnation
     }
 
-    /// Records the topic incarnation in which a partition starts. `validated` is the one against which its position was
-    /// validated.
+    /// Records the topic incarnation in which a partition starts. `validated` is the one against which its
+    /// position was validated.
     ///
     /// The position and the group are read separately, so either read may be the first to see a recreation.
     pub(super) fn record_start_incarnation(
@@ -137,7 +142,8 @@ impl Core {
         PositionTopic::Current
     }
 
-    /// Marks the partitions of recreated topics. They are not committed until they have a position in the new topic.
+    /// Marks the partitions of recreated topics. They are not committed until they have a position in the new
+    /// topic.
     fn mark_recreated(&mut self, previous: &Topics) {
         let registry = &self.parts.registry;
 
@@ -155,7 +161,8 @@ impl Core {
             let before = previous.get(&partition.topic);
             let has_new_record = before.is_some_and(|before| is_recorded_anew(topic, before));
 
-            // The claim's own id counts again. Its position is valid, but the stored offset now looks like an old one.
+            // The claim's own id counts again. Its position is valid, but the stored offset now looks like an
+            // old one.
             if latest > recorded && before.is_some_and(|before| is_reinstated(topic, before)) {
                 *recorded = *latest;
                 if let Some(claim) = registry.committable_one(partition) {
@@ -185,8 +192,8 @@ impl Core {
         }
     }
 
-    /// Suppresses the final commit if the topic was deleted. The topic could be recreated before the write, and the
-    /// offset would then be attributed to the new topic.
+    /// Suppresses the final commit if the topic was deleted. The topic could be recreated before the write,
+    /// and the offset would then be attributed to the new topic.
     pub(super) fn suppress_final_commit_if_deleted(&self, claim: &OwnedPartition) {
         let exists = self.topics.get(&claim.topic_partition.topic).is_some_and(|topic| topic.exists);
         if !exists {
@@ -196,8 +203,8 @@ impl Core {
     }
 }
 
-/// Whether a topic has another id than at the previous read, but no higher incarnation. An operator has then deleted
-/// the group's node of topic ids, and the new node starts again at incarnation 0.
+/// Whether a topic has another id than at the previous read, but no higher incarnation. An operator has then
+/// deleted the group's node of topic ids, and the new node starts again at incarnation 0.
 fn is_recorded_anew(now: &Topic, before: &Topic) -> bool {
     match (now.last_id, before.last_id) {
         (Some(latest), Some(earlier)) => latest.id != earlier.id && latest.incarnation <= earlier.incarnation,

@@ -156,7 +156,8 @@ impl Traces {
         self.current.as_mut().map(|current| &mut current.trace)
     }
 
-    /// Moves the current trace to `past`, and closes its span. `error` is empty if the rebalance has succeeded.
+    /// Moves the current trace to `past`, and closes its span. `error` is empty if the rebalance has
+    /// succeeded.
     fn end(&mut self, outcome: Outcome, error: &str) {
         let Some(CurrentRebalance { mut trace, began, span }) = self.current.take() else { return };
 

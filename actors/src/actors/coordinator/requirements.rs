@@ -1,5 +1,5 @@
-//! Warns once, before the member first registers, if the brokers lack what its subscriptions may need. The member still
-//! starts, because that need arises only when a record fails.
+//! Warns once, before the member first registers, if the brokers lack what its subscriptions may need. The
+//! member still starts, because that need arises only when a record fails.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -11,7 +11,8 @@ use super::{CoordinatorParts, TopicSource};
 use crate::actors::zk_session::NO_WATCH;
 use crate::clients::brokers::{BrokerAddress, ClusterClient, Connection};
 
-/// The time limit for learning one broker's version. The check asks up to twice. Detecting Kafka 0.9 takes a second.
+/// The time limit for learning one broker's version. The check asks up to twice. Detecting Kafka 0.9 takes a
+/// second.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The first record format that has headers.
@@ -30,7 +31,8 @@ impl Requirements {
     }
 }
 
-/// Runs the check, unless it has run. Only a response leads to a warning, because a broker that is down may be of any version.
+/// Runs the check, unless it has run. Only a response leads to a warning, because a broker that is down may
+/// be of any version.
 pub(super) async fn check(parts: &CoordinatorParts, source: &TopicSource) {
     let Requirements { need_for_headers, is_checked } = &*parts.requirements;
     let Some(why) = need_for_headers else { return };
@@ -58,8 +60,8 @@ pub(super) async fn check(parts: &CoordinatorParts, source: &TopicSource) {
     }
 }
 
-/// Returns a broker that has no record headers, unless another that responds has them. A cluster may be in the middle of an
-/// upgrade, and a broker that has dropped two connections can look as if it were old.
+/// Returns a broker that has no record headers, unless another that responds has them. A cluster may be in
+/// the middle of an upgrade, and a broker that has dropped two connections can look as if it were old.
 async fn broker_without_headers(
     client: &ClusterClient,
     mut brokers: Vec<BrokerAddress>,

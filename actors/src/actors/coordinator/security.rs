@@ -1,5 +1,6 @@
-//! Checks the security settings before the member first registers, so that a member that cannot read does not take
-//! partitions from the others. Once the member has started, a refused connection is reported and retried.
+//! Checks the security settings before the member first registers, so that a member that cannot read does not
+//! take partitions from the others. Once the member has started, a refused connection is reported and
+//! retried.
 
 use kafka_troupe_proto::zk::broker::BrokerError;
 
@@ -8,7 +9,8 @@ use crate::actors::zk_session::NO_WATCH;
 use crate::clients::broker_connection::ExpectedCluster;
 use crate::clients::brokers::check_security;
 
-/// Runs the check, or repeats its outcome. `has_metadata` means that a bootstrap server has already responded.
+/// Runs the check, or repeats its outcome. `has_metadata` means that a bootstrap server has already
+/// responded.
 pub(super) async fn check(
     parts: &CoordinatorParts,
     source: &TopicSource,

@@ -1,4 +1,5 @@
-//! Starts claimed partitions: reads the position, calls the listener, registers the claim and starts fetching.
+//! Starts claimed partitions: reads the position, calls the listener, registers the claim and starts
+//! fetching.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ use crate::services::rebalance_listener::{
 };
 use crate::services::topic_metadata::PollNow;
 
-/// Whether a bridge claims a partition under a grant of the broker group. A member that is no bridge never has one.
+/// Whether a bridge claims a partition under a grant of the broker group. A member that is no bridge never
+/// has one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum BridgeGrant {
     Held,
@@ -82,17 +84,18 @@ struct AskListener;
 struct ListenerMoves {
     /// The claim begins at this offset.
     seek: Option<i64>,
-    /// This offset may not pass the committed one. It takes the way of `on_assigned`, which commits before it delivers.
+    /// This offset may not pass the committed one. It takes the way of `on_assigned`, which commits before it
+    /// delivers.
     stored_offset: Option<i64>,
 }
 
 impl Core {
-    /// Starts a claimed partition by reading its position. Only a read after the claim is sure to see the previous owner's
-    /// final commit (rule 7).
+    /// Starts a claimed partition by reading its position. Only a read after the claim is sure to see the
+    /// previous owner's final commit (rule 7).
     ///
-    /// If the partition's own offsets do not decide where it starts, the group's other offsets are read too. The back
-    /// end adds its evidence to those in `complete_survey`, which also receives the ZooKeeper transaction that recorded
-    /// the topic.
+    /// If the partition's own offsets do not decide where it starts, the group's other offsets are read too.
+    /// The back end adds its evidence to those in `complete_survey`, which also receives the ZooKeeper
+    /// transaction that recorded the topic.
     pub(super) fn start(
         &mut self,
         start: PartitionStart,
@@ -121,7 +124,8 @@ impl Core {
                 let stored_stamp = Stamp::parse(&found.evidence.in_kafka.metadata);
                 topic_ids::confirm_against_stamp(&parts, &partition, stamp, stored_stamp).await?;
 
-                // Without a survey, a partition whose own offsets decide nothing looks like one of a new group.
+                // Without a survey, a partition whose own offsets decide nothing looks like one of a new
+                // group.
                 if start::decide(&found.evidence).origin == Origin::NewGroup {
                     let survey = survey.await?;
                     found.evidence.survey = complete_survey(survey, found.since).await?;
@@ -139,8 +143,8 @@ impl Core {
         });
     }
 
-    /// Fails while the topic's id is disputed, or if the topic was recreated after the last group read. The stored offset
-    /// cannot be checked then.
+    /// Fails while the topic's id is disputed, or if the topic was recreated after the last group read. The
+    /// stored offset cannot be checked then.
     fn check_topic_is_known(&self, partition: &TopicPartition, found: &Found) -> Result<(), String> {
         if let Some(dispute) = self.topics.get(&partition.topic).and_then(|topic| topic.dispute) {
             return Err(dispute.describe(&partition.topic));
@@ -157,15 +161,16 @@ impl Core {
         Ok(())
     }
 
-    /// Decides where a partition starts from what is stored, so that any member would decide the same (rule 21). What
-    /// this member remembers counts only where the stores hold less.
+    /// Decides where a partition starts from what is stored, so that any member would decide the same (rule
+    /// 21). What this member remembers counts only where the stores hold less.
     fn decide(&self, start: PartitionStart, stored: StoredOffsets) -> ReadyStart {
         let StoredOffsets { mut found, incarnation } = stored;
         let partition = &start.partition;
 
         found.evidence.now = self.current_stamp(&partition.topic);
         if incarnation > self.incarnation(&partition.topic) {
-            // The last group read found an earlier topic of this name, so the identity in the stamp is outdated.
+            // The last group read found an earlier topic of this name, so the identity in the stamp is
+            // outdated.
             found.evidence.now.topic = None;
         }
         let mut decided = start::decide(&found.evidence);
@@ -174,8 +179,8 @@ impl Core {
             && let Some(offset) = decided.offset
         {
             if self.parts.registry.history.has_committed_beyond(partition, offset) {
-                // ZooKeeper has 100, but this member has committed 500 to Kafka, which no longer has that offset. So 100 is
-                // a leftover, and not the group's position.
+                // ZooKeeper has 100, but this member has committed 500 to Kafka, which no longer has that
+                // offset. So 100 is a leftover, and not the group's position.
                 decided.origin = Origin::Missing;
                 decided.offset = None;
             } else {
@@ -191,7 +196,8 @@ impl Core {
         if start.appeared && decided.offset.is_none() {
             decided.origin = Origin::Added;
 
-            // A stamp counts the partitions that the group began with. This is not one of them, and a new topic has none.
+            // A stamp counts the partitions that the group began with. This is not one of them, and a new
+            // topic has none.
             let is_new_topic = self.machine.is_new_topic(&partition.topic);
             let most_partitions = if is_new_topic { 0 } else { partition.partition };
             decided.stamp.partitions = decided.stamp.partitions.min(most_partitions);
@@ -207,8 +213,8 @@ impl Core {
         self.starting.get(&start.partition) == Some(&start.generation)
     }
 
-    /// Whether a failure has lasted for `rebalance.max.retries` x `rebalance.backoff.ms`. From then on it is reported,
-    /// although the member keeps trying (rule 2).
+    /// Whether a failure has lasted for `rebalance.max.retries` x `rebalance.backoff.ms`. From then on it is
+    /// reported, although the member keeps trying (rule 2).
     fn is_overdue(&self, since: Instant) -> bool {
         let config = &self.parts.config;
         since.elapsed() >= config.rebalance_backoff * config.rebalance_max_retries
@@ -227,7 +233,8 @@ impl Core {
         }
     }
 
-    /// Creates the claim of a ready partition, adds it to the registry, and tells its stream and the fetchers.
+    /// Creates the claim of a ready partition, adds it to the registry, and tells its stream and the
+    /// fetchers.
     fn register_and_fetch(&mut self, ready: &ReadyStart) -> Result<(), String> {
         let start = &ready.start;
         let partition = &start.partition;
@@ -274,7 +281,8 @@ impl Core {
         if claim.has_state() {
             claim.positions.progress(|progress| progress.continue_seals(ready.seal));
         }
-        // If the position is of a later topic than the last group read has found, the next read supplies the id.
+        // If the position is of a later topic than the last group read has found, the next read supplies the
+        // id.
         if decided.stamp.topic == topic_identity
             && let Some(TopicIdentity::Id(id)) = topic_identity
         {
@@ -318,7 +326,11 @@ impl Core {
         if listener.halts_partitions() {
             claim.gate.halt(HaltReason::Starting, Halt::now("the partition waits for on_assigned"));
         } else if stores_offsets && claim.start.require_answer() {
-            tracing::warn!(partition = %claim.topic_partition, why = "the application stores offsets", "the partition waits for its rebalance listener");
+            tracing::warn!(
+                partition = %claim.topic_partition,
+                why = "the application stores offsets",
+                "the partition waits for its rebalance listener"
+            );
             claim
                 .gate
                 .halt(HaltReason::Starting, Halt::now("the partition waits for its rebalance listener"));
@@ -396,8 +408,9 @@ impl RebalanceCoordinator {
         let positions =
             starts.iter().map(|ready| (ready.start.partition.clone(), ready.position.offset)).collect_tree();
 
-        // Closures may take any time, and they need the lease. Only a member with claims can renew the lease or show the
-        // lag of these partitions. So the claims come first, halted, and the closure runs afterwards.
+        // Closures may take any time, and they need the lease. Only a member with claims can renew the lease
+        // or show the lag of these partitions. So the claims come first, halted, and the closure runs
+        // afterwards.
         if listener.halts_partitions() {
             listener.begin_start(generation, &positions);
             for ready in starts {
@@ -410,7 +423,8 @@ impl RebalanceCoordinator {
             return;
         }
 
-        // Without a grant the listener gets the plan of the whole group, which the check of the peers has computed.
+        // Without a grant the listener gets the plan of the whole group, which the check of the peers has
+        // computed.
         let assignment = match (self.core.machine.grant(), self.backend.peers()) {
             (None, Some(peers)) => Arc::clone(peers.plan()),
             _ => Arc::new(self.core.machine.plan().clone()),

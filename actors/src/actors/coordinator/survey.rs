@@ -1,5 +1,6 @@
-//! Reads what the group has stored for other partitions, which decides where a partition without an offset starts.
-//! Such a read is a *survey*. It tells a partition that was added to a running group from one of a new group.
+//! Reads what the group has stored for other partitions, which decides where a partition without an offset
+//! starts. Such a read is a *survey*. It tells a partition that was added to a running group from one of a
+//! new group.
 //!
 //! | Offsets in | Evidence that a partition was added |
 //! |---|---|
@@ -8,7 +9,8 @@
 //! | ZooKeeper, with `bootstrap.servers` | A stamp in the data of `owners/<topic>`, which other clients ignore |
 //!
 //! The ZooKeeper back end adds the evidence of the last two rows.
-//! Each read happens at most once per rebalance, and before any of that rebalance's first positions is stored.
+//! Each read happens at most once per rebalance, and before any of that rebalance's first positions is
+//! stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,11 +27,12 @@ use super::starting::PartitionStart;
 use super::{CoordinatorParts, Core};
 use crate::services::admin::KafkaAdmin;
 
-/// The partition count in the stamp of a topic whose partitions are unknown. It makes no partition look added.
+/// The partition count in the stamp of a topic whose partitions are unknown. It makes no partition look
+/// added.
 const UNKNOWN_PARTITION_COUNT: i32 = i32::MAX;
 
-/// A read that starts when it is first awaited, and whose clones all get the same result. It is not a local future,
-/// because the public coordinator is `Send` and `Sync`.
+/// A read that starts when it is first awaited, and whose clones all get the same result. It is not a local
+/// future, because the public coordinator is `Send` and `Sync`.
 type LazyRead<T> = Shared<BoxFuture<'static, Result<Arc<T>, String>>>;
 
 /// The reads that all starts of the current rebalance share, by key.
@@ -60,7 +63,8 @@ impl<K: Ord, T: Send + Sync + 'static> SharedReads<K, T> {
 pub(super) type GroupOffsets = OrderedMap<Arc<str>, BTreeSet<Stamp>>;
 
 impl Core {
-    /// Surveys the group's offsets in Kafka for a starting partition. Nothing is read until the result is awaited.
+    /// Surveys the group's offsets in Kafka for a starting partition. Nothing is read until the result is
+    /// awaited.
     pub(super) fn survey(
         &mut self,
         start: &PartitionStart,
@@ -69,7 +73,8 @@ impl Core {
         let topic = Arc::clone(&start.partition.topic);
         let offsets = self.offsets_in_kafka.get(start.generation, (), || group_offsets(Arc::clone(parts)));
 
-        // Brokers delete a deleted topic's offsets, which leaves the generation as the only trace of earlier members.
+        // Brokers delete a deleted topic's offsets, which leaves the generation as the only trace of earlier
+        // members.
         let commits_by_itself = parts.config.auto_commit_enable || parts.config.exactly_once;
         let has_rebalanced =
             commits_by_itself && parts.membership.identity().is_some_and(|member| member.generation > 1);
@@ -111,7 +116,8 @@ async fn group_offsets(parts: Arc<CoordinatorParts>) -> Result<GroupOffsets, Str
         .with_timeout(config.offsets_channel_socket_timeout);
     let group = config.group_id.clone();
 
-    // The admin client's futures are not `Send`, so they run in a local task. The set ends that task with this future.
+    // The admin client's futures are not `Send`, so they run in a local task. The set ends that task with
+    // this future.
     let mut task = JoinSet::new();
     task.spawn_local(async move { kafka.stored(&group).await.map_err(|error| error.to_string()) });
     let Some(Ok(stored)) = task.join_next().await else {

@@ -1,14 +1,16 @@
 //! Tells a recreated topic from a broker that has missed a recreation. Either shows as another topic id.
 //!
-//! A member reads the topic with id B at offset 50. The only broker that responds for a while still reports the deleted topic's
-//! id A. If that counted as a recreation, and the return of B as another, the member would read B from 0 again.
+//! A member reads the topic with id B at offset 50. The only broker that responds for a while still reports
+//! the deleted topic's id A. If that counted as a recreation, and the return of B as another, the member
+//! would read B from 0 again.
 //!
 //! | The reported id | Counts once |
 //! |---|---|
 //! | Is new to the member and its group | A leader serves it |
 //! | Has been superseded before | A leader serves it, no broker that responds reports another, and a minute has passed |
 //!
-//! Until then the id is *disputed*. Running partitions keep their positions, and no further partition of the topic starts.
+//! Until then the id is *disputed*. Running partitions keep their positions, and no further partition of the
+//! topic starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +33,8 @@ use crate::clients::brokers::{BrokerAddress, ClusterClient, Connection, Topics};
 use crate::data::registry::NO_EPOCH;
 use crate::services::topic_metadata::{Confirmed, Outdated};
 
-/// How long a superseded id must last before it can count again. The broker that knows better may only be restarting.
+/// How long a superseded id must last before it can count again. The broker that knows better may only be
+/// restarting.
 const RETURN_DELAY: Duration = Duration::from_secs(60);
 /// The time for a broker to respond. A rebalance waits for this.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -52,12 +55,13 @@ impl Dispute {
     pub(super) fn describe(&self, topic: &str) -> String {
         let what = if self.has_returned { "an outdated id of" } else { "an id that no leader serves for" };
         format!(
-            "a broker reports {what} topic {topic}, which is on hold until a leader and the other brokers confirm an id; \
-             start the brokers that are down, or restart the one whose metadata is stale"
+            "a broker reports {what} topic {topic}, which is on hold until a leader and the other brokers \
+             confirm an id; start the brokers that are down, or restart the one whose metadata is stale"
         )
     }
 
-    /// The time until the next check. A topic that was just created soon has its leaders, so the first checks are quick.
+    /// The time until the next check. A topic that was just created soon has its leaders, so the first checks
+    /// are quick.
     pub(super) fn recheck_in(&self) -> Duration {
         self.since.elapsed().clamp(SHORTEST_RECHECK, LONGEST_RECHECK)
     }
@@ -160,8 +164,8 @@ impl ReportedId<'_> {
         let ids = TopicIds::of([(self.topic, Some(self.id))]).map(Arc::new);
         let answer = connection.fetch_by_id(&request, ids.as_ref()).await?;
 
-        // A broker checks the ACL only after it has found the id. A ZooKeeper group also follows topics that only its other
-        // members may read.
+        // A broker checks the ACL only after it has found the id. A ZooKeeper group also follows topics that
+        // only its other members may read.
         Ok(answer.partitions.iter().any(|(_, partition)| {
             matches!(
                 partition.error,
@@ -171,9 +175,11 @@ impl ReportedId<'_> {
     }
 }
 
-/// Fails if a partition's `stored` stamp has another topic id than the `current` one, and no leader serves the latter.
+/// Fails if a partition's `stored` stamp has another topic id than the `current` one, and no leader serves
+/// the latter.
 ///
-/// A member that has just started knows no earlier id. If its first broker is stale, only the stamp shows that.
+/// A member that has just started knows no earlier id. If its first broker is stale, only the stamp shows
+/// that.
 pub(super) async fn confirm_against_stamp(
     parts: &CoordinatorParts,
     partition: &TopicPartition,

@@ -29,8 +29,8 @@ use crate::services::topic_metadata::{
     Changes, Confirmed, Follow, MetadataSnapshot, Outdated, ReportAgain, Scope, TopicMetadata, Watch, read,
 };
 
-/// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them, or by a counter without
-/// ZooKeeper. A recreated topic has a higher value.
+/// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them, or by a counter
+/// without ZooKeeper. A recreated topic has a higher value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Incarnation(pub(super) i64);
 
@@ -49,21 +49,23 @@ pub(super) struct Topic {
     pub(super) exists: bool,
     /// In ascending order; empty if the topic does not exist.
     pub(super) partitions: Vec<i32>,
-    /// The data of the topic's node, from which `partitions` was parsed. Empty if metadata comes from brokers.
+    /// The data of the topic's node, from which `partitions` was parsed. Empty if metadata comes from
+    /// brokers.
     pub(super) node: Arc<[u8]>,
     /// `None` if the topic does not exist, or if metadata comes from brokers before 2.8.
     pub(super) incarnation: Option<Incarnation>,
-    /// The topic's id, or the transaction that created its node in Kafka's ZooKeeper. Stamps name the topic by this. It is
-    /// known whenever the incarnation is, but independent of the group's own nodes.
+    /// The topic's id, or the transaction that created its node in Kafka's ZooKeeper. Stamps name the topic
+    /// by this. It is known whenever the incarnation is, but independent of the group's own nodes.
     pub(super) identity: Option<TopicIdentity>,
-    /// The last current id that the brokers have reported. Unlike `identity`, it outlasts reads in which they report none.
+    /// The last current id that the brokers have reported. Unlike `identity`, it outlasts reads in which they
+    /// report none.
     pub(super) last_id: Option<RecordedId>,
     /// Without ZooKeeper: the ids that have counted so far, also while the topic does not exist.
     pub(super) known_ids: TopicIds,
     /// The brokers report an id that does not count yet. The other fields keep their previous values.
     pub(super) dispute: Option<Dispute>,
-    /// An ACL hides the topic. It has no partitions, so that members that never saw it compute the same assignment, but
-    /// it still `exists`, so that its offsets are committed and remain valid.
+    /// An ACL hides the topic. It has no partitions, so that members that never saw it compute the same
+    /// assignment, but it still `exists`, so that its offsets are committed and remain valid.
     pub(super) is_denied: bool,
 }
 
@@ -71,7 +73,8 @@ pub(super) struct Topic {
 #[derive(Clone)]
 pub(super) enum TopicIdStore {
     Znodes(Znodes),
-    /// Without ZooKeeper. Counts the ids that the member has seen, and that count is the next id's [`Incarnation`].
+    /// Without ZooKeeper. Counts the ids that the member has seen, and that count is the next id's
+    /// [`Incarnation`].
     Memory(Arc<AtomicI64>),
 }
 
@@ -120,8 +123,8 @@ impl TopicSource {
         }
     }
 
-    /// Begins a read, with the topics that the polls have covered so far. Any write that it causes runs only in
-    /// `session`.
+    /// Begins a read, with the topics that the polls have covered so far. Any write that it causes runs only
+    /// in `session`.
     pub(super) async fn open(&self, session: SessionEpoch) -> Result<TopicReader, String> {
         match self {
             Self::ZooKeeper { znodes, protocol } => {
@@ -168,8 +171,8 @@ impl TopicReader {
         }
     }
 
-    /// Lists the topics that a filter may match. With `exclude.internal.topics`, this omits topics that brokers mark as
-    /// internal but that the old consumer does not know as such.
+    /// Lists the topics that a filter may match. With `exclude.internal.topics`, this omits topics that
+    /// brokers mark as internal but that the old consumer does not know as such.
     pub(super) async fn names(&self, config: &ConsumerConfig) -> Result<Vec<String>, String> {
         match self {
             Self::ZooKeeper { znodes, .. } => {
@@ -310,8 +313,8 @@ impl TopicIdStore {
             }
             Self::Znodes(znodes) => {
                 let why = format!(
-                    "{} shows that topic {topic} was recreated, but the brokers still report its old id; if the group was \
-                     moved back to another cluster, delete this node",
+                    "{} shows that topic {topic} was recreated, but the brokers still report its old id; if \
+                     the group was moved back to another cluster, delete this node",
                     znodes.paths.topic(topic)
                 );
                 tracing::warn!(
@@ -321,14 +324,18 @@ impl TopicIdStore {
                 );
             }
             Self::Memory(_) => {
-                tracing::warn!(%topic, "brokers report an outdated topic id; new partitions of the topic are on hold");
+                tracing::warn!(
+                    %topic,
+                    "brokers report an outdated topic id; new partitions of the topic are on hold"
+                );
             }
         }
     }
 }
 
 impl Core {
-    /// Describes the denied topics that this member subscribes to by name. A filter is meant to skip such topics.
+    /// Describes the denied topics that this member subscribes to by name. A filter is meant to skip such
+    /// topics.
     pub(super) fn denials(&self) -> Option<String> {
         let subscribed = self.parts.streams.named();
         let denied =
@@ -337,8 +344,8 @@ impl Core {
     }
 }
 
-/// Triggers a rebalance as ZooKeeper's watches would. Irrelevant topics are ignored, except during a group read, when
-/// it is not yet known which topics are relevant.
+/// Triggers a rebalance as ZooKeeper's watches would. Irrelevant topics are ignored, except during a group
+/// read, when it is not yet known which topics are relevant.
 impl Handler<Changes> for RebalanceCoordinator {
     type Result = ();
 

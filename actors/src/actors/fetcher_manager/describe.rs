@@ -32,7 +32,8 @@ pub struct BrokerStatus {
     pub broker: i32,
     /// The fetcher's zero-based index among those of the broker: the Scala consumer's `fetcherId`.
     pub fetcher: u32,
-    /// The name in metrics: `broker-fetcher/<broker>`, or `broker-fetcher/<fetcher>-<broker>` if there are several.
+    /// The name in metrics: `broker-fetcher/<broker>`, or `broker-fetcher/<fetcher>-<broker>` if there are
+    /// several.
     pub name: String,
     /// The broker's address, as `host:port`.
     pub address: String,
@@ -62,8 +63,8 @@ pub struct BrokerStatus {
 pub struct WaitingPartition {
     /// The topic and partition number.
     pub partition: TopicPartition,
-    /// The failure needs an operator. A broker's refusal, such as a missing ACL, is retried every few seconds; a
-    /// partition that `auto.offset.reset=none` has stopped waits for a seek.
+    /// The failure needs an operator. A broker's refusal, such as a missing ACL, is retried every few
+    /// seconds; a partition that `auto.offset.reset=none` has stopped waits for a seek.
     pub failed: bool,
     /// The partition's last error, if any.
     pub why: Option<String>,

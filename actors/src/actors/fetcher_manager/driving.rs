@@ -13,8 +13,8 @@ use crate::base::mailbox::Address;
 use crate::clients::brokers::{Led, OUTAGE_QUIET_PERIOD, RETRY_QUIET_PERIOD};
 use crate::services::topic_metadata::DisputedId;
 
-/// How long the last lookup is reused for starting partitions. If a leader has moved, the first fetch fails and
-/// triggers a new lookup.
+/// How long the last lookup is reused for starting partitions. If a leader has moved, the first fetch fails
+/// and triggers a new lookup.
 const LEADER_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// The shortest backoff after an error that needs an operator, such as a missing ACL.
@@ -44,8 +44,8 @@ impl FetcherManager {
         self.set_timer(ctx);
     }
 
-    /// Places newly started partitions from the cached lookups. A rebalance starts partitions one by one, and each would
-    /// otherwise need a lookup.
+    /// Places newly started partitions from the cached lookups. A rebalance starts partitions one by one, and
+    /// each would otherwise need a lookup.
     fn place_from_cache(&mut self, ctx: &mut Context<Self>) {
         let leader_of = |key: &TopicPartition| {
             let leaders = self.client.cluster.leaders(&key.topic, LEADER_CACHE_TTL)?;
@@ -99,7 +99,8 @@ impl FetcherManager {
             self.learn_address(broker, "metadata");
         }
 
-        // Fetches fail until the member's own metadata shows the recreation. Its last poll may have asked a stale broker.
+        // Fetches fail until the member's own metadata shows the recreation. Its last poll may have asked a
+        // stale broker.
         for (topic, id) in self.placements.check_topic_ids(leaders, Instant::now()) {
             self.settings.metadata.do_send(DisputedId { topic, id });
         }
@@ -117,7 +118,8 @@ impl FetcherManager {
     }
 
     fn lookup_failed(&mut self, why: &str) {
-        // Each retry during an outage comes here, so a cause is logged only if it has not occurred within `RETRY_QUIET_PERIOD`.
+        // Each retry during an outage comes here, so a cause is logged only if it has not occurred within
+        // `RETRY_QUIET_PERIOD`.
         let should_warn = self.client.cluster.is_new_cause("lookup", why, RETRY_QUIET_PERIOD);
         if should_warn {
             tracing::warn!(why, "leader lookup failed at every broker; retrying");
@@ -125,7 +127,8 @@ impl FetcherManager {
         self.placements.lookup_failed(Instant::now(), self.retry_at(), why);
     }
 
-    /// Carries out what a lookup has decided: starts the fetches and the position checks, and logs what has to wait.
+    /// Carries out what a lookup has decided: starts the fetches and the position checks, and logs what has
+    /// to wait.
     pub(super) fn place(&mut self, work: LookupWork, ctx: &mut Context<Self>) {
         if !work.leaderless.is_empty() || !work.newly_stale.is_empty() {
             // The topic may have been deleted or recreated.
@@ -133,10 +136,15 @@ impl FetcherManager {
         }
 
         if let Some(partition) = work.newly_stale.first() {
-            tracing::info!(%partition, partitions = work.newly_stale.len(), "metadata reports a stale leader epoch; asking other brokers");
+            tracing::info!(
+                %partition,
+                partitions = work.newly_stale.len(),
+                "metadata reports a stale leader epoch; asking other brokers"
+            );
         }
         for (partition, why) in work.leaderless {
-            // One outage reaches many partitions within `OUTAGE_QUIET_PERIOD`, and only the first gets a warning.
+            // One outage reaches many partitions within `OUTAGE_QUIET_PERIOD`, and only the first gets a
+            // warning.
             let should_warn = self.client.cluster.is_new_cause("leader", &why, OUTAGE_QUIET_PERIOD);
             if should_warn {
                 tracing::warn!(%partition, why, "partition waits for a leader");
@@ -188,8 +196,8 @@ impl FetcherManager {
             return;
         }
 
-        // A leader that redirects a partition sends none of its records. While the partition must avoid its replica,
-        // the fetcher therefore must not name its rack.
+        // A leader that redirects a partition sends none of its records. While the partition must avoid its
+        // replica, the fetcher therefore must not name its rack.
         let leader_only_until =
             |assigned: &Assigned| self.placements.leader_only_until(&assigned.partition.topic_partition);
         if replica == Replica::Leader
@@ -231,7 +239,11 @@ impl FetcherManager {
             Ok(PositionOutcome::Forbidden(why)) => {
                 let is_stopped = self.placements.forbidden(broker, &claim, &why, Instant::now());
                 if is_stopped {
-                    tracing::error!(partition = %claim.topic_partition, why, "partition failed; fetching is stopped until a seek");
+                    tracing::error!(
+                        partition = %claim.topic_partition,
+                        why,
+                        "partition failed; fetching is stopped until a seek"
+                    );
                 }
             }
             Ok(PositionOutcome::Postponed) => {
@@ -243,7 +255,11 @@ impl FetcherManager {
             }
             Ok(outcome) => {
                 if matches!(outcome, PositionOutcome::InRange) {
-                    tracing::info!(partition = %claim.topic_partition, broker, "the leader's log contains the offset that was reported as out of range; it is kept");
+                    tracing::info!(
+                        partition = %claim.topic_partition,
+                        broker,
+                        "the leader's log contains the offset that was reported as out of range; it is kept"
+                    );
                 }
                 if let Some(assigned) = self.placements.resolved(broker, &claim, Instant::now()) {
                     self.assign(broker, vec![assigned], Replica::Leader, ctx);
@@ -291,7 +307,11 @@ impl FetcherManager {
             // The same cause has occurred at this broker within `OUTAGE_QUIET_PERIOD`.
             tracing::debug!(partition = %key, broker, why, "partition failed");
         } else if disposition == Disposition::Fatal {
-            tracing::error!(partition = %key, why, "partition failed; it is retried until the cause is repaired");
+            tracing::error!(
+                partition = %key,
+                why,
+                "partition failed; it is retried until the cause is repaired"
+            );
         } else {
             tracing::warn!(partition = %key, broker, ?disposition, why, "partition failed");
         }
@@ -299,8 +319,8 @@ impl FetcherManager {
         report
     }
 
-    /// Updates the registered brokers. A broker whose registration is unchanged keeps its address from metadata, which
-    /// may belong to another listener.
+    /// Updates the registered brokers. A broker whose registration is unchanged keeps its address from
+    /// metadata, which may belong to another listener.
     pub(super) fn set_registered(&mut self, brokers: Vec<BrokerAddress>, ctx: &mut Context<Self>) {
         self.client.cluster.set(&brokers);
         let before = std::mem::take(&mut self.registered);

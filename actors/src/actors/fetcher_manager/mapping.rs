@@ -19,7 +19,8 @@ pub(super) struct FetcherId {
 pub(super) struct FetcherMapping {
     /// `num.consumer.fetchers`.
     pub(super) fetchers: u32,
-    /// The retry topics, which are read committed. A request has one isolation level, so they need their own fetcher.
+    /// The retry topics, which are read committed. A request has one isolation level, so they need their own
+    /// fetcher.
     ///
     /// Empty if the member reads all topics committed.
     pub(super) retry_topics: Arc<[Arc<str>]>,

@@ -1,34 +1,40 @@
 //! # FetcherManager: assigns partitions to fetchers
 //!
 //! Finds leaders, resets missing or invalid positions, and supervises the
-//! [`BrokerFetcher`](crate::broker_fetcher::BrokerFetcher)s. Each broker has up to `num.consumer.fetchers` of them,
-//! and one more for retry topics unless the member reads committed. Only those with partitions run (`mapping.rs`).
+//! [`BrokerFetcher`](crate::broker_fetcher::BrokerFetcher)s. Each broker has up to `num.consumer.fetchers` of
+//! them, and one more for retry topics unless the member reads committed. Only those with partitions run
+//! (`mapping.rs`).
 //!
 //! - *Mailbox*: requests [`StartFetching`], [`StopFetching`], [`SetBrokers`], [`Describe`], [`Stop`]; events
-//!   [`PartitionsFailed`], [`ReplicaPreferred`], [`TopicsRemade`], [`ChildExited`]. Internal: `Drive`, and the results
-//!   of leader lookups and position checks.
-//! - *State*: each partition's state (`placements`), the brokers, and the running fetchers. After each change,
-//!   `drive` starts the work that is due. `Drive` combines a burst of starts into one such call.
+//!   [`PartitionsFailed`], [`ReplicaPreferred`], [`TopicsRemade`], [`ChildExited`]. Internal: `Drive`, and
+//!   the results of leader lookups and position checks.
+//! - *State*: each partition's state (`placements`), the brokers, and the running fetchers. After each
+//!   change, `drive` starts the work that is due. `Drive` combines a burst of starts into one such call.
 //! - *Supervision*: a child of the consumer system. The partitions of a fetcher that exits restart from their
 //!   fetched offsets. The fetchers stop whenever the manager does.
-//! - *Talks to*: brokers (Metadata, ListOffsets and OffsetForLeaderEpoch, through the cluster client); its fetchers;
-//!   the [`OffsetCommitter`](crate::offset_committer) ([`CommitReset`](crate::offset_committer::CommitReset));
-//!   [`TopicMetadata`](crate::topic_metadata) ([`PollNow`], `DisputedId`).
+//! - *Talks to*: brokers (Metadata, ListOffsets and OffsetForLeaderEpoch, through the cluster client); its
+//!   fetchers; the [`OffsetCommitter`](crate::offset_committer)
+//!   ([`CommitReset`](crate::offset_committer::CommitReset)); [`TopicMetadata`](crate::topic_metadata)
+//!   ([`PollNow`], `DisputedId`).
 //!
 //! # Rules
-//! * A failed partition waits `refresh.leader.backoff.ms`, then its leader is looked up; other partitions continue. The
-//!   wait is at least 3 s if the error needs an operator. Only the policy `none` stops a partition until a seek.
-//! * One lookup runs at a time, and each starts at the next broker. The result is reused for 10 s for starting
-//!   partitions that have not failed.
+//! * A failed partition waits `refresh.leader.backoff.ms`, then its leader is looked up; other partitions
+//!   continue. The wait is at least 3 s if the error needs an operator. Only the policy `none` stops a
+//!   partition until a seek.
+//! * One lookup runs at a time, and each starts at the next broker. The result is reused for 10 s for
+//!   starting partitions that have not failed.
 //! * Leaders are also refreshed every `metadata.max.age.ms`, and when a broker deregisters (`refreshing.rs`).
-//! * An offset that the leader's log contains is never reset, nor is a remembered one whose stored copy has vanished.
+//! * An offset that the leader's log contains is never reset, nor is a remembered one whose stored copy has
+//!   vanished.
 //! * A position is reset if it is missing or out of range, the topic was recreated, or the log was truncated
 //!   (`reset_rule.rs`, `truncation.rs`). Otherwise only a seek lowers a position.
-//! * A new position is stored before its first record is fetched (rule 8). A reset therefore waits until all fetched
-//!   records are handled, including chunks in a stream's mailbox; otherwise a crash would skip them.
-//! * With `client.rack`, a leader can redirect a partition to a replica for five minutes. If the replica fails or
-//!   falls out of sync, requests omit the rack for 30 s, because the leader may keep naming that replica.
-//! * Metadata of an earlier leader epoch is ignored, until every lookup has reported it for 5 s (`placed.rs`).
+//! * A new position is stored before its first record is fetched (rule 8). A reset therefore waits until all
+//!   fetched records are handled, including chunks in a stream's mailbox; otherwise a crash would skip them.
+//! * With `client.rack`, a leader can redirect a partition to a replica for five minutes. If the replica
+//!   fails or falls out of sync, requests omit the rack for 30 s, because the leader may keep naming that
+//!   replica.
+//! * Metadata of an earlier leader epoch is ignored, until every lookup has reported it for 5 s
+//!   (`placed.rs`).
 
 mod describe;
 mod driving;
@@ -67,12 +73,15 @@ use mapping::FetcherId;
 use placements::{FailureReport, FetchedAt, Place, Placements};
 pub use positions::ResetStore;
 
-/// The delay of [`Drive`] for each 100 partitions, once the member has 500: with 2,000, starts are gathered for 20 ms.
+/// The delay of [`Drive`] for each 100 partitions, once the member has 500: with 2,000, starts are gathered
+/// for 20 ms.
 ///
-/// Placing them visits all partitions and may open a connection, which is too much work for each of thousands of starts.
+/// Placing them visits all partitions and may open a connection, which is too much work for each of thousands
+/// of starts.
 const DRIVE_DELAY_PER_HUNDRED: Duration = Duration::from_millis(1);
 
-/// Starts fetching partitions, or restarts them after a rewind. Replaces any earlier claim of the same partition.
+/// Starts fetching partitions, or restarts them after a rewind. Replaces any earlier claim of the same
+/// partition.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct StartFetching(pub Vec<Assigned>);
@@ -82,8 +91,8 @@ pub struct StartFetching(pub Vec<Assigned>);
 #[rtype(result = "()")]
 pub struct StopFetching(pub Vec<TopicPartition>);
 
-/// Reports partitions whose topic was deleted and recreated. Each gets a new position once its fetched records have
-/// been handled.
+/// Reports partitions whose topic was deleted and recreated. Each gets a new position once its fetched
+/// records have been handled.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct TopicsRemade(pub Vec<TopicPartition>);
@@ -171,7 +180,8 @@ impl FetcherManager {
         }
     }
 
-    /// Removes partitions from their fetchers. `place` updates a partition's state and returns its former broker.
+    /// Removes partitions from their fetchers. `place` updates a partition's state and returns its former
+    /// broker.
     fn take_from_fetchers(
         &mut self,
         partitions: Vec<TopicPartition>,
@@ -339,7 +349,12 @@ impl Handler<ReplicaPreferred> for FetcherManager {
         for (claim, replica) in redirected {
             let Some(moved) = self.placements.moved(leader, &claim, replica, now) else { continue };
             if moved.is_new {
-                tracing::info!(partition = %claim.topic_partition, replica, why = "client.rack", "fetching from a replica");
+                tracing::info!(
+                    partition = %claim.topic_partition,
+                    replica,
+                    why = "client.rack",
+                    "fetching from a replica"
+                );
             }
             self.assign(replica, vec![moved.assigned], driving::Replica::Follower, ctx);
         }

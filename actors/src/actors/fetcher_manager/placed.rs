@@ -11,8 +11,8 @@ use super::truncation::is_new_leader;
 use crate::clients::brokers::Led;
 use crate::data::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition};
 
-/// How long every lookup must report a lower leader epoch before it is accepted. Lookups rotate among the brokers, so
-/// one stale broker cannot make the topic look recreated.
+/// How long every lookup must report a lower leader epoch before it is accepted. Lookups rotate among the
+/// brokers, so one stale broker cannot make the topic look recreated.
 pub(super) const LOWER_EPOCH_GRACE: Duration = Duration::from_secs(5);
 
 /// The fetch state of a partition.
@@ -101,7 +101,8 @@ impl Placed {
         matches!(self.place, Place::Leaderless { not_before } if not_before <= now)
     }
 
-    /// Whether the state is `at`. `Fetching` also matches `Following`, because fetchers do not report the difference.
+    /// Whether the state is `at`. `Fetching` also matches `Following`, because fetchers do not report the
+    /// difference.
     pub(super) fn is_at(&self, at: &Place) -> bool {
         self.place == *at || matches!(*at, Place::Fetching { broker } if self.fetching_at() == Some(broker))
     }
@@ -161,7 +162,8 @@ impl Placed {
         led.epoch.is_some_and(|epoch| epoch < self.assigned.partition.log.leader_epoch())
     }
 
-    /// Handles stale metadata: waits for newer, and moves to the leader `led` only once that has taken too long.
+    /// Handles stale metadata: waits for newer, and moves to the leader `led` only once that has taken too
+    /// long.
     ///
     /// A recreated topic restarts at epoch 0 and would reject the old epoch forever (error 75). After
     /// [`LOWER_EPOCH_GRACE`], that epoch is therefore forgotten and the position is validated.
@@ -180,8 +182,9 @@ impl Placed {
         }
     }
 
-    /// Whether refreshed metadata is reason enough to leave the broker that the partition is fetched from. Without
-    /// epochs the metadata may be the stale side, so a registered broker that delivers records is kept.
+    /// Whether refreshed metadata is reason enough to leave the broker that the partition is fetched from.
+    /// Without epochs the metadata may be the stale side, so a registered broker that delivers records is
+    /// kept.
     ///
     /// `led` is the leader that the metadata names, if it can be reached.
     pub(super) fn is_deposed(&mut self, led: Option<&Led>, is_registered: impl Fn(i32) -> bool) -> bool {
@@ -201,7 +204,8 @@ impl Placed {
         }
     }
 
-    /// Moves the partition to this leader, where it is fetched, or resolved first if its position is in doubt.
+    /// Moves the partition to this leader, where it is fetched, or resolved first if its position is in
+    /// doubt.
     pub(super) fn move_to(&mut self, Led { broker, epoch }: Led, work: &mut LookupWork) {
         self.lower_epoch_since = None;
         self.epoch = epoch;
@@ -221,7 +225,8 @@ impl Placed {
 
     /// Moves to `Fetching`. The position must be valid under the leader from the last lookup.
     pub(super) fn fetch_at(&mut self, broker: i32) -> Assigned {
-        // Where metadata has no epoch, the claim's is cleared: it would be fenced for ever after the next election.
+        // Where metadata has no epoch, the claim's is cleared: it would be fenced for ever after the next
+        // election.
         self.assigned.partition.log.set_leader_epoch(self.epoch.unwrap_or(NO_EPOCH));
 
         self.out_of_range_at = None;

@@ -1,7 +1,7 @@
 //! Looks for new leaders of partitions that are being fetched without errors.
 //!
-//! A broker that is cut off from its controller still believes that it leads, and answers fetches with nothing. So does
-//! a follower that is cut off from its leader.
+//! A broker that is cut off from its controller still believes that it leads, and answers fetches with
+//! nothing. So does a follower that is cut off from its leader.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ use super::*;
 const ALL_TOPICS_INTERVAL: Duration = Duration::from_secs(30);
 
 impl FetcherManager {
-    /// Schedules the next refresh, replacing one that is scheduled or in flight. The delay doubles with each refresh,
-    /// up to `metadata.max.age.ms`: an election follows a broker's departure by an unknown time.
+    /// Schedules the next refresh, replacing one that is scheduled or in flight. The delay doubles with each
+    /// refresh, up to `metadata.max.age.ms`: an election follows a broker's departure by an unknown time.
     pub(super) fn refresh_in(&mut self, delay: Duration, ctx: &mut Context<Self>) {
         let timer = ctx.run_later(delay, move |act, ctx| {
             act.refreshing = None;
@@ -26,7 +26,8 @@ impl FetcherManager {
         }
     }
 
-    /// Asks for the leaders of the fetched topics, and schedules the following refresh after `next`, up to a limit.
+    /// Asks for the leaders of the fetched topics, and schedules the following refresh after `next`, up to a
+    /// limit.
     ///
     /// Runs beside the lookups, so that a silent broker delays no partition that is waiting for a leader.
     fn refresh(&mut self, next: Duration, ctx: &mut Context<Self>) {
@@ -68,7 +69,12 @@ impl FetcherManager {
         let Refreshed { deposed, work } = self.placements.refreshed(leader_of, is_registered, Instant::now());
 
         let Some(FetchedAt { broker, partition }) = deposed.first() else { return };
-        tracing::info!(%partition, partitions = deposed.len(), broker, "the leader has changed; fetching from this broker stops");
+        tracing::info!(
+            %partition,
+            partitions = deposed.len(),
+            broker,
+            "the leader has changed; fetching from this broker stops"
+        );
 
         self.settings.metadata.do_send(PollNow);
         self.remove_from_fetchers(deposed);
@@ -76,13 +82,19 @@ impl FetcherManager {
         self.drive(ctx);
     }
 
-    /// Takes the partitions whose follower is out of sync from their fetchers, so that they return to the leader.
+    /// Takes the partitions whose follower is out of sync from their fetchers, so that they return to the
+    /// leader.
     fn leave_followers(&mut self, leaders: &Leaders, ctx: &mut Context<Self>) {
         let is_out_of_sync = |key: &TopicPartition, replica| leaders.is_out_of_sync(key, replica);
         let left = self.placements.leave_followers(is_out_of_sync, Instant::now());
 
         if let Some(FetchedAt { broker: replica, partition }) = left.first() {
-            tracing::warn!(%partition, partitions = left.len(), replica, "the replica is not in sync; fetching from the leader");
+            tracing::warn!(
+                %partition,
+                partitions = left.len(),
+                replica,
+                "the replica is not in sync; fetching from the leader"
+            );
             self.remove_from_fetchers(left);
             self.drive(ctx);
         }

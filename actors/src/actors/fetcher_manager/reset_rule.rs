@@ -37,7 +37,8 @@ pub(super) fn reset_rule(settings: &FetchSettings, appeared: bool, doubt: Doubt)
 }
 
 impl ResetRule {
-    /// The rule of a retry topic or a fed topic. Their records are the group's own unfinished work, so none may be skipped.
+    /// The rule of a retry topic or a fed topic. Their records are the group's own unfinished work, so none
+    /// may be skipped.
     pub(super) fn of_unfinished_work(settings: &FetchSettings, topic: &Arc<str>) -> Option<Self> {
         let why = if settings.retry_topics.contains(topic) {
             "no valid offset in a retry topic: reset"

@@ -1,8 +1,9 @@
 //! Detects that an unclean leader election has truncated a log below the fetch position (KIP-320).
 //!
-//! A truncated log that has grown again looks valid by its offsets, so a new leader is first asked where the epoch of
-//! the last fetched record ends. A new claim takes that epoch from its offset in Kafka; ZooKeeper stores none. Without
-//! an epoch, or before Kafka 2.4, a truncation is noticed only while the position is beyond the log end.
+//! A truncated log that has grown again looks valid by its offsets, so a new leader is first asked where the
+//! epoch of the last fetched record ends. A new claim takes that epoch from its offset in Kafka; ZooKeeper
+//! stores none. Without an epoch, or before Kafka 2.4, a truncation is noticed only while the position is
+//! beyond the log end.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +31,8 @@ pub(super) enum TruncationCheck {
     Failed(Disposition, String),
 }
 
-/// Requests the end offset of each partition's last fetched epoch. The result is empty if the broker lacks the API.
+/// Requests the end offset of each partition's last fetched epoch. The result is empty if the broker lacks
+/// the API.
 pub(super) async fn epoch_ends(
     leader: &mut LeaderConnection,
     in_doubt: impl Iterator<Item = &InDoubt>,
@@ -47,8 +49,8 @@ pub(super) async fn epoch_ends(
     Ok(ends)
 }
 
-/// Returns the partitions whose leader epoch in the metadata is still current. No record that the leader has reported
-/// until now has a later one.
+/// Returns the partitions whose leader epoch in the metadata is still current. No record that the leader has
+/// reported until now has a later one.
 pub(super) async fn current_epochs(
     leader: &mut LeaderConnection,
     in_doubt: impl Iterator<Item = &InDoubt>,
@@ -68,9 +70,9 @@ fn epoch_request(in_doubt: &InDoubt, leader_epoch: i32) -> (TopicPartition, Epoc
     (key.clone(), EpochPartition { partition: key.partition, current_leader_epoch, leader_epoch })
 }
 
-/// Marks the topic as recreated if the leader's epoch is below the last fetched one, and the leader does not know the
-/// latter: a new topic restarts at epoch 0. Where topic ids are available, they reveal this earlier. The epoch of
-/// an offset that may have been copied between clusters proves nothing, and is dropped instead.
+/// Marks the topic as recreated if the leader's epoch is below the last fetched one, and the leader does not
+/// know the latter: a new topic restarts at epoch 0. Where topic ids are available, they reveal this earlier.
+/// The epoch of an offset that may have been copied between clusters proves nothing, and is dropped instead.
 fn note_if_recreated(in_doubt: &InDoubt, end: Option<&EpochEnd>) {
     let claim = &in_doubt.claim;
     let is_earlier = in_doubt.epoch.is_some_and(|epoch| epoch < claim.log.last_epoch());
@@ -85,18 +87,29 @@ fn note_if_recreated(in_doubt: &InDoubt, end: Option<&EpochEnd>) {
         let was_copied = claim.evidence.forget_copied_epoch();
         if was_copied {
             let offset = claim.positions.fetched();
-            tracing::warn!(%partition, offset, epoch, "the committed offset has a later leader epoch than the log, as after a copy between clusters, and is used as it is; if the topic was recreated instead, reset the offset");
+            tracing::warn!(
+                %partition,
+                offset,
+                epoch,
+                "the committed offset has a later leader epoch than the log, as after a copy between \
+                 clusters, and is used as it is; if the topic was recreated instead, reset the offset"
+            );
             claim.log.set_last_epoch(NO_EPOCH);
             return;
         }
     }
 
-    tracing::warn!(%partition, epoch, "the leader does not know the last fetched epoch; the topic was deleted and recreated");
+    tracing::warn!(
+        %partition,
+        epoch,
+        "the leader does not know the last fetched epoch; the topic was deleted and recreated"
+    );
     claim.topic_recreated();
 }
 
-/// Whether to check for truncation. This includes out-of-range offsets, because the truncation point is more exact than
-/// any policy. Under an already validated leader, out of range means deleted records or a recreated topic instead.
+/// Whether to check for truncation. This includes out-of-range offsets, because the truncation point is more
+/// exact than any policy. Under an already validated leader, out of range means deleted records or a
+/// recreated topic instead.
 pub(super) fn may_be_truncated(in_doubt: &InDoubt) -> bool {
     matches!(in_doubt.doubt, Doubt::NewLeader | Doubt::OutOfRange)
         && is_new_leader(&in_doubt.claim, in_doubt.epoch)
@@ -109,8 +122,8 @@ pub(super) fn is_new_leader(claim: &OwnedPartition, epoch: Option<i32>) -> bool 
 
 /// Compares a claim's position with the end offset of its last fetched epoch.
 ///
-/// If the claim has fetched up to 15 in epoch 3, and that epoch ends at 10 in the new leader's log, then offsets 10 to
-/// 14 hold other records there, or none.
+/// If the claim has fetched up to 15 in epoch 3, and that epoch ends at 10 in the new leader's log, then
+/// offsets 10 to 14 hold other records there, or none.
 pub(super) fn check(claim: &OwnedPartition, end: Option<&EpochEnd>) -> TruncationCheck {
     let Some(end) = end else { return TruncationCheck::Good };
 

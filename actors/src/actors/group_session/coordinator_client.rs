@@ -49,7 +49,8 @@ impl CoordinatorClient {
 
     /// Sends a request to the coordinator, and returns the outcome as the machine's input.
     pub async fn call(&self, track: Track, request: Request, timeout: Duration) -> Input {
-        // The responses to JoinGroup and SyncGroup wait for the other members, so the meter does not count these requests.
+        // The responses to JoinGroup and SyncGroup wait for the other members, so the meter does not count
+        // these requests.
         let is_rebalance = matches!(request, Request::Join { .. } | Request::Sync { .. });
         let _request = if is_rebalance { None } else { Some(self.meter.begin_request()) };
 
@@ -83,8 +84,8 @@ impl CoordinatorClient {
         client.connect(&broker).await.map_err(|error| Unanswered(vec![error]))
     }
 
-    /// Returns once the coordinator is another broker or has another address. A JoinGroup at a host that has lost power
-    /// would otherwise wait for the whole rebalance timeout.
+    /// Returns once the coordinator is another broker or has another address. A JoinGroup at a host that has
+    /// lost power would otherwise wait for the whole rebalance timeout.
     async fn wait_until_moved_from(&self, broker: &BrokerAddress) {
         loop {
             sleep(RECHECK_INTERVAL).await;
@@ -97,7 +98,8 @@ impl CoordinatorClient {
     }
 }
 
-/// Translates a request without a response into an input of the machine. A broker's refusal counts as a response.
+/// Translates a request without a response into an input of the machine. A broker's refusal counts as a
+/// response.
 fn failure_input(track: Track, errors: Unanswered) -> Input {
     use ConnectionProblem::{NoCommonVersion, OtherCluster, Security, Wire};
 

@@ -12,8 +12,9 @@ use crate::clients::brokers::BrokerAddress;
 use crate::data::lease::{BootInstant, SessionEpoch};
 use crate::data::membership::MemberIdentity;
 
-/// Joins the group, or changes the subscription of a member. The session answers by repeating its current `Joined`,
-/// `Granted`, `Failing` and `Refused` events, so that a restarted rebalance coordinator learns them.
+/// Joins the group, or changes the subscription of a member. The session answers by repeating its current
+/// `Joined`, `Granted`, `Failing` and `Refused` events, so that a restarted rebalance coordinator learns
+/// them.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) struct Join {
@@ -28,7 +29,8 @@ pub(crate) struct Revoked {
     pub grant: u64,
 }
 
-/// The partitions that a bridge member holds. Classic joins report the latest such set as owned, instead of the grant.
+/// The partitions that a bridge member holds. Classic joins report the latest such set as owned, instead of
+/// the grant.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) struct Holding(pub BTreeSet<TopicPartition>);
@@ -39,7 +41,8 @@ pub(crate) struct Holding(pub BTreeSet<TopicPartition>);
 pub(crate) struct CommitAnswered {
     /// The member id and generation that the request carried.
     pub identity: MemberIdentity,
-    /// The `host:port` of the broker that responded. Only the broker that answers the heartbeats can renew the lease.
+    /// The `host:port` of the broker that responded. Only the broker that answers the heartbeats can renew
+    /// the lease.
     pub coordinator: Arc<str>,
     /// A time before the request was sent.
     pub sent: BootInstant,
@@ -104,7 +107,8 @@ pub(crate) enum MembershipEvent {
     Lost { session: SessionEpoch, why: String },
     /// `Some`: requests fail for this reason and are being retried. `None`: they succeed again.
     Failing(Option<String>),
-    /// The broker or the group refused a setting, which the text names. If there was a session, `Lost` precedes this.
+    /// The broker or the group refused a setting, which the text names. If there was a session, `Lost`
+    /// precedes this.
     Refused(String),
 }
 

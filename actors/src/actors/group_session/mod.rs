@@ -1,14 +1,16 @@
 //! # GroupSession: the membership of a broker group, and the heartbeats that extend its lease
 //!
-//! The actor drives a [`MembershipMachine`], which makes every decision for the classic protocol and for KIP-848. It
-//! is idle until it receives [`Join`].
+//! The actor drives a [`MembershipMachine`], which makes every decision for the classic protocol and for
+//! KIP-848. It is idle until it receives [`Join`].
 //!
-//! - *Mailbox*: [`Join`], [`Revoked`], [`Holding`], [`CommitAnswered`], [`Leave`], [`DescribeMembership`], [`Stop`].
-//! - *State*: the machine, its timer, and up to two requests in flight, because the broker holds JoinGroup back.
-//! - *Supervision*: a panic closes the lease, so all partitions are lost. The restarted actor joins under the previous
-//!   member id, so a classic group does not wait for the session timeout.
-//! - *Talks to*: the group coordinator, also for metadata; the rebalance coordinator ([`MembershipEvent`]); the
-//!   [`Lease`]; the offset committer, through [`Membership`].
+//! - *Mailbox*: [`Join`], [`Revoked`], [`Holding`], [`CommitAnswered`], [`Leave`], [`DescribeMembership`],
+//!   [`Stop`].
+//! - *State*: the machine, its timer, and up to two requests in flight, because the broker holds JoinGroup
+//!   back.
+//! - *Supervision*: a panic closes the lease, so all partitions are lost. The restarted actor joins under the
+//!   previous member id, so a classic group does not wait for the session timeout.
+//! - *Talks to*: the group coordinator, also for metadata; the rebalance coordinator ([`MembershipEvent`]);
+//!   the [`Lease`]; the offset committer, through [`Membership`].
 
 mod coordinator_client;
 mod messages;
@@ -57,9 +59,11 @@ pub(crate) struct GroupSession {
     client: Rc<CoordinatorClient>,
     /// The current session, from the machine's `Joined` until the member loses it or leaves.
     session: Option<SessionEpoch>,
-    /// The address of the broker that the machine takes for its group coordinator. The client may have moved on to another.
+    /// The address of the broker that the machine takes for its group coordinator. The client may have moved
+    /// on to another.
     session_coordinator: Option<BrokerAddress>,
-    /// Cancels the latest request of each [`Track`]. Heartbeats have their own, because JoinGroup blocks its connection.
+    /// Cancels the latest request of each [`Track`]. Heartbeats have their own, because JoinGroup blocks its
+    /// connection.
     requests: [Option<AbortHandle>; 2],
     timer: Option<TickTimer>,
     /// The callers of [`Leave`], which wait until these senders are dropped.
@@ -108,7 +112,8 @@ impl GroupSession {
         self.schedule_tick(ctx);
     }
 
-    /// Finds the broker that the machine names by `host:port`: either the previous one, or that of the last request.
+    /// Finds the broker that the machine names by `host:port`: either the previous one, or that of the last
+    /// request.
     fn update_session_coordinator(&mut self) {
         let candidates = [self.session_coordinator.take(), self.client.coordinator()];
         let is_named =
@@ -153,7 +158,8 @@ impl GroupSession {
 
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
         let group = self.parts.config.group_id.as_str();
-        // The machine emits the effects that need a session only after `Joined`, so none of them sees the default.
+        // The machine emits the effects that need a session only after `Joined`, so none of them sees the
+        // default.
         let session = self.session.unwrap_or_default();
 
         match effect {
@@ -209,15 +215,16 @@ impl GroupSession {
             Effect::Unassignable(topics) => tracing::warn!(
                 group,
                 ?topics,
-                "this member leads the group but cannot assign these topics; grant Describe on them to its principal"
+                "this member leads the group but cannot assign these topics; grant Describe on them to its \
+                 principal"
             ),
             Effect::FellBack => {
                 self.parts.membership.fall_back();
                 tracing::warn!(
                     group,
-                    "the group refused cooperative-sticky; falling back to range and roundrobin, which pause all \
-                     partitions during a rebalance; set partition.assignment.strategy=range,roundrobin to keep the \
-                     group open to clients that lack cooperative-sticky"
+                    "the group refused cooperative-sticky; falling back to range and roundrobin, which pause \
+                     all partitions during a rebalance; set partition.assignment.strategy=range,roundrobin \
+                     to keep the group open to clients that lack cooperative-sticky"
                 );
             }
             Effect::Refused(why) => self.emit(MembershipEvent::Refused(why)),

@@ -63,7 +63,8 @@ impl Exchange<'_> {
                 Ok(response.error.into())
             }
             Request::ConsumerHeartbeat { member_id: member, epoch, rebalance_timeout, topics, owned } => {
-                // A full heartbeat has the rebalance timeout. The others omit the settings that do not change.
+                // A full heartbeat has the rebalance timeout. The others omit the settings that do not
+                // change.
                 let is_full = rebalance_timeout.is_some();
                 let if_full =
                     |setting: &Option<String>| if is_full { setting.as_deref().map(Arc::from) } else { None };
@@ -114,7 +115,8 @@ impl Exchange<'_> {
         Ok(Response::Capabilities(Capabilities { join_version, has_consumer_protocol, session_timeout }))
     }
 
-    /// Reads the group's session timeout in milliseconds. Warns and returns `None` if the broker does not tell it.
+    /// Reads the group's session timeout in milliseconds. Warns and returns `None` if the broker does not
+    /// tell it.
     async fn session_timeout(&mut self) -> Result<Option<u64>, ConnectionError> {
         let mut error = ErrorCode::UnsupportedVersion;
         if self.connection.version_of::<DescribeConfigsRequest>().is_ok() {

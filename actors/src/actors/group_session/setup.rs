@@ -33,8 +33,8 @@ pub(super) fn machine(parts: &GroupSessionParts) -> MembershipMachine {
     MembershipMachine::new(settings, member_id).spreading(parts.fed_topics.clone())
 }
 
-/// A member id for KIP-848 or a share group. It ignores `consumer.id`, because two processes with one id would read the
-/// same partitions.
+/// A member id for KIP-848 or a share group. It ignores `consumer.id`, because two processes with one id
+/// would read the same partitions.
 pub(crate) fn new_member_id() -> String {
     format!("{:016x}{:016x}", random::unique(), random::unique())
 }

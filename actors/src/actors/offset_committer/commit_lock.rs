@@ -28,18 +28,19 @@ impl Inherited {
     }
 }
 
-/// Serializes commits. Resets share the lock: each concerns a different partition, and serializing them would delay a
-/// group's first start by seconds.
+/// Serializes commits. Resets share the lock: each concerns a different partition, and serializing them would
+/// delay a group's first start by seconds.
 #[derive(Debug, Default)]
 pub(super) struct CommitLock {
     lock: RwLock<()>,
-    /// For each revocation in progress, its *drain deadline*: the time at which it stops waiting for queued commits.
+    /// For each revocation in progress, its *drain deadline*: the time at which it stops waiting for queued
+    /// commits.
     drain_deadlines: Mutex<Vec<Instant>>,
 }
 
 impl CommitLock {
-    /// Acquires the lock exclusively. Returns `None` after a drain deadline, because each queued write would delay the
-    /// release further.
+    /// Acquires the lock exclusively. Returns `None` after a drain deadline, because each queued write would
+    /// delay the release further.
     pub(super) async fn exclusive(&self) -> Option<RwLockWriteGuard<'_, ()>> {
         let guard = self.lock.write().await;
         if self.is_past_drain_deadline() { None } else { Some(guard) }

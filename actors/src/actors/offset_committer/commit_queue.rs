@@ -75,7 +75,8 @@ impl CommitQueue {
 
     /// Commits the acknowledged offset of each claim.
     ///
-    /// `choose_claims` is called under the commit lock, because a seek that is queued earlier may replace a claim.
+    /// `choose_claims` is called under the commit lock, because a seek that is queued earlier may replace a
+    /// claim.
     pub(super) async fn run(
         &self,
         choose_claims: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
@@ -84,7 +85,8 @@ impl CommitQueue {
         self.run_at(choose_claims, OwnedPartition::committable, why).await
     }
 
-    /// Like [`run`](Self::run), but commits no progress: it writes each partition's stored position to every store.
+    /// Like [`run`](Self::run), but commits no progress: it writes each partition's stored position to every
+    /// store.
     pub(super) async fn rewrite(
         &self,
         choose_claims: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
@@ -119,15 +121,18 @@ impl CommitQueue {
 
         let results = tasks::join_all(registry.all().iter().map(|claim| kafka.refresh(claim))).await;
         if let Some(error) = results.into_iter().find_map(Result::err) {
-            tracing::warn!(%error, "stored offsets were not refreshed; they expire if this lasts for offsets.retention.minutes");
+            tracing::warn!(
+                %error,
+                "stored offsets were not refreshed; they expire if this lasts for offsets.retention.minutes"
+            );
         }
     }
 
-    /// Makes the final commit of revoked partitions. After `until`, nothing is retried and queued commits fail, but a
-    /// request in flight is still awaited.
+    /// Makes the final commit of revoked partitions. After `until`, nothing is retried and queued commits
+    /// fail, but a request in flight is still awaited.
     pub(super) async fn final_commit(&self, claims: Vec<Arc<OwnedPartition>>, until: Instant) {
-        // The lock and the channel both get the drain deadline before the lock is awaited, so that it also limits the
-        // commits ahead of this one.
+        // The lock and the channel both get the drain deadline before the lock is awaited, so that it also
+        // limits the commits ahead of this one.
         let _lock_deadline = self.commit_lock().add_drain_deadline(until);
         let _channel_deadline =
             self.stores.kafka.as_ref().map(|kafka| kafka.channel.add_drain_deadline(until));
@@ -179,7 +184,8 @@ impl CommitQueue {
 
     /// Counts an offset that a transaction has committed.
     ///
-    /// If the offset `is_requested`, a commit of this queue waits for it, and adds it to the total of commits itself.
+    /// If the offset `is_requested`, a commit of this queue waits for it, and adds it to the total of commits
+    /// itself.
     pub(super) fn record_transactional_commit(&self, claim: &OwnedPartition, is_requested: bool) {
         self.record_success(claim);
 
@@ -188,7 +194,8 @@ impl CommitQueue {
         totals.to_kafka.add(u64::from(self.stores.kafka.is_some()));
     }
 
-    /// Validates explicit offsets and commits the valid ones. `choose_offsets` is called under the commit lock.
+    /// Validates explicit offsets and commits the valid ones. `choose_offsets` is called under the commit
+    /// lock.
     pub(super) async fn run_explicit(
         &self,
         choose_offsets: impl FnOnce() -> BTreeMap<TopicPartition, i64>,
@@ -233,7 +240,8 @@ impl CommitQueue {
         is_new
     }
 
-    /// Logs and counts a failed write, and tells the rebalance coordinator if the partition is lost. Returns `error`.
+    /// Logs and counts a failed write, and tells the rebalance coordinator if the partition is lost. Returns
+    /// `error`.
     pub(super) fn record_failure(
         &self,
         partition: &TopicPartition,
@@ -292,9 +300,10 @@ fn validate_explicit(
     }
 
     if claim.has_state() {
-        let why = "not committed, the offset of a partition with durable state commits only with that state; call commit \
-                   without an offset"
-            .to_owned();
+        let why =
+            "not committed, the offset of a partition with durable state commits only with that state; \
+                   call commit without an offset"
+                .to_owned();
         return Err(CommitError::Store { partition, why });
     }
 

@@ -38,7 +38,8 @@ pub enum CommitError {
     },
     /// The requested offset is below the stored one. Only a seek or a reset lowers a stored offset.
     #[error(
-        "offset of {partition}: not committed, {offset} is below the stored offset {stored}; use seek to rewind"
+        "offset of {partition}: not committed, {offset} is below the stored offset {stored}; use seek to \
+         rewind"
     )]
     Backwards {
         /// The affected partition.
@@ -63,7 +64,8 @@ pub enum CommitError {
     NotRunning,
     /// The member belongs to a share group, which has no offsets.
     #[error(
-        "not committed: a share group has no offsets, and a handler's success accepts its record; remove the commit"
+        "not committed: a share group has no offsets, and a handler's success accepts its record; remove the \
+         commit"
     )]
     ShareGroup,
 }
@@ -71,10 +73,12 @@ pub enum CommitError {
 fn describe_skip(delivered: i64, offset: i64) -> String {
     match delivered {
         ..0 => format!(
-            "the partition has no position yet, so committing {offset} could skip records; use seek to start there"
+            "the partition has no position yet, so committing {offset} could skip records; use seek to start \
+             there"
         ),
         _ => format!(
-            "records from {delivered} on were not delivered yet, so committing {offset} would skip some; use seek to skip them"
+            "records from {delivered} on were not delivered yet, so committing {offset} would skip some; use \
+             seek to skip them"
         ),
     }
 }

@@ -14,7 +14,8 @@ use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
 pub(super) trait CommitTransport: Send + Sync {
     /// Stores the offset. If it is an ordinary commit, also records on the claim that Kafka holds it.
     ///
-    /// The commit may be queued before the first poll. That keeps the future small, and a commit has one for each partition.
+    /// The commit may be queued before the first poll. That keeps the future small, and a commit has one for
+    /// each partition.
     fn send(&self, commit: Commit) -> impl Future<Output = Result<WriteOutcome, CommitError>>;
 }
 
@@ -28,8 +29,8 @@ pub(super) struct KafkaSink<T> {
 impl<T: CommitTransport> KafkaSink<T> {
     /// Stores a stamp without an offset, until the claim has a position in the recreated topic.
     ///
-    /// The brokers have deleted the offsets of the old topic. Without this evidence, the next owner would find nothing
-    /// stored, and would start as if the group were new.
+    /// The brokers have deleted the offsets of the old topic. Without this evidence, the next owner would
+    /// find nothing stored, and would start as if the group were new.
     async fn note_recreation(&self, claim: &Arc<OwnedPartition>) {
         let commits = &claim.commits;
         let incarnation = commits.incarnation.number();
@@ -78,13 +79,13 @@ impl<T: CommitTransport> Sink for KafkaSink<T> {
                 self.note_recreation(claim).await;
             }
 
-            // A reset from 40 to 100 got no response, so the claim is still at 40. Kafka may hold 100, and a commit of
-            // 40 would undo that reset.
+            // A reset from 40 to 100 got no response, so the claim is still at 40. Kafka may hold 100, and a
+            // commit of 40 would undo that reset.
             let commits = &claim.commits;
             let would_undo_reset = commits.unanswered_reset(offset).is_some_and(|target| target > offset);
 
-            // An explicit commit of 50 may be stored while the claim has settled only 45. Kafka has no conditional
-            // write, so this commit repeats 50.
+            // An explicit commit of 50 may be stored while the claim has settled only 45. Kafka has no
+            // conditional write, so this commit repeats 50.
             let offset = commits.raised_for_kafka(offset);
             if offset < 0 || would_undo_reset || commits.is_above_reset(offset) || !commits.may_commit() {
                 return Ok(WriteOutcome::Skipped);

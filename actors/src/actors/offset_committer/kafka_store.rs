@@ -1,8 +1,9 @@
 //! Stores offsets in Kafka, through the group coordinator.
 //!
-//! Kafka has no conditional write, so only the lease or the generation fences commits ([`member`](super::member)). A
-//! commit never writes less than what may be stored, such as an explicit commit whose response was lost. Unchanged
-//! offsets are written too, because brokers expire them after `offsets.retention.minutes` (KAFKA-1510).
+//! Kafka has no conditional write, so only the lease or the generation fences commits
+//! ([`member`](super::member)). A commit never writes less than what may be stored, such as an explicit
+//! commit whose response was lost. Unchanged offsets are written too, because brokers expire them after
+//! `offsets.retention.minutes` (KAFKA-1510).
 
 use std::sync::Arc;
 
@@ -29,8 +30,8 @@ impl KafkaStore {
 
     /// Rewrites the stored offset with its metadata and leader epoch, if it could expire.
     ///
-    /// The offset is read first, because a claim forgets it after an uncommitted seek, and because the application may
-    /// commit through another client.
+    /// The offset is read first, because a claim forgets it after an uncommitted seek, and because the
+    /// application may commit through another client.
     pub(super) async fn refresh(&self, claim: &Arc<OwnedPartition>) -> Result<(), CommitError> {
         let commits = &claim.commits;
         let incarnation = commits.incarnation.number();
@@ -41,8 +42,9 @@ impl KafkaStore {
         let found = self.channel.read(&claim.topic_partition).await?;
         let stored = found.offset.unwrap_or(commits.in_kafka());
 
-        // Kafka holds 10, and the claim remembers 50. If a reset or a seek is unanswered, it may have stored 10 on
-        // purpose. Otherwise Kafka is behind, as when only ZooKeeper has accepted a dual commit, and gets 50.
+        // Kafka holds 10, and the claim remembers 50. If a reset or a seek is unanswered, it may have stored
+        // 10 on purpose. Otherwise Kafka is behind, as when only ZooKeeper has accepted a dual commit, and
+        // gets 50.
         let offset = match commits.unanswered() {
             Some(_) => stored,
             None => commits.raised_for_kafka(stored),

@@ -29,8 +29,8 @@ impl Mark {
         self.offset > self.claim.commits.committed()
     }
 
-    /// Whether the claim is still that of its partition, and has only moved forward. The same offset may be committable
-    /// for a later claim or in a later log, whose records the flush has not seen.
+    /// Whether the claim is still that of its partition, and has only moved forward. The same offset may be
+    /// committable for a later claim or in a later log, whose records the flush has not seen.
     ///
     /// The result holds only under the commit lock, which seeks and offset resets take too.
     fn is_continued_in(&self, registry: &TopicRegistry) -> bool {
@@ -59,7 +59,8 @@ impl fmt::Debug for Mark {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marks(Vec<Mark>);
 
-// `ToCommit` has always been unwind-safe. A mark is only compared with its claim, which a panic cannot make unsafe.
+// `ToCommit` has always been unwind-safe. A mark is only compared with its claim, which a panic cannot make
+// unsafe.
 impl UnwindSafe for Marks {}
 impl RefUnwindSafe for Marks {}
 

@@ -61,9 +61,9 @@ impl Role {
 
     /// How long a commit under `claim` may be sent or awaited before this must be checked again.
     ///
-    /// Brokers check the generation of a commit but not its partitions, so a new session must never commit an older
-    /// session's claim. Suppose that the member is evicted at offset 40, the next owner commits 90, and the member
-    /// rejoins. Its generation is valid again, so the broker would accept its commit of 40.
+    /// Brokers check the generation of a commit but not its partitions, so a new session must never commit an
+    /// older session's claim. Suppose that the member is evicted at offset 40, the next owner commits 90, and
+    /// the member rejoins. Its generation is valid again, so the broker would accept its commit of 40.
     pub(super) fn time_left(&self, claim: &OwnedPartition) -> Duration {
         match self {
             Self::Member(Some(identity)) if identity.session == claim.epoch => identity.session_timeout,

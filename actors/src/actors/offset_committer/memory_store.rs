@@ -1,4 +1,5 @@
-//! Keeps the offsets of a member without a group, so that a restarted actor resumes where its predecessor ended.
+//! Keeps the offsets of a member without a group, so that a restarted actor resumes where its predecessor
+//! ended.
 
 use std::sync::{Arc, Mutex};
 

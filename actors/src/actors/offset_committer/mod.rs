@@ -1,28 +1,29 @@
 //! # OffsetCommitter: reads and stores the group's offsets
 //!
-//! Commits acknowledged offsets every `auto.commit.interval.ms`, on request, and a final time for revoked partitions
-//! (INV-3). Positions arrive through the shared [`OwnedPartition`], not by message.
+//! Commits acknowledged offsets every `auto.commit.interval.ms`, on request, and a final time for revoked
+//! partitions (INV-3). Positions arrive through the shared [`OwnedPartition`], not by message.
 //!
-//! In ZooKeeper, every write is fenced by the node version that was read after the claim (rule 10). If the version and
-//! the owner have both changed, the partition is lost. In Kafka, the generation fences a write if brokers coordinate
-//! the group, and otherwise only the lease does. Where Kafka expires the offsets of a running group, they are rewritten
-//! every 30 s unless automatic commits run at least once a minute. They are also rewritten to renew the lease of a
-//! member of a broker group, and to *tag* the offsets of a bridge, which marks them as a bridge's in their metadata.
+//! In ZooKeeper, every write is fenced by the node version that was read after the claim (rule 10). If the
+//! version and the owner have both changed, the partition is lost. In Kafka, the generation fences a write if
+//! brokers coordinate the group, and otherwise only the lease does. Where Kafka expires the offsets of a
+//! running group, they are rewritten every 30 s unless automatic commits run at least once a minute. They are
+//! also rewritten to renew the lease of a member of a broker group, and to *tag* the offsets of a bridge,
+//! which marks them as a bridge's in their metadata.
 //!
 //! - *Mailbox*: requests [`ReadPosition`], `ReadStores`, [`CommitNow`], [`FlushGeneration`], [`CommitReset`],
 //!   [`CommitSeek`], `ProveMembership`, `TagOffsets`, [`SetBrokers`], [`Describe`], [`Stop`].
 //! - *State*: the commit lock, the cluster client and the offsets of a member without a group survive a panic
-//!   ([`Inherited`]). The offsets channel does not, and its pending requests fail with [`CommitError::NotRunning`].
-//!   Offsets and versions are kept with the claims in the
-//!   [`TopicRegistry`], so a restarted committer continues from them. A request for an obsolete claim has no effect.
+//!   ([`Inherited`]). The offsets channel does not, and its pending requests fail with
+//!   [`CommitError::NotRunning`]. Offsets and versions are kept with the claims in the [`TopicRegistry`], so
+//!   a restarted committer continues from them. A request for an obsolete claim has no effect.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic.
-//! - *Talks to*: the `ZkSession` and the `GroupSession`, where the member has them; brokers, through the offsets channel
-//!   that runs in its context; the rebalance coordinator ([`PartitionsLost`]).
+//! - *Talks to*: the `ZkSession` and the `GroupSession`, where the member has them; brokers, through the
+//!   offsets channel that runs in its context; the rebalance coordinator ([`PartitionsLost`]).
 //!
-//! Commits run one at a time, and reply once the stores have responded. A commit that is queued behind a seek or a
-//! reset writes the resulting position. Every offset is written through a sink (`sink.rs`), of which each store is one.
-//! With `troupe.exactly.once`, the transactor (`transactor/`) is the only sink, and replaces the periodic commit.
-//! Without a group, the only sink is in memory (`memory_store.rs`).
+//! Commits run one at a time, and reply once the stores have responded. A commit that is queued behind a seek
+//! or a reset writes the resulting position. Every offset is written through a sink (`sink.rs`), of which
+//! each store is one. With `troupe.exactly.once`, the transactor (`transactor/`) is the only sink, and
+//! replaces the periodic commit. Without a group, the only sink is in memory (`memory_store.rs`).
 
 mod commit_lock;
 mod commit_queue;
@@ -107,8 +108,8 @@ pub struct CommitNow {
     pub why: &'static str,
 }
 
-/// Makes the final commit of revoked partitions, if automatic commit is enabled (INV-3). In either case, replies only
-/// when no commit for them is in flight, so that they can be released.
+/// Makes the final commit of revoked partitions, if automatic commit is enabled (INV-3). In either case,
+/// replies only when no commit for them is in flight, so that they can be released.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct FlushGeneration {
@@ -182,7 +183,8 @@ pub(crate) struct CommitterSetup {
     pub(crate) registry: Arc<TopicRegistry>,
     /// The ZooKeeper session actor.
     pub(crate) session: Slot<ZkSession>,
-    /// The settings for storing offsets in Kafka; `None` with `offsets.storage=zookeeper`, and without a group.
+    /// The settings for storing offsets in Kafka; `None` with `offsets.storage=zookeeper`, and without a
+    /// group.
     pub(crate) kafka: Option<ChannelSettings>,
     /// The membership in a broker group; `None` with ZooKeeper coordination.
     pub(crate) member: Option<GroupMember>,
@@ -192,8 +194,8 @@ pub(crate) struct CommitterSetup {
     pub(crate) lost: Inbox<PartitionsLost>,
     /// `auto.commit.interval.ms`; `None` disables periodic commits.
     pub(crate) interval: Option<Duration>,
-    /// Whether offsets are committed automatically, by time or by record count. If so, resets, seeks and revoked
-    /// partitions are committed too.
+    /// Whether offsets are committed automatically, by time or by record count. If so, resets, seeks and
+    /// revoked partitions are committed too.
     pub(crate) automatic: bool,
     /// The state that survives restarts of the committer.
     pub(crate) inherited: Arc<Inherited>,
@@ -208,8 +210,8 @@ pub struct OffsetCommitter {
     rewriter: Arc<Rewriter>,
     /// The background tasks, until they are spawned.
     tasks: Vec<LocalBoxFuture<'static, ()>>,
-    /// With transactions, a final commit is abandoned at the drain deadline, but not before it has had this much time.
-    /// `None` for the other sinks, which end their retries by themselves.
+    /// With transactions, a final commit is abandoned at the drain deadline, but not before it has had this
+    /// much time. `None` for the other sinks, which end their retries by themselves.
     final_commit_limit: Option<Duration>,
     /// Whether a periodic commit is queued or running.
     is_committing: bool,
@@ -295,8 +297,8 @@ impl OffsetCommitter {
 
     /// Queues the periodic commit, unless the previous one has not finished.
     ///
-    /// It waits for the commit lock like any other commit. If it gave up whenever the lock is busy, an application that
-    /// commits after each record would starve it.
+    /// It waits for the commit lock like any other commit. If it gave up whenever the lock is busy, an
+    /// application that commits after each record would starve it.
     fn commit_periodically(&mut self, ctx: &mut Context<Self>) {
         if self.is_committing {
             return;
@@ -382,10 +384,12 @@ fn wait_for_output(what: &ToCommit, registry: &TopicRegistry) -> impl Future<Out
     }
 }
 
-/// Declares the records before `offset` finished, and returns the claim if some of their output is not stored.
+/// Declares the records before `offset` finished, and returns the claim if some of their output is not
+/// stored.
 ///
-/// The handler of record 7 emits, and then waits for a commit of offset 8. Its output would normally be released only
-/// when it returns. Naming the offset releases that output, so that the commit can wait for it to be stored.
+/// The handler of record 7 emits, and then waits for a commit of offset 8. Its output would normally be
+/// released only when it returns. Naming the offset releases that output, so that the commit can wait for it
+/// to be stored.
 fn release_output_before(
     registry: &TopicRegistry,
     partition: &TopicPartition,

@@ -50,7 +50,8 @@ impl CommitOutcome {
         Ok(written)
     }
 
-    /// Returns the result for one partition, or `None` if it was not part of the commit or has no position yet.
+    /// Returns the result for one partition, or `None` if it was not part of the commit or has no position
+    /// yet.
     pub fn of(&self, topic: &str, partition: i32) -> Option<&Result<CommittedOffset, CommitError>> {
         self.0.get(&TopicPartition::new(topic, partition))
     }

@@ -15,7 +15,8 @@ use crate::data::registry::Position;
 pub struct ReadPosition {
     /// The partition to read.
     pub partition: TopicPartition,
-    /// The nodes that reveal whether the offset predates the recreation of its topic. `None` skips that check.
+    /// The nodes that reveal whether the offset predates the recreation of its topic. `None` skips that
+    /// check.
     pub topics: Option<TopicNodes>,
 }
 
@@ -42,8 +43,8 @@ pub enum TopicNodes {
 pub struct Stored {
     /// The offset and its version.
     pub position: Position,
-    /// The ZooKeeper transaction that recorded the current topic, or 0 if it has no node. Offsets stored before it
-    /// belong to a deleted topic of the same name.
+    /// The ZooKeeper transaction that recorded the current topic, or 0 if it has no node. Offsets stored
+    /// before it belong to a deleted topic of the same name.
     pub since: Option<i64>,
 }
 
@@ -63,8 +64,8 @@ impl Found {
         let Evidence { stores, in_zookeeper, in_kafka, .. } = &self.evidence;
         let earlier_topic = start.origin == Origin::Recreated && start.offset.is_some();
 
-        // The claim remembers ZooKeeper's offset only if it commits there. It remembers the offset of a deleted topic
-        // only if it starts in that topic.
+        // The claim remembers ZooKeeper's offset only if it commits there. It remembers the offset of a
+        // deleted topic only if it starts in that topic.
         let commits_to_zookeeper = *stores != Stores::Kafka;
         let in_zookeeper =
             in_zookeeper.filter(|node| commits_to_zookeeper && (earlier_topic || !node.predates_topic));

@@ -1,7 +1,8 @@
 //! Stores and applies positions chosen by `auto.offset.reset`.
 //!
-//! If the response to storing a reset is lost, the stored value wins. Suppose that `largest` resolves to 100, the write
-//! gets no response, and the log grows to 120. A retry would resolve to 120 and skip twenty records, so it keeps 100.
+//! If the response to storing a reset is lost, the stored value wins. Suppose that `largest` resolves to 100,
+//! the write gets no response, and the log grows to 120. A retry would resolve to 120 and skip twenty
+//! records, so it keeps 100.
 //!
 //! An ordinary commit with a lost response does not win, because it could lie beyond a truncated log.
 
@@ -13,19 +14,19 @@ use super::commit_queue::CommitQueue;
 use super::{CommitError, OffsetCommitter};
 use crate::data::registry::OwnedPartition;
 
-/// Applies a position chosen by `auto.offset.reset`. With automatic commit, it is stored before any record is delivered
-/// (rule 8). Returns the effective position: `offset`, an offset stored since the claim, or the result of a concurrent
-/// reset.
+/// Applies a position chosen by `auto.offset.reset`. With automatic commit, it is stored before any record is
+/// delivered (rule 8). Returns the effective position: `offset`, an offset stored since the claim, or the
+/// result of a concurrent reset.
 #[derive(Message)]
 #[rtype(result = "Result<i64, CommitError>")]
 pub struct CommitReset {
     /// The claim.
     pub partition: Arc<OwnedPartition>,
-    /// The position to replace, or [`NO_OFFSET`](crate::registry::NO_OFFSET). If the partition has moved on, an earlier
-    /// reset has already succeeded, unless the position still belongs to a deleted topic.
+    /// The position to replace, or [`NO_OFFSET`](crate::registry::NO_OFFSET). If the partition has moved on,
+    /// an earlier reset has already succeeded, unless the position still belongs to a deleted topic.
     pub instead_of: i64,
-    /// The incarnation of the topic for which `offset` was chosen: how often the claim has seen the topic recreated.
-    /// Checked before each write.
+    /// The incarnation of the topic for which `offset` was chosen: how often the claim has seen the topic
+    /// recreated. Checked before each write.
     pub topic: u64,
     /// The new position.
     pub offset: i64,
@@ -62,7 +63,8 @@ async fn store_and_apply(
     if claim.positions.has_unhandled() {
         return Err(not_now(claim, "fetched records are not handled yet".to_owned()));
     }
-    // Unless the round ends, the stream's reader would keep its old position and skip records after the new one.
+    // Unless the round ends, the stream's reader would keep its old position and skip records after the new
+    // one.
     let has_ended_round = claim.gate.end_round();
     if !has_ended_round {
         return Err(not_now(claim, "the stream is still reading the partition".to_owned()));
@@ -84,7 +86,8 @@ async fn store_and_apply(
     }
     let position = stored.map_err(record_failure)?;
 
-    // The reset is applied here, because the requester may have exited, and its successor must not repeat the reset.
+    // The reset is applied here, because the requester may have exited, and its successor must not repeat the
+    // reset.
     claim.commits.set_unanswered(incarnation, None);
     claim.reset_in(incarnation, position);
     Ok(position)
@@ -113,7 +116,8 @@ fn reply_if_obsolete(reset: &CommitReset) -> Option<Result<i64, CommitError>> {
         return None;
     }
 
-    // Within a deleted topic, a chunk that was in transit has moved the position, and the claim still needs a reset.
+    // Within a deleted topic, a chunk that was in transit has moved the position, and the claim still needs a
+    // reset.
     if claim.commits.incarnation.is_outdated() {
         return refuse(format!(
             "the position in the deleted topic moved from {from} to {fetched} during the reset"

@@ -1,8 +1,9 @@
 //! Commits that repeat stored offsets: to renew the lease in a broker group, and to tag a bridge's offsets.
 //!
-//! A broker answers heartbeats from memory, even after it has ceased to be the group coordinator. Only an accepted
-//! commit proves the membership, so the lease needs one before the first delivery and regularly afterwards. These
-//! *proofs* bypass the commit lock, because the retries of one failing partition must not stop all the others.
+//! A broker answers heartbeats from memory, even after it has ceased to be the group coordinator. Only an
+//! accepted commit proves the membership, so the lease needs one before the first delivery and regularly
+//! afterwards. These *proofs* bypass the commit lock, because the retries of one failing partition must not
+//! stop all the others.
 //!
 //! To *tag* an offset is to commit it to Kafka with the fixed metadata that marks it as a bridge's.
 
@@ -21,17 +22,19 @@ use super::{CommitError, OffsetCommitter};
 use crate::data::membership::Membership;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
-/// Sends proofs as plain commits, outside the transactions. That breaks exactly-once delivery, to show that a checker
-/// notices.
+/// Sends proofs as plain commits, outside the transactions. That breaks exactly-once delivery, to show that a
+/// checker notices.
 #[cfg(feature = "chaos")]
 pub(crate) static PLAIN_PROOFS: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
 
-/// Reports a new claim. The committer proves the membership if the lease needs that, and a bridge tags the offset.
+/// Reports a new claim. The committer proves the membership if the lease needs that, and a bridge tags the
+/// offset.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct ProveMembership;
 
-/// Makes a bridge rewrite the stored positions that Kafka lacks, or holds without the tag. Succeeds if none is left.
+/// Makes a bridge rewrite the stored positions that Kafka lacks, or holds without the tag. Succeeds if none
+/// is left.
 #[derive(Message)]
 #[rtype(result = "Result<(), CommitError>")]
 pub(crate) struct TagOffsets;
@@ -95,7 +98,8 @@ impl Rewriter {
                             let why = outcome.ok().and_then(Result::err).map(tracing::field::display);
                             tracing::warn!(
                                 why,
-                                "the group coordinator has not accepted a commit; delivery pauses if this lasts"
+                                "the group coordinator has not accepted a commit; delivery pauses if this \
+                                 lasts"
                             );
                         }
                     }
@@ -113,8 +117,8 @@ impl Rewriter {
 
     /// The claims whose offsets the next proof repeats.
     ///
-    /// One claim normally suffices. Its topic may be deleted or denied, so after a failure one claim of each topic is
-    /// tried.
+    /// One claim normally suffices. Its topic may be deleted or denied, so after a failure one claim of each
+    /// topic is tried.
     fn claims_to_prove(&self, is_failing: bool) -> Vec<Arc<OwnedPartition>> {
         let mut claims = self.registry.all();
         claims.retain(|claim| proof_offset(claim).is_some());

@@ -10,7 +10,8 @@ use super::CommitError;
 pub enum SeekError {
     /// This member does not own the partition.
     #[error(
-        "seek {0}: this member does not own the partition; seek on its owner, or wait until it is assigned here"
+        "seek {0}: this member does not own the partition; seek on its owner, or wait until it is assigned \
+         here"
     )]
     NotOwned(TopicPartition),
     /// The requested offset is negative.
@@ -21,8 +22,9 @@ pub enum SeekError {
         /// The requested offset.
         offset: i64,
     },
-    /// The commit of the new position failed, or its result is unknown. The next commit stores the partition's actual
-    /// position. If the member dies before then, the next owner may start at the requested offset.
+    /// The commit of the new position failed, or its result is unknown. The next commit stores the
+    /// partition's actual position. If the member dies before then, the next owner may start at the requested
+    /// offset.
     #[error("seek {partition} to {offset}: {source}")]
     NotStored {
         /// The partition to move.
@@ -32,10 +34,11 @@ pub enum SeekError {
         /// Why the commit failed.
         source: CommitError,
     },
-    /// The partition's actor did not [flush](crate::Flush), so the seek would have skipped its deferred records. They are
-    /// redelivered to a new actor.
+    /// The partition's actor did not [flush](crate::Flush), so the seek would have skipped its deferred
+    /// records. They are redelivered to a new actor.
     #[error(
-        "seek {partition}: the partition's actor did not flush the records from offset {deferred}; seek again once it can flush"
+        "seek {partition}: the partition's actor did not flush the records from offset {deferred}; seek \
+         again once it can flush"
     )]
     #[non_exhaustive]
     NotFlushed {
@@ -44,9 +47,11 @@ pub enum SeekError {
         /// The first deferred offset.
         deferred: i64,
     },
-    /// The seek would have skipped records whose [output](crate::Output::emit) is not stored. They are redelivered.
+    /// The seek would have skipped records whose [output](crate::Output::emit) is not stored. They are
+    /// redelivered.
     #[error(
-        "seek {partition}: the output of the records from offset {offset} is not stored; seek again once it can be written, or skip a record whose output is rejected"
+        "seek {partition}: the output of the records from offset {offset} is not stored; seek again once it \
+         can be written, or skip a record whose output is rejected"
     )]
     #[non_exhaustive]
     OutputNotStored {
@@ -69,7 +74,8 @@ pub enum SeekError {
     },
     /// The member belongs to a share group, which has no position to move.
     #[error(
-        "seek {0}: a share group has no position; stop its members, and use kafka-share-groups.sh --reset-offsets"
+        "seek {0}: a share group has no position; stop its members, and use kafka-share-groups.sh \
+         --reset-offsets"
     )]
     ShareGroup(TopicPartition),
     /// The partition's leader did not report the beginning or the end of its log.
@@ -83,7 +89,8 @@ pub enum SeekError {
     },
     /// The seek of a stream would have passed pulled records that are not acknowledged. They are redelivered.
     #[error(
-        "seek {partition}: the pulled records from offset {offset} are not acknowledged; acknowledge them with their tokens first, or seek to {offset}"
+        "seek {partition}: the pulled records from offset {offset} are not acknowledged; acknowledge them \
+         with their tokens first, or seek to {offset}"
     )]
     #[non_exhaustive]
     NotAcknowledged {
@@ -94,8 +101,8 @@ pub enum SeekError {
     },
     /// The partition's durable state already has the writes of the records that the seek would deliver again.
     #[error(
-        "seek {partition}: its durable state has the records before offset {position}, and would count them twice; to rebuild \
-         the state, stop the group, reset its offsets, and name a new changelog"
+        "seek {partition}: its durable state has the records before offset {position}, and would count them \
+         twice; to rebuild the state, stop the group, reset its offsets, and name a new changelog"
     )]
     #[non_exhaustive]
     BehindState {

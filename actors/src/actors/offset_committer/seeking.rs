@@ -1,5 +1,5 @@
-//! Stores and applies the target of a seek. A seek creates a new claim, so that chunks, commits and resets of the old
-//! claim have no effect.
+//! Stores and applies the target of a seek. A seek creates a new claim, so that chunks, commits and resets of
+//! the old claim have no effect.
 
 use std::sync::Arc;
 
@@ -11,12 +11,13 @@ use super::{CommitError, OffsetCommitter};
 use crate::base::tasks;
 use crate::data::registry::{BlockingInput, OwnedPartition, TopicRegistry, Unanswered};
 
-/// Renews a claim at another offset, which may be lower (rule 12), and stores it if automatic commit is enabled.
+/// Renews a claim at another offset, which may be lower (rule 12), and stores it if automatic commit is
+/// enabled.
 ///
-/// Returns the renewed claim, or `None` if `claim` is no longer current. If the partition is revoked during the write,
-/// the offset stays stored and the returned claim is closed. After an error the store may hold either offset, until the
-/// next commit of the [renewed](OwnedPartition::renewed) claim. In Kafka, an abandoned earlier commit can also
-/// overwrite the seek until the next commit.
+/// Returns the renewed claim, or `None` if `claim` is no longer current. If the partition is revoked during
+/// the write, the offset stays stored and the returned claim is closed. After an error the store may hold
+/// either offset, until the next commit of the [renewed](OwnedPartition::renewed) claim. In Kafka, an
+/// abandoned earlier commit can also overwrite the seek until the next commit.
 #[derive(Message)]
 #[rtype(result = "Result<Option<Arc<OwnedPartition>>, CommitError>")]
 pub struct CommitSeek {
@@ -28,9 +29,9 @@ pub struct CommitSeek {
 
 /// A [`CommitSeek`] to the offset that a partition's actor has chosen.
 ///
-/// The application has stored the results up to that offset, so a move forwards is ordinary progress: it is applied first
-/// and then committed. A seek is stored first, and undone if it is interrupted. Treating a start at 80 after a commit
-/// of 50 as a seek could therefore lower the committed offset from 80 to 50.
+/// The application has stored the results up to that offset, so a move forwards is ordinary progress: it is
+/// applied first and then committed. A seek is stored first, and undone if it is interrupted. Treating a
+/// start at 80 after a commit of 50 as a seek could therefore lower the committed offset from 80 to 50.
 #[derive(Message)]
 #[rtype(result = "Result<Option<Arc<OwnedPartition>>, CommitError>")]
 pub(crate) struct CommitStart(pub(crate) CommitSeek);
@@ -97,8 +98,8 @@ async fn replace_claim(
     let partition = &claim.topic_partition;
     let is_start = matches!(reason, SeekReason::Start);
 
-    // The lock is held until the claim is replaced. Otherwise a commit of the old claim's 90 could overwrite the 10
-    // that a seek has just stored.
+    // The lock is held until the claim is replaced. Otherwise a commit of the old claim's 90 could overwrite
+    // the 10 that a seek has just stored.
     let _guard = queue.lock_for_seek(&claim).await?;
 
     let is_current = registry.get(partition).is_some_and(|current| Arc::ptr_eq(&current, &claim));
@@ -116,7 +117,8 @@ async fn replace_claim(
         SeekReason::Skip(input) => claim.moved(offset).omitting(input),
     });
 
-    // A start at or after the committed offset is ordinary progress, which is committed after the claim is replaced.
+    // A start at or after the committed offset is ordinary progress, which is committed after the claim is
+    // replaced.
     let is_progress = is_start
         && claim.commits.may_commit()
         && claim.commits.unanswered().is_none()
@@ -134,8 +136,8 @@ async fn replace_claim(
         return Ok(Some(sought));
     }
 
-    // If the partition was revoked during the write, the seek has still succeeded: the next owner resumes from the
-    // stored offset. The old claim must not overwrite that with its final commit.
+    // If the partition was revoked during the write, the seek has still succeeded: the next owner resumes
+    // from the stored offset. The old claim must not overwrite that with its final commit.
     let is_revoked = registry.get(partition).is_none();
     if is_stored_first && is_revoked {
         sought.gate.close();
@@ -152,8 +154,9 @@ async fn store_seek(
     sought: &OwnedPartition,
     offset: i64,
 ) -> Result<(), CommitError> {
-    // A seek from 40 to 100 may be stored although its response is lost. The caller is told that it failed, so the next
-    // commit must put 40 back. In ZooKeeper it does that only if the seek is recorded before the write.
+    // A seek from 40 to 100 may be stored although its response is lost. The caller is told that it failed,
+    // so the next commit must put 40 back. In ZooKeeper it does that only if the seek is recorded before the
+    // write.
     claim.commits.set_unanswered(sought.commits.incarnation.number(), Some(Unanswered::Seek(offset)));
 
     if let Err(error) = queue.stores.seek(claim, sought, offset).await {
@@ -172,7 +175,8 @@ fn spawn_commit_of_start(queue: Arc<CommitQueue>, registry: Arc<TopicRegistry>, 
     });
 }
 
-/// Reports a new claim that starts at the target of a seek. Its position is stored if automatic commit is enabled.
+/// Reports a new claim that starts at the target of a seek. Its position is stored if automatic commit is
+/// enabled.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct CommitSought(pub(crate) Arc<OwnedPartition>);

@@ -1,16 +1,16 @@
-//! Where offsets are stored: in ZooKeeper, in Kafka, or in both (`offsets.storage`, `dual.commit.enabled`). Without
-//! a group, memory takes the place of Kafka.
+//! Where offsets are stored: in ZooKeeper, in Kafka, or in both (`offsets.storage`, `dual.commit.enabled`).
+//! Without a group, memory takes the place of Kafka.
 //!
-//! A dual commit writes ZooKeeper first, because it is the fence: a member that has lost the partition then writes
-//! nothing to Kafka. (The old consumer writes Kafka first. Readers use the larger offset, so the order is invisible.)
-//! If one store fails, the error names it and the other is not rolled back. Each store's offset is tracked separately,
-//! so a commit updates a store that is behind even if nothing was consumed.
+//! A dual commit writes ZooKeeper first, because it is the fence: a member that has lost the partition then
+//! writes nothing to Kafka. (The old consumer writes Kafka first. Readers use the larger offset, so the order
+//! is invisible.) If one store fails, the error names it and the other is not rolled back. Each store's
+//! offset is tracked separately, so a commit updates a store that is behind even if nothing was consumed.
 //!
-//! A reset or seek to a lower offset takes effect only once both stores hold it: with 10 in ZooKeeper and 90 in Kafka, the
-//! next owner starts at 90. While a reset from 90 to 10 is incomplete, no commit restores 90.
+//! A reset or seek to a lower offset takes effect only once both stores hold it: with 10 in ZooKeeper and 90
+//! in Kafka, the next owner starts at 90. While a reset from 90 to 10 is incomplete, no commit restores 90.
 //!
-//! Brokers refuse a bridge's commit while it is outside a broker group that has members. An ordinary commit succeeds
-//! nevertheless, because ZooKeeper has the offset.
+//! Brokers refuse a bridge's commit while it is outside a broker group that has members. An ordinary commit
+//! succeeds nevertheless, because ZooKeeper has the offset.
 
 use std::sync::Arc;
 
@@ -34,8 +34,9 @@ use crate::data::registry::{NO_OFFSET, OwnedPartition, Position};
 pub(super) enum Purpose {
     /// Writes the larger of the two values.
     Commit,
-    /// Keeps the stored value if it is our own unconfirmed reset, because choosing again could skip records (rule 8).
-    /// While we have no position, also keeps a late commit of the previous owner. Overwrites anything else.
+    /// Keeps the stored value if it is our own unconfirmed reset, because choosing again could skip records
+    /// (rule 8). While we have no position, also keeps a late commit of the previous owner. Overwrites
+    /// anything else.
     Reset {
         /// The position that the reset replaces.
         instead_of: i64,
@@ -180,7 +181,8 @@ impl Stores {
         }
     }
 
-    /// Commits `offsets`. ZooKeeper is written only where the offset advanced; Kafka also where it is unchanged.
+    /// Commits `offsets`. ZooKeeper is written only where the offset advanced; Kafka also where it is
+    /// unchanged.
     pub(super) async fn commit(&self, offsets: Vec<ClaimOffset>) -> Vec<ClaimOutcome> {
         let mut outcomes: Vec<_> = offsets
             .iter()
@@ -213,10 +215,11 @@ impl Stores {
         Ok(())
     }
 
-    /// For a claim without a position, reads any late commit that the previous owner made in Kafka for this topic.
+    /// For a claim without a position, reads any late commit that the previous owner made in Kafka for this
+    /// topic.
     ///
-    /// The claim found no offset, and then the previous owner's commit of 30 arrived. A reset to the end of the log
-    /// would overwrite it, and skip the records from 30 on.
+    /// The claim found no offset, and then the previous owner's commit of 30 arrived. A reset to the end of
+    /// the log would overwrite it, and skip the records from 30 on.
     pub(super) async fn late_commit(&self, claim: &OwnedPartition) -> Result<Option<i64>, CommitError> {
         let Some(kafka) = &self.kafka else { return Ok(None) };
         if !has_no_position(claim) {
@@ -232,11 +235,13 @@ impl Stores {
         Ok(if is_of_other_topic { None } else { offset })
     }
 
-    /// Stores a position chosen by `auto.offset.reset`, possibly below the stored one. Returns the effective position.
+    /// Stores a position chosen by `auto.offset.reset`, possibly below the stored one. Returns the effective
+    /// position.
     ///
-    /// A late commit of the previous owner takes precedence. So does an unanswered reset from the same position in the
-    /// same topic, which may still be applied (rule 8). If that reset chose 100, a new choice of 120 would skip the
-    /// records appended since, so 100 is kept. A new choice of 80 overrides it, because the log was truncated again.
+    /// A late commit of the previous owner takes precedence. So does an unanswered reset from the same
+    /// position in the same topic, which may still be applied (rule 8). If that reset chose 100, a new choice
+    /// of 120 would skip the records appended since, so 100 is kept. A new choice of 80 overrides it, because
+    /// the log was truncated again.
     pub(super) async fn reset(
         &self,
         reset: &CommitReset,

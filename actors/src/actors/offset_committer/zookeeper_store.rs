@@ -106,13 +106,14 @@ impl ZookeeperStore {
         Self { paths, session, totals, cluster }
     }
 
-    /// Reads the offset and its node's version. A failed read or an invalid value is an error, never "no offset".
+    /// Reads the offset and its node's version. A failed read or an invalid value is an error, never "no
+    /// offset".
     pub(super) async fn read(&self, partition: &TopicPartition) -> Result<Position, CommitError> {
         Ok(self.read_node(partition).await?.position)
     }
 
-    /// Reads the offset and checks whether it predates the recreation of its topic. Both nodes are in one ensemble, so
-    /// their transaction ids are comparable.
+    /// Reads the offset and checks whether it predates the recreation of its topic. Both nodes are in one
+    /// ensemble, so their transaction ids are comparable.
     pub(super) async fn read_with_topic(
         &self,
         partition: &TopicPartition,
@@ -181,8 +182,8 @@ impl ZookeeperStore {
         }
     }
 
-    /// Writes an offset, and returns the value that is then stored. Fails if the topic has been recreated since the
-    /// offset was chosen for this `incarnation`.
+    /// Writes an offset, and returns the value that is then stored. Fails if the topic has been recreated
+    /// since the offset was chosen for this `incarnation`.
     async fn write(
         &self,
         claim: &OwnedPartition,
@@ -225,7 +226,8 @@ impl ZookeeperStore {
                 Err(error) => return Err(failed(error.to_string())),
             }
 
-            // The node has changed since the claim last saw it. This write was refused, so its outcome is known.
+            // The node has changed since the claim last saw it. This write was refused, so its outcome is
+            // known.
             commits.set_unanswered(incarnation, earlier_unanswered);
             let conflict = self.resolve_conflict(claim, offset).await?;
             version = conflict.version;
@@ -234,14 +236,20 @@ impl ZookeeperStore {
                 && let Some(stored) = conflict.stored
                 && keeps_stored(claim, instead_of, stored, offset)
             {
-                tracing::warn!(%partition, stored, offset, why = "stored meanwhile", "using the stored offset instead of resetting");
+                tracing::warn!(
+                    %partition,
+                    stored,
+                    offset,
+                    why = "stored meanwhile",
+                    "using the stored offset instead of resetting"
+                );
                 commits.set_in_zookeeper(stored, version);
                 return Ok(stored);
             }
 
-            // A commit of 40 that finds 50 normally writes 50. But after failed seeks, the 50 may be the target of
-            // any of them, and would skip records. It is then overwritten, as is an offset that Kafka's has
-            // overruled.
+            // A commit of 40 that finds 50 normally writes 50. But after failed seeks, the 50 may be the
+            // target of any of them, and would skip records. It is then overwritten, as is an offset that
+            // Kafka's has overruled.
             let never_lowers = purpose == Purpose::Commit
                 && conflict.stored.is_some()
                 && !matches!(earlier_unanswered, Some(Unanswered::Seek(_)))
@@ -281,9 +289,9 @@ impl ZookeeperStore {
     ) -> Result<ResolvedConflict, CommitError> {
         let partition = &claim.topic_partition;
 
-        // The offset must be read before the owner (rule 10). In the other order, this member could see itself as the
-        // owner, lose the partition, and then read the version of the next owner's commit. Its write would match that
-        // version, and overwrite the commit.
+        // The offset must be read before the owner (rule 10). In the other order, this member could see
+        // itself as the owner, lose the partition, and then read the version of the next owner's commit. Its
+        // write would match that version, and overwrite the commit.
         let stored = self.read(partition).await?;
         let owner = self.owner(partition).await?;
 
@@ -321,8 +329,8 @@ impl ZookeeperStore {
 
 /// Whether a concurrently stored offset takes precedence over a reset to `offset`.
 ///
-/// It does if it is a late commit of the previous owner, or if it is this claim's own unanswered reset and `offset` is
-/// not lower.
+/// It does if it is a late commit of the previous owner, or if it is this claim's own unanswered reset and
+/// `offset` is not lower.
 fn keeps_stored(claim: &OwnedPartition, instead_of: i64, stored: i64, offset: i64) -> bool {
     has_no_position(claim) || (claim.commits.unanswered_reset(instead_of) == Some(stored) && stored <= offset)
 }

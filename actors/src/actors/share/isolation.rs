@@ -1,22 +1,24 @@
 //! The records that are near their delivery limit, each of which is handled alone.
 //!
-//! A crash uses up a delivery of every record that the member holds. Suppose that offset 7 ends the process, and that the
-//! offsets 0 to 31 run together. All of them then reach the limit together, and the broker drops 31 good records. Alone,
-//! each good record succeeds, and only offset 7 is dropped.
+//! A crash uses up a delivery of every record that the member holds. Suppose that offset 7 ends the process,
+//! and that the offsets 0 to 31 run together. All of them then reach the limit together, and the broker drops
+//! 31 good records. Alone, each good record succeeds, and only offset 7 is dropped.
 //!
 //! # Rules
 //! * While such a record waits or is *active*, the member fetches nothing, and begins no other new record.
 //! * The record with the most deliveries goes first, because the others can still afford a crash.
 //! * A record becomes active when the other calls and all fetches have ended.
-//! * It stays active until the broker has confirmed its result. If offset 7 began while the acceptance of offset 6 was
-//!   still unsent, the crash would count against offset 6 too.
-//! * An active record is *overdue* once one of its calls has had its time. It may hang, so *ordinary* records, which are far from
-//!   their limit, then continue beside it. It may also be slow and fatal, so no other isolated record does.
-//! * A fetch beside an overdue record can bring another isolated one. That one can only wait, and a crash would use up its
-//!   delivery. The time until a record is overdue therefore doubles with each such fetch. With 30 s at first, jobs of 100 s
-//!   cause fetches after 30 s and 90 s, and no later job is overdue.
-//! * For records that can still afford a crash, that time doubles at most twice, and not at all with a timeout. Otherwise the
-//!   ordinary records behind many of them would never be fetched. Each last delivery doubles it, because a crash would drop that.
+//! * It stays active until the broker has confirmed its result. If offset 7 began while the acceptance of
+//!   offset 6 was still unsent, the crash would count against offset 6 too.
+//! * An active record is *overdue* once one of its calls has had its time. It may hang, so *ordinary*
+//!   records, which are far from their limit, then continue beside it. It may also be slow and fatal, so no
+//!   other isolated record does.
+//! * A fetch beside an overdue record can bring another isolated one. That one can only wait, and a crash
+//!   would use up its delivery. The time until a record is overdue therefore doubles with each such fetch.
+//!   With 30 s at first, jobs of 100 s cause fetches after 30 s and 90 s, and no later job is overdue.
+//! * For records that can still afford a crash, that time doubles at most twice, and not at all with a
+//!   timeout. Otherwise the ordinary records behind many of them would never be fetched. Each last delivery
+//!   doubles it, because a crash would drop that.
 //!
 //! # What ends each wait
 //! `max_wait` is `troupe.handler.stuck.ms`.
@@ -41,7 +43,8 @@ use crate::data::record::locked::Lock;
 
 /// How long a record waits for other calls, if `troupe.handler.stuck.ms` is 0.
 const DEFAULT_MAX_WAIT: Duration = Duration::from_secs(30);
-/// The time of a call if that setting is 0. The application's calls may then be long, but no operator hears of a hung one.
+/// The time of a call if that setting is 0. The application's calls may then be long, but no operator hears
+/// of a hung one.
 const UNREPORTED_CALL_TIME: Duration = Duration::from_secs(600);
 
 /// What else a subscription is doing when an isolated record could begin.
@@ -110,7 +113,8 @@ impl BegunRecord {
     /// Whether the next isolated record must wait for this one.
     fn is_active(&self, now: Duration) -> bool {
         match self.stage {
-            // An operator cannot give up a record without a lock, so nothing else would end the wait for a hung call.
+            // An operator cannot give up a record without a lock, so nothing else would end the wait for a
+            // hung call.
             Stage::Running | Stage::Backoff => now < self.overdue_at || !self.lock.has_ended(),
             Stage::Waiting => now < self.yields_from,
             // No confirmation will come for a lock that has ended.
@@ -177,7 +181,8 @@ impl Isolation {
         self.waiting_records().position(delivers)
     }
 
-    /// Whether one of these records may have another call now. `has_next` is whether a waiting record could begin.
+    /// Whether one of these records may have another call now. `has_next` is whether a waiting record could
+    /// begin.
     ///
     /// An isolated record that is no longer active has had its turn, so the waiting ones go before its retry.
     pub(super) fn admits_retry(
@@ -211,8 +216,8 @@ impl Isolation {
                     partition = %record.lock.partition,
                     offset = record.offset,
                     waiting_partition = %run.lock.partition,
-                    "jobs near their delivery limit wait for this one, which may hang; they can block their partitions and \
-                     delay the member's fetches until it ends or is skipped"
+                    "jobs near their delivery limit wait for this one, which may hang; they can block their \
+                     partitions and delay the member's fetches until it ends or is skipped"
                 );
             }
 
@@ -267,16 +272,19 @@ impl Isolation {
         self.outlasting_calls > 0
     }
 
-    /// Notes the number of [other calls](OtherWork::calls). If it has fallen, calls that seemed hung have ended.
+    /// Notes the number of [other calls](OtherWork::calls). If it has fallen, calls that seemed hung have
+    /// ended.
     pub(super) fn note_calls(&mut self, calls: usize) {
         self.outlasting_calls = self.outlasting_calls.min(calls);
     }
 
-    /// Makes an isolated record active for another call. If another has begun since its last call, it is overdue at once.
+    /// Makes an isolated record active for another call. If another has begun since its last call, it is
+    /// overdue at once.
     pub(super) fn begin_retry(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>, now: Duration) {
         let overdue_at = now.saturating_add(self.overdue_after);
         if let Some(record) = self.latest_among(lock, offsets) {
-            // Unlimited retries keep their time only until the record yields, or it would never become overdue.
+            // Unlimited retries keep their time only until the record yields, or it would never become
+            // overdue.
             let has_failed_in_time = match record.stage {
                 Stage::Backoff => true,
                 Stage::Waiting => now < record.overdue_at.min(record.yields_from),
@@ -308,7 +316,8 @@ impl Isolation {
         self.delayed_since = None;
     }
 
-    /// Takes the first waiting record without making it active, for a shutdown that has no time to handle each alone.
+    /// Takes the first waiting record without making it active, for a shutdown that has no time to handle
+    /// each alone.
     pub(super) fn take_at_once(&mut self) -> Option<RecordRun> {
         self.waiting.pop_front()
     }
@@ -323,8 +332,8 @@ impl Isolation {
         self.latest.as_mut().filter(|record| record.is_among(lock, offsets))
     }
 
-    /// Notes that these records wait for one of a limited number of retries. A record that has failed in time does not hang, and
-    /// its retry may still crash the process, so it does not become overdue meanwhile.
+    /// Notes that these records wait for one of a limited number of retries. A record that has failed in time
+    /// does not hang, and its retry may still crash the process, so it does not become overdue meanwhile.
     pub(super) fn backs_off(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>, now: Duration) {
         if let Some(record) = self.latest_among(lock, offsets).filter(|record| now < record.overdue_at) {
             record.stage = Stage::Backoff;
@@ -362,7 +371,8 @@ impl Isolation {
         }
     }
 
-    /// Lets the member continue without waiting for the active record, if it is one of these. Returns whether it was.
+    /// Lets the member continue without waiting for the active record, if it is one of these. Returns whether
+    /// it was.
     pub(super) fn deactivate(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) -> bool {
         self.latest.take_if(|record| record.is_among(lock, offsets)).is_some()
     }

@@ -22,7 +22,8 @@ pub(super) struct History {
     pub(super) marks: Marks,
     /// The record's key among the stalled records of its partition, once it has been reported.
     ///
-    /// The entry stays until the job is finished. If it is missing before that, an operator has given the record up.
+    /// The entry stays until the job is finished. If it is missing before that, an operator has given the
+    /// record up.
     pub(super) stall_id: Option<u64>,
 }
 

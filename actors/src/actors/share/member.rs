@@ -221,7 +221,8 @@ impl Member {
         count(self.state().partitions.entry(partition.clone()).or_default());
     }
 
-    /// Records why `subject` has failed, or ends its problem if `failure` is `None`. Logs a failure that lasts.
+    /// Records why `subject` has failed, or ends its problem if `failure` is `None`. Logs a failure that
+    /// lasts.
     pub(super) fn set_problem(&self, subject: Subject, failure: Option<String>) {
         let Some(why) = failure else {
             self.state().failing.remove(&subject);
@@ -229,7 +230,8 @@ impl Member {
         };
         let since = self.state().failing.get(&subject).map_or_else(Instant::now, |problem| problem.since);
 
-        // A new cluster, a new group and a leader election each cause a short failure, which is not worth a warning.
+        // A new cluster, a new group and a leader election each cause a short failure, which is not worth a
+        // warning.
         let tolerated = if subject == Subject::Assignment { GRACE } else { GRACE / 5 };
         // The same cause is logged again once it has been absent for `RETRY_QUIET_PERIOD`.
         let deserves_warning = since.elapsed() >= tolerated

@@ -1,7 +1,7 @@
 //! # The actors of a share group
 //!
-//! These are siblings of the rebalance coordinator, the fetchers, the stream queues and the committer. A share group
-//! has no owners and no positions, so they use no claim.
+//! These are siblings of the rebalance coordinator, the fetchers, the stream queues and the committer. A
+//! share group has no owners and no positions, so they use no claim.
 //!
 //! ```text
 //! ShareSession ──Assign──▶ ShareFetcher (per broker) ──runs──▶ Backlog ──▶ driver in each ShareStream's handler
@@ -9,8 +9,8 @@
 //!                                └───────────────────Finished────────────────────┘
 //! ```
 //!
-//! One fetch has one limit of records for all its partitions. Each subscription is therefore a [`Member`] of its own,
-//! so that it can take records at the pace of its handler.
+//! One fetch has one limit of records for all its partitions. Each subscription is therefore a [`Member`] of
+//! its own, so that it can take records at the pace of its handler.
 
 mod backlog;
 mod fetcher;

@@ -1,14 +1,15 @@
 //! Lets only one subscription of a process at a time fetch a record that may be near its delivery limit.
 //!
-//! A crash ends all subscriptions. If each held a last delivery, the fatal job of one would take those of the others
-//! with it.
+//! A crash ends all subscriptions. If each held a last delivery, the fatal job of one would take those of the
+//! others with it.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::base::sync::lock;
 
-/// One subscription's handle to the permit, which it needs for a probe, and keeps while it handles the result alone.
+/// One subscription's handle to the permit, which it needs for a probe, and keeps while it handles the result
+/// alone.
 #[derive(Clone, Default)]
 pub(crate) struct ProbePermit {
     holder: Arc<Mutex<Option<Holder>>>,

@@ -1,8 +1,9 @@
 //! Paces a subscription's returns.
 //!
-//! A redelivered record cannot be returned again, so whoever fetches it must keep it. Suppose that a member returns 37 slow jobs
-//! at once. Another member that is still quick takes them all, and needs 37 s. If 8 are returned at a time, each of the other
-//! members takes a portion, which is a setback for it, so that the rest is then divided at the first limit.
+//! A redelivered record cannot be returned again, so whoever fetches it must keep it. Suppose that a member
+//! returns 37 slow jobs at once. Another member that is still quick takes them all, and needs 37 s. If 8 are
+//! returned at a time, each of the other members takes a portion, which is a setback for it, so that the rest
+//! is then divided at the first limit.
 
 use std::time::Duration;
 

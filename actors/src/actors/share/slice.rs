@@ -1,10 +1,11 @@
 //! The records that a driver has taken or finished, but that are not with its handler.
 //!
-//! No other stream can take these records, and no fetcher can acknowledge them, until the slice is *flushed*. Suppose that a
-//! driver takes the offsets 0 to 99, finishes 0 to 4, and then awaits offset 5 for a minute. The flush gets 0 to 4 accepted, and
-//! leaves 6 to 99 to the other streams.
+//! No other stream can take these records, and no fetcher can acknowledge them, until the slice is *flushed*.
+//! Suppose that a driver takes the offsets 0 to 99, finishes 0 to 4, and then awaits offset 5 for a minute.
+//! The flush gets 0 to 4 accepted, and leaves 6 to 99 to the other streams.
 //!
-//! The driver flushes after each time slice. If offset 5 blocks its thread it cannot, so each tick of a fetcher flushes too.
+//! The driver flushes after each time slice. If offset 5 blocks its thread it cannot, so each tick of a
+//! fetcher flushes too.
 
 use std::ops::Range;
 use std::sync::Arc;

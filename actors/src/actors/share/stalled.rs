@@ -19,8 +19,8 @@ pub(crate) enum Stop {
     Partition,
     /// All streams of a subscription have the same partitions, so they stop together.
     Subscription,
-    /// Like `Subscription`, because the application's actor has ended. The record is not at fault, and cannot be given
-    /// up.
+    /// Like `Subscription`, because the application's actor has ended. The record is not at fault, and cannot
+    /// be given up.
     ActorEnded,
     /// The partition is stopped, because a batch that ends before `next` cannot be parsed.
     Unreadable {

@@ -23,14 +23,15 @@ use crate::data::traces::Conventions;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Handling {
     pub(crate) on_failure: FailurePolicy,
-    /// The application has set `on_failure`. Otherwise a record is still retried after its partition is reported as
-    /// stopped.
+    /// The application has set `on_failure`. Otherwise a record is still retried after its partition is
+    /// reported as stopped.
     pub(crate) has_policy: bool,
     /// The number of the retry topic that the stream reads, or 0 for the subscribed topic.
     pub(crate) stage: usize,
     /// How old a record of the subscribed topics must be before it is delivered.
     pub(crate) delay: Option<Duration>,
-    /// The topics whose handlers forward records to the subscribed topic, if the application has declared that.
+    /// The topics whose handlers forward records to the subscribed topic, if the application has declared
+    /// that.
     pub(crate) sources: Option<Arc<[Arc<str>]>>,
     /// The time limit of one call.
     pub(crate) timeout: Option<Duration>,
@@ -59,7 +60,8 @@ pub(crate) struct Handling {
 }
 
 impl Handling {
-    /// The settings for one stream of a member with this configuration, whose handlers count their calls in `meter`.
+    /// The settings for one stream of a member with this configuration, whose handlers count their calls in
+    /// `meter`.
     pub(crate) fn for_stream(&self, config: &ConsumerConfig, meter: &Meter) -> Self {
         // With `send_to`, the handler is a closure, which asks the actor's isolation itself.
         let isolation = match &self.target {
@@ -94,8 +96,8 @@ impl Handling {
         (!self.is_attached()).then(|| target.shared())
     }
 
-    /// What else may have ended the handler during a call. `is_only_call` means that the driver has no other, and has run
-    /// none after it.
+    /// What else may have ended the handler during a call. `is_only_call` means that the driver has no other,
+    /// and has run none after it.
     pub(crate) fn other_causes(&self, is_only_call: bool) -> OtherCauses {
         match self.mode {
             Mode::Attached => OtherCauses::Application,
@@ -148,8 +150,8 @@ impl Handling {
         }
 
         Err(format!(
-            "the failure policy gives up at most {most} of {span} records (give_up_at_most), and a retry of the \
-             partition begins that count again"
+            "the failure policy gives up at most {most} of {span} records (give_up_at_most), and a retry of \
+             the partition begins that count again"
         ))
     }
 

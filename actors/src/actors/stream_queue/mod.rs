@@ -1,41 +1,44 @@
 //! # StreamQueue: the chunks of one stream (= consumer thread), in a queue per partition
 //!
-//! Several partitions may share one stream. Fetchers send chunks while the stream has [`Credit`], and the queue passes
-//! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler with the driver of its mode
-//! (`delivery`). An actor runs that driver in its context, and a closure in a plain task. An existing actor does so on
-//! its own thread ([`Attach`]), and is neither stopped nor recreated by the stream. With one actor per partition
-//! (`partition_actors`), each of them is a consumer of its own queue. One with durable state starts after its restore, and
-//! fires its timers between records (`stateful`). With `InFlight::by_partition`, the consumer has turns of several
-//! partitions at once.
+//! Several partitions may share one stream. Fetchers send chunks while the stream has [`Credit`], and the
+//! queue passes them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler with the
+//! driver of its mode (`delivery`). An actor runs that driver in its context, and a closure in a plain task.
+//! An existing actor does so on its own thread ([`Attach`]), and is neither stopped nor recreated by the
+//! stream. With one actor per partition (`partition_actors`), each of them is a consumer of its own queue.
+//! One with durable state starts after its restore, and fires its timers between records (`stateful`). With
+//! `InFlight::by_partition`, the consumer has turns of several partitions at once.
 //!
-//! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`],
-//!   [`ChunkFailed`], [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`;
-//!   decisions of the failure policy ([`PartitionFailed`], [`StreamFailed`], [`Skipped`], `GivenUp`); [`DeadLettered`]
-//!   once a letter is stored; `ActorEnded`, `ActorReplaced` and `StandInRelieved`, if the handler is an actor of the
-//!   application.
-//! - *State*: the queues, the consumer's pending requests, the partitions with their gaps and read errors, the handler
-//!   factory, failures that survive handler restarts, and the failure that stopped the stream. The status is shared
-//!   (`telemetry/report.rs`), because this actor runs on the handler's thread and cannot reply while the handler blocks.
-//! - *Supervision*: reports its own panic through an [`ExitGuard`]. Restarts its handler with a backoff, then resumes
-//!   at the acknowledged position.
+//! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events
+//!   [`FetchedChunk`], [`ChunkFailed`], [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`,
+//!   `WaitEnded`, `AwaitDecoder`; decisions of the failure policy ([`PartitionFailed`], [`StreamFailed`],
+//!   [`Skipped`], `GivenUp`); [`DeadLettered`] once a letter is stored; `ActorEnded`, `ActorReplaced` and
+//!   `StandInRelieved`, if the handler is an actor of the application.
+//! - *State*: the queues, the consumer's pending requests, the partitions with their gaps and read errors,
+//!   the handler factory, failures that survive handler restarts, and the failure that stopped the stream.
+//!   The status is shared (`telemetry/report.rs`), because this actor runs on the handler's thread and cannot
+//!   reply while the handler blocks.
+//! - *Supervision*: reports its own panic through an [`ExitGuard`]. Restarts its handler with a backoff, then
+//!   resumes at the acknowledged position.
 //! - *Talks to*: the `FetcherManager`, to refetch a partition, the registry, to list its partitions, and the
-//!   `OffsetCommitter`, to store a start offset that an actor has chosen. The drivers put dead letters and retries into
-//!   their claim's outbox, from which the `Writer` takes them.
+//!   `OffsetCommitter`, to store a start offset that an actor has chosen. The drivers put dead letters and
+//!   retries into their claim's outbox, from which the `Writer` takes them.
 //!
 //! # Scheduling
 //! The same rules apply to every way to consume.
 //!
-//! - **Turns.** Partitions take turns, round-robin. A turn ends with its chunk, or before the first record or batch that
-//!   would begin after 100 ms. The consumer returns an unfinished chunk, and the next turn resumes at the partition's
-//!   position. Between turns the thread runs its other tasks. Records that have waited for their key take turns too.
+//! - **Turns.** Partitions take turns, round-robin. A turn ends with its chunk, or before the first record or
+//!   batch that would begin after 100 ms. The consumer returns an unfinished chunk, and the next turn resumes
+//!   at the partition's position. Between turns the thread runs its other tasks. Records that have waited for
+//!   their key take turns too.
 //! - **Waits.** A partition that waits for a retry, its decoder or its output gets no turn and is not
 //!   fetched.
-//! - **Memory.** Each partition queues up to `queued.max.message.chunks`, and all share `troupe.queued.max.bytes`. When
-//!   slow or waiting partitions hold all those bytes while another has nothing, the stream lowers the fetch size to a
-//!   share per partition and evicts the largest queue, which is fetched again. Eviction averages at most 1 MiB a
-//!   second. The fetch size grows back whenever the consumer runs out of records. A fetch that has grown for a distant
-//!   broker raises the number of chunks in proportion, but not the bytes. A chunk cannot be evicted during its turn, so
-//!   partitions that have turns at the same time always keep to their shares.
+//! - **Memory.** Each partition queues up to `queued.max.message.chunks`, and all share
+//!   `troupe.queued.max.bytes`. When slow or waiting partitions hold all those bytes while another has
+//!   nothing, the stream lowers the fetch size to a share per partition and evicts the largest queue, which
+//!   is fetched again. Eviction averages at most 1 MiB a second. The fetch size grows back whenever the
+//!   consumer runs out of records. A fetch that has grown for a distant broker raises the number of chunks in
+//!   proportion, but not the bytes. A chunk cannot be evicted during its turn, so partitions that have turns
+//!   at the same time always keep to their shares.
 
 mod delivery;
 mod errors;
@@ -188,7 +191,8 @@ impl StreamParts {
     }
 }
 
-/// The actor that queues one stream's chunks and supervises its handler. See the [module documentation](self).
+/// The actor that queues one stream's chunks and supervises its handler. See the
+/// [module documentation](self).
 pub struct StreamQueue {
     parts: StreamParts,
     queues: Queues,
@@ -200,7 +204,8 @@ pub struct StreamQueue {
     will_make_room: bool,
     /// The shares of the stream's bytes will be computed again once the mailbox is read.
     will_divide_bytes: bool,
-    /// The consumer's requests, while no chunk is ready. Only a consumer of several partitions at once has more than one.
+    /// The consumer's requests, while no chunk is ready. Only a consumer of several partitions at once has
+    /// more than one.
     waiting: VecDeque<turns::messages::Request>,
     /// The consumers, if each partition has its own actor.
     partition_actors: OrderedMap<TopicPartition, PartitionActorEntry>,
@@ -298,7 +303,8 @@ impl StreamQueue {
         }
     }
 
-    /// Drops the queued chunks, and refetches every partition that is not halted from its acknowledged position.
+    /// Drops the queued chunks, and refetches every partition that is not halted from its acknowledged
+    /// position.
     fn refetch(&mut self, ctx: &mut Context<Self>) {
         self.partitions.retain(|_, claim| !claim.gate.is_closed());
 
@@ -327,7 +333,8 @@ impl StreamQueue {
         self.parts.fetchers.do_send(StartFetching(assigned));
     }
 
-    /// Moves a partition to `next`, past unreadable records that are already given up, and refetches from there.
+    /// Moves a partition to `next`, past unreadable records that are already given up, and refetches from
+    /// there.
     fn skip_unreadable(
         &mut self,
         claim: &Arc<OwnedPartition>,
@@ -378,7 +385,8 @@ impl Handler<FetchedChunk> for StreamQueue {
         }
 
         self.partitions.insert(claim.topic_partition.clone(), Arc::clone(&claim));
-        // The chunk either continues at the partition's fetched position, lies before it, or leaves a gap after it.
+        // The chunk either continues at the partition's fetched position, lies before it, or leaves a gap
+        // after it.
         match chunk.take_in() {
             Joint::Next => {}
             Joint::Repeated => return,
@@ -420,8 +428,8 @@ impl Handler<ChunkFailed> for StreamQueue {
             return;
         }
 
-        // Records that are given up are passed only once all earlier ones are acknowledged. If offset 7 were still with
-        // the handler, passing an unreadable batch from 8 to 20 would acknowledge 7 too.
+        // Records that are given up are passed only once all earlier ones are acknowledged. If offset 7 were
+        // still with the handler, passing an unreadable batch from 8 to 20 would acknowledge 7 too.
         let positions = &claim.positions;
         let is_reached = positions.acked() == positions.delivered() && !claim.gate.is_halted();
         let end_of_given_up = claim.omits(error.offset);

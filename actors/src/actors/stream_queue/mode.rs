@@ -59,7 +59,8 @@ impl Mode {
         matches!(self, Self::Batches | Self::Gathered(_) | Self::PerPartition { .. })
     }
 
-    /// Why the mode cannot work with its own limits, or with these settings of its subscription. `None` if it can.
+    /// Why the mode cannot work with its own limits, or with these settings of its subscription. `None` if it
+    /// can.
     pub(crate) fn refusal(self, in_flight: InFlight, flush_after: Option<Duration>) -> Option<&'static str> {
         let is_concurrent = !in_flight.is_one();
 
@@ -68,15 +69,15 @@ impl Mode {
                 "a batch handler cannot have several batches in flight; remove in_flight"
             }
             Self::Gathered(_) if is_concurrent => {
-                "a subscription's in_flight counts records; remove in_flight, and set the number of batches with \
-                 Gather::in_flight"
+                "a subscription's in_flight counts records; remove in_flight, and set the number of batches \
+                 with Gather::in_flight"
             }
             Self::Attached if is_concurrent => {
                 "attach_to delivers one record at a time; remove in_flight, or use send_to"
             }
             Self::PerPartition { .. } if is_concurrent => {
-                "a partition's actor gets one record at a time, and the partitions already run side by side; remove \
-                 in_flight"
+                "a partition's actor gets one record at a time, and the partitions already run side by side; \
+                 remove in_flight"
             }
             Self::PerPartition { flush_after: Some(Duration::ZERO) } => {
                 "flush_after is zero; set a longer time, or store each record instead of deferring it"

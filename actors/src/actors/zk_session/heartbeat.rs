@@ -1,15 +1,16 @@
 //! The heartbeat: a write that goes through the leader, changes nothing and fires no watch.
 //!
-//! It sets data with an impossible version. `BadVersion` proves that the leader still honours the session, whereas an
-//! isolated follower can answer a read. The heartbeat runs on the client's runtime and extends the lease directly, so
-//! no mailbox delays it.
+//! It sets data with an impossible version. `BadVersion` proves that the leader still honours the session,
+//! whereas an isolated follower can answer a read. The heartbeat runs on the client's runtime and extends the
+//! lease directly, so no mailbox delays it.
 //!
 //! Here the *leader* is that of the ZooKeeper ensemble, and a *tick* is its `tickTime`.
 //!
-//! A reply does not prove that the leader restarted the session's timer. The leader learns of a follower's live clients
-//! only from ping replies, every half tick, and not from their writes. After a pause it may thus answer a heartbeat and
-//! still count from before the pause. So a reply only confirms earlier heartbeats: those answered at least a quarter of
-//! the timeout (half of the longest tick) before this one was sent. See [`HeartbeatHistory`].
+//! A reply does not prove that the leader restarted the session's timer. The leader learns of a follower's
+//! live clients only from ping replies, every half tick, and not from their writes. After a pause it may thus
+//! answer a heartbeat and still count from before the pause. So a reply only confirms earlier heartbeats:
+//! those answered at least a quarter of the timeout (half of the longest tick) before this one was sent. See
+//! [`HeartbeatHistory`].
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
@@ -62,11 +63,12 @@ impl HeartbeatHistory {
         Self { session_timeout, beats: [AnsweredBeat { sent: opened, answered: opened }].into() }
     }
 
-    /// Records a reply and returns the lease deadline: 2/3 of the timeout after `sent`, but at most one timeout after
-    /// the last confirmed heartbeat was sent. Assumes a timeout of at least two ticks, the server's default minimum.
+    /// Records a reply and returns the lease deadline: 2/3 of the timeout after `sent`, but at most one
+    /// timeout after the last confirmed heartbeat was sent. Assumes a timeout of at least two ticks, the
+    /// server's default minimum.
     ///
-    /// Take a timeout of 12 s, a heartbeat at 2 s, and then a pause until 11 s. The reply at 11 s confirms only the
-    /// heartbeat at 2 s, so the lease ends at 14 s and not at 19 s.
+    /// Take a timeout of 12 s, a heartbeat at 2 s, and then a pause until 11 s. The reply at 11 s confirms
+    /// only the heartbeat at 2 s, so the lease ends at 14 s and not at 19 s.
     fn lease_deadline(&mut self, sent: BootInstant, answered: BootInstant) -> BootInstant {
         self.beats.push_back(AnsweredBeat { sent, answered });
 
@@ -95,8 +97,8 @@ pub(super) async fn beat(live: Arc<LiveSession>, opened: BootInstant, holder: We
         let outcome = send_heartbeat(&live, time_left).await;
         let Some(holder) = holder.upgrade() else { return };
 
-        // A reconnect may have shortened the timeout. Connections are opened on this thread, so no handshake begins
-        // between here and the extension of the lease.
+        // A reconnect may have shortened the timeout. Connections are opened on this thread, so no handshake
+        // begins between here and the extension of the lease.
         let granted = live.client.session_timeout();
         // When a reconnect last shortened the lease of this session, if one has.
         let negotiated_at = holder.lease.shortened_at(live.session);
@@ -114,7 +116,8 @@ pub(super) async fn beat(live: Arc<LiveSession>, opened: BootInstant, holder: We
             history = HeartbeatHistory::new(granted, negotiated_at.unwrap_or(opened));
         }
 
-        // A refusal is logged only if no earlier heartbeat is unanswered, so that a series of them is logged once.
+        // A refusal is logged only if no earlier heartbeat is unanswered, so that a series of them is logged
+        // once.
         if let HeartbeatOutcome::Refused(error) = &outcome
             && waiting_since == sent
         {
@@ -126,8 +129,8 @@ pub(super) async fn beat(live: Arc<LiveSession>, opened: BootInstant, holder: We
                 unanswered_since = None;
 
                 if negotiated_at >= Some(sent) {
-                    // A reply from the previous connection proves nothing about the new timeout. So it does not extend
-                    // the lease, and another heartbeat follows at once.
+                    // A reply from the previous connection proves nothing about the new timeout. So it does
+                    // not extend the lease, and another heartbeat follows at once.
                     live.beat_now.notify_one();
                 } else {
                     let deadline = history.lease_deadline(sent, BootInstant::now());
@@ -150,7 +153,8 @@ pub(super) async fn beat(live: Arc<LiveSession>, opened: BootInstant, holder: We
             HeartbeatOutcome::Mismatched(why) => return holder.notify(live.session, News::Lost { why }),
         }
 
-        // Dropping the last handle of the holder ends the client, so this task must not keep one while it sleeps.
+        // Dropping the last handle of the holder ends the client, so this task must not keep one while it
+        // sleeps.
         drop(holder);
 
         // Sleep until the next heartbeat is due or requested.
@@ -160,7 +164,8 @@ pub(super) async fn beat(live: Arc<LiveSession>, opened: BootInstant, holder: We
     }
 }
 
-/// One stage of the wait for a heartbeat's reply. Unless the wait is over at its end, the session then leaves its server.
+/// One stage of the wait for a heartbeat's reply. Unless the wait is over at its end, the session then leaves
+/// its server.
 struct WaitStage {
     /// The end of the stage, counted from when the heartbeat was sent.
     limit: Duration,
@@ -170,8 +175,9 @@ struct WaitStage {
 
 /// Sends one heartbeat and waits up to `time_left` for its reply.
 ///
-/// After a third of the session timeout it switches servers, with at least a sixth left on the lease. With a single address,
-/// which may stand for several servers, it reconnects after two thirds, when the lease has expired anyway.
+/// After a third of the session timeout it switches servers, with at least a sixth left on the lease. With a
+/// single address, which may stand for several servers, it reconnects after two thirds, when the lease has
+/// expired anyway.
 async fn send_heartbeat(live: &LiveSession, time_left: Duration) -> HeartbeatOutcome {
     let path = live.registration_path().unwrap_or_else(|| ROOT.to_owned());
     let _request = live.meter.begin_request();
@@ -222,7 +228,8 @@ fn classify(answer: Result<Stat, ZkError>) -> HeartbeatOutcome {
     }
 }
 
-/// Extends the lease, and reports the first reply on a connection. Breaks if the lease is closed, which ends the session.
+/// Extends the lease, and reports the first reply on a connection. Breaks if the lease is closed, which ends
+/// the session.
 fn extend_lease(live: &LiveSession, holder: &ClientHolder, deadline: BootInstant) -> ControlFlow<()> {
     let is_open = holder.lease.extend_to(live.session, deadline);
     if !is_open {

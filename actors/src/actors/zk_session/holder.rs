@@ -1,5 +1,5 @@
-//! Keeps the current session's client outside the actor, so that a restarted actor can take it over. A new session
-//! would conflict with the old session's ephemeral nodes.
+//! Keeps the current session's client outside the actor, so that a restarted actor can take it over. A new
+//! session would conflict with the old session's ephemeral nodes.
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,8 +19,8 @@ use crate::data::lease::{BootInstant, Lease, SessionEpoch};
 /// The `ephemeral_owner` of a persistent node.
 pub(super) const NO_OWNER: i64 = 0;
 
-/// Holds the current session's client, the requested watches and the lease. Create one per consumer and pass it to each
-/// instance of its [`ZkSession`]. Dropping the last handle ends the client.
+/// Holds the current session's client, the requested watches and the lease. Create one per consumer and pass
+/// it to each instance of its [`ZkSession`]. Dropping the last handle ends the client.
 pub struct ClientHolder {
     pub(super) lease: Arc<Lease>,
     pub(super) watches: Watches,
@@ -299,8 +299,8 @@ impl LiveSession {
         self.facts().in_doubt.contains(path)
     }
 
-    /// Whether a node with our data and this `owner` may stem from an unanswered create of ours. Used only while the
-    /// session's id is unknown.
+    /// Whether a node with our data and this `owner` may stem from an unanswered create of ours. Used only
+    /// while the session's id is unknown.
     pub(super) fn may_be_ours(&self, path: &str, owner: i64) -> bool {
         let facts = self.facts();
         facts.in_doubt.contains(path) && owner != NO_OWNER && !facts.past_ids.contains(&owner)

@@ -11,8 +11,9 @@ use crate::data::lease::SessionEpoch;
 
 // ---- requests
 
-/// Reads a node's children, sorted by name. With `watch`, the same operation sets a watch; if the result is `NoNode`,
-/// the node's creation is watched. Watches are restored after reconnects and in new sessions, until [`Unwatch`].
+/// Reads a node's children, sorted by name. With `watch`, the same operation sets a watch; if the result is
+/// `NoNode`, the node's creation is watched. Watches are restored after reconnects and in new sessions, until
+/// [`Unwatch`].
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<Vec<String>, ZkError>")]
 pub struct ReadChildren {
@@ -39,8 +40,8 @@ pub(crate) struct ReadStat {
     pub(crate) path: String,
 }
 
-/// Finds out in few requests whether all `nodes` exist with their versions. The reply is also `false` if the client
-/// cannot tell.
+/// Finds out in few requests whether all `nodes` exist with their versions. The reply is also `false` if the
+/// client cannot tell.
 #[derive(Message)]
 #[rtype(result = "Result<bool, ZkError>")]
 pub(crate) struct CheckVersions {
@@ -53,7 +54,8 @@ pub(crate) struct NodeVersion {
     pub(crate) version: i32,
 }
 
-/// Creates an ephemeral node and any missing persistent parents. A conflicting node is watched, as by [`ReadData`].
+/// Creates an ephemeral node and any missing persistent parents. A conflicting node is watched, as by
+/// [`ReadData`].
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<Claim, ZkError>")]
 pub struct CreateEphemeral {
@@ -120,8 +122,8 @@ pub struct Delete {
     pub version: Option<i32>,
 }
 
-/// Registers this member for the duration of the session. The heartbeat then monitors the node. If another session
-/// holds it, waits up to 3/2 of the session timeout and then fails with `Held`.
+/// Registers this member for the duration of the session. The heartbeat then monitors the node. If another
+/// session holds it, waits up to 3/2 of the session timeout and then fails with `Held`.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<Registered, ZkError>")]
 pub struct Register {
@@ -180,8 +182,8 @@ pub struct WaitConnected;
 #[rtype(result = "SessionStatus")]
 pub struct Describe;
 
-/// Closes the session, which deletes its ephemeral nodes, and stops the actor. Repeating it has no effect. Returns
-/// whether the server received the close; if not, the nodes remain until the session expires.
+/// Closes the session, which deletes its ephemeral nodes, and stops the actor. Repeating it has no effect.
+/// Returns whether the server received the close; if not, the nodes remain until the session expires.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "bool")]
 pub struct Shutdown;
@@ -245,13 +247,14 @@ pub enum SessionEvent {
         /// The expired session.
         session: SessionEpoch,
     },
-    /// A watched node's children changed, or the node was created or deleted. Read it again to renew the watch.
+    /// A watched node's children changed, or the node was created or deleted. Read it again to renew the
+    /// watch.
     ChildrenChanged {
         /// The node's path.
         path: String,
     },
-    /// A watched node's data changed, or the node was created, or it was deleted while the client was disconnected.
-    /// Read it again to renew the watch.
+    /// A watched node's data changed, or the node was created, or it was deleted while the client was
+    /// disconnected. Read it again to renew the watch.
     DataChanged {
         /// The node's path.
         path: String,

@@ -1,33 +1,37 @@
 //! # ZkSession: the group's ZooKeeper reads, writes and watches, and the heartbeat that extends the lease
 //!
-//! Each client serves one session ([`port`]), so an operation planned in one session never runs in the next. When a
-//! session ends, the client is replaced. Subscribers receive `Expired`, then `Connected` with a higher
+//! Each client serves one session ([`port`]), so an operation planned in one session never runs in the next.
+//! When a session ends, the client is replaced. Subscribers receive `Expired`, then `Connected` with a higher
 //! [`SessionEpoch`].
 //!
 //! - *Mailbox*: requests [`ReadChildren`], [`ReadData`], `ReadStat`, `CheckVersions`, [`CreateEphemeral`],
-//!   [`CreatePersistent`], [`SetData`], [`Delete`], [`Register`], [`Unwatch`], `RetainWatches`, [`Subscribe`],
-//!   [`WaitConnected`], [`Describe`], [`Shutdown`]. Internal: `ConnectAgain`, `Opened`, `SessionNews`, `Closed`.
-//! - *State*: subscribers, callers waiting for a session, and the reported state. The client, the requested watches and
-//!   the session counter are in a [`ClientHolder`], which outlives the actor.
-//! - *Supervision*: a restarted actor takes over the client, so the session, its ephemeral nodes and the lease survive.
-//!   Subscribers subscribe again, and receive `Connected` and then a change event for every watch.
-//! - *Talks to*: the ensemble, through a [`ZkConnector`]; subscribers ([`SessionEvent`]); the [`Lease`], which the
-//!   heartbeat extends from the client's runtime, so that no mailbox delays it.
+//!   [`CreatePersistent`], [`SetData`], [`Delete`], [`Register`], [`Unwatch`], `RetainWatches`,
+//!   [`Subscribe`], [`WaitConnected`], [`Describe`], [`Shutdown`]. Internal: `ConnectAgain`, `Opened`,
+//!   `SessionNews`, `Closed`.
+//! - *State*: subscribers, callers waiting for a session, and the reported state. The client, the requested
+//!   watches and the session counter are in a [`ClientHolder`], which outlives the actor.
+//! - *Supervision*: a restarted actor takes over the client, so the session, its ephemeral nodes and the
+//!   lease survive. Subscribers subscribe again, and receive `Connected` and then a change event for every
+//!   watch.
+//! - *Talks to*: the ensemble, through a [`ZkConnector`]; subscribers ([`SessionEvent`]); the [`Lease`],
+//!   which the heartbeat extends from the client's runtime, so that no mailbox delays it.
 //!
 //! ## Connection handling
-//! * A failure of the first connect lasts until `ConnectAgain` (`Failed`), to expose a wrong address or chroot. Later
-//!   connects are retried indefinitely.
-//! * `Connected` is sent only after a heartbeat reply, because a follower that is isolated from its leader still
-//!   accepts connections and serves reads. Our reads queue behind the unanswered heartbeat, since ZooKeeper orders a
-//!   session's requests (3.4 blocks the reads of all sessions).
-//! * If a heartbeat is unanswered for a third of the timeout, the session moves to another server, with at least a
-//!   sixth of the timeout left on the lease. With a single address, it reconnects after two thirds.
+//! * A failure of the first connect lasts until `ConnectAgain` (`Failed`), to expose a wrong address or
+//!   chroot. Later connects are retried indefinitely.
+//! * `Connected` is sent only after a heartbeat reply, because a follower that is isolated from its leader
+//!   still accepts connections and serves reads. Our reads queue behind the unanswered heartbeat, since
+//!   ZooKeeper orders a session's requests (3.4 blocks the reads of all sessions).
+//! * If a heartbeat is unanswered for a third of the timeout, the session moves to another server, with at
+//!   least a sixth of the timeout left on the lease. With a single address, it reconnects after two thirds.
 //! * Every connection logs in before it carries any other request, including those that restore watches.
-//! * Any reconnect can shorten the session timeout, even one whose reply is lost; see `zookeeper::negotiation`.
+//! * Any reconnect can shorten the session timeout, even one whose reply is lost; see
+//!   `zookeeper::negotiation`.
 //! * After a lost reply, another request through the leader determines the outcome; see `operations`.
-//! * Concurrent writes share a multi (`write_queue`), and concurrent reads of one stat share a request (`shared_stats`).
-//! * At most 32 operations and 8 heartbeats are submitted to the client library, including those that timed out but have
-//!   not completed. A full request channel would block the library's ping.
+//! * Concurrent writes share a multi (`write_queue`), and concurrent reads of one stat share a request
+//!   (`shared_stats`).
+//! * At most 32 operations and 8 heartbeats are submitted to the client library, including those that timed
+//!   out but have not completed. A full request channel would block the library's ping.
 mod heartbeat;
 mod holder;
 mod messages;
@@ -217,7 +221,8 @@ impl ZkSession {
         self.restore_watches(live);
     }
 
-    /// Rereads all watched nodes on the client's runtime, which sets their watches again and reports what has changed.
+    /// Rereads all watched nodes on the client's runtime, which sets their watches again and reports what has
+    /// changed.
     fn restore_watches(&self, live: Arc<LiveSession>) {
         let client = live.client.clone();
         client.spawn(Box::pin(watches::reread(live, self.holder.clone())));
@@ -314,8 +319,9 @@ impl ZkSession {
         run_on(&live, call, limit, operation)
     }
 
-    /// [Runs](Self::run) `work` only if `planned` is the current session. Owner nodes are tracked per session, so a write
-    /// that was planned in one session must not create or delete a node in the next (rule 3).
+    /// [Runs](Self::run) `work` only if `planned` is the current session. Owner nodes are tracked per
+    /// session, so a write that was planned in one session must not create or delete a node in the next (rule
+    /// 3).
     fn run_in<T, W>(
         &self,
         planned: SessionEpoch,

@@ -16,7 +16,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_REFUSAL_BACKOFF: Duration = Duration::from_millis(400);
 /// The number of attempts when a node is created or deleted between two operations.
 const ATTEMPTS: usize = 8;
-/// How many of those attempts to create an ephemeral node share a multi, in which another node's conflict fails them too.
+/// How many of those attempts to create an ephemeral node share a multi, in which another node's conflict
+/// fails them too.
 const SHARED_ATTEMPTS: usize = 2;
 
 /// Lists a node's children. With `watch`, a missing node is watched for creation.
@@ -31,7 +32,8 @@ pub(super) async fn read_children(
             return read;
         }
 
-        // Only `exists` can watch a missing node. If it finds one, the node was created meanwhile, and is read again.
+        // Only `exists` can watch a missing node. If it finds one, the node was created meanwhile, and is
+        // read again.
         let stat = live.client.exists(path, WATCH).await?;
         if stat.is_none() {
             return read;
@@ -52,7 +54,8 @@ pub(super) async fn read_data(
             return read;
         }
 
-        // Only `exists` can watch a missing node. If it finds one, the node was created meanwhile, and is read again.
+        // Only `exists` can watch a missing node. If it finds one, the node was created meanwhile, and is
+        // read again.
         let stat = live.client.exists(path, WATCH).await?;
         if stat.is_none() {
             return read;
@@ -77,10 +80,12 @@ pub(super) async fn check_versions(live: &LiveSession, nodes: Vec<NodeVersion>) 
     Ok(true)
 }
 
-/// Creates an ephemeral node and its parents, or returns the conflicting node, which is watched if `watches` is set.
+/// Creates an ephemeral node and its parents, or returns the conflicting node, which is watched if `watches`
+/// is set.
 ///
-/// After a lost reply the create is repeated. The leader orders the retry after the first attempt, so either it finds
-/// the node or the first attempt can no longer run. An existing node with our data and session counts as created.
+/// After a lost reply the create is repeated. The leader orders the retry after the first attempt, so either
+/// it finds the node or the first attempt can no longer run. An existing node with our data and session
+/// counts as created.
 pub(super) async fn create_ephemeral(
     live: &LiveSession,
     path: &str,
@@ -127,7 +132,8 @@ async fn create_or_read_holder(
     Err(ZkError::NoNode(ZkCall::new("create", path)))
 }
 
-/// Returns our session id, reading it from the newly created node if necessary. `None` if that node has disappeared.
+/// Returns our session id, reading it from the newly created node if necessary. `None` if that node has
+/// disappeared.
 async fn own_id(live: &LiveSession, path: &str, data: &[u8]) -> Result<Option<i64>, ZkError> {
     if let Some(id) = live.id() {
         return Ok(Some(id));
@@ -188,8 +194,8 @@ async fn retry_until_answered<T>(operation: impl Fn() -> ZkFuture<T>) -> Result<
     }
 }
 
-/// Creates an ephemeral node and its parents. Retries after a lost reply, so `NodeExists` may refer to our own node.
-/// With `may_share_multi` it may also refer to another path.
+/// Creates an ephemeral node and its parents. Retries after a lost reply, so `NodeExists` may refer to our
+/// own node. With `may_share_multi` it may also refer to another path.
 async fn create_until_answered(
     live: &LiveSession,
     path: &str,
@@ -265,10 +271,11 @@ pub(super) async fn create_persistent(live: &LiveSession, path: &str, data: &[u8
     Err(ZkError::NoNode(ZkCall::new("create", path)))
 }
 
-/// Deletes a node, succeeding if it is missing. After a lost reply, retries only if the node still belongs to this
-/// session, because another session may have recreated it.
+/// Deletes a node, succeeding if it is missing. After a lost reply, retries only if the node still belongs to
+/// this session, because another session may have recreated it.
 pub(super) async fn delete(live: &LiveSession, path: &str, version: Option<i32>) -> Result<(), ZkError> {
-    // The registration is forgotten first, or the heartbeat would report our own deletion as a missing registration.
+    // The registration is forgotten first, or the heartbeat would report our own deletion as a missing
+    // registration.
     let was_registration = live.forget_registered(path);
 
     let deleted = delete_until_answered(live, path, version).await;
@@ -299,8 +306,8 @@ async fn delete_until_answered(live: &LiveSession, path: &str, version: Option<i
     }
 }
 
-/// Reads a node's stat after synchronizing with the leader. A plain read on a lagging follower could miss a write that
-/// we sent over an earlier connection.
+/// Reads a node's stat after synchronizing with the leader. A plain read on a lagging follower could miss a
+/// write that we sent over an earlier connection.
 async fn stat_at_leader(live: &LiveSession, path: &str) -> Result<Option<Stat>, ZkError> {
     // A heartbeat is a write, so it passes through the leader.
     match retry_until_answered(|| live.client.beat(path)).await {
@@ -314,9 +321,9 @@ async fn stat_at_leader(live: &LiveSession, path: &str) -> Result<Option<Stat>, 
 
 /// Creates this member's node under `ids`.
 ///
-/// After a crash with a fixed `consumer.id`, the old session may still hold the node (KAFKA-1387), so this waits up to 3/2
-/// of the session timeout: a server rounds an expiry up to its next tick, which is at most half of the shortest timeout
-/// that it grants.
+/// After a crash with a fixed `consumer.id`, the old session may still hold the node (KAFKA-1387), so this
+/// waits up to 3/2 of the session timeout: a server rounds an expiry up to its next tick, which is at most
+/// half of the shortest timeout that it grants.
 pub(super) async fn register(live: &LiveSession, path: &str, data: &[u8]) -> Result<Registered, ZkError> {
     let deadline = Instant::now() + register_wait(live.client.session_timeout());
     loop {
@@ -361,14 +368,15 @@ async fn confirm_registration(live: &LiveSession, path: &str, id: i64) -> Result
 
 /// The result of [`check_registration`].
 pub(super) enum RegistrationCheck {
-    /// The node is still ours, the member is not registered, or the loss of the node has already been noticed elsewhere.
+    /// The node is still ours, the member is not registered, or the loss of the node has already been noticed
+    /// elsewhere.
     Unchanged,
     /// This check is the first to find that the node was deleted or replaced.
     Lost,
 }
 
-/// Watches our registration, if any, and checks that it is still ours. The heartbeat alone cannot detect that another
-/// session's node has replaced it.
+/// Watches our registration, if any, and checks that it is still ours. The heartbeat alone cannot detect that
+/// another session's node has replaced it.
 pub(super) async fn check_registration(live: &LiveSession) -> Result<RegistrationCheck, ZkError> {
     let Some(path) = live.registration_path() else { return Ok(RegistrationCheck::Unchanged) };
 

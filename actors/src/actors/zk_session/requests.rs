@@ -1,7 +1,8 @@
 //! The session actor's request handlers. Each runs its operation on the client's runtime.
 //!
-//! The state of a watched node is recorded here, where the reply is returned, and not on the client's runtime. If an actor
-//! restart loses the reply, the next reread must still find a difference and report the change.
+//! The state of a watched node is recorded here, where the reply is returned, and not on the client's
+//! runtime. If an actor restart loses the reply, the next reread must still find a difference and report the
+//! change.
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -298,7 +299,8 @@ impl Handler<Shutdown> for ZkSession {
 
 /// Closes the session and ends its client. Returns whether the server is known to have received the close.
 async fn close(live: &LiveSession, was_connected: bool) -> bool {
-    // A disconnected library reports a successful close without reaching the server, so other evidence is needed too.
+    // A disconnected library reports a successful close without reaching the server, so other evidence is
+    // needed too.
     let reached_server = match unregister(live).await {
         Unregistration::Deleted => true,
         Unregistration::Failed => false,
@@ -323,8 +325,8 @@ enum Unregistration {
     Failed,
 }
 
-/// Deletes the registration before the session is closed. If the close is lost, other members would otherwise assign us
-/// partitions until the session expires.
+/// Deletes the registration before the session is closed. If the close is lost, other members would otherwise
+/// assign us partitions until the session expires.
 async fn unregister(live: &LiveSession) -> Unregistration {
     let Some(path) = live.registration_path() else { return Unregistration::NotRegistered };
 

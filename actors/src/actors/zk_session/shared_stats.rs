@@ -1,8 +1,8 @@
 //! Lets concurrent reads of a node's stat share a request.
 //!
-//! Each starting partition reads its offset, and then the stat of its topic. A caller never gets the reply to a request
-//! that was sent before it asked: that reply could miss a recreation of the topic which preceded the read of its offset.
-//! Callers that arrive while a request is in flight therefore share the next one.
+//! Each starting partition reads its offset, and then the stat of its topic. A caller never gets the reply to
+//! a request that was sent before it asked: that reply could miss a recreation of the topic which preceded
+//! the read of its offset. Callers that arrive while a request is in flight therefore share the next one.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,5 +1,6 @@
-//! Tracks the requested watches. The client library loses them on reconnect, so each node is reread and watched again,
-//! and any difference is reported as if the watch had fired. No change of the group is missed in between (INV-8).
+//! Tracks the requested watches. The client library loses them on reconnect, so each node is reread and
+//! watched again, and any difference is reported as if the watch had fired. No change of the group is missed
+//! in between (INV-8).
 //!
 //! Only `Unwatch` and `RetainWatches` remove a watch. An operation that removed its own on completion could
 //! cancel a newer read's watch.
@@ -109,7 +110,8 @@ impl Watches {
         }
     }
 
-    /// Records a read and returns whether it differs from the previous one. Ignores nodes that are not watched.
+    /// Records a read and returns whether it differs from the previous one. Ignores nodes that are not
+    /// watched.
     pub(super) fn record(&self, key: &WatchKey, state: NodeState) -> bool {
         let mut map = self.map();
         let Some(last) = map.get_mut(key) else { return false };

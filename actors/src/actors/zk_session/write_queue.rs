@@ -1,7 +1,7 @@
 //! Combines a session's concurrent writes into multis.
 //!
-//! One request is in flight at a time, and the writes that arrive meanwhile form the next. So a single write is sent at
-//! once and on its own, and 1,000 commits take about eight requests.
+//! One request is in flight at a time, and the writes that arrive meanwhile form the next. So a single write
+//! is sent at once and on its own, and 1,000 commits take about eight requests.
 //!
 //! Each write keeps the outcome that it would have had on its own:
 //!
@@ -25,7 +25,8 @@ use crate::clients::zookeeper::port::{
 };
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
-/// The most operations in a multi. It bounds the work after a failure, when each of them is resolved on its own.
+/// The most operations in a multi. It bounds the work after a failure, when each of them is resolved on its
+/// own.
 const MAX_OPERATIONS: usize = 128;
 /// The most bytes in a multi, without the chroot. A server drops the connection if a request exceeds its
 /// `jute.maxbuffer`, which is 1 MiB by default.
@@ -33,8 +34,8 @@ const MAX_BYTES: usize = 32 << 10;
 /// What an operation takes at most besides its path and data: a header, lengths, flags and an ACL.
 const OPERATION_OVERHEAD: usize = 72;
 
-/// The writes that can share a multi, in the order in which they are sent. Offsets come first, so that a release never
-/// overtakes a commit.
+/// The writes that can share a multi, in the order in which they are sent. Offsets come first, so that a
+/// release never overtakes a commit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     SetData,
@@ -78,9 +79,9 @@ impl WriteQueue {
 
     /// Creates a node.
     ///
-    /// For an ephemeral node, `NodeExists` may refer to another node of the multi, so the caller must read its own. It
-    /// would do that anyway, and partitions that move together usually have the same previous owner: repeating each
-    /// create first would only double the requests.
+    /// For an ephemeral node, `NodeExists` may refer to another node of the multi, so the caller must read
+    /// its own. It would do that anyway, and partitions that move together usually have the same previous
+    /// owner: repeating each create first would only double the requests.
     pub(super) async fn create(&self, path: &str, data: &[u8], mode: NodeMode) -> Result<(), ZkError> {
         let kind = match mode {
             NodeMode::Persistent => Kind::CreatePersistent,
@@ -131,7 +132,8 @@ impl WriteQueue {
             let kind = *entry.key();
             let queue = entry.get_mut();
 
-            // A caller that has stopped waiting may go on to read the node. Its write must not follow that read.
+            // A caller that has stopped waiting may go on to read the node. Its write must not follow that
+            // read.
             queue.retain(|write| !write.reply.is_closed());
 
             let count = fitting(queue.iter().map(|write| &write.operation));

@@ -16,8 +16,9 @@ pub(crate) fn lease_nanos() -> u64 {
     nanos(ClockId::Boottime)
 }
 
-/// Reads the kernel's coarse clock, which advances every 1 to 10 ms and is much cheaper than a precise one. It does not
-/// count a suspend, but the kernel updates it before one, so the readings before and after differ.
+/// Reads the kernel's coarse clock, which advances every 1 to 10 ms and is much cheaper than a precise one.
+/// It does not count a suspend, but the kernel updates it before one, so the readings before and after
+/// differ.
 #[inline(always)]
 pub(crate) fn coarse_nanos() -> u64 {
     nanos(ClockId::MonotonicCoarse)

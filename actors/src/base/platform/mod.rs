@@ -1,7 +1,9 @@
-//! Everything that differs between operating systems: clocks, signals, the terminal, and the names of the host and of threads.
+//! Everything that differs between operating systems: clocks, signals, the terminal, and the names of the
+//! host and of threads.
 //!
-//! Each system has one file with the same functions. A port must find a monotonic clock that also advances while the
-//! machine sleeps. With any other clock, a member would wake with a live lease beside the partition's new owner.
+//! Each system has one file with the same functions. A port must find a monotonic clock that also advances
+//! while the machine sleeps. With any other clock, a member would wake with a live lease beside the
+//! partition's new owner.
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 #[path = "linux.rs"]
@@ -14,8 +16,8 @@ mod system;
 mod system;
 #[cfg(not(any(target_os = "linux", target_os = "android", target_os = "macos", windows)))]
 compile_error!(
-    "Troupe supports Linux, macOS and Windows. Its lease needs a monotonic clock that advances while the machine \
-     sleeps, and `base/platform` has none for this system."
+    "Troupe supports Linux, macOS and Windows. Its lease needs a monotonic clock that advances while the \
+     machine sleeps, and `base/platform` has none for this system."
 );
 pub mod terminal;
 #[cfg(unix)]
@@ -39,7 +41,8 @@ struct Listener {
 pub struct Signals(Vec<Listener>);
 
 impl Signals {
-    /// Listens for SIGTERM and SIGINT, or on Windows for Ctrl-C, Ctrl-Break, a closed console and a system shutdown.
+    /// Listens for SIGTERM and SIGINT, or on Windows for Ctrl-C, Ctrl-Break, a closed console and a system
+    /// shutdown.
     pub(crate) fn termination() -> io::Result<Self> {
         system::termination().map(Self)
     }
@@ -51,8 +54,8 @@ impl Signals {
         Ok(Self(listeners))
     }
 
-    /// Listens only for the signals of termination that the process is known to handle already, so that any other
-    /// still ends it. Only Linux reveals them.
+    /// Listens only for the signals of termination that the process is known to handle already, so that any
+    /// other still ends it. Only Linux reveals them.
     pub fn already_handled() -> Self {
         Self(system::already_handled())
     }
@@ -71,7 +74,8 @@ impl Signals {
     }
 }
 
-/// The coarse clock of a system that has no cheap one. Callers compare its readings for equality, so it must be rounded.
+/// The coarse clock of a system that has no cheap one. Callers compare its readings for equality, so it must
+/// be rounded.
 #[cfg(any(target_os = "macos", windows))]
 #[inline]
 fn whole_millis(nanos: u64) -> u64 {

@@ -9,8 +9,9 @@ use tokio::signal::windows::{ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown};
 
 use super::{Listener, whole_millis};
 
-/// Reads `Instant`, which is `QueryPerformanceCounter` here and counts standby and hibernation. Rust documents that
-/// choice, but does not promise to keep it. The time starts at one second, because 0 means "closed" to a lease.
+/// Reads `Instant`, which is `QueryPerformanceCounter` here and counts standby and hibernation. Rust
+/// documents that choice, but does not promise to keep it. The time starts at one second, because 0 means
+/// "closed" to a lease.
 pub(crate) fn lease_nanos() -> u64 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     (START.elapsed() + Duration::from_secs(1)).as_nanos() as u64

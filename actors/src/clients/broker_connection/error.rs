@@ -58,7 +58,10 @@ pub enum ConnectionProblem {
         answered: i32,
     },
     /// The broker and this client support no common version of a request.
-    #[error("no common version of {request}: this client supports {ours}, the broker {}", theirs.map_or("none".to_owned(), |range| range.to_string()))]
+    #[error(
+        "no common version of {request}: this client supports {ours}, the broker {}",
+        theirs.map_or("none".to_owned(), |range| range.to_string())
+    )]
     NoCommonVersion {
         /// The name of the request.
         request: &'static str,
@@ -77,8 +80,8 @@ pub enum ConnectionProblem {
     },
     /// The broker belongs to another Kafka cluster than the consumer group.
     #[error(
-        "belongs to Kafka cluster {found:?}, but the group belongs to cluster {expected:?}; check bootstrap.servers, \
-         DNS and advertised.listeners, or move the group with `troupe groups set-cluster`"
+        "belongs to Kafka cluster {found:?}, but the group belongs to cluster {expected:?}; check \
+         bootstrap.servers, DNS and advertised.listeners, or move the group with `troupe groups set-cluster`"
     )]
     OtherCluster {
         /// The id of the group's cluster.
@@ -88,8 +91,8 @@ pub enum ConnectionProblem {
     },
     /// A fetch response is far larger than was requested, which only a huge record batch explains.
     #[error(
-        "a fetch response of {size} bytes exceeds the limit of {limit}; raise fetch.message.max.bytes above the \
-         largest record batch, and troupe.queued.max.bytes if it is set"
+        "a fetch response of {size} bytes exceeds the limit of {limit}; raise fetch.message.max.bytes above \
+         the largest record batch, and troupe.queued.max.bytes if it is set"
     )]
     FetchTooLarge {
         /// The size that the broker announced.
@@ -97,7 +100,8 @@ pub enum ConnectionProblem {
         /// The requested size plus [`MAX_RESPONSE_BYTES`](super::MAX_RESPONSE_BYTES).
         limit: usize,
     },
-    /// TLS or authentication failed because of a setting, a certificate or a credential, which the text names.
+    /// TLS or authentication failed because of a setting, a certificate or a credential, which the text
+    /// names.
     #[error("{0}")]
     Security(String),
     /// The broker has just started, and has not received the cluster's metadata from its controller.

@@ -1,6 +1,6 @@
-//! Decodes fetch responses as they arrive. Each record set is read from the socket into its own buffer, so a slow
-//! partition does not keep the whole response in memory. A fetcher reads a large response in parts, so that it never
-//! holds all of it.
+//! Decodes fetch responses as they arrive. Each record set is read from the socket into its own buffer, so a
+//! slow partition does not keep the whole response in memory. A fetcher reads a large response in parts, so
+//! that it never holds all of it.
 //!
 //! | Term | Meaning |
 //! |---|---|
@@ -26,7 +26,8 @@ use kafka_troupe_proto::kafka::records::{ControlType, DecodeOptions, RecordBatch
 use super::{BrokerConnection, ConnectionError, ConnectionProblem, Exchange, MAX_RESPONSE_BYTES};
 use crate::base::sync::lock;
 
-/// Bytes read ahead for the small fields between record sets. Record bytes among them are copied to their buffer.
+/// Bytes read ahead for the small fields between record sets. Record bytes among them are copied to their
+/// buffer.
 const READ_AHEAD: usize = 4 << 10;
 
 /// The most memory that is allocated for a record set before its bytes arrive: the default size of a chunk.
@@ -101,13 +102,14 @@ impl BrokerConnection {
     /// Sends a fetch request, and reads each record set of the response into a separate buffer.
     ///
     /// # Errors
-    /// Fails like [`call`](Self::call), or if the response is far larger than requested. Drop the connection then.
+    /// Fails like [`call`](Self::call), or if the response is far larger than requested. Drop the connection
+    /// then.
     pub async fn fetch(&mut self, request: &FetchRequest) -> Result<FetchAnswer, ConnectionError> {
         self.fetch_by_id(request, None).await
     }
 
-    /// Like [`fetch`](Self::fetch), but sends topic ids instead of names, if the broker supports that and `ids` has all
-    /// topics of the request.
+    /// Like [`fetch`](Self::fetch), but sends topic ids instead of names, if the broker supports that and
+    /// `ids` has all topics of the request.
     ///
     /// # Errors
     /// Fails like [`fetch`](Self::fetch).
@@ -125,7 +127,8 @@ impl BrokerConnection {
     }
 
     /// Sends a fetch request and waits for the head of the response. The rest must be read with
-    /// [`read_fetched`](Self::read_fetched) before the next request. See [`fetch_by_id`](Self::fetch_by_id) for `ids`.
+    /// [`read_fetched`](Self::read_fetched) before the next request. See [`fetch_by_id`](Self::fetch_by_id)
+    /// for `ids`.
     pub(crate) async fn begin_fetch(
         &mut self,
         request: &FetchRequest,
@@ -139,8 +142,8 @@ impl BrokerConnection {
         Ok(FetchReader { head, input, topic: Arc::default(), chunk_bytes, split: None, is_complete: false })
     }
 
-    /// Reads the next part of a response: about one chunk of records. A partition whose record set exceeds a chunk
-    /// appears several times in a row.
+    /// Reads the next part of a response: about one chunk of records. A partition whose record set exceeds a
+    /// chunk appears several times in a row.
     pub(crate) async fn read_fetched(
         &mut self,
         reader: &mut FetchReader,
@@ -254,8 +257,9 @@ impl FetchReader {
         self.split.is_none() && self.input.decoder.is_past_last_partition()
     }
 
-    /// Reads the rest of a record set if it fits in a chunk, or else the batches that fit, but at least one. A piece
-    /// lists only the aborted transactions that overlap it, so that its cost does not depend on the whole set.
+    /// Reads the rest of a record set if it fits in a chunk, or else the batches that fit, but at least one.
+    /// A piece lists only the aborted transactions that overlap it, so that its cost does not depend on the
+    /// whole set.
     async fn read_piece(
         &mut self,
         Unread { mut partition, mut to_begin, left }: Unread,
@@ -321,8 +325,8 @@ fn split_off_rest(piece: &mut FetchedPartition, end: usize) -> FetchedPartition 
     rest
 }
 
-/// Removes the transactions whose abort markers are in `records`. If a later piece still listed them, the records that
-/// their producers committed afterwards would be dropped too.
+/// Removes the transactions whose abort markers are in `records`. If a later piece still listed them, the
+/// records that their producers committed afterwards would be dropped too.
 fn remove_ended(aborted: &mut Vec<AbortedTransaction>, records: &Bytes) {
     // With this start offset, only control batches are decoded.
     let mut markers = RecordBatches::new(records.clone(), i64::MAX, DecodeOptions::default());

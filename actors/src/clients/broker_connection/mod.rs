@@ -3,11 +3,12 @@
 //! API versions are negotiated per connection, so reconnecting detects an upgraded broker. `versions` also
 //! recognises Kafka 0.8 and 0.9, which lack ApiVersions. Requests use only versions that the broker supports.
 //!
-//! Every socket operation times out after `socket.timeout.ms`. After any error, requests and responses may be out of
-//! step, and the connection must be dropped. Retrying is the caller's job.
+//! Every socket operation times out after `socket.timeout.ms`. After any error, requests and responses may be
+//! out of step, and the connection must be dropped. Retrying is the caller's job.
 //!
-//! From Kafka 2.0, a broker that throttles a client responds at once and then mutes the connection. The next request
-//! therefore waits for the reported throttle time, at most one minute. Older brokers delay the response itself.
+//! From Kafka 2.0, a broker that throttles a client responds at once and then mutes the connection. The next
+//! request therefore waits for the reported throttle time, at most one minute. Older brokers delay the
+//! response itself.
 //!
 //! | File | Job |
 //! |---|---|
@@ -63,12 +64,12 @@ use versions::Dialling;
 use crate::base::tasks::Erase as _;
 use crate::data::throttling::throttle_time;
 
-/// The largest response that is read, in bytes; a fetch response may be larger by the size that was requested. The
-/// reply of a port that speaks TLS or HTTP looks like a larger response.
+/// The largest response that is read, in bytes; a fetch response may be larger by the size that was
+/// requested. The reply of a port that speaks TLS or HTTP looks like a larger response.
 pub const MAX_RESPONSE_BYTES: usize = 128 << 20;
 
-/// The initial capacity of a new response buffer. The buffer grows as data arrives, because the announced size may be
-/// wrong.
+/// The initial capacity of a new response buffer. The buffer grows as data arrives, because the announced
+/// size may be wrong.
 const FIRST_RESERVE: usize = 64 << 10;
 
 /// The size of a correlation id. The size prefix of a response counts it.
@@ -77,7 +78,8 @@ const CORRELATION_ID_BYTES: usize = 4;
 /// The size of a response's *head*: its size prefix and its correlation id.
 const HEAD_BYTES: usize = frame::SIZE_PREFIX + CORRELATION_ID_BYTES;
 
-/// Brokers that support this Fetch version respond first and then mute a throttled connection (KIP-219, Kafka 2.0).
+/// Brokers that support this Fetch version respond first and then mute a throttled connection (KIP-219, Kafka
+/// 2.0).
 const MUTES_FROM_FETCH: i16 = 8;
 
 /// How far the last request on a connection has come.
@@ -119,7 +121,8 @@ impl BrokerConnection {
     /// Connects to `host:port`, negotiates API versions, and logs in if SASL is configured.
     ///
     /// # Errors
-    /// Fails if the connection is refused or times out, or if the server is not a broker of the expected Kafka cluster.
+    /// Fails if the connection is refused or times out, or if the server is not a broker of the expected
+    /// Kafka cluster.
     pub async fn connect(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
         if let Err(why) = options.check_settings() {
             let address = ServerAddress::new(host, port).to_string();
@@ -185,8 +188,8 @@ impl BrokerConnection {
         &self.address
     }
 
-    /// Resets the connection. After an ordinary close, the kernel keeps retransmitting an abandoned request, which the
-    /// broker could execute minutes later.
+    /// Resets the connection. After an ordinary close, the kernel keeps retransmitting an abandoned request,
+    /// which the broker could execute minutes later.
     pub(crate) fn abort(self) {
         // If the reset fails, the connection is closed in the ordinary way.
         let _ = self.stream.abort();
@@ -207,7 +210,8 @@ impl BrokerConnection {
     /// Sends a request in the highest common version and waits for its response.
     ///
     /// # Errors
-    /// Fails on an I/O error, a timeout, an unsupported request or an invalid response. Drop the connection then.
+    /// Fails on an I/O error, a timeout, an unsupported request or an invalid response. Drop the connection
+    /// then.
     pub async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, ConnectionError> {
         let version = self.version_of::<R>()?;
 
@@ -222,8 +226,8 @@ impl BrokerConnection {
         outcome.map_err(|problem| self.error(problem))
     }
 
-    /// Like [`Self::call`] for a request that the broker holds back, such as JoinGroup: waits `timeout` instead of
-    /// `socket.timeout.ms` for the response to begin.
+    /// Like [`Self::call`] for a request that the broker holds back, such as JoinGroup: waits `timeout`
+    /// instead of `socket.timeout.ms` for the response to begin.
     pub(crate) async fn call_with_timeout<R: Request>(
         &mut self,
         request: &R,
@@ -363,7 +367,8 @@ impl BrokerConnection {
         BytesMut::with_capacity(HEAD_BYTES)
     }
 
-    /// Reads the size and the correlation id. Cancel safe: another call with the same `head` resumes the read.
+    /// Reads the size and the correlation id. Cancel safe: another call with the same `head` resumes the
+    /// read.
     async fn fill_head(&mut self, head: &mut BytesMut, limit: usize) -> Result<(), ConnectionProblem> {
         self.fill(head, frame::SIZE_PREFIX).await?;
         // The size is checked first, because a reply in another protocol may end here.
@@ -371,8 +376,8 @@ impl BrokerConnection {
         self.fill(head, HEAD_BYTES).await
     }
 
-    /// Reads until the buffer holds `size` bytes. The buffer grows as data arrives, so a false size allocates at most
-    /// twice the bytes received.
+    /// Reads until the buffer holds `size` bytes. The buffer grows as data arrives, so a false size allocates
+    /// at most twice the bytes received.
     async fn fill(&mut self, buffer: &mut BytesMut, size: usize) -> Result<(), ConnectionProblem> {
         while buffer.len() < size {
             if buffer.len() == buffer.capacity() {
@@ -410,7 +415,8 @@ impl BrokerConnection {
         let unanswered = !self.has_received && problem.is_hang_up();
         let hint = match problem {
             ConnectionProblem::Closed if !self.options.served_by().contains(&self.address) => {
-                "; it has served no request yet, so it may be stopping, not support the request, or require TLS or SASL"
+                "; it has served no request yet, so it may be stopping, not support the request, or require \
+                 TLS or SASL"
             }
             _ => hint(&problem, &self.options),
         };

@@ -1,4 +1,5 @@
-//! Requests that follow unanswered ones. A broker executes a connection's requests one at a time, and responds in order.
+//! Requests that follow unanswered ones. A broker executes a connection's requests one at a time, and
+//! responds in order.
 
 use bytes::BytesMut;
 use kafka_troupe_proto::kafka::frame::{Request, Response};

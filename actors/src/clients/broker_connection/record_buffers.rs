@@ -1,4 +1,5 @@
-//! Recycled buffers for record sets: a fresh large buffer costs more (mapping, page faults) than reading into it.
+//! Recycled buffers for record sets: a fresh large buffer costs more (mapping, page faults) than reading into
+//! it.
 //!
 //! Only the length of a record set counts towards a stream's memory limit, but the set keeps its whole buffer
 //! alive. A buffer is therefore reused only for a set of almost its size.
@@ -10,8 +11,8 @@ use bytes::{Bytes, BytesMut};
 /// Record sets up to this size get their own allocation, which is cheap.
 const SMALL: usize = 16 << 10;
 
-/// The limit on the total size of tracked buffers. Above it, the oldest buffer leaves the pool and is freed when its
-/// last slice is dropped.
+/// The limit on the total size of tracked buffers. Above it, the oldest buffer leaves the pool and is freed
+/// when its last slice is dropped.
 const KEPT_BYTES: usize = 32 << 20;
 
 /// How many bytes of free buffers may stay in the pool while record sets of other sizes need new memory.
@@ -21,8 +22,8 @@ const TRIM_AFTER: usize = 256 << 10;
 
 /// A pool of buffers, both free and in use.
 ///
-/// [`take`](Self::take) removes a buffer from the pool, and [`freeze`](Self::freeze) returns it. The frozen memory can
-/// be reused once all its slices have been dropped.
+/// [`take`](Self::take) removes a buffer from the pool, and [`freeze`](Self::freeze) returns it. The frozen
+/// memory can be reused once all its slices have been dropped.
 #[derive(Debug, Default)]
 pub(super) struct RecordBuffers {
     /// Least recently used first.

@@ -1,11 +1,11 @@
 //! Logs in with SASL, and renews the session before it expires (KIP-368).
 //!
-//! A broker checks a session only when a request arrives, and accepts a new handshake even after the expiry. Renewing
-//! just before a request therefore also serves idle connections and long polls, without a timer.
+//! A broker checks a session only when a request arrives, and accepts a new handshake even after the expiry.
+//! Renewing just before a request therefore also serves idle connections and long polls, without a timer.
 //!
-//! A broker closes a connection that logs in again as another principal. Valid credentials can cause that: on Amazon MSK,
-//! the principal of an assumed role has the name of its session. A new connection then takes the place of the old one.
-//! The request has not been sent yet, so its sender notices nothing.
+//! A broker closes a connection that logs in again as another principal. Valid credentials can cause that: on
+//! Amazon MSK, the principal of an assumed role has the name of its session. A new connection then takes the
+//! place of the old one. The request has not been sent yet, so its sender notices nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,8 @@ const RENEW_AT_PERCENT: u32 = 85;
 /// The largest SASL message that is read from a broker before Kafka 1.0.
 const MAX_RAW_BYTES: usize = 512 << 10;
 
-/// How a broker explains that a re-authentication has another principal. Its error code is that of wrong credentials.
+/// How a broker explains that a re-authentication has another principal. Its error code is that of wrong
+/// credentials.
 const PRINCIPAL_CHANGED: &str = "Cannot change principals during re-authentication";
 
 /// A session that the broker will expire.
@@ -140,7 +141,8 @@ impl BrokerConnection {
         })
     }
 
-    /// Opens another connection to the broker, if this one is about to log in again and its principal could change.
+    /// Opens another connection to the broker, if this one is about to log in again and its principal could
+    /// change.
     ///
     /// A login as another principal makes the broker close this connection, and drop the share session on it.
     /// The caller can move its share session to the new connection before that happens.
@@ -249,7 +251,8 @@ impl BrokerConnection {
         Ok(LoginOutcome::Accepted)
     }
 
-    /// Selects the mechanism. Returns the version of SaslAuthenticate, or `None` if the broker expects raw messages.
+    /// Selects the mechanism. Returns the version of SaslAuthenticate, or `None` if the broker expects raw
+    /// messages.
     async fn handshake(&mut self, mechanism: &str) -> Result<Option<i16>, ConnectionProblem> {
         let Some(version) = self.versions.choose_for::<SaslHandshakeRequest>() else {
             let why = "security.protocol asks for SASL, which needs brokers of Kafka 0.10 or later";
@@ -270,7 +273,8 @@ impl BrokerConnection {
                 response.mechanisms.join(", ")
             )),
             ErrorCode::IllegalSaslState => ConnectionProblem::Security(format!(
-                "the port does not use SASL, but security.protocol is {}; correct the port or security.protocol",
+                "the port does not use SASL, but security.protocol is {}; correct the port or \
+                 security.protocol",
                 self.options.security.protocol()
             )),
             error => ConnectionProblem::Refused { api: ApiKey::SaslHandshake, error },
@@ -296,7 +300,8 @@ impl BrokerConnection {
         }
     }
 
-    /// Before Kafka 1.0, a message has only a size prefix, and a broker rejects a login by closing the connection.
+    /// Before Kafka 1.0, a message has only a size prefix, and a broker rejects a login by closing the
+    /// connection.
     async fn send_raw(&mut self, message: &[u8], is_last: bool) -> Result<Reply, ConnectionProblem> {
         let framed = [&(message.len() as u32).to_be_bytes(), message].concat();
         within(self.options.socket_timeout, "to send a request", self.stream.send(&framed)).await?;

@@ -1,4 +1,5 @@
-//! Reads the responses of a share session into one buffer, because fresh memory costs more than reading into it.
+//! Reads the responses of a share session into one buffer, because fresh memory costs more than reading into
+//! it.
 
 use bytes::BytesMut;
 use kafka_troupe_proto::kafka::frame::Response as _;

@@ -41,8 +41,8 @@ pub(crate) fn topic_denial(topic: &str) -> String {
     Acl::Describe.explain(ErrorCode::TopicAuthorizationFailed, topic)
 }
 
-/// Returns those of `topics` that the client may not describe, whether or not they exist. Metadata for all topics omits
-/// them. Kafka 0.10.1 to 0.11 reports them as unknown instead, so none is returned there.
+/// Returns those of `topics` that the client may not describe, whether or not they exist. Metadata for all
+/// topics omits them. Kafka 0.10.1 to 0.11 reports them as unknown instead, so none is returned there.
 ///
 /// Uses ListOffsets, which any broker authorizes before it looks for the partition. A Metadata request that
 /// names a missing topic could create it.
@@ -71,7 +71,8 @@ pub(crate) fn hint(error: ErrorCode) -> &'static str {
     match error {
         // Kafka accepts a commit without generation and member id only while the group has no members there.
         ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress => {
-            "; consumers of Kafka's own group protocol (such as the Java consumer) are active under this group.id: stop them, or use another group.id"
+            "; consumers of Kafka's own group protocol (such as the Java consumer) are active under this \
+             group.id: stop them, or use another group.id"
         }
         _ => "",
     }

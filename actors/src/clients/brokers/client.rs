@@ -145,8 +145,8 @@ impl ClusterClient {
         Ok(Connection::opened(&self.cluster, broker, Box::new(opened.await?)))
     }
 
-    /// Runs `requests`, which must change nothing, at `broker`. If a reused connection fails or is silent, they also run
-    /// on a new one.
+    /// Runs `requests`, which must change nothing, at `broker`. If a reused connection fails or is silent,
+    /// they also run on a new one.
     ///
     /// # Errors
     /// Returns the last error.
@@ -170,7 +170,8 @@ impl ClusterClient {
         asked.map_err(|mut errors| errors.pop().expect("a new connection is always tried"))
     }
 
-    /// Runs `requests` like [`Self::ask`] at the first of `brokers` that responds, and returns that broker too.
+    /// Runs `requests` like [`Self::ask`] at the first of `brokers` that responds, and returns that broker
+    /// too.
     ///
     /// # Errors
     /// Fails if all brokers do.

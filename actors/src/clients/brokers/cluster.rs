@@ -25,8 +25,8 @@ pub(crate) const RETRY_QUIET_PERIOD: Duration = Duration::from_secs(60);
 /// outage reaches all its partitions.
 pub(crate) const OUTAGE_QUIET_PERIOD: Duration = Duration::from_secs(10);
 
-/// The brokers, leaders, coordinators and idle connections that the actors of one member share. They survive restarts
-/// of the actors.
+/// The brokers, leaders, coordinators and idle connections that the actors of one member share. They survive
+/// restarts of the actors.
 #[derive(Debug, Default)]
 pub struct Cluster {
     /// The brokers that the rebalance coordinator read last. `AssertUnwindSafe` keeps the channel from
@@ -105,7 +105,8 @@ impl Cluster {
         self.registered.subscribe()
     }
 
-    /// The registered brokers, those of the last Metadata response, and the seeds. Each address occurs only once.
+    /// The registered brokers, those of the last Metadata response, and the seeds. Each address occurs only
+    /// once.
     pub(crate) fn brokers(&self) -> [Vec<BrokerAddress>; 3] {
         let mut lists = [self.get(), lock(&self.reported).clone(), self.seeds()];
 
@@ -134,7 +135,8 @@ impl Cluster {
         lock(&self.leaders).remove(topic);
     }
 
-    /// Makes the next request for `key` look up its coordinator, unless another one than `broker` is known by now.
+    /// Makes the next request for `key` look up its coordinator, unless another one than `broker` is known by
+    /// now.
     pub(crate) fn forget_coordinator(&self, key: &CoordinatorKey, broker: &BrokerAddress) {
         self.pool.close(broker);
 
@@ -145,9 +147,9 @@ impl Cluster {
         }
     }
 
-    /// Notes a failure, and returns whether `subject` has had none with the same cause for `quiet_period`. Only such a
-    /// failure deserves a warning. The cause is the part of `why` after its last colon, so partitions and offsets before it
-    /// make no difference.
+    /// Notes a failure, and returns whether `subject` has had none with the same cause for `quiet_period`.
+    /// Only such a failure deserves a warning. The cause is the part of `why` after its last colon, so
+    /// partitions and offsets before it make no difference.
     pub(crate) fn is_new_cause(&self, subject: impl Display, why: &str, quiet_period: Duration) -> bool {
         let cause = why.rsplit(": ").next().unwrap_or(why);
 

@@ -1,4 +1,5 @@
-//! Asks a leader for the start or end offsets of its logs, for offsets by timestamp, or for the ends of epochs.
+//! Asks a leader for the start or end offsets of its logs, for offsets by timestamp, or for the ends of
+//! epochs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +31,8 @@ pub(crate) type Listed = OrderedMap<TopicPartition, ListedOffset>;
 pub(crate) struct Ends {
     /// The requested offsets.
     pub(crate) asked: Listed,
-    /// The log start offsets of partitions for which another offset was requested; used to count skipped offsets.
+    /// The log start offsets of partitions for which another offset was requested; used to count skipped
+    /// offsets.
     pub(crate) begins: Listed,
 }
 
@@ -49,11 +51,13 @@ pub(crate) struct LeaderConnection {
 }
 
 impl LeaderConnection {
-    /// Looks up one offset per partition: `EARLIEST`, `LATEST`, or a timestamp in milliseconds since the Unix epoch.
+    /// Looks up one offset per partition: `EARLIEST`, `LATEST`, or a timestamp in milliseconds since the Unix
+    /// epoch.
     ///
-    /// A timestamp yields the first record at or after that time, or the log end if there is none. Brokers before
-    /// 0.10.1 yield the start of the newest segment that was not modified after that time, which is at or before that
-    /// record. They find nothing if all segments are newer, so the result is then the log start.
+    /// A timestamp yields the first record at or after that time, or the log end if there is none. Brokers
+    /// before 0.10.1 yield the start of the newest segment that was not modified after that time, which is at
+    /// or before that record. They find nothing if all segments are newer, so the result is then the log
+    /// start.
     pub(crate) async fn list_ends(
         &mut self,
         wanted: &[(TopicPartition, i64)],
@@ -88,8 +92,8 @@ impl LeaderConnection {
         Ok(self.connection.version_of::<Extended<ListOffsetsRequest>>()? == SEGMENT_TIMES)
     }
 
-    /// Asks for the start and the high watermark of each log. An offset inside an open transaction is valid, so the
-    /// isolation level is ignored.
+    /// Asks for the start and the high watermark of each log. An offset inside an open transaction is valid,
+    /// so the isolation level is ignored.
     pub(crate) async fn bounds(&mut self, keys: &[TopicPartition]) -> Result<[Listed; 2], ConnectionError> {
         let all_at = |time| keys.iter().map(|key| (key.clone(), time)).collect();
 

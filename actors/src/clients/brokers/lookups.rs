@@ -21,14 +21,15 @@ use crate::clients::broker_connection::{ConnectionError, ConnectionProblem};
 /// Below this version, a broker with `auto.create.topics.enable` creates the topics that a request names.
 const CREATES_NO_TOPIC: i16 = 4;
 
-/// Below this version (3.1), a broker may create a named internal topic, whatever the request and its settings say.
+/// Below this version (3.1), a broker may create a named internal topic, whatever the request and its
+/// settings say.
 const CREATES_NO_INTERNAL_TOPIC: i16 = 12;
 
 /// Below this version (2.4) brokers report stale leader epochs during a reassignment (KAFKA-9212).
 const RELIABLE_EPOCHS: i16 = 9;
 
-/// A request of this version that covers `topics`, or all for `None`. It asks for all topics where naming one could
-/// create it, or bring back a deleted one.
+/// A request of this version that covers `topics`, or all for `None`. It asks for all topics where naming one
+/// could create it, or bring back a deleted one.
 pub(crate) fn metadata_request(version: i16, topics: Option<&Topics>) -> MetadataRequest {
     let is_safe = |topic: &Arc<str>| {
         let is_internal = INTERNAL_TOPICS.contains(&&**topic);
@@ -68,7 +69,8 @@ impl Connection {
     /// Requests the metadata of `topics`, or of all for `None`. The response may cover more.
     ///
     /// # Errors
-    /// Also fails if the response lists no brokers: its sender has not heard from its controller, and knows no topics.
+    /// Also fails if the response lists no brokers: its sender has not heard from its controller, and knows
+    /// no topics.
     pub(crate) async fn metadata(
         &mut self,
         topics: Option<&Topics>,
@@ -103,7 +105,8 @@ impl Connection {
             tracing::info!(
                 broker = self.address(),
                 lacks,
-                "the broker's metadata lacks evidence, so a new owner can miss a recreated topic or a truncated log"
+                "the broker's metadata lacks evidence, so a new owner can miss a recreated topic or a \
+                 truncated log"
             );
         }
     }
@@ -176,8 +179,8 @@ impl ClusterClient {
         Ok(leaders)
     }
 
-    /// The coordinator of `key`, which is looked up unless it is known. All actors of a member get the same broker and
-    /// address until one calls [`forget_coordinator`](super::Cluster::forget_coordinator).
+    /// The coordinator of `key`, which is looked up unless it is known. All actors of a member get the same
+    /// broker and address until one calls [`forget_coordinator`](super::Cluster::forget_coordinator).
     pub(crate) async fn coordinator(&self, key: &CoordinatorKey) -> Result<BrokerAddress, Unanswered> {
         if let Some(Coordinator::Current(broker)) = lock(&self.cluster.coordinators).get(key) {
             return Ok(broker.clone());

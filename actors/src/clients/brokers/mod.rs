@@ -1,8 +1,8 @@
 //! # The cluster client: how a member or a tool reaches its brokers
 //!
-//! One [`Cluster`] holds what is known about brokers, leaders and coordinators, and the idle connections. Each actor
-//! has a [`ClusterClient`] for it. Every request goes through that client, except those of the fetchers, which keep
-//! their own connections.
+//! One [`Cluster`] holds what is known about brokers, leaders and coordinators, and the idle connections.
+//! Each actor has a [`ClusterClient`] for it. Every request goes through that client, except those of the
+//! fetchers, which keep their own connections.
 //!
 //! The *seeds* are the addresses to begin with: `bootstrap.servers`, or the brokers that a [`SeedFinder`] has
 //! found.

@@ -12,9 +12,11 @@ use super::{BrokerAddress, Cluster};
 use crate::base::sync::lock;
 use crate::clients::broker_connection::{BrokerConnection, ConnectionError, Exchange};
 
-/// The most idle connections to one broker: enough for a heartbeat, a commit and two lookups at the same moment.
+/// The most idle connections to one broker: enough for a heartbeat, a commit and two lookups at the same
+/// moment.
 const PER_BROKER: usize = 4;
-/// A connection that was idle for longer is not used again. Load balancers may drop one silently after four minutes.
+/// A connection that was idle for longer is not used again. Load balancers may drop one silently after four
+/// minutes.
 const MAX_IDLE: Duration = Duration::from_secs(180);
 
 /// The idle connections, oldest first. They are used in turn, so that the broker closes none as idle.
@@ -78,7 +80,8 @@ impl Cluster {
     }
 }
 
-/// A borrowed connection. Dropping it returns it to the pool, unless a request on it has failed or is unanswered.
+/// A borrowed connection. Dropping it returns it to the pool, unless a request on it has failed or is
+/// unanswered.
 pub(crate) struct Connection {
     pub(crate) broker: BrokerAddress,
     /// `None` only while this value is being dropped.
@@ -112,9 +115,9 @@ impl Connection {
         connection
     }
 
-    /// Whether `error` may only mean that the broker closed this connection as idle, so that a new one is worth
-    /// trying at once. The caller must retry like this only once, because a lookup in between may put another
-    /// connection in the pool, which would count as reused again.
+    /// Whether `error` may only mean that the broker closed this connection as idle, so that a new one is
+    /// worth trying at once. The caller must retry like this only once, because a lookup in between may put
+    /// another connection in the pool, which would count as reused again.
     pub(crate) fn was_stale(&self, error: &ConnectionError) -> bool {
         self.is_reused && error.problem.is_hang_up()
     }

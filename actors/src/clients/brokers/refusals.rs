@@ -1,4 +1,5 @@
-//! The partitions whose offsets cannot be read or committed until an operator acts, for example by granting an ACL.
+//! The partitions whose offsets cannot be read or committed until an operator acts, for example by granting
+//! an ACL.
 
 use std::sync::Mutex;
 
@@ -7,7 +8,8 @@ use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 
 use crate::base::sync::lock;
 
-/// What was asked of an offset store. Each has its own ACL, so one's success does not end the other's refusal.
+/// What was asked of an offset store. Each has its own ACL, so one's success does not end the other's
+/// refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum OffsetAccess {
     ReadFromKafka,

@@ -1,7 +1,7 @@
 //! The check at startup that brokers accept the security settings.
 //!
-//! Only evidence of a wrong setting fails the check. A broker that is down or slow may recover, and a proxy in front of
-//! it accepts connections and then closes them, so a closed connection alone is no evidence.
+//! Only evidence of a wrong setting fails the check. A broker that is down or slow may recover, and a proxy
+//! in front of it accepts connections and then closes them, so a closed connection alone is no evidence.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -18,7 +18,8 @@ use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, Connec
 const LIMIT: Duration = Duration::from_millis(3500);
 /// With TLS or SASL, the check fails after this many refusals. Each may count towards locking the account.
 const MAX_REFUSALS: usize = 3;
-/// How many connections in a row must be closed in the same way, to rule out a broker that is starting or stopping.
+/// How many connections in a row must be closed in the same way, to rule out a broker that is starting or
+/// stopping.
 const ATTEMPTS: usize = 3;
 
 /// What one broker says about the settings.
@@ -35,7 +36,8 @@ enum EarlyEnd {
     TooManyRefusals,
 }
 
-/// Fails if a broker refuses the settings and no broker accepts them. Without TLS and SASL, all brokers must refuse.
+/// Fails if a broker refuses the settings and no broker accepts them. Without TLS and SASL, all brokers must
+/// refuse.
 pub(crate) async fn check_security(
     brokers: &[BrokerAddress],
     options: &ConnectOptions,
@@ -129,7 +131,8 @@ async fn judge(broker: &BrokerAddress, options: &ConnectOptions) -> Verdict {
     }
 }
 
-/// Negotiates API versions in plain text and disconnects. Nothing of the configuration is sent, not even `client.id`.
+/// Negotiates API versions in plain text and disconnects. Nothing of the configuration is sent, not even
+/// `client.id`.
 async fn responds_without_tls(broker: &BrokerAddress) -> bool {
     BrokerConnection::connect(&broker.host, broker.port, ConnectOptions::new("", LIMIT)).await.is_ok()
 }

@@ -1,6 +1,8 @@
-//! Sends HTTP requests to token endpoints, schema registries and other members' dashboards, one per connection.
+//! Sends HTTP requests to token endpoints, schema registries and other members' dashboards, one per
+//! connection.
 //!
-//! Credentials go only to the configured URL and proxy: hyper's connection API follows no redirect and logs no header.
+//! Credentials go only to the configured URL and proxy: hyper's connection API follows no redirect and logs
+//! no header.
 //!
 //! | File | Job |
 //! |---|---|

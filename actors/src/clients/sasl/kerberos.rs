@@ -1,8 +1,8 @@
-//! GSSAPI (RFC 4752) with the system's Kerberos library. rsasl's GSSAPI client cannot select a principal, and asks to
-//! delegate the user's ticket to the server, so this module uses libgssapi directly.
+//! GSSAPI (RFC 4752) with the system's Kerberos library. rsasl's GSSAPI client cannot select a principal, and
+//! asks to delegate the user's ticket to the server, so this module uses libgssapi directly.
 //!
-//! The library's safe interface reads only the process's default ticket cache. A keytab is therefore used as in
-//! librdkafka: `kinit` fills that cache. A valid ticket of another principal is never overwritten.
+//! The library's safe interface reads only the process's default ticket cache. A keytab is therefore used as
+//! in librdkafka: `kinit` fills that cache. A valid ticket of another principal is never overwritten.
 
 use std::env;
 use std::path::Path;
@@ -28,7 +28,8 @@ const NO_SECURITY_LAYER: u8 = 1;
 /// The source of the client's tickets.
 pub(super) struct Tickets {
     config: KerberosConfig,
-    /// When to run `kinit` again. Locked while a login talks to the KDC, so a silent KDC ties up only one thread.
+    /// When to run `kinit` again. Locked while a login talks to the KDC, so a silent KDC ties up only one
+    /// thread.
     renew_at: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -87,8 +88,8 @@ impl Tickets {
         // `kinit` would overwrite the valid ticket of another principal.
         if cached.is_err() && acquire(None).is_ok() {
             return Err(Rejected(format!(
-                "the Kerberos ticket cache belongs to another principal than {principal}; set the environment variable \
-                 KRB5CCNAME to a file for this program"
+                "the Kerberos ticket cache belongs to another principal than {principal}; set the \
+                 environment variable KRB5CCNAME to a file for this program"
             )));
         }
 
@@ -102,7 +103,10 @@ impl Tickets {
                 Ok(credentials)
             }
             (Err(error), Ok(Ticket { credentials, lifetime })) if renew_at.is_some() => {
-                tracing::warn!(%error, "cannot renew the Kerberos ticket; using the current one until it expires");
+                tracing::warn!(
+                    %error,
+                    "cannot renew the Kerberos ticket; using the current one until it expires"
+                );
                 *renew_at = Some(Instant::now() + MAX_BACKOFF.max(lifetime / 4));
                 Ok(credentials)
             }
@@ -135,7 +139,8 @@ fn acquire(principal: Option<&str>) -> Result<Ticket, LoginError> {
         Err(error) => error.to_string(),
     };
     Err(classify(format!(
-        "there is no valid Kerberos ticket for {}: {why}; run kinit, or check KRB5CCNAME and the keytab in sasl.jaas.config",
+        "there is no valid Kerberos ticket for {}: {why}; run kinit, or check KRB5CCNAME and the keytab in \
+         sasl.jaas.config",
         principal.unwrap_or("the current user")
     )))
 }
@@ -156,12 +161,14 @@ fn kinit(principal: &str, keytab: Option<&Path>) -> Result<(), LoginError> {
             String::from_utf8_lossy(&output.stderr).trim()
         ))),
         Err(error) => Err(Rejected(format!(
-            "cannot run kinit: {error}; install it, or set the environment variable KRB5_CLIENT_KTNAME to the keytab"
+            "cannot run kinit: {error}; install it, or set the environment variable KRB5_CLIENT_KTNAME to \
+             the keytab"
         ))),
     }
 }
 
-/// Recognises an outage of the KDC by MIT's and Heimdal's messages, because `kinit` has one exit code for all errors.
+/// Recognises an outage of the KDC by MIT's and Heimdal's messages, because `kinit` has one exit code for all
+/// errors.
 fn classify(why: String) -> LoginError {
     let why = why.split_whitespace().collect::<Vec<_>>().join(" ");
     let signs = ["Cannot contact any KDC", "Resource temporarily unavailable", "unable to reach any KDC"];
@@ -186,7 +193,8 @@ impl Gssapi {
     fn begin(credentials: Cred, service: &str) -> Result<Self, LoginError> {
         let failed = |error: Error| {
             classify(format!(
-                "cannot obtain a Kerberos ticket for {}: {error}; check sasl.kerberos.service.name and the broker's host name",
+                "cannot obtain a Kerberos ticket for {}: {error}; check sasl.kerberos.service.name and the \
+                 broker's host name",
                 service.replace('@', "/")
             ))
         };

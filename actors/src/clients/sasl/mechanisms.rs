@@ -1,7 +1,7 @@
 //! PLAIN, SCRAM and OAUTHBEARER, by rsasl.
 //!
-//! Like Kafka, rsasl uses the UTF-8 bytes of a password without SASLprep. For SCRAM it escapes the user name and
-//! verifies the broker's nonce and signature, but it does not bound the iteration count.
+//! Like Kafka, rsasl uses the UTF-8 bytes of a password without SASLprep. For SCRAM it escapes the user name
+//! and verifies the broker's nonce and signature, but it does not bound the iteration count.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

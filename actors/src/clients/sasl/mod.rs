@@ -1,6 +1,7 @@
 //! SASL mechanisms and their credentials. `broker_connection` carries the messages.
 //!
-//! Every step of a mechanism runs on the blocking pool, because SCRAM derives keys and Kerberos waits for the KDC.
+//! Every step of a mechanism runs on the blocking pool, because SCRAM derives keys and Kerberos waits for the
+//! KDC.
 //!
 //! | File | Job |
 //! |---|---|
@@ -30,7 +31,8 @@ use crate::base::sync::lock;
 use mechanisms::{Login, ScramKeys};
 pub(crate) use tokens::Tokens;
 
-/// The bounds of the pause after a failed login or token request. Directories lock accounts that fail too often.
+/// The bounds of the pause after a failed login or token request. Directories lock accounts that fail too
+/// often.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
@@ -143,7 +145,8 @@ impl SaslClient {
         Ok(Self { mechanism, source: AssertUnwindSafe(source), rejections: Mutex::default() })
     }
 
-    /// Whether the next login can have another principal than the last. A user name is fixed, but each token names its own.
+    /// Whether the next login can have another principal than the last. A user name is fixed, but each token
+    /// names its own.
     #[cfg(feature = "share")]
     pub(crate) fn can_change_principal(&self) -> bool {
         matches!(*self.source, Source::Tokens(_))

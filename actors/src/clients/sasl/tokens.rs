@@ -1,7 +1,8 @@
 //! Obtains and caches OAuth tokens.
 //!
-//! A login that finds the token past 80% of its lifetime replaces it. Sessions are renewed later than that, so a
-//! re-authentication uses the next token. While the source fails, the old token is used until it expires.
+//! A login that finds the token past 80% of its lifetime replaces it. Sessions are renewed later than that,
+//! so a re-authentication uses the next token. While the source fails, the old token is used until it
+//! expires.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -147,7 +148,10 @@ impl Tokens {
                 if now >= cache.expires_at {
                     cache.token = Err(error);
                 } else if cache.backoff.is_zero() {
-                    tracing::warn!(%error, "cannot refresh the OAuth token; using the current one until it expires");
+                    tracing::warn!(
+                        %error,
+                        "cannot refresh the OAuth token; using the current one until it expires"
+                    );
                 }
 
                 cache.backoff = next_backoff(cache.backoff);
@@ -156,7 +160,8 @@ impl Tokens {
         }
     }
 
-    /// Returns a new token and its lifetime. Only the broker judges whether it has expired, because clocks may differ.
+    /// Returns a new token and its lifetime. Only the broker judges whether it has expired, because clocks
+    /// may differ.
     async fn request(&self) -> Result<(Secret, Duration), LoginError> {
         let (token, stated_lifetime) = match &self.source {
             Source::Callback(callback) => call(callback).await?,

@@ -19,7 +19,8 @@ const MAX_MESSAGE_CHARS: usize = 500;
 /// Why the registry gave no result. The text contains no secret.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Problem {
-    /// The registry gave no verdict, and a setting may be at fault: it refuses the client, or is not at this URL.
+    /// The registry gave no verdict, and a setting may be at fault: it refuses the client, or is not at this
+    /// URL.
     #[error("{0}")]
     Unavailable(String),
     /// The registry cannot be reached or has failed, as while it restarts or elects a leader.
@@ -28,7 +29,8 @@ pub(crate) enum Problem {
     /// The registry asks for another attempt, after at least this pause.
     #[error("{0}")]
     Busy(String, Duration),
-    /// The registry, or a server before it, has turned down this request with this status. Others may succeed.
+    /// The registry, or a server before it, has turned down this request with this status. Others may
+    /// succeed.
     #[error("{0}")]
     Declined(String, u16),
     /// The registry lacks the subject, the version, the schema or the whole path.

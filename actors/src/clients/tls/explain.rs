@@ -91,7 +91,8 @@ impl TlsClient {
         let why = match error {
             UnknownIssuer => format!("is signed by an unknown CA; add its issuer to {store}"),
             BadSignature => format!(
-                "has a signature that does not match; check that its issuer's current certificate is in {store}"
+                "has a signature that does not match; check that its issuer's current certificate is in \
+                 {store}"
             ),
             Other(other) => match other.0.downcast_ref() {
                 Some(webpki::Error::CaUsedAsEndEntity) => format!("is self-signed; add it to {store}"),
@@ -133,13 +134,15 @@ fn name_mismatch(host: &str, presented: &[String], prefix: &str) -> String {
         ", or use one of them in zookeeper.connect".to_owned()
     } else {
         format!(
-            ", or connect by one of them. As a last resort, an empty {prefix}endpoint.identification.algorithm skips this check"
+            ", or connect by one of them. As a last resort, an empty \
+             {prefix}endpoint.identification.algorithm skips this check"
         )
     };
 
     let names = names.join(", ");
     format!(
-        "does not match the host name {host} (it names: {names}); add the host to its subject alternative names{remedy}"
+        "does not match the host name {host} (it names: {names}); add the host to its subject alternative \
+         names{remedy}"
     )
 }
 

@@ -19,7 +19,8 @@ pub(crate) struct Pem {
 }
 
 impl TlsClient {
-    /// Reads the stores on the blocking pool. Of several client certificates, it takes the one that expires last.
+    /// Reads the stores on the blocking pool. Of several client certificates, it takes the one that expires
+    /// last.
     pub(crate) async fn export(&self) -> Result<Pem, String> {
         let this = self.clone();
         let exported = tokio::task::spawn_blocking(move || this.blocking_export()).await;

@@ -1,4 +1,5 @@
-//! Finds the certificate, and the part of it, that made a verification fail. Nothing here decides what is trusted.
+//! Finds the certificate, and the part of it, that made a verification fail. Nothing here decides what is
+//! trusted.
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
 use x509_parser::objects::{oid_registry, oid2sn};
@@ -13,8 +14,8 @@ pub(super) const KEYS: &str = "RSA with 2048 to 4096 bits, P-256, P-384 or Ed255
 
 const MIN_RSA_BITS: usize = 2048;
 
-/// Describes the first unsupported part of `chain` or of its issuers in `trusted`, and the way out. The server's
-/// certificate comes first in `chain`, and `store` is the setting of the trust store.
+/// Describes the first unsupported part of `chain` or of its issuers in `trusted`, and the way out. The
+/// server's certificate comes first in `chain`, and `store` is the setting of the trust store.
 pub(super) fn find(
     chain: &[CertificateDer<'_>],
     trusted: &[CertificateDer<'_>],

@@ -1,5 +1,5 @@
-//! Performs a handshake and notes whether the server asked for a client certificate. Old brokers refuse a client
-//! certificate without an alert that says so, which would otherwise look like an outage.
+//! Performs a handshake and notes whether the server asked for a client certificate. Old brokers refuse a
+//! client certificate without an alert that says so, which would otherwise look like an outage.
 
 use std::io;
 use std::io::ErrorKind::{ConnectionAborted, ConnectionReset, UnexpectedEof};
@@ -68,10 +68,12 @@ impl TlsClient {
             return Err(io::Error::other(Unusable(why)));
         }
 
-        // In TLS 1.3, a broker whose key is not among those offered hangs up without an alert, as in an outage.
+        // In TLS 1.3, a broker whose key is not among those offered hangs up without an alert, as in an
+        // outage.
         if matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted) {
             let why = format!(
-                "closed the connection during the TLS handshake; if the server is up, check that its key is {KEYS}"
+                "closed the connection during the TLS handshake; if the server is up, check that its key is \
+                 {KEYS}"
             );
             return Err(io::Error::new(ConnectionReset, why));
         }

@@ -48,7 +48,8 @@ fn expiry(key: &CertifiedKey) -> Option<i64> {
     Some(certificate.validity().not_after.timestamp())
 }
 
-/// Pairs a key with its chain. rustls's own check of the pair would refuse X.509 version 1, which brokers accept.
+/// Pairs a key with its chain. rustls's own check of the pair would refuse X.509 version 1, which brokers
+/// accept.
 fn certify(
     key: PrivateKeyDer<'static>,
     mut chain: Chain,
@@ -70,8 +71,9 @@ fn certify(
 }
 
 impl ResolvesClientCert for Identities {
-    /// Prefers a certificate of an authority that the server names, then the one that expires last. A certificate is
-    /// sent even if none fits, because a server that only requests one would treat the client as anonymous.
+    /// Prefers a certificate of an authority that the server names, then the one that expires last. A
+    /// certificate is sent even if none fits, because a server that only requests one would treat the client
+    /// as anonymous.
     fn resolve(&self, authorities: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let is_named = |der: &CertificateDer<'_>| {
             x509(der).is_some_and(|certificate| authorities.contains(&certificate.issuer().as_raw()))

@@ -1,5 +1,5 @@
-//! Reads JKS stores. The `jks` crate checks the digest and decrypts keys. The entries are read here, because that
-//! crate allocates whatever a damaged length asks for, and needs a password even for a trust store.
+//! Reads JKS stores. The `jks` crate checks the digest and decrypts keys. The entries are read here, because
+//! that crate allocates whatever a damaged length asks for, and needs a password even for a trust store.
 
 use bytes::Buf;
 use jks::{common::WHITENER_MESSAGE, decoder::Decoder, keyprotector};

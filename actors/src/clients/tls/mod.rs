@@ -1,8 +1,9 @@
 //! TLS clients on rustls, for brokers, ZooKeeper and HTTP servers.
 //!
-//! Every new connection rereads the configured files on the blocking pool, so renewed certificates need no restart.
-//! The files are decrypted and parsed only when their content has changed. If changed files are unusable, the last
-//! usable configuration stays in use, because a renewal does not replace a key and its certificate at the same instant.
+//! Every new connection rereads the configured files on the blocking pool, so renewed certificates need no
+//! restart. The files are decrypted and parsed only when their content has changed. If changed files are
+//! unusable, the last usable configuration stays in use, because a renewal does not replace a key and its
+//! certificate at the same instant.
 //!
 //! | File | Job |
 //! |---|---|
@@ -99,8 +100,9 @@ impl TlsClient {
         Self(Arc::new(Shared { settings: settings.clone(), loaded: Mutex::default(), identity_expires }))
     }
 
-    /// Performs the handshake with `host` over `stream`. Pass errors to [`Self::explain`], including those of the first
-    /// read: in TLS 1.3, a server refuses the client's certificate only after the client has completed the handshake.
+    /// Performs the handshake with `host` over `stream`. Pass errors to [`Self::explain`], including those of
+    /// the first read: in TLS 1.3, a server refuses the client's certificate only after the client has
+    /// completed the handshake.
     pub(crate) async fn connect<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,

@@ -30,8 +30,8 @@ pub(super) fn parse(bytes: &[u8], key_password: Option<&str>) -> Result<Entries,
             #[cfg(not(feature = "tls"))]
             _ if label == "ENCRYPTEDPRIVATEKEY" || body.starts_with("Proc-Type:") => {
                 return Err(Problem::Other(
-                    "this build reads no encrypted key; decrypt it with `openssl pkey`, or enable the feature `tls` of \
-                     kafka-troupe",
+                    "this build reads no encrypted key; decrypt it with `openssl pkey`, or enable the \
+                     feature `tls` of kafka-troupe",
                 ));
             }
             #[cfg(feature = "tls")]
@@ -65,8 +65,8 @@ fn without_white_space(bytes: &[u8]) -> String {
     text.replace("\\n", "").replace("\\r", "")
 }
 
-/// Reads OpenSSL's `TRUSTED CERTIFICATE`: a certificate, then optional lists of its trusted and rejected uses. Returns
-/// `None` if they rule out servers, as they do for the distrusted CAs in a system's bundle.
+/// Reads OpenSSL's `TRUSTED CERTIFICATE`: a certificate, then optional lists of its trusted and rejected
+/// uses. Returns `None` if they rule out servers, as they do for the distrusted CAs in a system's bundle.
 fn trusted_for_servers(der: &[u8]) -> Result<Option<CertificateDer<'static>>, Problem> {
     const TRUSTED: u8 = 0x30;
     const REJECTED: u8 = 0xa0;

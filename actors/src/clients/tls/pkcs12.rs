@@ -13,8 +13,8 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Entries, Problem> {
     let archive = Pkcs12Archive::from_pkcs12(bytes, password).map_err(|error| match error {
         Error::MacError(_) => Problem::StorePassword,
         _ => Problem::Other(
-            "the PKCS12 store is damaged, uses an unsupported encoding, or has a separate key password; rewrite it \
-             with `keytool -importkeystore`",
+            "the PKCS12 store is damaged, uses an unsupported encoding, or has a separate key password; \
+             rewrite it with `keytool -importkeystore`",
         ),
     })?;
 
@@ -50,8 +50,9 @@ fn key(bag: &PrivateKeyBag) -> PrivateKeyDer<'static> {
     PrivateKeyDer::Pkcs8(bag.key.as_der().to_vec().into())
 }
 
-/// Decrypts a PKCS8 key by wrapping it in a PKCS12 store (RFC 7292). Unlike the `pkcs8` crate, the PKCS12 reader bounds
-/// the cost of key derivation and supports PBE-SHA1-3DES, which is common in keys for Java clients.
+/// Decrypts a PKCS8 key by wrapping it in a PKCS12 store (RFC 7292). Unlike the `pkcs8` crate, the PKCS12
+/// reader bounds the cost of key derivation and supports PBE-SHA1-3DES, which is common in keys for Java
+/// clients.
 pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, Problem> {
     const SEQUENCE: u8 = 0x30;
     const EXPLICIT: u8 = 0xa0;
@@ -78,7 +79,8 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKey
 
 /// Encodes a tag, length and value.
 fn der(tag: u8, value: &[u8]) -> Vec<u8> {
-    /// A length below this takes one byte. For any other, the first byte is this flag plus the number of length bytes that follow.
+    /// A length below this takes one byte. For any other, the first byte is this flag plus the number of
+    /// length bytes that follow.
     const LONG_FORM: u8 = 0x80;
 
     let size = value.len();

@@ -1,7 +1,7 @@
 //! Chooses the implementation of TLS's cryptography.
 //!
-//! Default features must enable neither of the providers that are built into rustls. An application that uses the
-//! other one would then have both, and its own `ClientConfig::builder()` would panic.
+//! Default features must enable neither of the providers that are built into rustls. An application that uses
+//! the other one would then have both, and its own `ClientConfig::builder()` would panic.
 
 use kafka_troupe_proto::config::TlsConfig;
 use rustls::SupportedCipherSuite;
@@ -10,7 +10,8 @@ use rustls::crypto::CryptoProvider;
 /// The process's default provider, or else ours, limited to the configured cipher suites.
 pub(super) fn provider(settings: &TlsConfig) -> Result<CryptoProvider, String> {
     let mut provider = available().ok_or(
-        "the default TLS provider does not support this processor; enable the feature `tls-ring` of kafka-troupe",
+        "the default TLS provider does not support this processor; enable the feature `tls-ring` of \
+         kafka-troupe",
     )?;
 
     if !settings.cipher_suites.is_empty() {
@@ -20,8 +21,8 @@ pub(super) fn provider(settings: &TlsConfig) -> Result<CryptoProvider, String> {
     Ok(provider)
 }
 
-/// Makes aws-lc the process's default provider unless it has one. `zookeeper-client` uses the default, and rustls would
-/// make the same choice for it, but panics instead if the program also contains ring.
+/// Makes aws-lc the process's default provider unless it has one. `zookeeper-client` uses the default, and
+/// rustls would make the same choice for it, but panics instead if the program also contains ring.
 #[cfg(feature = "zookeeper-secure")]
 pub(crate) fn ensure_default_provider() {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();

@@ -1,4 +1,5 @@
-//! Reads a store and detects its format. The configured type is no guide, since Java opens PKCS12 files as JKS too.
+//! Reads a store and detects its format. The configured type is no guide, since Java opens PKCS12 files as
+//! JKS too.
 
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -22,7 +23,8 @@ pub(super) type Chain = Vec<CertificateDer<'static>>;
 /// The parsed content of a store.
 #[derive(Default)]
 pub(super) struct Entries {
-    /// What the store trusts if it is a trust store. As in Java, a key entry contributes only its own certificate.
+    /// What the store trusts if it is a trust store. As in Java, a key entry contributes only its own
+    /// certificate.
     pub(super) certificates: Chain,
     /// Each private key with its certificates.
     pub(super) keys: Vec<(PrivateKeyDer<'static>, Chain)>,
@@ -103,7 +105,8 @@ impl Content {
             }
             #[cfg(not(feature = "tls"))]
             [0xfe, 0xed, 0xfe, 0xed, ..] | [0x30, 0x80..=0x84, ..] => Err(Problem::Other(
-                "this build reads no JKS or PKCS12 store; use PEM files, or enable the feature `tls` of kafka-troupe",
+                "this build reads no JKS or PKCS12 store; use PEM files, or enable the feature `tls` of \
+                 kafka-troupe",
             )),
             #[cfg(feature = "tls")]
             [0x30, 0x80..=0x84, ..] => pkcs12::parse(bytes, password.or(key_password).unwrap_or_default()),

@@ -1,10 +1,11 @@
 //! Verifies server certificates.
 //!
-//! With the system's roots, the rules are exactly those of rustls. A configured trust store also allows three things
-//! that Java accepts and that private Kafka clusters rely on:
+//! With the system's roots, the rules are exactly those of rustls. A configured trust store also allows three
+//! things that Java accepts and that private Kafka clusters rely on:
 //!
 //! * The server's own certificate is in the trust store.
-//! * The certificate is X.509 version 1, as `openssl x509 -req` writes it, and its direct issuer is in the trust store.
+//! * The certificate is X.509 version 1, as `openssl x509 -req` writes it, and its direct issuer is in the
+//!   trust store.
 //! * The certificate has no DNS names, and its common name is the host name.
 //!
 //! The last two would evade name constraints, so they do not apply where an authority has any.
@@ -107,7 +108,8 @@ impl Verifier {
         verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, issuers, now, self.algorithms.all)
     }
 
-    /// Checks that an authority of the trust store without name constraints has signed `leaf` directly, and that `leaf` is valid at `now`.
+    /// Checks that an authority of the trust store without name constraints has signed `leaf` directly, and
+    /// that `leaf` is valid at `now`.
     fn verify_version_1(&self, leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
         let mut issuers: Vec<_> =
             self.trusted.iter().filter_map(|der| x509(der)).filter(is_authority).collect();
@@ -254,7 +256,8 @@ fn described(why: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(Unusable(why)))).into()
 }
 
-/// Whether a trusted certificate may issue others. Version 1 cannot state that, so only self-issued ones count.
+/// Whether a trusted certificate may issue others. Version 1 cannot state that, so only self-issued ones
+/// count.
 pub(super) fn is_authority(certificate: &X509Certificate<'_>) -> bool {
     let is_self_issued = certificate.subject().as_raw() == certificate.issuer().as_raw();
     certificate.is_ca() || (certificate.version() == X509Version::V1 && is_self_issued)

@@ -1,4 +1,5 @@
-//! Implements [`ZkClient`] on top of a [`Library`]: timeouts, concurrency limits, the chroot and the choice of ACLs.
+//! Implements [`ZkClient`] on top of a [`Library`]: timeouts, concurrency limits, the chroot and the choice
+//! of ACLs.
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,19 +19,21 @@ use super::port::{
 use super::servers::Servers;
 use crate::base::tasks;
 
-/// A `tracing_subscriber::EnvFilter` directive for applications that use `zookeeper-async` directly, which logs the
-/// session password at info level. Troupe's own clients do not need it: their threads have no subscriber.
+/// A `tracing_subscriber::EnvFilter` directive for applications that use `zookeeper-async` directly, which
+/// logs the session password at info level. Troupe's own clients do not need it: their threads have no
+/// subscriber.
 pub const ZOOKEEPER_LOG_FILTER: &str = "zookeeper_async=warn";
 
-/// The limit on concurrent operations. The channel of `zookeeper-async` holds 64 requests and needs room for its ping.
+/// The limit on concurrent operations. The channel of `zookeeper-async` holds 64 requests and needs room for
+/// its ping.
 const MAX_IN_FLIGHT: usize = 32;
 /// The separate limit on concurrent heartbeats.
 const MAX_BEATS: usize = 8;
 /// A data version that no node ever has.
 pub(super) const IMPOSSIBLE_VERSION: i32 = i32::MIN;
 
-/// Opens sessions with `zookeeper-async`. Sessions with TLS or SASL use `zookeeper-client` instead, which needs the
-/// `zookeeper-secure` feature.
+/// Opens sessions with `zookeeper-async`. Sessions with TLS or SASL use `zookeeper-client` instead, which
+/// needs the `zookeeper-secure` feature.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ZooKeeperAsync;
 
@@ -62,8 +65,8 @@ pub(super) enum Writers {
     Creator,
 }
 
-/// One session of a client library. The methods are those of [`ZkClient`], but take absolute paths, have no timeout and
-/// run on the client's thread. Errors have the codes of `zookeeper-async`, whatever the library.
+/// One session of a client library. The methods are those of [`ZkClient`], but take absolute paths, have no
+/// timeout and run on the client's thread. Errors have the codes of `zookeeper-async`, whatever the library.
 pub(super) trait Library: Send + Sync + 'static {
     fn children(&self, path: &str, watch: bool) -> impl Future<Output = ZkResult<Vec<String>>> + Send;
     fn data(&self, path: &str, watch: bool) -> impl Future<Output = ZkResult<(Vec<u8>, Stat)>> + Send;
@@ -127,8 +130,8 @@ impl<L: Library> Client<L> {
         self.call_with(&self.slots, self.shared.spec.operation_timeout, call, run)
     }
 
-    /// Runs one operation on the client's runtime, with a timeout. A submitted request keeps its slot until the library
-    /// completes it, even after the timeout.
+    /// Runs one operation on the client's runtime, with a timeout. A submitted request keeps its slot until
+    /// the library completes it, even after the timeout.
     fn call_with<T, F, Fut>(
         &self,
         slots: &Arc<Semaphore>,

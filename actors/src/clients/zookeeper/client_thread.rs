@@ -176,7 +176,8 @@ impl Drop for EndOnDrop {
     }
 }
 
-/// Starts the thread, runs `serve` on it and waits until the session is established. Dropping the future ends the thread.
+/// Starts the thread, runs `serve` on it and waits until the session is established. Dropping the future ends
+/// the thread.
 pub(super) async fn start<T: Send + 'static, F: Future<Output = Result<T, String>>>(
     shared: &Arc<Shared>,
     serve: impl FnOnce(Arc<Shared>) -> F + Send + 'static,

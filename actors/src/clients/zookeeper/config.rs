@@ -15,12 +15,14 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(6);
 pub struct SessionConfig {
     /// Servers and chroot (`zookeeper.connect`).
     pub servers: ConnectString,
-    /// The requested session timeout (`zookeeper.session.timeout.ms`, 6 s), which the ensemble bounds by its tick time.
-    /// A longer timeout tolerates longer pauses, but delays the takeover of a dead member's partitions.
+    /// The requested session timeout (`zookeeper.session.timeout.ms`, 6 s), which the ensemble bounds by its
+    /// tick time. A longer timeout tolerates longer pauses, but delays the takeover of a dead member's
+    /// partitions.
     pub session_timeout: Duration,
     /// The time limit for establishing a session (`zookeeper.connection.timeout.ms`, 6 s).
     pub connection_timeout: Duration,
-    /// The time limit for one operation (6 s). A request that needs several operations gets three times as long.
+    /// The time limit for one operation (6 s). A request that needs several operations gets three times as
+    /// long.
     pub operation_timeout: Duration,
     /// Credentials, ACLs and TLS.
     pub security: ZooKeeperSecurity,

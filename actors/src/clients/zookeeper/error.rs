@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::port::MultiOp;
 use crate::data::lease::SessionEpoch;
 
-pub(super) const DIGEST_REJECTED: &str = "the server rejected digest authentication; enable it there, or replace \
-    zookeeper.digest.username with zookeeper.sasl.jaas.config";
-pub(super) const LOGIN_REQUIRED: &str = "the server requires authentication; set zookeeper.sasl.jaas.config or \
-    zookeeper.digest.username, according to its enforce.auth.schemes";
+pub(super) const DIGEST_REJECTED: &str = "the server rejected digest authentication; enable it there, or \
+                                          replace zookeeper.digest.username with zookeeper.sasl.jaas.config";
+pub(super) const LOGIN_REQUIRED: &str = "the server requires authentication; set zookeeper.sasl.jaas.config \
+                                         or zookeeper.digest.username, according to its enforce.auth.schemes";
 
 // `ZkError::is_outage` recognises a failed connect by these two beginnings of its reason.
 pub(super) const UNRESOLVED: &str = "no server name can be resolved";
@@ -116,7 +116,8 @@ pub enum ZkError {
     /// A setting is invalid.
     #[error("{0}")]
     Config(String),
-    /// The server rejected the request as invalid, or the client is unusable after an invalid reply or a rejected login.
+    /// The server rejected the request as invalid, or the client is unusable after an invalid reply or a
+    /// rejected login.
     #[error("{call}: {what}")]
     Protocol {
         /// The failed operation.
@@ -126,14 +127,15 @@ pub enum ZkError {
     },
     /// The server refused this one operation and did not run it. The session is intact.
     #[error(
-        "{0}: refused, probably because the server is throttling requests (zookeeper.throttled_op_wait_time) or a \
-         hard quota is exceeded (see `listquota`)"
+        "{0}: refused, probably because the server is throttling requests (zookeeper.throttled_op_wait_time) \
+         or a hard quota is exceeded (see `listquota`)"
     )]
     Refused(ZkCall),
 }
 
 impl ZkError {
-    /// Whether a connect has failed because no server was available, and not because one refused the settings.
+    /// Whether a connect has failed because no server was available, and not because one refused the
+    /// settings.
     pub(crate) fn is_outage(&self) -> bool {
         let Self::Connect { why, .. } = self else { return false };
         why.starts_with(NO_SESSION) || why.starts_with(UNRESOLVED)

@@ -85,8 +85,8 @@ async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(
         Ok(opened) => opened.map_err(refuse)?,
         Err(_elapsed) => {
             return Err(refuse(format!(
-                "{NO_SESSION} {:?}, although {} answered at first: it may be overloaded, have lost its quorum, \
-                 or have reached its limit of connections from this host (maxClientCnxns)",
+                "{NO_SESSION} {:?}, although {} answered at first: it may be overloaded, have lost its \
+                 quorum, or have reached its limit of connections from this host (maxClientCnxns)",
                 spec.connection_timeout, first.address
             )));
         }

@@ -1,5 +1,5 @@
-//! The ZooKeeper client: the traits in [`port`], and their implementation on `zookeeper-async` (`relayed`) or, if the
-//! settings ask for TLS or SASL, on `zookeeper-client` (`direct`).
+//! The ZooKeeper client: the traits in [`port`], and their implementation on `zookeeper-async` (`relayed`)
+//! or, if the settings ask for TLS or SASL, on `zookeeper-client` (`direct`).
 //!
 //! | File | Job |
 //! |---|---|

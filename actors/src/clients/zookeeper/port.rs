@@ -1,7 +1,7 @@
 //! The interface that Troupe requires of a ZooKeeper client library.
 //!
-//! Each client serves one session and rejects all operations once that session ends, so an operation planned in one
-//! session never runs in the next.
+//! Each client serves one session and rejects all operations once that session ends, so an operation planned
+//! in one session never runs in the next.
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -197,13 +197,13 @@ impl ConnectSpec {
 
 /// Opens sessions.
 pub trait ZkConnector: Send + Sync + 'static {
-    /// Opens a session and checks that the chroot exists. Completes within the connection timeout. Errors include the
-    /// connect string.
+    /// Opens a session and checks that the chroot exists. Completes within the connection timeout. Errors
+    /// include the connect string.
     fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>>;
 }
 
-/// A client for one session. Paths are relative to the chroot. Operations complete within the operation timeout, and
-/// heartbeats within the session timeout.
+/// A client for one session. Paths are relative to the chroot. Operations complete within the operation
+/// timeout, and heartbeats within the session timeout.
 pub trait ZkClient: Send + Sync + 'static {
     /// Lists a node's children and, with `watch`, atomically sets a watch. `NoNode` sets no watch.
     fn children(&self, path: &str, watch: bool) -> ZkFuture<Vec<String>>;
@@ -211,17 +211,19 @@ pub trait ZkClient: Send + Sync + 'static {
     fn data(&self, path: &str, watch: bool) -> ZkFuture<(Vec<u8>, Stat)>;
     /// Reads a node's stat, or `None` if it is missing. With `watch`, sets a watch in either case.
     fn exists(&self, path: &str, watch: bool) -> ZkFuture<Option<Stat>>;
-    /// Creates a node with an open ACL, unless [`ZooKeeperSecurity::set_acl`](field@ZooKeeperSecurity::set_acl) is on.
+    /// Creates a node with an open ACL, unless
+    /// [`ZooKeeperSecurity::set_acl`](field@ZooKeeperSecurity::set_acl) is on.
     fn create(&self, path: &str, data: Vec<u8>, mode: NodeMode) -> ZkFuture<()>;
     /// Sets a node's data if its version matches. `None` matches any version.
     fn set_data(&self, path: &str, data: Vec<u8>, version: Option<i32>) -> ZkFuture<Stat>;
-    /// Sends a heartbeat: a write with an impossible version, which goes through the leader and changes nothing. It
-    /// bypasses queued operations. `BadVersion`, `NoNode` and `NoAuth` all show that the session is alive.
+    /// Sends a heartbeat: a write with an impossible version, which goes through the leader and changes
+    /// nothing. It bypasses queued operations. `BadVersion`, `NoNode` and `NoAuth` all show that the session
+    /// is alive.
     fn beat(&self, path: &str) -> ZkFuture<Stat>;
     /// Deletes a node if its version matches. `None` matches any version.
     fn delete(&self, path: &str, version: Option<i32>) -> ZkFuture<()>;
-    /// Applies all operations in one transaction, or none of them. Troupe sends single operations to a client that
-    /// keeps this default.
+    /// Applies all operations in one transaction, or none of them. Troupe sends single operations to a client
+    /// that keeps this default.
     #[doc(hidden)]
     fn multi(&self, _operations: Vec<MultiOp>) -> ZkFuture<MultiOutcome> {
         Box::pin(async { Ok(MultiOutcome::NotApplied) })
@@ -230,8 +232,8 @@ pub trait ZkClient: Send + Sync + 'static {
     fn close(&self) -> ZkFuture<()>;
     /// Drops the client's thread, socket and pending operations without closing the session.
     fn end(&self);
-    /// Moves the session from an unresponsive server to another one. With a single address, reconnects to it if the
-    /// argument is `true` and otherwise does nothing.
+    /// Moves the session from an unresponsive server to another one. With a single address, reconnects to it
+    /// if the argument is `true` and otherwise does nothing.
     fn leave_server(&self, _or_connect_again: bool) {}
     /// Runs `task` on the client's runtime. The task is dropped when the client ends.
     fn spawn(&self, task: ZkTask);

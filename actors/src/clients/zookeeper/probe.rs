@@ -1,5 +1,5 @@
-//! Opens a throw-away session to learn which timeout a server grants, which the client library does not report. For
-//! example, a server with a 500 ms tick grants 10 s when asked for 30 s.
+//! Opens a throw-away session to learn which timeout a server grants, which the client library does not
+//! report. For example, a server with a 500 ms tick grants 10 s when asked for 30 s.
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,8 +21,8 @@ pub(super) async fn dial(address: SocketAddr) -> io::Result<TcpStream> {
     Ok(socket)
 }
 
-/// Returns the session timeout that a server grants when asked for `wanted`. The caller must apply a timeout and retry:
-/// a server that is starting or has no quorum accepts connections and closes them.
+/// Returns the session timeout that a server grants when asked for `wanted`. The caller must apply a timeout
+/// and retry: a server that is starting or has no quorum accepts connections and closes them.
 pub(super) async fn granted_timeout(
     mut socket: impl AsyncRead + AsyncWrite + Unpin,
     wanted: Duration,

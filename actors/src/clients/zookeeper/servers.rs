@@ -1,7 +1,7 @@
 //! Finds a server of the ensemble that grants sessions.
 //!
-//! Names are resolved again for every search, because servers can return with new addresses. All names are resolved
-//! concurrently; one that fails or hangs keeps its last addresses and does not hold up the others.
+//! Names are resolved again for every search, because servers can return with new addresses. All names are
+//! resolved concurrently; one that fails or hangs keeps its last addresses and does not hold up the others.
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -88,7 +88,8 @@ impl Servers {
         self.count() > 1 || self.names.iter().any(|name| name.addresses.is_empty())
     }
 
-    /// Resolves all names, waiting up to `patience` for the first. Returns a message for each name that failed.
+    /// Resolves all names, waiting up to `patience` for the first. Returns a message for each name that
+    /// failed.
     pub(super) async fn resolve(&mut self, patience: Duration) -> Vec<String> {
         self.begin_lookups();
 
@@ -141,7 +142,8 @@ impl Servers {
         self.queue = addresses.into();
     }
 
-    /// Puts the servers first that accept a connection now, because probing one that is switched off takes time.
+    /// Puts the servers first that accept a connection now, because probing one that is switched off takes
+    /// time.
     pub(super) async fn prefer_reachable(&mut self, patience: Duration) {
         if self.count() < 2 {
             return;

@@ -43,7 +43,8 @@ impl Transport {
         }
     }
 
-    /// Returns why the settings do not fit a server, or `None` if they may. Fails if the server is unreachable.
+    /// Returns why the settings do not fit a server, or `None` if they may. Fails if the server is
+    /// unreachable.
     pub(super) async fn mismatch(
         &self,
         host: &str,

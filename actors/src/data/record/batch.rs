@@ -15,16 +15,18 @@ use crate::data::record::findings::{BatchEnd, BatchFindings};
 use crate::data::record::{HandlerResult, Record, SharedBatch};
 use crate::data::registry::OwnedPartition;
 
-/// Consecutive records of one partition, up to the subscription's limit. A batch holds records that are already
-/// fetched, without waiting for more, and may span several producer batches. Records are parsed and decoded only as you
-/// iterate.
+/// Consecutive records of one partition, up to the subscription's limit. A batch holds records that are
+/// already fetched, without waiting for more, and may span several producer batches. Records are parsed and
+/// decoded only as you iterate.
 ///
 /// Returning `Ok` acknowledges the whole batch, even records that were not visited. To fail at one record and
 /// acknowledge those before it, use [`HandlerError::at`](crate::HandlerError::at) or
-/// [`try_for_each`](Self::try_for_each). An error that names no record applies the failure policy to the whole batch.
+/// [`try_for_each`](Self::try_for_each). An error that names no record applies the failure policy to the
+/// whole batch.
 ///
-/// A batch ends before its first undecodable record, and the next batch begins with that record. If the handler fails
-/// there, the failure policy applies to that record alone. A decode error never acknowledges other records.
+/// A batch ends before its first undecodable record, and the next batch begins with that record. If the
+/// handler fails there, the failure policy applies to that record alone. A decode error never acknowledges
+/// other records.
 ///
 /// ```
 /// use actix::prelude::*;
@@ -100,8 +102,9 @@ impl<T: 'static> RecordBatch<T> {
 
     /// Decodes the first record in advance, and fails if the decoder is not ready for it.
     ///
-    /// If that record is invalid, the batch is cut down to it. Without that, a batch that begins with an error keeps all
-    /// its records, and the handler could reach a later one for which the decoder is not ready.
+    /// If that record is invalid, the batch is cut down to it. Without that, a batch that begins with an
+    /// error keeps all its records, and the handler could reach a later one for which the decoder is not
+    /// ready.
     pub(crate) fn when_ready(mut self) -> Result<Self, DecodeError> {
         let Some(first) = self.reader().next() else { return Ok(self) };
         let Err(error) = first.decode_with(&*self.decoder) else { return Ok(self) };
@@ -139,14 +142,15 @@ impl<T: 'static> RecordBatch<T> {
 
     /// The number of records in the batch, which is never 0.
     ///
-    /// The decoder determines where a batch ends. Before the batch has been iterated to its end, the first call of this
-    /// method or of [`next_offset`](Self::next_offset) therefore decodes the records.
+    /// The decoder determines where a batch ends. Before the batch has been iterated to its end, the first
+    /// call of this method or of [`next_offset`](Self::next_offset) therefore decodes the records.
     #[expect(clippy::len_without_is_empty, reason = "a batch is never empty")]
     pub fn len(&self) -> usize {
         self.end().records as usize
     }
 
-    /// An upper bound of [`len`](Self::len) that decodes nothing. An undecodable record can end the batch earlier.
+    /// An upper bound of [`len`](Self::len) that decodes nothing. An undecodable record can end the batch
+    /// earlier.
     pub(crate) fn max_len(&self) -> u32 {
         self.contents.records
     }
@@ -172,8 +176,9 @@ impl<T: 'static> RecordBatch<T> {
         SegmentReader::new(self.contents.segments.iter().cloned(), &self.contents.findings)
     }
 
-    /// Iterates over the undecoded records without affecting the batch: an unreadable record ends only this iteration. An
-    /// undecodable one does not, so this may yield records that turn out to belong to the next batch.
+    /// Iterates over the undecoded records without affecting the batch: an unreadable record ends only this
+    /// iteration. An undecodable one does not, so this may yield records that turn out to belong to the next
+    /// batch.
     pub(crate) fn peek(&self) -> impl Iterator<Item = Record> + use<'_, T> {
         SegmentReader::new(self.contents.segments.iter().cloned(), &Arc::default())
     }
@@ -199,17 +204,18 @@ impl<T: 'static> RecordBatch<T> {
         self.claim.gate.is_fenced()
     }
 
-    /// Iterates over the records in order and decodes each. Only a batch that begins with an undecodable record yields
-    /// errors, one for each such record. Every call decodes the records again.
+    /// Iterates over the records in order and decodes each. Only a batch that begins with an undecodable
+    /// record yields errors, one for each such record. Every call decodes the records again.
     pub fn iter(&self) -> Iter<'_, T> {
         Iter { reader: self.reader(), decoder: &*self.decoder }
     }
 
-    /// Calls `each` for every record in order, and stops at the first error from `each` or the decoder. If `each` only
-    /// collects records, or writes them in a transaction that an error rolls back, use [`iter`](Self::iter) instead.
+    /// Calls `each` for every record in order, and stops at the first error from `each` or the decoder. If
+    /// `each` only collects records, or writes them in a transaction that an error rolls back, use
+    /// [`iter`](Self::iter) instead.
     ///
-    /// The error names its record, so returning it from the handler acknowledges the earlier records, whether they are
-    /// stored or not. This is the fastest way to iterate, because records are passed by reference.
+    /// The error names its record, so returning it from the handler acknowledges the earlier records, whether
+    /// they are stored or not. This is the fastest way to iterate, because records are passed by reference.
     ///
     /// ```
     /// use kafka_troupe::{HandlerResult, RecordBatch};
@@ -229,7 +235,8 @@ impl<T: 'static> RecordBatch<T> {
         let mut decoded = 0;
 
         for segment in &self.contents.segments {
-            // Each record hands this one reference on to the next, which saves two atomic operations per record.
+            // Each record hands this one reference on to the next, which saves two atomic operations per
+            // record.
             let mut batch = Arc::clone(&segment.batch);
             let mut cursor = segment.cursor.clone();
 
@@ -269,7 +276,8 @@ impl<T: 'static> RecordBatch<T> {
                     }
                 };
 
-                // This is built from its fields, because a copy of freshly written memory stalls the processor.
+                // This is built from its fields, because a copy of freshly written memory stalls the
+                // processor.
                 let record = Record { batch, raw, decoded: value };
                 each(&record).map_err(|error| error.at_record(&record))?;
 

@@ -1,11 +1,12 @@
 //! What the iterators of a batch have found, which they share with its stream.
 //!
-//! A batch ends before its first undecodable record, unless it begins with that record. A handler therefore confirms
-//! the earlier records itself, and receives none of them twice. Records are decoded lazily, so the end is decided by
-//! whoever needs it first: an iterator, a call for the batch's length, or the stream when the handler has answered.
+//! A batch ends before its first undecodable record, unless it begins with that record. A handler therefore
+//! confirms the earlier records itself, and receives none of them twice. Records are decoded lazily, so the
+//! end is decided by whoever needs it first: an iterator, a call for the batch's length, or the stream when
+//! the handler has answered.
 //!
-//! The records 10 to 19 are fetched, and 13 cannot be decoded. The handler receives 10 to 12, and its `Ok` acknowledges
-//! only those. The next batch begins with 13, and yields the error.
+//! The records 10 to 19 are fetched, and 13 cannot be decoded. The handler receives 10 to 12, and its `Ok`
+//! acknowledges only those. The next batch begins with 13, and yields the error.
 
 use std::sync::{Mutex, OnceLock};
 
@@ -23,7 +24,8 @@ pub(crate) struct BatchFindings {
     early_end: OnceLock<Option<BatchEnd>>,
     /// The error that an iterator has last yielded, until the handler advances that iterator.
     stopped_at: Mutex<Option<DecodeError>>,
-    /// The error of a decoder that was not ready, if the handler has received one. No result acknowledges that record.
+    /// The error of a decoder that was not ready, if the handler has received one. No result acknowledges
+    /// that record.
     pub(crate) not_ready: OnceLock<DecodeError>,
 }
 
@@ -41,8 +43,8 @@ impl BatchFindings {
         self.early_end.get().is_some()
     }
 
-    /// Decides where the batch ends, and returns the early end if one was found. Otherwise the batch keeps all its
-    /// records from now on. This is unrelated to a claim's settled position.
+    /// Decides where the batch ends, and returns the early end if one was found. Otherwise the batch keeps
+    /// all its records from now on. This is unrelated to a claim's settled position.
     pub(crate) fn settle(&self) -> Option<BatchEnd> {
         *self.early_end.get_or_init(|| None)
     }
@@ -52,8 +54,8 @@ impl BatchFindings {
         self.early_end.get_or_init(|| Some(BatchEnd { next: offset + 1, records: 1 }));
     }
 
-    /// Ends the batch before an undecodable record, unless that is its first or the end is already decided. Returns
-    /// whether the record lies after the batch's end.
+    /// Ends the batch before an undecodable record, unless that is its first or the end is already decided.
+    /// Returns whether the record lies after the batch's end.
     #[cold]
     pub(super) fn ends_before(&self, error: &DecodeError, decoded_before: u32) -> bool {
         let before_error = BatchEnd { next: error.offset, records: decoded_before };
@@ -74,7 +76,8 @@ impl BatchFindings {
         *lock(&self.stopped_at) = error;
     }
 
-    /// The decode error at which the handler left its loop. It is known whatever error type the handler returns.
+    /// The decode error at which the handler left its loop. It is known whatever error type the handler
+    /// returns.
     pub(crate) fn stopped_at(&self) -> Option<DecodeError> {
         match self.not_ready.get() {
             Some(error) => Some(error.clone()),

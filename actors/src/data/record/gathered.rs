@@ -5,11 +5,12 @@ use std::{fmt, slice, vec};
 
 use super::{HandlerResult, Record};
 
-/// The records of one call of a [gathering handler](crate::Subscription::handle_gathered). They come from any of the
-/// stream's partitions, and those of each partition are in order. A batch is never empty, and dereferences to a slice of
-/// its records, which provides `len` and `iter`.
+/// The records of one call of a [gathering handler](crate::Subscription::handle_gathered). They come from any
+/// of the stream's partitions, and those of each partition are in order. A batch is never empty, and
+/// dereferences to a slice of its records, which provides `len` and `iter`.
 ///
-/// `Ok` acknowledges every record, and an error acknowledges none, even if it [names one](crate::HandlerError::at).
+/// `Ok` acknowledges every record, and an error acknowledges none, even if it
+/// [names one](crate::HandlerError::at).
 pub struct Gathered<T = ()>(Vec<Record<T>>);
 
 impl<T> Gathered<T> {

@@ -9,17 +9,19 @@ use kafka_troupe_proto::health::ACTOR_ENDED;
 use crate::data::record::decoder::{DecodeError, NotReady, with_causes};
 use crate::data::record::{ErrorKind, MarkedError, Record};
 
-/// The result of a handler. `Ok` acknowledges the record or batch, and `Err` applies the subscription's [failure
-/// policy](kafka_troupe_proto::group::FailurePolicy).
+/// The result of a handler. `Ok` acknowledges the record or batch, and `Err` applies the subscription's
+/// [failure policy](kafka_troupe_proto::group::FailurePolicy).
 pub type HandlerResult = Result<(), HandlerError>;
 
 /// An error that a handler returns. The `?` operator converts any boxable error to it. It does not implement
 /// `Error` itself, so call [`into_error`](Self::into_error) before `?` converts it to `anyhow::Error`.
 ///
-/// A batch handler can name the failed record with [`at`](Self::at), which acknowledges the records before it.
-/// [`permanent`](Self::permanent) and [`transient`](Self::transient) tell the failure policy whether a retry can succeed.
+/// A batch handler can name the failed record with [`at`](Self::at), which acknowledges the records before
+/// it. [`permanent`](Self::permanent) and [`transient`](Self::transient) tell the failure policy whether a
+/// retry can succeed.
 ///
-/// `{}` prints the error, and `{:#}` adds its chain of causes. Logs, health, status and dead letters show the chain.
+/// `{}` prints the error, and `{:#}` adds its chain of causes. Logs, health, status and dead letters show the
+/// chain.
 pub struct HandlerError(Box<dyn Error + Send + Sync>);
 
 impl HandlerError {
@@ -31,9 +33,9 @@ impl HandlerError {
         MarkedError::permanent(error).into()
     }
 
-    /// Marks an error that will pass, such as an outage of a database. The record is retried with the failure policy's
-    /// backoff and without a limit: the error uses up no retry, and never skips, dead-letters or stops anything. Health
-    /// reports the record after `troupe.handler.stuck.ms`.
+    /// Marks an error that will pass, such as an outage of a database. The record is retried with the failure
+    /// policy's backoff and without a limit: the error uses up no retry, and never skips, dead-letters or
+    /// stops anything. Health reports the record after `troupe.handler.stuck.ms`.
     ///
     /// In a handler that returns another error type, use [`MarkError`](crate::MarkError) or [`MarkedError`].
     pub fn transient(error: impl Into<Self>) -> Self {
@@ -50,12 +52,12 @@ impl HandlerError {
         NotReady::of(&*self.0)
     }
 
-    /// Attributes an error to one record of a batch. Earlier records are acknowledged, the failure policy applies to
-    /// this record, and later records are redelivered in the next batch.
+    /// Attributes an error to one record of a batch. Earlier records are acknowledged, the failure policy
+    /// applies to this record, and later records are redelivered in the next batch.
     ///
-    /// Use it only if the earlier records are stored. If the error rolls back a transaction that holds them, return an
-    /// error that names no record. A [`Gathered`](crate::Gathered) batch differs: none of its records is acknowledged.
-    /// In a handler that returns another error type, use [`MarkedError::at`].
+    /// Use it only if the earlier records are stored. If the error rolls back a transaction that holds them,
+    /// return an error that names no record. A [`Gathered`](crate::Gathered) batch differs: none of its
+    /// records is acknowledged. In a handler that returns another error type, use [`MarkedError::at`].
     ///
     /// ```
     /// use kafka_troupe::{HandlerError, HandlerResult, RecordBatch};
@@ -96,7 +98,8 @@ impl HandlerError {
         is_of_partition.then_some(at.offset)
     }
 
-    /// The offset of the partition's record that this error reports as undecodable, however that report is wrapped.
+    /// The offset of the partition's record that this error reports as undecodable, however that report is
+    /// wrapped.
     pub(crate) fn undecodable_offset(&self, key: &TopicPartition) -> Option<i64> {
         if let Some(offset) = self.named_offset(key)
             && self.decode_error().is_some()
@@ -122,8 +125,9 @@ impl HandlerError {
         self.underlying().downcast_ref()
     }
 
-    /// Converts this to a type that implements `Error`, which `?` can then convert to `anyhow::Error` or to a boxed error
-    /// such as tower's `BoxError`. The mark and the named record still apply if a handler returns the result.
+    /// Converts this to a type that implements `Error`, which `?` can then convert to `anyhow::Error` or to a
+    /// boxed error such as tower's `BoxError`. The mark and the named record still apply if a handler returns
+    /// the result.
     ///
     /// ```
     /// use kafka_troupe::{HandlerError, HandlerResult};
@@ -141,8 +145,8 @@ impl HandlerError {
         MarkedError::keeping_marks(self.0)
     }
 
-    /// Returns the boxed error, for example to downcast it. To pass the error on, use [`into_error`](Self::into_error),
-    /// because other wrappers can hide which record the box names.
+    /// Returns the boxed error, for example to downcast it. To pass the error on, use
+    /// [`into_error`](Self::into_error), because other wrappers can hide which record the box names.
     pub fn into_inner(self) -> Box<dyn Error + Send + Sync> {
         self.0
     }

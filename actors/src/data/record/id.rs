@@ -4,10 +4,12 @@ use std::fmt;
 
 use kafka_troupe_proto::TopicPartition;
 
-/// Identifies a record across all its deliveries, retries and retry topics. Returned by [`Record::id`](super::Record::id).
+/// Identifies a record across all its deliveries, retries and retry topics. Returned by
+/// [`Record::id`](super::Record::id).
 ///
-/// Its text, such as `orders-3@17`, is a ready unique key for a table or an idempotency key for a service. Ids with the
-/// same topic and partition are ordered by their offsets, so an id also tells a stale write from a newer one for the same key.
+/// Its text, such as `orders-3@17`, is a ready unique key for a table or an idempotency key for a service.
+/// Ids with the same topic and partition are ordered by their offsets, so an id also tells a stale write from
+/// a newer one for the same key.
 ///
 /// A topic that is deleted and created again uses the same ids again.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -51,8 +51,8 @@ pub(crate) struct Lock {
 }
 
 impl Lock {
-    /// Whether a call may begin at this time of the lease's clock. A last delivery outlasts its lock, because no other member
-    /// would get its records.
+    /// Whether a call may begin at this time of the lease's clock. A last delivery outlasts its lock, because
+    /// no other member would get its records.
     #[inline]
     pub(crate) fn is_open_at(&self, now: u64) -> bool {
         now < self.until.load(Relaxed) || self.is_last
@@ -133,8 +133,8 @@ fn slot(offset: i64) -> usize {
 }
 
 impl Locked {
-    /// Returns a batch with the bytes of `records`, and changes their byte ranges to point into it. Their offsets must
-    /// lie within one [`SPAN`].
+    /// Returns a batch with the bytes of `records`, and changes their byte ranges to point into it. Their
+    /// offsets must lie within one [`SPAN`].
     pub(crate) fn batch(
         batch: &RecordBatch,
         records: &mut [RawRecord],

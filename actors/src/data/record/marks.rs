@@ -25,17 +25,18 @@ impl ErrorKind {
 /// An error that is marked as permanent or transient, or that names its record, for handlers that return
 /// `anyhow::Error` or their own error type.
 ///
-/// The failure policy finds the mark anywhere in an error's chain of causes, so the mark survives `.context(..)` and
-/// `#[from]`. It does not survive a conversion to text. If the chain has several marks, the outermost applies.
+/// The failure policy finds the mark anywhere in an error's chain of causes, so the mark survives
+/// `.context(..)` and `#[from]`. It does not survive a conversion to text. If the chain has several marks,
+/// the outermost applies.
 #[derive(Debug)]
 pub struct MarkedError(Mark);
 
-/// The source of a [`MarkedError`]. `anyhow` and `#[error(transparent)]` hide the type of the error that they wrap, but
-/// not that of its source.
+/// The source of a [`MarkedError`]. `anyhow` and `#[error(transparent)]` hide the type of the error that they
+/// wrap, but not that of its source.
 #[derive(Debug)]
 struct Mark {
-    /// `None` if the error is not classified here. The wrapper then lets [`MarkedError::attributed`] find `error`, which
-    /// may name a record.
+    /// `None` if the error is not classified here. The wrapper then lets [`MarkedError::attributed`] find
+    /// `error`, which may name a record.
     kind: Option<ErrorKind>,
     error: Box<dyn Error + Send + Sync>,
 }
@@ -52,7 +53,8 @@ impl MarkedError {
     }
 
     /// Attributes an error to one record of a batch, as [`HandlerError::at`] does. In a
-    /// [`RecordBatch`](crate::RecordBatch) this acknowledges the earlier records, so use it only if they are stored.
+    /// [`RecordBatch`](crate::RecordBatch) this acknowledges the earlier records, so use it only if they are
+    /// stored.
     pub fn at<T>(record: &Record<T>, error: impl Into<HandlerError>) -> Self {
         Self(Mark { kind: None, error: HandlerError::at(record, error).into_inner() })
     }
@@ -100,7 +102,8 @@ impl Error for Mark {
     }
 }
 
-/// Marks the error of a `Result` as permanent or transient, in a form that `?` converts to any handler's error type.
+/// Marks the error of a `Result` as permanent or transient, in a form that `?` converts to any handler's
+/// error type.
 ///
 /// ```
 /// use kafka_troupe::{MarkError as _, Record};

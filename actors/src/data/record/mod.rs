@@ -33,11 +33,11 @@ pub use marks::{MarkError, MarkedError};
 pub use read_options::ReadOptions;
 pub(crate) use read_options::why_unreadable;
 
-/// A Kafka record. It shares memory with the other records of its batch, so cloning copies no record bytes, but every
-/// clone can keep the whole fetch response in memory.
+/// A Kafka record. It shares memory with the other records of its batch, so cloning copies no record bytes,
+/// but every clone can keep the whole fetch response in memory.
 ///
-/// `T` is the output of the subscription's [`Decoder`](crate::Decoder); see [`decoded`](Self::decoded). The raw bytes
-/// remain available.
+/// `T` is the output of the subscription's [`Decoder`](crate::Decoder); see [`decoded`](Self::decoded). The
+/// raw bytes remain available.
 #[derive(Clone)]
 pub struct Record<T = ()> {
     batch: Arc<SharedBatch>,
@@ -203,8 +203,8 @@ impl<T> Record<T> {
         self.raw.offset
     }
 
-    /// The timestamp in milliseconds since the Unix epoch; see also [`timestamp_type`](Self::timestamp_type). Returns
-    /// `None` in message format 0, or if the producer set no timestamp.
+    /// The timestamp in milliseconds since the Unix epoch; see also [`timestamp_type`](Self::timestamp_type).
+    /// Returns `None` in message format 0, or if the producer set no timestamp.
     #[inline]
     pub fn timestamp(&self) -> Option<i64> {
         (self.raw.timestamp >= 0).then_some(self.raw.timestamp)
@@ -251,20 +251,21 @@ impl<T> Record<T> {
         self.raw.headers(&self.batch.batch.payload)
     }
 
-    /// The value of the last header called `name`, like Java's `lastHeader`. Returns `None` if there is none, or if its
-    /// value is null.
+    /// The value of the last header called `name`, like Java's `lastHeader`. Returns `None` if there is none,
+    /// or if its value is null.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
         let last = self.headers().filter(|header| header.key == name.as_bytes()).last()?;
         last.value
     }
 
-    /// The key by which to recognize a repeat of this record: its topic, partition and offset. In one of the subscription's
-    /// retry topics, those are the ones of its [origin](Self::origin).
+    /// The key by which to recognize a repeat of this record: its topic, partition and offset. In one of the
+    /// subscription's retry topics, those are the ones of its [origin](Self::origin).
     ///
-    /// The record's own offset is no such key, because each partition has it, and it changes in a retry topic. Nor is the
-    /// whole `Origin`, which also counts the attempts.
+    /// The record's own offset is no such key, because each partition has it, and it changes in a retry
+    /// topic. Nor is the whole `Origin`, which also counts the attempts.
     pub fn id(&self) -> RecordId {
-        // Elsewhere the headers prove nothing: a service may have copied them from one input to several outputs.
+        // Elsewhere the headers prove nothing: a service may have copied them from one input to several
+        // outputs.
         if !self.is_in_retry_topic() {
             return RecordId::new(self.topic(), self.partition(), self.offset());
         }
@@ -278,16 +279,17 @@ impl<T> Record<T> {
         claim.credit.failure_policy.stages().iter().any(|(topic, _)| **topic == *self.topic())
     }
 
-    /// Where the record was first consumed, if it has come through a retry topic or has the headers of a Spring dead
-    /// letter. Any other record is its own origin. To recognize a repeated record, use its [`id`](Self::id).
+    /// Where the record was first consumed, if it has come through a retry topic or has the headers of a
+    /// Spring dead letter. Any other record is its own origin. To recognize a repeated record, use its
+    /// [`id`](Self::id).
     pub fn origin(&self) -> Origin {
         let headers: Vec<_> = self.headers().collect();
         letters::origin(&headers, self.topic(), self.partition(), self.offset(), self.timestamp())
     }
 
-    /// How often a share group has delivered the record to its members, from 1. Retries of the failure policy do not count.
-    /// It can be 2 at the record's first call, because a member returns records that it cannot begin in time.
-    /// Returns `None` outside a share group.
+    /// How often a share group has delivered the record to its members, from 1. Retries of the failure policy
+    /// do not count. It can be 2 at the record's first call, because a member returns records that it cannot
+    /// begin in time. Returns `None` outside a share group.
     pub fn delivery_count(&self) -> Option<u16> {
         #[cfg(feature = "share")]
         if let Some(locked) = self.locked() {
@@ -296,9 +298,9 @@ impl<T> Record<T> {
         None
     }
 
-    /// Whether another member may be handling this record, because the claim on its partition has ended or the lease
-    /// has expired. Checking this makes a repeated side effect rarer, but cannot prevent it, because the partition may
-    /// move just after the check. Always `false` for a record read without a group.
+    /// Whether another member may be handling this record, because the claim on its partition has ended or
+    /// the lease has expired. Checking this makes a repeated side effect rarer, but cannot prevent it,
+    /// because the partition may move just after the check. Always `false` for a record read without a group.
     ///
     /// In a share group it is `true` once the record's lock has ended, unless that was its last delivery.
     pub fn is_fenced(&self) -> bool {
@@ -321,14 +323,15 @@ impl<T: 'static> actix::Message for Record<T> {
     type Result = HandlerResult;
 }
 
-/// A record or batch is unreadable: it is corrupt, has an unknown format, or uses a codec that is not compiled in.
-/// Earlier records have been delivered. The partition skips nothing: it refetches the data, with a backoff of up to 30
-/// s, until the data is readable or the position changes.
+/// A record or batch is unreadable: it is corrupt, has an unknown format, or uses a codec that is not
+/// compiled in. Earlier records have been delivered. The partition skips nothing: it refetches the data, with
+/// a backoff of up to 30 s, until the data is readable or the position changes.
 ///
 /// To skip the data, [`seek`](crate::ConsumerHandle::seek) to [`resume_at`](Self::resume_at).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "cannot read {topic}-{partition} at offset {offset}: {why}; to skip it, seek({topic:?}, {partition}, {resume_at})"
+    "cannot read {topic}-{partition} at offset {offset}: {why}; to skip it, seek({topic:?}, {partition}, \
+     {resume_at})"
 )]
 #[non_exhaustive]
 pub struct ConsumeError {

@@ -116,8 +116,8 @@ impl FetchedChunk {
         }
     }
 
-    /// Ends this chunk before the batch at this byte position and offset, and returns a chunk that begins there. That one
-    /// keeps the earlier bytes, because they may end transactions.
+    /// Ends this chunk before the batch at this byte position and offset, and returns a chunk that begins
+    /// there. That one keeps the earlier bytes, because they may end transactions.
     pub(crate) fn split_off(&mut self, position: usize, offset: i64) -> Self {
         let mut rest = self.for_next_turn();
         rest.fetch_offset = offset;
@@ -136,8 +136,8 @@ impl FetchedChunk {
         }
     }
 
-    /// Updates the handler's meter: the chunk's undelivered records count as waiting, except for the next `starting`
-    /// ones, which are about to be delivered.
+    /// Updates the handler's meter: the chunk's undelivered records count as waiting, except for the next
+    /// `starting` ones, which are about to be delivered.
     pub(crate) fn count_backlog(&self, starting: u64) {
         let Range { start, end } = self.charge.offsets;
         let undelivered = distance(start.max(self.partition.positions.delivered()), end);
@@ -150,7 +150,8 @@ impl FetchedChunk {
         self.is_returned
     }
 
-    /// Marks the chunk as received and compares it with the fetched position, which advances if the chunk is next.
+    /// Marks the chunk as received and compares it with the fetched position, which advances if the chunk is
+    /// next.
     pub fn take_in(&mut self) -> Joint {
         self.round = self.partition.gate.round();
         let joint = self.partition.positions.advance_fetched(self.fetch_offset, self.next_offset);
@@ -170,8 +171,8 @@ impl FetchedChunk {
 
     /// Marks the chunk as no longer in transit.
     ///
-    /// The fetched position must be updated first. Otherwise a reset could find neither a chunk in transit nor an
-    /// unhandled record, and proceed while this chunk is being queued.
+    /// The fetched position must be updated first. Otherwise a reset could find neither a chunk in transit
+    /// nor an unhandled record, and proceed while this chunk is being queued.
     fn arrive(&mut self) {
         if self.is_in_transit {
             self.is_in_transit = false;

@@ -23,12 +23,14 @@ const UNLIMITED_SHARE: usize = usize::MAX;
 #[rtype(result = "()")]
 pub struct CreditGranted;
 
-/// Room in the queues of one stream: a number of chunks for each partition, and bytes for all of them together.
+/// Room in the queues of one stream: a number of chunks for each partition, and bytes for all of them
+/// together.
 ///
-/// A fetcher asks for a partition only while it has room, so a slow partition or stream never stops another. One
-/// response may exceed the room, because a broker returns at least one whole batch.
+/// A fetcher asks for a partition only while it has room, so a slow partition or stream never stops another.
+/// One response may exceed the room, because a broker returns at least one whole batch.
 ///
-/// A partition's *share* is the part of the stream's bytes that it may queue. It is unrelated to share groups.
+/// A partition's *share* is the part of the stream's bytes that it may queue. It is unrelated to share
+/// groups.
 ///
 /// The credit also holds what all claims of the stream need to know of it, such as its failure policy.
 pub struct Credit {
@@ -116,7 +118,8 @@ impl Credit {
         }
     }
 
-    /// Whether the stream's handler is an actor of the application that has ended. No record is then at fault.
+    /// Whether the stream's handler is an actor of the application that has ended. No record is then at
+    /// fault.
     pub(crate) fn has_lost_actor(&self) -> bool {
         self.has_lost_actor.load(SeqCst)
     }
@@ -163,8 +166,8 @@ impl Credit {
         self.open_records.load(SeqCst)
     }
 
-    /// Whether this partition's queue is below its own limits, given the chunks that one fetch brings. The stream's
-    /// bytes may still be used up.
+    /// Whether this partition's queue is below its own limits, given the chunks that one fetch brings. The
+    /// stream's bytes may still be used up.
     pub(crate) fn admits(&self, queue: &QueueLoad, chunks_per_fetch: usize) -> bool {
         let max_chunks = self.max_chunks.saturating_mul(chunks_per_fetch);
         queue.chunks.load(SeqCst) < max_chunks && queue.bytes() < self.share() && !queue.is_waiting()
@@ -187,7 +190,8 @@ impl Credit {
         share_before > share
     }
 
-    /// Like [`share_among`](Self::share_among), but also raises the share, and keeps it from widening any further.
+    /// Like [`share_among`](Self::share_among), but also raises the share, and keeps it from widening any
+    /// further.
     pub(crate) fn divide_among(&self, partitions: usize) {
         let share = self.share_of(partitions);
         self.widest_share.store(share, SeqCst);
@@ -196,14 +200,15 @@ impl Credit {
 
     /// The share at which this many partitions fit.
     ///
-    /// The shares add up to a quarter of the bytes. A partition just below its share may fetch another, and so hold
-    /// almost two. The other half of the bytes stays free for batches that exceed a share.
+    /// The shares add up to a quarter of the bytes. A partition just below its share may fetch another, and
+    /// so hold almost two. The other half of the bytes stays free for batches that exceed a share.
     fn share_of(&self, partitions: usize) -> usize {
         let all_shares = self.max_bytes / 4;
         (all_shares / partitions.max(1)).max(1)
     }
 
-    /// Doubles the share because the consumer ran out of records, unless waiting partitions hold many of the bytes.
+    /// Doubles the share because the consumer ran out of records, unless waiting partitions hold many of the
+    /// bytes.
     pub(crate) fn widen_share(&self) {
         let share = self.share();
         let widest = self.widest_share.load(SeqCst);
@@ -218,7 +223,8 @@ impl Credit {
         self.openings.load(SeqCst)
     }
 
-    /// Whether the stream as a whole is below both limits. A single partition may have room when this is `false`.
+    /// Whether the stream as a whole is below both limits. A single partition may have room when this is
+    /// `false`.
     pub fn has_room(&self) -> bool {
         self.chunks.load(SeqCst) < self.max_chunks && self.bytes.load(SeqCst) < self.max_bytes
     }
@@ -243,13 +249,15 @@ impl Credit {
         self.notify_unless(fetcher.into(), || self.has_room())
     }
 
-    /// Sends [`CreditGranted`] when a partition may have gained room; returns `false` instead if `has_room` holds now.
+    /// Sends [`CreditGranted`] when a partition may have gained room; returns `false` instead if `has_room`
+    /// holds now.
     pub(crate) fn notify_unless(
         &self,
         fetcher: Outlet<CreditGranted>,
         has_room: impl FnOnce() -> bool,
     ) -> bool {
-        // The room is checked under the lock. Room that appears after the check then finds the fetcher in the list.
+        // The room is checked under the lock. Room that appears after the check then finds the fetcher in the
+        // list.
         let mut waiting = lock(&self.waiting);
         if has_room() {
             return false;
@@ -314,8 +322,8 @@ impl QueueLoad {
         self.bytes.load(SeqCst)
     }
 
-    /// Notes that the partition has come closer to being fetched, because records that were ahead of its own on the
-    /// connection have arrived. The monitor then does not take its wait for a stall.
+    /// Notes that the partition has come closer to being fetched, because records that were ahead of its own
+    /// on the connection have arrived. The monitor then does not take its wait for a stall.
     pub(crate) fn move_up(&self) {
         self.moves.fetch_add(1, SeqCst);
     }

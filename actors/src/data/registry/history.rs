@@ -1,7 +1,7 @@
 //! What this member remembers of partitions that it owned earlier, in case the group's stored offsets vanish.
 //!
-//! The memory supplies a position only when no store has an offset, so a commit by another owner and a deliberate
-//! reset always take precedence.
+//! The memory supplies a position only when no store has an offset, so a commit by another owner and a
+//! deliberate reset always take precedence.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,11 +15,11 @@ use tokio::time::Instant;
 use super::{NO_OFFSET, NO_VERSION, OwnedPartition};
 use crate::base::sync::lock;
 
-/// How long a member that rejoins after losing its claims delays the offset reset of partitions that may have been a
-/// peer's.
+/// How long a member that rejoins after losing its claims delays the offset reset of partitions that may have
+/// been a peer's.
 ///
-/// The group's offsets are wiped, and the first member to rejoin is assigned everything. If it reset a peer's partition
-/// at once, the stored result would take precedence over the offset that the peer remembers.
+/// The group's offsets are wiped, and the first member to rejoin is assigned everything. If it reset a peer's
+/// partition at once, the stored result would take precedence over the offset that the peer remembers.
 const REJOIN_GRACE: Duration = Duration::from_secs(30);
 
 /// How many deleted topics are remembered. A filter can match any number of temporary topics.
@@ -45,8 +45,8 @@ pub(crate) enum Recalled {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Resume {
     pub(crate) offset: i64,
-    /// The offset may have vanished with its topic: Kafka drops the offsets of a deleted topic, and brokers before 2.8
-    /// report no topic ids.
+    /// The offset may have vanished with its topic: Kafka drops the offsets of a deleted topic, and brokers
+    /// before 2.8 report no topic ids.
     pub(crate) may_be_recreated: bool,
 }
 
@@ -201,8 +201,8 @@ impl History {
 
         let resume = if has_no_node { topic.resume(earlier) } else { None };
 
-        // If nothing was committed in a recreated topic, only this keeps `auto.offset.reset` from deciding where the
-        // next claim of the new log starts.
+        // If nothing was committed in a recreated topic, only this keeps `auto.offset.reset` from deciding
+        // where the next claim of the new log starts.
         if has_no_node && resume.is_none() && held_until.is_none() && topic.is_new_log(key.partition) {
             return Some(Recalled::Recreated);
         }
@@ -212,7 +212,8 @@ impl History {
 }
 
 impl HistoryState {
-    /// Begins the history of a topic that did not exist before. It counts as recreated if one of its name was deleted.
+    /// Begins the history of a topic that did not exist before. It counts as recreated if one of its name was
+    /// deleted.
     fn topic_appeared(&mut self, name: &str, identity: Option<TopicIdentity>) -> TopicHistory {
         let index = self.deleted.iter().position(|deleted| *deleted.name == *name);
         let Some(index) = index else { return TopicHistory::default() };
@@ -258,7 +259,8 @@ impl TopicHistory {
             return Some(Resume { offset: committed, may_be_recreated });
         }
 
-        // Without automatic commits, an offset that was resumed is not stored again. It passes from claim to claim.
+        // Without automatic commits, an offset that was resumed is not stored again. It passes from claim to
+        // claim.
         let Some(Recalled::Read { resume: Some(resumed), .. }) = earlier.commits.recalled() else {
             return None;
         };

@@ -1,8 +1,8 @@
 //! The partitions that this member owns, shared by all its actors.
 //!
-//! The rebalance coordinator inserts a partition once its committed offset is read, and removes it when it is revoked
-//! or lost. An [`OwnedPartition`] belongs to one claim. A partition that returns gets a new one, so a late chunk or
-//! acknowledgement of the old claim has no effect.
+//! The rebalance coordinator inserts a partition once its committed offset is read, and removes it when it is
+//! revoked or lost. An [`OwnedPartition`] belongs to one claim. A partition that returns gets a new one, so a
+//! late chunk or acknowledgement of the old claim has no effect.
 //!
 //! ```text
 //! ── insert ──▶ owned ── retire ──▶ retired ── settle ──▶ in its final commit
@@ -52,9 +52,9 @@ pub(crate) use pausing::BY_OPERATOR;
 use pausing::Pauses;
 pub(crate) use puller::{AckStyle, Puller};
 
-/// The number of shards of the maps that periodic checks scan. A scan locks each shard, even an empty one, and
-/// dashmap's default is four shards for each core. These maps change only when a claim begins or ends, so more
-/// shards would gain nothing.
+/// The number of shards of the maps that periodic checks scan. A scan locks each shard, even an empty one,
+/// and dashmap's default is four shards for each core. These maps change only when a claim begins or ends, so
+/// more shards would gain nothing.
 const SCANNED_SHARDS: usize = 2;
 
 /// The partitions that one member owns.
@@ -63,7 +63,8 @@ pub struct TopicRegistry {
     partitions: DashMap<TopicPartition, Arc<OwnedPartition>>,
     /// Revoked claims whose final commit has not started.
     retired: DashMap<TopicPartition, Arc<OwnedPartition>>,
-    /// Revoked claims whose final commit has started. Each counts for as long as somebody else keeps it alive.
+    /// Revoked claims whose final commit has started. Each counts for as long as somebody else keeps it
+    /// alive.
     in_final_commit: DashMap<TopicPartition, Weak<OwnedPartition>>,
     paused: Pauses,
     /// How many records offset resets have skipped.
@@ -113,7 +114,8 @@ impl TopicRegistry {
         claim.named_inputs.get_or_init(|| Arc::clone(&self.named));
         claim.give_up_counts.get_or_init(|| Arc::clone(&self.give_up_counts));
 
-        // The lock is held until the claim is inserted. A pause in between would neither be applied nor find the claim.
+        // The lock is held until the claim is inserted. A pause in between would neither be applied nor find
+        // the claim.
         let mut paused = self.paused.lock();
         paused.apply(&claim);
 
@@ -124,7 +126,8 @@ impl TopicRegistry {
         }
     }
 
-    /// Replaces `claim` with its [renewed](OwnedPartition::renewed) copy, or returns `false` if it is not current.
+    /// Replaces `claim` with its [renewed](OwnedPartition::renewed) copy, or returns `false` if it is not
+    /// current.
     pub fn renew(&self, claim: &Arc<OwnedPartition>, renewed: Arc<OwnedPartition>) -> bool {
         // Without this lock, a pause could reach the old claim after its pauses have been copied.
         let _pausing = self.paused.lock();
@@ -150,7 +153,8 @@ impl TopicRegistry {
         NonZeroU32::new(*self.partition_counts.get(topic)?)
     }
 
-    /// Removes a revoked partition, which stays committable until [`settle`](Self::settle) or [`forget`](Self::forget).
+    /// Removes a revoked partition, which stays committable until [`settle`](Self::settle) or
+    /// [`forget`](Self::forget).
     pub fn retire(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
         let (_, claim) = self.partitions.remove(topic_partition)?;
 
@@ -168,7 +172,8 @@ impl TopicRegistry {
         for claim in retired {
             claim.retire();
 
-            // The claim enters one map before it leaves the other, so that a concurrent `forget` always finds it.
+            // The claim enters one map before it leaves the other, so that a concurrent `forget` always finds
+            // it.
             let key = &claim.topic_partition;
             self.in_final_commit.insert(key.clone(), Arc::downgrade(&claim));
             let removed = self.retired.remove_if(key, |_, retired| Arc::ptr_eq(retired, &claim));
@@ -209,8 +214,8 @@ impl TopicRegistry {
         }
     }
 
-    /// Begins or ends the hold on the commits of an owned or revoked partition. A recreation must be marked before the
-    /// hold ends.
+    /// Begins or ends the hold on the commits of an owned or revoked partition. A recreation must be marked
+    /// before the hold ends.
     pub(crate) fn set_on_hold(&self, topic_partition: &TopicPartition, is_on_hold: bool) {
         // Without this lock, the change could reach a claim that `renew` has just copied.
         let _renewing = self.paused.lock();
@@ -219,8 +224,8 @@ impl TopicRegistry {
         }
     }
 
-    /// Names the topic in the stamps of a partition's commits, and records whether the member's grant covers that topic.
-    /// If it does, fetches use that topic's id too. A recreation must be marked first.
+    /// Names the topic in the stamps of a partition's commits, and records whether the member's grant covers
+    /// that topic. If it does, fetches use that topic's id too. A recreation must be marked first.
     pub(crate) fn identify(&self, topic_partition: &TopicPartition, topic: TopicIdentity, is_granted: bool) {
         // Without this lock, a renewed claim could keep the id of a deleted topic.
         let _renewing = self.paused.lock();
@@ -309,7 +314,8 @@ impl TopicRegistry {
         self.matching(|_| true)
     }
 
-    /// The owned partitions that pass `test`, in order. Periodic checks use this to avoid sorting all partitions.
+    /// The owned partitions that pass `test`, in order. Periodic checks use this to avoid sorting all
+    /// partitions.
     pub(crate) fn matching(&self, test: impl Fn(&OwnedPartition) -> bool) -> Vec<Arc<OwnedPartition>> {
         sorted_claims(&[&self.partitions], test)
     }
@@ -344,8 +350,8 @@ fn sorted_claims(
     maps: &[&DashMap<TopicPartition, Arc<OwnedPartition>>],
     test: impl Fn(&OwnedPartition) -> bool,
 ) -> Vec<Arc<OwnedPartition>> {
-    // A test that locks a claim's progress may wake tasks. A simulation repeats only if they wake in a fixed order, so it
-    // tests the sorted claims. Otherwise the test comes first, which leaves less to sort.
+    // A test that locks a claim's progress may wake tasks. A simulation repeats only if they wake in a fixed
+    // order, so it tests the sorted claims. Otherwise the test comes first, which leaves less to sort.
     let tests_in_order = clock::is_paused();
 
     // A test runs under the lock of a map, and may end spans if it locks an outbox.

@@ -10,8 +10,8 @@ use super::{Halt, HaltReason, ListenerStart, OwnedPartition, TopicRegistry};
 use crate::data::lease::SessionEpoch;
 use crate::data::traces::{DeferringGuard, lock_deferring_spans};
 
-/// The reason of a pause that an operator has begun. If a rebalance ends such a pause, the member warns, because an
-/// operator does not learn of rebalances as the application does.
+/// The reason of a pause that an operator has begun. If a rebalance ends such a pause, the member warns,
+/// because an operator does not learn of rebalances as the application does.
 pub(crate) const BY_OPERATOR: &str = "paused by an operator";
 /// Why the pause of a lost partition ends without a resume.
 pub(super) const LOST: &str = "the member has lost the partition or its session";
@@ -26,8 +26,8 @@ pub(super) struct Pauses(Mutex<Paused>);
 pub(super) struct Paused {
     /// Paused topics, which also pause future claims.
     topics: OrderedMap<Arc<str>, Halt>,
-    /// Paused partitions that this member may reclaim without releasing them: for another thread, or after a restart of
-    /// the rebalance coordinator.
+    /// Paused partitions that this member may reclaim without releasing them: for another thread, or after a
+    /// restart of the rebalance coordinator.
     kept: OrderedMap<TopicPartition, KeptPause>,
     /// The partitions whose last pause by an operator has ended without a resume, each with the warning.
     ended: BTreeMap<TopicPartition, String>,

@@ -2,9 +2,9 @@
 //!
 //! A pulled record is *open* until the application acknowledges it, and no commit passes it meanwhile.
 //!
-//! With `pull_with_acks`, the application has said that it acknowledges. With only `enable.auto.offset.store=false` that
-//! is unknown, because earlier releases ignored the property. Wherever open records would block a program that has not
-//! acknowledged any, its pulls count as acknowledgements.
+//! With `pull_with_acks`, the application has said that it acknowledges. With only
+//! `enable.auto.offset.store=false` that is unknown, because earlier releases ignored the property. Wherever
+//! open records would block a program that has not acknowledged any, its pulls count as acknowledgements.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Mutex;
@@ -46,8 +46,8 @@ pub(crate) struct PullerState {
     pub(crate) busy_since: Option<Instant>,
     /// Since when the stream has had open records.
     pub(crate) open_since: Option<Instant>,
-    /// A commit has covered records that the application had not acknowledged. Without tokens, that holds until its next pull
-    /// or `ack()`.
+    /// A commit has covered records that the application had not acknowledged. Without tokens, that holds
+    /// until its next pull or `ack()`.
     has_committed_open_records: bool,
     has_warned: bool,
 }
@@ -72,8 +72,8 @@ pub(crate) struct Puller {
     state: Mutex<PullerState>,
 }
 
-// A `Record` refers to its puller, and applications pass records to `catch_unwind`. No panic can break the callback or
-// the waker, which keep their state in atomics.
+// A `Record` refers to its puller, and applications pass records to `catch_unwind`. No panic can break the
+// callback or the waker, which keep their state in atomics.
 impl UnwindSafe for Puller {}
 impl RefUnwindSafe for Puller {}
 
@@ -97,7 +97,8 @@ impl Puller {
         self.state().ack_style >= AckStyle::Acks
     }
 
-    /// Warns once if the application has `open` records for long, or many of them, and has never acknowledged one.
+    /// Warns once if the application has `open` records for long, or many of them, and has never acknowledged
+    /// one.
     pub(crate) fn warn_if_silent(&self, open: usize) {
         let mut state = self.state();
         if state.ack_style != AckStyle::Unknown || state.has_warned || open == 0 {
@@ -111,7 +112,9 @@ impl Puller {
             tracing::warn!(
                 stream = self.stream,
                 open,
-                "no pulled record has been acknowledged, so none is committed; call ack(), or remove enable.auto.offset.store=false; if the loop acknowledges later, subscribe with pull_with_acks"
+                "no pulled record has been acknowledged, so none is committed; call ack(), or remove \
+                 enable.auto.offset.store=false; if the loop acknowledges later, subscribe with \
+                 pull_with_acks"
             );
         }
     }
@@ -126,11 +129,11 @@ impl OwnedPartition {
         (puller.count)(closed);
     }
 
-    /// Acknowledges the open records on behalf of an application that has never acknowledged one, because a seek or an
-    /// offset reset waits for them.
+    /// Acknowledges the open records on behalf of an application that has never acknowledged one, because a
+    /// seek or an offset reset waits for them.
     ///
-    /// The application has pulled the records 0 to 9. If it has asked for the next one, all ten are acknowledged.
-    /// Otherwise it may still be working on record 9, which stays open.
+    /// The application has pulled the records 0 to 9. If it has asked for the next one, all ten are
+    /// acknowledged. Otherwise it may still be working on record 9, which stays open.
     pub(super) fn presume_acknowledged(&self) {
         let Some(puller) = self.credit.puller.get() else { return };
         let state = puller.state();
@@ -172,7 +175,8 @@ impl OwnedPartition {
         self.positions.progress(|progress| progress.declare_finished(offset));
     }
 
-    /// Whether an application with explicit acknowledgements may still be working on a record that it has committed.
+    /// Whether an application with explicit acknowledgements may still be working on a record that it has
+    /// committed.
     pub(crate) fn may_work_on_committed_record(&self) -> bool {
         let Some(puller) = self.credit.puller.get() else { return false };
         let state = puller.state();
@@ -197,7 +201,8 @@ impl OwnedPartition {
         self.tokens.load(SeqCst) > 0 && first_open.is_some_and(|first_open| first_open.record < offset)
     }
 
-    /// Whether a loop has pulled a record or batch and committed it, but has not pulled again. It may still be working on it.
+    /// Whether a loop has pulled a record or batch and committed it, but has not pulled again. It may still
+    /// be working on it.
     pub(crate) fn holds_only_committed_records(&self) -> bool {
         // In this order, a pull that is just returning a further record does not count.
         let acked = self.positions.acked();

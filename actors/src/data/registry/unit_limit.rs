@@ -1,7 +1,7 @@
 //! Keeps a stream's batches and its runs of deferred records small enough for a transaction.
 //!
-//! The output of one batch, or of the records that one receipt finishes, is a *unit* that no cut can divide. After a unit
-//! has outlasted its transaction, the stream forms smaller ones for a while.
+//! The output of one batch, or of the records that one receipt finishes, is a *unit* that no cut can divide.
+//! After a unit has outlasted its transaction, the stream forms smaller ones for a while.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -45,17 +45,17 @@ impl UnitLimit {
         self.bytes.load(Relaxed)
     }
 
-    /// Lowers the limits, because a unit of this many `inputs` and `bytes` has outlasted its transaction. Brokers have
-    /// `stored` so many bytes in that transaction. Returns `false` if units cannot be smaller.
+    /// Lowers the limits, because a unit of this many `inputs` and `bytes` has outlasted its transaction.
+    /// Brokers have `stored` so many bytes in that transaction. Returns `false` if units cannot be smaller.
     pub(crate) fn lower(&self, inputs: usize, bytes: usize, stored: usize) -> bool {
         let inputs = inputs.min(self.records());
         if inputs <= 1 {
             return false;
         }
 
-        // The aim is an eighth of what was stored, because under a quota much of that is a burst that does not repeat.
-        // If 40 MB of a unit of 80 MB were stored, the next units have 5 MB. Less than an eighth of the unit counts as
-        // an eighth, so one timeout divides the limits by about 64 at most.
+        // The aim is an eighth of what was stored, because under a quota much of that is a burst that does
+        // not repeat. If 40 MB of a unit of 80 MB were stored, the next units have 5 MB. Less than an eighth
+        // of the unit counts as an eighth, so one timeout divides the limits by about 64 at most.
         let stored = stored.max(bytes / 8).max(1);
         let divisor = (8 * bytes / stored).max(MIN_DIVISOR);
 

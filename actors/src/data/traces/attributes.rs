@@ -1,7 +1,7 @@
 //! The attributes of OpenTelemetry's semantic conventions for Kafka.
 //!
-//! They bypass a span's fields, which every log line in the span would repeat. Keys and values of records may be personal
-//! data, and are left out.
+//! They bypass a span's fields, which every log line in the span would repeat. Keys and values of records may
+//! be personal data, and are left out.
 
 use tracing::Span;
 

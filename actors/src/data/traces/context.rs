@@ -13,7 +13,8 @@ use tracing_opentelemetry::{OpenTelemetrySpanExt, SetParentError};
 
 use super::{Consumed, attributes};
 
-/// The longest header value that the application's propagator reads or writes. It is the limit of W3C Baggage.
+/// The longest header value that the application's propagator reads or writes. It is the limit of W3C
+/// Baggage.
 const MAX_VALUE_BYTES: usize = 8192;
 
 /// A span and its baggage, either of which may be absent.
@@ -37,8 +38,8 @@ impl TraceContext {
             return attached;
         }
 
-        // A layer `with_context_activation(false)` does not attach the context of an entered span. The application may also
-        // have attached a new context that only has baggage.
+        // A layer `with_context_activation(false)` does not attach the context of an entered span. The
+        // application may also have attached a new context that only has baggage.
         let of_span = Self::of_span(&Span::current());
         if !of_span.has_span() {
             return attached;
@@ -50,7 +51,8 @@ impl TraceContext {
         Self(of_span.0.with_baggage(baggage_of(attached.0.baggage().iter())))
     }
 
-    /// The context of a span. This starts the span, so its parent, its name and its kind cannot change afterwards.
+    /// The context of a span. This starts the span, so its parent, its name and its kind cannot change
+    /// afterwards.
     pub(crate) fn of_span(span: &Span) -> Self {
         Self(span.context())
     }
@@ -77,10 +79,12 @@ impl TraceContext {
         Self(self.0.with_value(Processed { topic: topic.to_owned(), partition, offset }))
     }
 
-    /// The context for output of a record that is not the one that this context processes, such as a record of a batch.
+    /// The context for output of a record that is not the one that this context processes, such as a record
+    /// of a batch.
     ///
-    /// It has this context's span or else the input's, and the baggage of both. Baggage that came with another record is left
-    /// out: if the call of record 9 emits for the deferred record 8, that output must not name the tenant of 9.
+    /// It has this context's span or else the input's, and the baggage of both. Baggage that came with
+    /// another record is left out: if the call of record 9 emits for the deferred record 8, that output must
+    /// not name the tenant of 9.
     pub(crate) fn inheriting(&self, of_input: &Self) -> Self {
         let has_own_baggage = self.0.get::<Processed>().is_none();
         let own_entries = self.0.baggage().iter().filter(|_| has_own_baggage);
@@ -111,8 +115,9 @@ impl TraceContext {
         })
     }
 
-    /// Makes a span that has not started a child of this context, or a root if that has no span. The span gets the baggage
-    /// in both cases. Returns `false` if the subscriber has no OpenTelemetry layer of Troupe's version.
+    /// Makes a span that has not started a child of this context, or a root if that has no span. The span
+    /// gets the baggage in both cases. Returns `false` if the subscriber has no OpenTelemetry layer of
+    /// Troupe's version.
     pub(crate) fn set_as_parent_of(&self, span: &Span) -> bool {
         !matches!(span.set_parent(self.0.clone()), Err(SetParentError::LayerNotFound))
     }
@@ -160,9 +165,11 @@ pub(crate) fn header_names() -> Vec<String> {
     with_propagator(|propagator| propagator.fields().map(str::to_owned).collect())
 }
 
-/// Calls `work` with the global propagator, or with that of W3C Trace Context if the application has set none.
+/// Calls `work` with the global propagator, or with that of W3C Trace Context if the application has set
+/// none.
 ///
-/// Headers come from other programs, and must not fail their record. So a propagator that panics yields the default value.
+/// Headers come from other programs, and must not fail their record. So a propagator that panics yields the
+/// default value.
 fn with_propagator<T: Default>(work: impl Fn(&dyn TextMapPropagator) -> T) -> T {
     let choose = |global: &dyn TextMapPropagator| {
         let is_set = global.fields().next().is_some();
@@ -180,7 +187,8 @@ pub(super) fn set_error_status(span: &Span, description: &str) {
     span.set_status(Status::error(description.to_owned()));
 }
 
-/// The names and values of a record's UTF-8 headers. If a name repeats, the last value wins, as in Kafka's `lastHeader`.
+/// The names and values of a record's UTF-8 headers. If a name repeats, the last value wins, as in Kafka's
+/// `lastHeader`.
 struct TextHeaders<'a>(Vec<(&'a str, &'a str)>);
 
 impl<'a> TextHeaders<'a> {

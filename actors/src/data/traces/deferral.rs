@@ -1,7 +1,7 @@
 //! Defers the end of spans until their thread has released its locks.
 //!
-//! Ending a span runs the application's layers and its exporter. They may be slow, or call Troupe: a layer that calls
-//! `Producer::status` under the lock of the writer's state would wait for its own thread.
+//! Ending a span runs the application's layers and its exporter. They may be slow, or call Troupe: a layer
+//! that calls `Producer::status` under the lock of the writer's state would wait for its own thread.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -18,7 +18,8 @@ thread_local! {
     static DEFERRED: RefCell<Vec<Box<dyn Any>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// While a thread holds one of these, its `send` spans do not end. Begin it before taking a lock, and drop it after the lock.
+/// While a thread holds one of these, its `send` spans do not end. Begin it before taking a lock, and drop it
+/// after the lock.
 pub(crate) struct SpanDeferral {
     stays_on_its_thread: PhantomData<*const ()>,
 }
@@ -49,7 +50,8 @@ impl Drop for SpanDeferral {
     }
 }
 
-/// Drops `value` once this thread holds no [`SpanDeferral`], which may be now. Values are dropped in the order of these calls.
+/// Drops `value` once this thread holds no [`SpanDeferral`], which may be now. Values are dropped in the
+/// order of these calls.
 pub(crate) fn drop_deferred(value: impl Any) {
     if DEPTH.get() > 0 {
         // An exiting thread may have lost its list. The value is then dropped at once.

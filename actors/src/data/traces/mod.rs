@@ -1,6 +1,7 @@
 //! OpenTelemetry's messaging conventions: the trace context in headers, and the spans of produced records.
 //!
-//! Only `context.rs` uses the crates of OpenTelemetry. Without the feature `opentelemetry`, `no_context.rs` takes its place.
+//! Only `context.rs` uses the crates of OpenTelemetry. Without the feature `opentelemetry`, `no_context.rs`
+//! takes its place.
 
 pub(crate) mod attributes;
 #[cfg(feature = "opentelemetry")]
@@ -38,7 +39,8 @@ impl Conventions {
         let conventions = Self { is_requested: config.opentelemetry_conventions };
         if conventions.is_requested && !conventions.is_on() && !HAS_WARNED.swap(true, Relaxed) {
             tracing::warn!(
-                "troupe.opentelemetry.conventions has no effect; enable the feature opentelemetry of kafka-troupe"
+                "troupe.opentelemetry.conventions has no effect; enable the feature opentelemetry of \
+                 kafka-troupe"
             );
         }
         conventions
@@ -59,10 +61,11 @@ pub(crate) struct Consumed<'a> {
     pub(crate) headers: Vec<Header<'a>>,
 }
 
-/// Warns if the process's first span shows that Troupe cannot reach the application's OpenTelemetry layer. Call this with an
-/// enabled span, before its parent is set.
+/// Warns if the process's first span shows that Troupe cannot reach the application's OpenTelemetry layer.
+/// Call this with an enabled span, before its parent is set.
 ///
-/// A layer of another version still exports the spans, but each in a trace of its own. Nothing else would explain that.
+/// A layer of another version still exports the spans, but each in a trace of its own. Nothing else would
+/// explain that.
 pub(crate) fn expect_layer(span: &Span) {
     static IS_CHECKED: AtomicBool = AtomicBool::new(false);
 
@@ -73,8 +76,9 @@ pub(crate) fn expect_layer(span: &Span) {
     let has_layer = TraceContext::current().set_as_parent_of(span);
     if !has_layer {
         tracing::warn!(
-            "troupe.opentelemetry.conventions is set, but the subscriber has no layer of tracing-opentelemetry 0.34, so \
-             spans get no parents or links; add that layer, and run `cargo tree --duplicates` to find other versions"
+            "troupe.opentelemetry.conventions is set, but the subscriber has no layer of \
+             tracing-opentelemetry 0.34, so spans get no parents or links; add that layer, and run \
+             `cargo tree --duplicates` to find other versions"
         );
     }
 }

@@ -1,4 +1,5 @@
-//! Takes the place of `context.rs` without the feature `opentelemetry`. No context then has a span or baggage.
+//! Takes the place of `context.rs` without the feature `opentelemetry`. No context then has a span or
+//! baggage.
 
 use kafka_troupe_proto::kafka::records::Header;
 use tracing::Span;

@@ -1,7 +1,8 @@
 //! Follows the spans of a claim's output through its outbox.
 //!
-//! An outbox reorders and drops its records as plain bytes, and numbers them only when they are released. So a span is known by
-//! its record's [`fingerprint`] until a writer takes that record, and by the record's number from then on.
+//! An outbox reorders and drops its records as plain bytes, and numbers them only when they are released. So
+//! a span is known by its record's [`fingerprint`] until a writer takes that record, and by the record's
+//! number from then on.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -114,7 +115,8 @@ impl OutputSpans {
         }
     }
 
-    /// The claim has ended. With transactions, its final commit can still store its output, unless there was an abort.
+    /// The claim has ended. With transactions, its final commit can still store its output, unless there was
+    /// an abort.
     pub(crate) fn claim_ended(&mut self, is_transactional: bool) {
         if is_transactional && !self.is_aborted {
             return;

@@ -11,9 +11,10 @@ use crate::base::sync::lock;
 
 /// A handle to the span of a produced record. The default has no span, and its methods do nothing.
 ///
-/// The span ends when its last handle is dropped, with the latest outcome that was noted. So no path that loses a record can
-/// leave its span open, or end it as a success. Ending a span runs the application's exporter, so a thread that may drop a
-/// handle under a lock must hold a [`SpanDeferral`](super::SpanDeferral).
+/// The span ends when its last handle is dropped, with the latest outcome that was noted. So no path that
+/// loses a record can leave its span open, or end it as a success. Ending a span runs the application's
+/// exporter, so a thread that may drop a handle under a lock must hold a
+/// [`SpanDeferral`](super::SpanDeferral).
 #[derive(Clone, Default)]
 pub(crate) struct SendSpan(Option<Arc<OpenSpan>>);
 
@@ -108,7 +109,8 @@ impl SendSpan {
         });
     }
 
-    /// The record's transaction was given up before the record was stored. A failure of the record itself says more, and stays.
+    /// The record's transaction was given up before the record was stored. A failure of the record itself
+    /// says more, and stays.
     pub(super) fn aborted(&self) {
         self.update(|outcome| matches!(outcome, Outcome::Abandoned).then_some(Outcome::Uncommitted(None)));
     }
@@ -148,8 +150,8 @@ impl Drop for OpenSpan {
 
 /// Recognizes an encoded record, which an outbox stores without any identity of its own.
 ///
-/// Records with a span differ at least in their trace headers. Those with an explicit context can be equal, and then it does
-/// not matter which of them gets which span.
+/// Records with a span differ at least in their trace headers. Those with an explicit context can be equal,
+/// and then it does not matter which of them gets which span.
 pub(super) fn fingerprint(encoded: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(encoded);

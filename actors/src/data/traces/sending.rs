@@ -14,8 +14,8 @@ const PRODUCER: &str = "producer";
 /// The kind of a span whose record carries another context.
 const CLIENT: &str = "client";
 
-/// Begins the span of a record, which may be the output of `input`. Adds those trace headers with which the record stays
-/// within `max_bytes`.
+/// Begins the span of a record, which may be the output of `input`. Adds those trace headers with which the
+/// record stays within `max_bytes`.
 #[inline(never)]
 pub(crate) fn begin_send(
     record: &mut Outgoing<'_>,
@@ -50,7 +50,8 @@ pub(crate) fn begin_send(
     SendSpan::if_recording(span)
 }
 
-/// Begins the span of the dead letter or the retry of `input`. That is a copy of the record, so it gets no new context.
+/// Begins the span of the dead letter or the retry of `input`. That is a copy of the record, so it gets no
+/// new context.
 #[inline(never)]
 pub(crate) fn begin_letter(letter: &Outgoing<'_>, input: &Consumed<'_>) -> SendSpan {
     let span = new_span(letter, CLIENT);
@@ -65,7 +66,8 @@ pub(crate) fn begin_letter(letter: &Outgoing<'_>, input: &Consumed<'_>) -> SendS
 fn new_span(record: &Outgoing<'_>, kind: &'static str) -> Span {
     let topic = record.topic();
 
-    // Only OpenTelemetry learns of the parent. A parent in `tracing` would stay open until the record is stored.
+    // Only OpenTelemetry learns of the parent. A parent in `tracing` would stay open until the record is
+    // stored.
     let span = tracing::debug_span!(
         target: TARGET,
         parent: None,

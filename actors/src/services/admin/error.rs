@@ -16,7 +16,8 @@ pub enum AdminError {
     ZooKeeper(#[from] ZkError),
     /// A group or topic name is not a valid ZooKeeper node name.
     #[error(
-        "invalid {what} name {name:?}: it must not be empty, . or .., or contain a slash or a control character"
+        "invalid {what} name {name:?}: it must not be empty, . or .., or contain a slash or a control \
+         character"
     )]
     Name {
         /// `group` or `topic`.
@@ -92,7 +93,8 @@ pub enum AdminError {
     },
     /// No broker could be reached.
     #[error(
-        "no broker answers: {why}; check that the brokers are running and that the addresses match their listeners"
+        "no broker answers: {why}; check that the brokers are running and that the addresses match their \
+         listeners"
     )]
     Unreachable {
         /// The error for each broker.
@@ -138,7 +140,8 @@ pub enum AdminError {
     },
     /// The group has moved to the brokers, so the operation cannot be done in ZooKeeper alone.
     #[error(
-        "the group {group:?} has moved to the brokers: delete it with `troupe groups delete`, giving both --zookeeper and --bootstrap-server"
+        "the group {group:?} has moved to the brokers: delete it with `troupe groups delete`, giving both \
+         --zookeeper and --bootstrap-server"
     )]
     Moved {
         /// The group id.
@@ -154,7 +157,8 @@ pub enum AdminError {
     },
     /// The switch of a group was undone while a move waited for the members.
     #[error(
-        "the group {group:?} was switched again during this move: check that no other move is running, and retry"
+        "the group {group:?} was switched again during this move: check that no other move is running, and \
+         retry"
     )]
     MoveReversed {
         /// The group id.

@@ -25,9 +25,10 @@ use crate::services::topic_metadata::{KnownTopic, MetadataSnapshot};
 
 /// A client for topics, log offsets, groups and committed offsets on Kafka brokers.
 ///
-/// Clones share their connections. Each call retries transient errors (a leader or coordinator that moves, loads or
-/// restarts) until the [timeout](Self::with_timeout). Only [`create_topic`](Self::create_topic) creates a topic, except that
-/// [`commit`](Self::commit) and [`coordinator_of`](Self::coordinator_of) make the brokers create `__consumer_offsets`.
+/// Clones share their connections. Each call retries transient errors (a leader or coordinator that moves,
+/// loads or restarts) until the [timeout](Self::with_timeout). Only [`create_topic`](Self::create_topic)
+/// creates a topic, except that [`commit`](Self::commit) and [`coordinator_of`](Self::coordinator_of) make
+/// the brokers create `__consumer_offsets`.
 #[derive(Clone, Debug)]
 pub struct KafkaAdmin {
     pub(super) client: ClusterClient,
@@ -107,7 +108,8 @@ impl KafkaAdmin {
     /// Discovers the cluster from `servers` (`bootstrap.servers`), trying each server once.
     ///
     /// # Errors
-    /// [`AdminError::Unreachable`] if no server responds; [`AdminError::Security`] for a wrong security setting.
+    /// [`AdminError::Unreachable`] if no server responds; [`AdminError::Security`] for a wrong security
+    /// setting.
     pub async fn connect(servers: Vec<ServerAddress>, options: ConnectOptions) -> Result<Self, AdminError> {
         let admin = Self::from_brokers(BrokerAddress::seeds(&servers), options).verified().await?;
         let Err(errors) = with_runtime(admin.client.metadata(Some(&Topics::new()))).await else {
@@ -126,8 +128,9 @@ impl KafkaAdmin {
         Err(AdminError::Unreachable { why: errors.into() })
     }
 
-    /// Connects with the `bootstrap.servers`, security settings and `isolation.level` of a consumer's configuration, which
-    /// needs no `group.id`. Without `bootstrap.servers`, it uses the brokers that are registered at `zookeeper.connect`.
+    /// Connects with the `bootstrap.servers`, security settings and `isolation.level` of a consumer's
+    /// configuration, which needs no `group.id`. Without `bootstrap.servers`, it uses the brokers that are
+    /// registered at `zookeeper.connect`.
     ///
     /// # Errors
     /// [`AdminError::Refused`] if the configuration is invalid, and the errors of [`connect`](Self::connect).
@@ -178,7 +181,8 @@ impl KafkaAdmin {
         }
     }
 
-    /// Tries the TLS and SASL settings, if there are any, so that a wrong one is not retried until the timeout.
+    /// Tries the TLS and SASL settings, if there are any, so that a wrong one is not retried until the
+    /// timeout.
     ///
     /// # Errors
     /// [`AdminError::Security`]. Brokers that are unreachable cause no error.
@@ -195,7 +199,8 @@ impl KafkaAdmin {
         with_runtime(check_security(&self.brokers(), &self.client.options)).await.map_err(refused)
     }
 
-    /// Sets the timeout of each call, including retries. The default is the options' `socket.timeout.ms` (30 s).
+    /// Sets the timeout of each call, including retries. The default is the options' `socket.timeout.ms`
+    /// (30 s).
     pub fn with_timeout(mut self, limit: Duration) -> Self {
         self.client.limit = limit;
         Self { limit, ..self }
@@ -258,8 +263,8 @@ impl KafkaAdmin {
         Ok(MetadataSnapshot::of(None, self.client.metadata(None).await?))
     }
 
-    /// Connects to the group's coordinator, or returns `None` if the group cannot have stored anything in Kafka. That
-    /// check comes first because a coordinator lookup makes the brokers create the offsets topic.
+    /// Connects to the group's coordinator, or returns `None` if the group cannot have stored anything in
+    /// Kafka. That check comes first because a coordinator lookup makes the brokers create the offsets topic.
     pub(super) async fn coordinator_if_any(&self, group: &str) -> Result<Option<Connection>, AttemptError> {
         let may_exist = self.is_used || self.may_have_group(group).await?;
         if !may_exist {
@@ -269,8 +274,8 @@ impl KafkaAdmin {
         self.coordinator(group).await.map(Some)
     }
 
-    /// Fetches metadata, retrying for a while if it lists no topics. A broker that has just started reports none, so a
-    /// group would seem to have no offsets, and a copy could overwrite them.
+    /// Fetches metadata, retrying for a while if it lists no topics. A broker that has just started reports
+    /// none, so a group would seem to have no offsets, and a copy could overwrite them.
     async fn settled_snapshot(&self) -> Result<MetadataSnapshot, AttemptError> {
         let until = Instant::now() + EMPTY_METADATA_WAIT.min(self.limit / 3);
         loop {
@@ -314,10 +319,12 @@ impl KafkaAdmin {
         Ok(self.client.connect_checked(&broker).await?)
     }
 
-    /// The broker that coordinates a group. The request makes brokers create `__consumer_offsets` if it is missing.
+    /// The broker that coordinates a group. The request makes brokers create `__consumer_offsets` if it is
+    /// missing.
     ///
     /// # Errors
-    /// [`AdminError::TimedOut`] without a coordinator; [`AdminError::Refused`] if access to the group is denied.
+    /// [`AdminError::TimedOut`] without a coordinator; [`AdminError::Refused`] if access to the group is
+    /// denied.
     pub async fn coordinator_of(&self, group: &str) -> Result<BrokerAddress, AdminError> {
         let what = format!("coordinator of group {group:?}");
         self.retry_for_group(what, group, || self.find_coordinator(group)).await

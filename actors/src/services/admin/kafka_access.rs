@@ -56,7 +56,8 @@ impl KafkaAdmin {
         .await
     }
 
-    /// Whether `broker` may be the coordinator of an existing `group`. Fails if the client may not describe the group.
+    /// Whether `broker` may be the coordinator of an existing `group`. Fails if the client may not describe
+    /// the group.
     pub(super) async fn may_coordinate(
         &self,
         broker: &BrokerAddress,

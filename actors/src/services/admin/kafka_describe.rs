@@ -18,8 +18,8 @@ use crate::clients::brokers::Acl;
 /// The state that DescribeGroups reports for an unknown group.
 const DEAD: &str = "Dead";
 
-/// Describes a classic or KIP-848 group. ConsumerGroupDescribe does not find the former, and DescribeGroups reports the
-/// latter as `Dead`.
+/// Describes a classic or KIP-848 group. ConsumerGroupDescribe does not find the former, and DescribeGroups
+/// reports the latter as `Dead`.
 pub(super) async fn describe_consumer_group(
     connection: &mut BrokerConnection,
     group: &str,

@@ -37,7 +37,8 @@ const CONSUMER_GROUP_TYPES: [&str; 2] = [CLASSIC, CONSUMER];
 pub struct KafkaGroupListing {
     /// The group id.
     pub name: String,
-    /// `classic`, `consumer` (KIP-848), `share` or `streams`; `None` on Kafka 3.7, which does not report the type.
+    /// `classic`, `consumer` (KIP-848), `share` or `streams`; `None` on Kafka 3.7, which does not report the
+    /// type.
     pub group_type: Option<String>,
     /// The group state, such as `Stable` or `Empty`; `None` before Kafka 2.6.
     pub state: Option<String>,
@@ -53,8 +54,8 @@ pub struct KafkaGroup {
     pub name: String,
     /// `classic`, `consumer` (KIP-848), `share` or `streams`.
     pub group_type: String,
-    /// `Stable`, `Empty`, `PreparingRebalance`, `CompletingRebalance` (`AwaitingSync` below 1.1), `Assigning`,
-    /// `Reconciling`.
+    /// `Stable`, `Empty`, `PreparingRebalance`, `CompletingRebalance` (`AwaitingSync` below 1.1),
+    /// `Assigning`, `Reconciling`.
     pub state: String,
     /// The assignor; empty without members.
     pub assignor: String,
@@ -81,18 +82,20 @@ pub struct KafkaMember {
     pub host: String,
     /// Kafka property `group.instance.id`; `None` if it is not set, and before Kafka 2.4.
     pub instance: Option<String>,
-    /// The assigned partitions, sorted; empty while a classic group rebalances, or if the member is not a consumer.
+    /// The assigned partitions, sorted; empty while a classic group rebalances, or if the member is not a
+    /// consumer.
     pub partitions: Vec<TopicPartition>,
     /// The topics that the member subscribes to by name; empty while a classic group rebalances.
     pub topics: Vec<Arc<str>>,
 }
 
 impl KafkaAdmin {
-    /// Lists the brokers' groups of every type, sorted by name, and any reasons why the list may be incomplete.
+    /// Lists the brokers' groups of every type, sorted by name, and any reasons why the list may be
+    /// incomplete.
     ///
     /// # Errors
-    /// [`AdminError::Unsupported`] if all brokers run 0.8; [`AdminError::Unreachable`] if no broker lists its groups;
-    /// [`AdminError::Refused`] if access is denied.
+    /// [`AdminError::Unsupported`] if all brokers run 0.8; [`AdminError::Unreachable`] if no broker lists its
+    /// groups; [`AdminError::Refused`] if access is denied.
     pub async fn groups(&self) -> Result<(Vec<KafkaGroupListing>, Vec<String>), AdminError> {
         let fetch_metadata = async || Ok(self.client.metadata(Some(&Topics::new())).await?);
         let metadata = self.retry("brokers", fetch_metadata).await?;
@@ -130,7 +133,8 @@ impl KafkaAdmin {
         self.retry(format!("groups of broker {}", broker.id), attempt).await
     }
 
-    /// Reports leaderless partitions of the offsets topic: the only sign that a stopped broker's groups are missing.
+    /// Reports leaderless partitions of the offsets topic: the only sign that a stopped broker's groups are
+    /// missing.
     async fn describe_leaderless(&self) -> Result<Option<String>, AttemptError> {
         let found = self.client.clone().leaders([OFFSETS_TOPIC.into()].into(), BTreeSet::new()).await;
         let leaders = found.map_err(AttemptError::Retriable)?;
@@ -149,7 +153,8 @@ impl KafkaAdmin {
     /// Describes a group's state and members.
     ///
     /// # Errors
-    /// [`AdminError::NoSuchGroup`]; [`AdminError::Unsupported`] before Kafka 0.9, unless the group has offsets there.
+    /// [`AdminError::NoSuchGroup`]; [`AdminError::Unsupported`] before Kafka 0.9, unless the group has
+    /// offsets there.
     pub async fn describe(&self, group: &str) -> Result<KafkaGroup, AdminError> {
         let what = format!("description of group {group:?}");
         let attempt = async || match self.coordinator_if_any(group).await? {
@@ -169,7 +174,8 @@ impl KafkaAdmin {
         described
     }
 
-    /// Describes a classic or KIP-848 group without listing groups. `None` if the coordinator has no such group.
+    /// Describes a classic or KIP-848 group without listing groups. `None` if the coordinator has no such
+    /// group.
     pub(crate) async fn consumers(&self, group: &str) -> Result<Option<KafkaGroup>, AdminError> {
         let attempt = async || match self.coordinator_if_any(group).await? {
             Some(mut coordinator) => describe_consumer_group(&mut coordinator, group).await,
@@ -181,8 +187,8 @@ impl KafkaAdmin {
     /// Deletes an empty group and its offsets.
     ///
     /// # Errors
-    /// [`AdminError::NoSuchGroup`], [`AdminError::Active`], [`AdminError::OfAnotherType`]; [`AdminError::Unsupported`]
-    /// before Kafka 1.1, if the group exists.
+    /// [`AdminError::NoSuchGroup`], [`AdminError::Active`], [`AdminError::OfAnotherType`];
+    /// [`AdminError::Unsupported`] before Kafka 1.1, if the group exists.
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         self.check_type(group).await?;
 
@@ -214,7 +220,8 @@ impl KafkaAdmin {
         }
     }
 
-    /// Rejects share and streams groups, which brokers would delete too. A group that cannot be described passes.
+    /// Rejects share and streams groups, which brokers would delete too. A group that cannot be described
+    /// passes.
     pub(super) async fn check_type(&self, group: &str) -> Result<(), AdminError> {
         match self.describe(group).await {
             Ok(KafkaGroup { name: group, group_type, .. })

@@ -26,7 +26,8 @@ pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
 /// The resource type of a topic in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;
 const CLEANUP_POLICY: &str = "cleanup.policy";
-const NO_SEARCH_BY_TIME: &str = "a search by time needs Kafka 0.10.1 and a message.format.version of 0.10.0 or later; use an offset instead";
+const NO_SEARCH_BY_TIME: &str = "a search by time needs Kafka 0.10.1 and a message.format.version of 0.10.0 \
+                                 or later; use an offset instead";
 
 /// The kind of lookup, with its timestamp.
 #[derive(Clone, Copy)]
@@ -60,23 +61,24 @@ impl Failure {
 type Outcome = Result<Option<i64>, Failure>;
 
 impl KafkaAdmin {
-    /// Looks up each partition's offset for `at`, which is a timestamp in milliseconds since the Unix epoch or one of
-    /// [`LATEST`] and [`EARLIEST`].
+    /// Looks up each partition's offset for `at`, which is a timestamp in milliseconds since the Unix epoch
+    /// or one of [`LATEST`] and [`EARLIEST`].
     ///
-    /// A timestamp gives the first record at or after that time, or `None` if all records are older. Brokers before
-    /// 0.10.1 use segment modification times instead: they give the start of the newest segment that was not modified
-    /// after that time, or `None` if all segments were.
+    /// A timestamp gives the first record at or after that time, or `None` if all records are older. Brokers
+    /// before 0.10.1 use segment modification times instead: they give the start of the newest segment that
+    /// was not modified after that time, or `None` if all segments were.
     pub async fn log_offsets(&self, keys: &[TopicPartition], at: i64) -> LogOffsets {
         self.ask_leaders(keys, Question::Listed(at)).await
     }
 
-    /// Looks up where a consumer must start to read every record from time `at` on. Where [`Self::log_offsets`] gives
-    /// `None`, this gives the log end, or the log start on brokers before 0.10.1.
+    /// Looks up where a consumer must start to read every record from time `at` on. Where
+    /// [`Self::log_offsets`] gives `None`, this gives the log end, or the log start on brokers before 0.10.1.
     pub async fn log_positions(&self, keys: &[TopicPartition], at: i64) -> LogOffsets {
         self.ask_leaders(keys, Question::Position(at)).await
     }
 
-    /// The offset of the first record at or after `time`, or else the log end. `time` may be `EARLIEST` or `LATEST`.
+    /// The offset of the first record at or after `time`, or else the log end. `time` may be `EARLIEST` or
+    /// `LATEST`.
     pub(crate) async fn offset_at(&self, key: &TopicPartition, time: i64) -> Result<i64, String> {
         let is_start_or_end = time == EARLIEST || time == LATEST;
         let question = if is_start_or_end { Question::Position(time) } else { Question::ExactPosition(time) };
@@ -176,7 +178,8 @@ impl KafkaAdmin {
         }
     }
 
-    /// Queries the leaders concurrently. Each times out separately, so that a hung one does not lose the other results.
+    /// Queries the leaders concurrently. Each times out separately, so that a hung one does not lose the
+    /// other results.
     async fn ask_round(
         &self,
         keys: Vec<TopicPartition>,

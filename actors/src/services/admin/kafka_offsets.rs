@@ -33,11 +33,11 @@ pub struct Committed {
 }
 
 impl KafkaAdmin {
-    /// Fetches a group's committed offsets for `keys`, or for all partitions if `keys` is `None`. Partitions without an
-    /// offset are omitted, so the result is empty if the group does not exist.
+    /// Fetches a group's committed offsets for `keys`, or for all partitions if `keys` is `None`. Partitions
+    /// without an offset are omitted, so the result is empty if the group does not exist.
     ///
-    /// Brokers before 0.10.2 need a list of partitions, so there `None` covers only the topics that exist. All brokers
-    /// limit `None` to the topics that the client may describe.
+    /// Brokers before 0.10.2 need a list of partitions, so there `None` covers only the topics that exist.
+    /// All brokers limit `None` to the topics that the client may describe.
     ///
     /// # Errors
     /// [`AdminError::Refused`] if access is denied; [`AdminError::TimedOut`] if no coordinator is available.
@@ -50,7 +50,8 @@ impl KafkaAdmin {
         self.retry_for_group(what, group, || self.fetch_committed(group, keys)).await
     }
 
-    /// Like [`committed`](Self::committed) for all partitions, but includes those that have metadata and the offset -1.
+    /// Like [`committed`](Self::committed) for all partitions, but includes those that have metadata and the
+    /// offset -1.
     pub(crate) async fn stored(
         &self,
         group: &str,
@@ -59,7 +60,8 @@ impl KafkaAdmin {
         self.retry_for_group(what, group, || self.fetch_stored(group, None)).await
     }
 
-    /// Like [`stored`](Self::stored) for a caller that asks often: this reuses a connection to a known coordinator.
+    /// Like [`stored`](Self::stored) for a caller that asks often: this reuses a connection to a known
+    /// coordinator.
     #[cfg(feature = "state")]
     pub(crate) async fn stored_at(
         &self,
@@ -113,12 +115,12 @@ impl KafkaAdmin {
         read_offsets(&request, response)
     }
 
-    /// Commits offsets from outside the group (generation -1), as Kafka's tools do, and returns each partition's
-    /// result.
+    /// Commits offsets from outside the group (generation -1), as Kafka's tools do, and returns each
+    /// partition's result.
     ///
     /// Brokers accept the commit only if the broker group of that name has no members. It is not fenced: a
-    /// ZooKeeper-coordinated member that commits to Kafka overwrites it. Each retry first reads the stored offsets, so
-    /// that it does not undo a commit that a member has made since the first attempt.
+    /// ZooKeeper-coordinated member that commits to Kafka overwrites it. Each retry first reads the stored
+    /// offsets, so that it does not undo a commit that a member has made since the first attempt.
     ///
     /// # Errors
     /// [`AdminError::TimedOut`] if no coordinator is available; the offsets may or may not be stored.
@@ -197,7 +199,8 @@ impl KafkaAdmin {
     ///
     /// # Errors
     /// [`AdminError::NoSuchGroup`], [`AdminError::NothingOfTopic`], [`AdminError::OfAnotherType`];
-    /// [`AdminError::Active`] while a member subscribes to the topic; [`AdminError::Unsupported`] before Kafka 2.4.
+    /// [`AdminError::Active`] while a member subscribes to the topic; [`AdminError::Unsupported`] before
+    /// Kafka 2.4.
     pub async fn delete_group_topic(&self, group: &str, topic: &str) -> Result<(), AdminError> {
         self.check_type(group).await?;
 
@@ -316,7 +319,8 @@ fn check_no_other_commit(
 
         if stored != Some(*own_offset) && stored != stored_before {
             let why = format!(
-                "another client has committed {stored:?} for {key} meanwhile; check the offsets before you retry"
+                "another client has committed {stored:?} for {key} meanwhile; check the offsets before you \
+                 retry"
             );
             return Err(AttemptError::Permanent(why));
         }

@@ -21,8 +21,8 @@ impl KafkaAdmin {
         self.retry_for_group(format!("members of share group {group:?}"), group, attempt).await
     }
 
-    /// Reads a share group's start offset and lag in each partition for which the group has a state. The error of a
-    /// single partition is not retried.
+    /// Reads a share group's start offset and lag in each partition for which the group has a state. The
+    /// error of a single partition is not retried.
     #[doc(hidden)]
     pub async fn share_progress(
         &self,

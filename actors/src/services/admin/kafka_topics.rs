@@ -20,8 +20,8 @@ use crate::clients::brokers::{Acl, BrokerAddress, Connection, Topics};
 /// replica per broker.
 const USUAL_REPLICAS: usize = 3;
 
-/// The leader and the replicas of one partition, from [`KafkaAdmin::describe_topic`]. Each is a broker's id, as in
-/// [`KafkaAdmin::brokers`].
+/// The leader and the replicas of one partition, from [`KafkaAdmin::describe_topic`]. Each is a broker's id,
+/// as in [`KafkaAdmin::brokers`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionDescription {
@@ -95,7 +95,8 @@ impl KafkaAdmin {
     /// Returns the leader and the replicas of each partition of a topic, in the order of their numbers.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] if the topic does not exist or is denied; [`AdminError::TimedOut`] if no broker responds.
+    /// [`AdminError::Refused`] if the topic does not exist or is denied; [`AdminError::TimedOut`] if no
+    /// broker responds.
     pub async fn describe_topic(&self, name: &str) -> Result<Vec<PartitionDescription>, AdminError> {
         let topic = self.retry(format!("topic {name}"), || self.existing_topic(name)).await?;
 
@@ -104,8 +105,8 @@ impl KafkaAdmin {
         Ok(partitions)
     }
 
-    /// Creates a topic, and waits until its partitions have leaders if the client may describe it. Returns `false`, and
-    /// changes nothing, if the topic exists already.
+    /// Creates a topic, and waits until its partitions have leaders if the client may describe it. Returns
+    /// `false`, and changes nothing, if the topic exists already.
     ///
     /// ```no_run
     /// use kafka_troupe::admin::{AdminError, KafkaAdmin, NewTopic};
@@ -115,8 +116,8 @@ impl KafkaAdmin {
     /// ```
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for an invalid setting or a missing ACL; [`AdminError::Unsupported`] before Kafka 0.10.1.
-    /// After [`AdminError::TimedOut`] the topic may exist.
+    /// [`AdminError::Refused`] for an invalid setting or a missing ACL; [`AdminError::Unsupported`] before
+    /// Kafka 0.10.1. After [`AdminError::TimedOut`] the topic may exist.
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<bool, AdminError> {
         let change = Change::needing("Create on the cluster or, from Kafka 2.0, on the topic");
         let what = format!("cannot create topic {}", topic.name);
@@ -128,9 +129,11 @@ impl KafkaAdmin {
         Ok(is_new)
     }
 
-    /// Grows a topic to `total` partitions, and waits until they have leaders. A topic that has that many is not changed.
+    /// Grows a topic to `total` partitions, and waits until they have leaders. A topic that has that many is
+    /// not changed.
     ///
-    /// New records of a key can then go to another partition than its earlier ones, and be handled before those.
+    /// New records of a key can then go to another partition than its earlier ones, and be handled before
+    /// those.
     ///
     /// # Errors
     /// [`AdminError::Refused`] if the topic does not exist or has more partitions, or for a missing ACL;
@@ -143,12 +146,13 @@ impl KafkaAdmin {
         self.topic_when_led(name, usize::try_from(total).unwrap_or(0)).await.map(drop)
     }
 
-    /// Deletes a topic with all its records, and waits until the brokers no longer list it. Returns `false` if there is no
-    /// such topic.
+    /// Deletes a topic with all its records, and waits until the brokers no longer list it. Returns `false`
+    /// if there is no such topic.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for a missing ACL or with `delete.topic.enable=false`; [`AdminError::Unsupported`] before
-    /// Kafka 0.10.1. After [`AdminError::TimedOut`] the topic may be deleted.
+    /// [`AdminError::Refused`] for a missing ACL or with `delete.topic.enable=false`;
+    /// [`AdminError::Unsupported`] before Kafka 0.10.1. After [`AdminError::TimedOut`] the topic may be
+    /// deleted.
     pub async fn delete_topic(&self, name: &str) -> Result<bool, AdminError> {
         let change = Change::needing("Delete on the topic");
         let what = format!("cannot delete topic {name}");

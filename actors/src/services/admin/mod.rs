@@ -1,12 +1,12 @@
 //! # Administration of groups, offsets and partitions
 //!
-//! Clients for tools and for applications that manage groups. They are plain async structs, not actors. None of them
-//! joins a group or holds an ephemeral node, and reading topics or offsets never creates a topic.
+//! Clients for tools and for applications that manage groups. They are plain async structs, not actors. None
+//! of them joins a group or holds an ephemeral node, and reading topics or offsets never creates a topic.
 //!
-//! - [`ZooKeeperAdmin`]: ZooKeeper-coordinated groups, their offsets, and the brokers and topics registered there.
-//!   It also [moves a group](ZooKeeperAdmin::move_group) to the brokers and back.
-//! - [`KafkaAdmin`]: topics, log offsets, groups and committed offsets, as the brokers report them. It also creates, grows
-//!   and deletes topics.
+//! - [`ZooKeeperAdmin`]: ZooKeeper-coordinated groups, their offsets, and the brokers and topics registered
+//!   there. It also [moves a group](ZooKeeperAdmin::move_group) to the brokers and back.
+//! - [`KafkaAdmin`]: topics, log offsets, groups and committed offsets, as the brokers report them. It also
+//!   creates, grows and deletes topics.
 //! - [`PartitionReader`]: the records of chosen partitions, or of [a whole topic](KafkaAdmin::read_topic).
 
 mod error;

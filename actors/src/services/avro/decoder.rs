@@ -15,11 +15,12 @@ use crate::services::schema_registry::{Decoded, OnEncryption, Part, WriterSchema
 /// Converts a payload, without its schema id, to the decoder's output.
 type Convert<T> = fn(&Arc<Reading>, &[u8]) -> Result<T, avro::Error>;
 
-/// Decodes Avro values, or [keys](Self::key), with the writer's schema from a [`Registry`]. The schema id may be in the
-/// prefix or in a header, and may be a GUID.
+/// Decodes Avro values, or [keys](Self::key), with the writer's schema from a [`Registry`]. The schema id may
+/// be in the prefix or in a header, and may be a GUID.
 ///
-/// A record's partition waits while its schema is being fetched, even through an outage of the registry, and stops if the
-/// registry does not know the id. Only a record that does not match its schema, the reader's or `T` is undecodable.
+/// A record's partition waits while its schema is being fetched, even through an outage of the registry, and
+/// stops if the registry does not know the id. Only a record that does not match its schema, the reader's or
+/// `T` is undecodable.
 pub struct Avro<T> {
     writers: WriterSchemas<Arc<Reading>>,
     /// The schema to which each record is resolved, if the application has given one.
@@ -28,8 +29,9 @@ pub struct Avro<T> {
 }
 
 impl<T: DeserializeOwned + 'static> Avro<T> {
-    /// Creates a decoder of values into `T`. Fields are matched by name: `T` may omit any, and one that a writer lacks must be
-    /// an `Option`, have `#[serde(default)]`, or have a default in the [reader's schema](Self::reader_schema).
+    /// Creates a decoder of values into `T`. Fields are matched by name: `T` may omit any, and one that a
+    /// writer lacks must be an `Option`, have `#[serde(default)]`, or have a default in the
+    /// [reader's schema](Self::reader_schema).
     pub fn new(registry: &Registry) -> Self {
         Self::with(registry, |reading, payload| reading.reader.read(payload))
     }
@@ -67,7 +69,8 @@ impl<T> Avro<T> {
         self.reader_schemas(&[schema])
     }
 
-    /// Like [`reader_schema`](Self::reader_schema), for the last of `schemas`. Each may use the named types of those before it.
+    /// Like [`reader_schema`](Self::reader_schema), for the last of `schemas`. Each may use the named types
+    /// of those before it.
     ///
     /// # Errors
     /// [`AvroError::Schema`] if a text is not a valid schema, or uses a type that is not defined.
@@ -80,15 +83,16 @@ impl<T> Avro<T> {
         Ok(self)
     }
 
-    /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its partition. With a wrong
-    /// `schema.registry.url`, the failure policy may then skip or dead-letter the whole topic.
+    /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its
+    /// partition. With a wrong `schema.registry.url`, the failure policy may then skip or dead-letter the
+    /// whole topic.
     pub fn unknown_schemas_are_undecodable(mut self) -> Self {
         self.writers.blame_record_for_unknown_id();
         self
     }
 
-    /// Chooses what happens to a record whose schema has an encryption rule. By default, the decoder warns once, and a payload
-    /// that cannot be decoded stops its partition.
+    /// Chooses what happens to a record whose schema has an encryption rule. By default, the decoder warns
+    /// once, and a payload that cannot be decoded stops its partition.
     pub fn on_encryption(mut self, choice: OnEncryption) -> Self {
         self.writers.set_on_encryption(choice);
         self

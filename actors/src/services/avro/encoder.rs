@@ -13,8 +13,8 @@ use crate::services::schema_registry::subject::prefix;
 /// The bytes that are allocated for an encoded value before its size is known.
 const INITIAL_CAPACITY: usize = 128;
 
-/// Encodes keys or values with one schema, and puts its id before each. It never contacts the registry, and clones are
-/// cheap. Get one from a [`Subject`](super::Subject).
+/// Encodes keys or values with one schema, and puts its id before each. It never contacts the registry, and
+/// clones are cheap. Get one from a [`Subject`](super::Subject).
 #[derive(Clone)]
 pub struct Encoder {
     id: u32,
@@ -29,8 +29,8 @@ impl Encoder {
     }
 
     /// Encodes a serde value, for [`Outgoing::value`](kafka_troupe_proto::Outgoing::value) or
-    /// [`key`](kafka_troupe_proto::Outgoing::key). Fields, branches and symbols are matched by name, and a field that is
-    /// missing takes its default.
+    /// [`key`](kafka_troupe_proto::Outgoing::key). Fields, branches and symbols are matched by name, and a
+    /// field that is missing takes its default.
     ///
     /// # Errors
     /// [`AvroError::Value`] with the field's path if the schema cannot hold the value unchanged.

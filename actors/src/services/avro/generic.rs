@@ -18,8 +18,8 @@ pub(super) struct Reading {
 
 /// An Avro value with its schema, from [`Avro::generic`](super::Avro::generic).
 ///
-/// `Display` and `Serialize` give plain JSON. A union is its branch's value, bytes are base64, and dates and times are
-/// Avro's numbers. Decimals, UUIDs, `NaN` and the infinities are strings.
+/// `Display` and `Serialize` give plain JSON. A union is its branch's value, bytes are base64, and dates and
+/// times are Avro's numbers. Decimals, UUIDs, `NaN` and the infinities are strings.
 #[derive(Clone)]
 pub struct Generic {
     /// The value, resolved to the reader's schema if the decoder has one.
@@ -32,14 +32,14 @@ impl Generic {
         Ok(Self { value: reading.reader.read_generic(payload)?, reading: Arc::clone(reading) })
     }
 
-    /// The value's schema: the reader's if the decoder has one, and otherwise the writer's. In the name of a type, each
-    /// character that `apache-avro` rejects is escaped, so `-` becomes `_u002d`.
+    /// The value's schema: the reader's if the decoder has one, and otherwise the writer's. In the name of a
+    /// type, each character that `apache-avro` rejects is escaped, so `-` becomes `_u002d`.
     pub fn schema(&self) -> &Schema {
         self.reading.reader.schema().library()
     }
 
-    /// The full name of the value's record, enum or fixed type, as its schema spells it. It tells the record types of a topic
-    /// apart.
+    /// The full name of the value's record, enum or fixed type, as its schema spells it. It tells the record
+    /// types of a topic apart.
     pub fn type_name(&self) -> Option<&str> {
         self.reading.reader.schema().name()
     }

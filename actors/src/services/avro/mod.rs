@@ -1,4 +1,5 @@
-//! Avro keys and values whose schemas are in a schema registry. The module `kafka_troupe::avro` has an example.
+//! Avro keys and values whose schemas are in a schema registry. The module `kafka_troupe::avro` has an
+//! example.
 
 pub(crate) mod decoder;
 mod encoder;

@@ -15,11 +15,12 @@ impl EncodingSchema for Schema {
 }
 
 impl Subject {
-    /// Returns an Avro encoder for `schema`, which must be a version of this subject. The registry is not changed.
+    /// Returns an Avro encoder for `schema`, which must be a version of this subject. The registry is not
+    /// changed.
     ///
     /// # Errors
-    /// [`AvroError::NotFound`] if the subject lacks the schema, [`AvroError::Schema`] if the schema is invalid, or
-    /// [`AvroError::Unavailable`].
+    /// [`AvroError::NotFound`] if the subject lacks the schema, [`AvroError::Schema`] if the schema is
+    /// invalid, or [`AvroError::Unavailable`].
     pub async fn look_up(self, schema: &str) -> Result<Encoder, AvroError> {
         self.avro_encoder(Wanted::Existing(schema.to_owned())).await
     }
@@ -27,7 +28,8 @@ impl Subject {
     /// Returns an Avro encoder for `schema`, and registers it as a new version unless the subject has it.
     ///
     /// # Errors
-    /// [`AvroError::Schema`] if the schema is invalid or incompatible with the subject, or [`AvroError::Unavailable`].
+    /// [`AvroError::Schema`] if the schema is invalid or incompatible with the subject, or
+    /// [`AvroError::Unavailable`].
     pub async fn register(self, schema: &str) -> Result<Encoder, AvroError> {
         self.avro_encoder(Wanted::Registered(schema.to_owned())).await
     }
@@ -35,8 +37,8 @@ impl Subject {
     /// Returns an Avro encoder for the version that is the subject's latest now.
     ///
     /// # Errors
-    /// [`AvroError::NotFound`] if the subject does not exist, [`AvroError::Schema`] if its schema is not Avro, or
-    /// [`AvroError::Unavailable`].
+    /// [`AvroError::NotFound`] if the subject does not exist, [`AvroError::Schema`] if its schema is not
+    /// Avro, or [`AvroError::Unavailable`].
     pub async fn latest(self) -> Result<Encoder, AvroError> {
         self.avro_encoder(Wanted::Latest).await
     }

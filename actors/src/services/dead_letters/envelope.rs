@@ -38,7 +38,8 @@ pub struct DeadLetters {
     collector: Arc<Collector>,
     /// Takes the letters that a caller awaits.
     writer: Slot<DeadLetterWriter>,
-    /// The handle was made without a member, so it must itself add its collector to the sources of the writer.
+    /// The handle was made without a member, so it must itself add its collector to the sources of the
+    /// writer.
     is_standalone: bool,
     wait: LetterWait,
     group: Arc<str>,
@@ -76,8 +77,8 @@ impl DeadLetters {
         }
     }
 
-    /// Writes `record` to the dead-letter `topic`, with the `reason` for its failure and the number of `attempts`.
-    /// Acknowledge the record only after this has succeeded.
+    /// Writes `record` to the dead-letter `topic`, with the `reason` for its failure and the number of
+    /// `attempts`. Acknowledge the record only after this has succeeded.
     ///
     /// # Errors
     /// Fails if the write was not confirmed, although it may have happened. Retry after a backoff.
@@ -123,7 +124,8 @@ impl DeadLetters {
         self.writer.send(letter).await.unwrap_or(Err(not_running))
     }
 
-    /// Makes a letter the output of the record at `input`. Returns `false` if a transaction has passed that record.
+    /// Makes a letter the output of the record at `input`. Returns `false` if a transaction has passed that
+    /// record.
     pub(crate) fn stage(
         &self,
         claim: &Arc<OwnedPartition>,

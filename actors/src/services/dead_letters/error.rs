@@ -28,7 +28,8 @@ pub struct DeadLetterError {
 pub enum DeadLetterProblem {
     /// The dead-letter topic does not exist, or an ACL hides it.
     #[error(
-        "the topic is unknown to {brokers} or hidden by an ACL; create it in that cluster; the write is retried"
+        "the topic is unknown to {brokers} or hidden by an ACL; create it in that cluster; the write is \
+         retried"
     )]
     UnknownTopic {
         /// The broker that supplied the metadata.
@@ -42,7 +43,9 @@ pub enum DeadLetterProblem {
     },
     /// The dead letter exceeds the size limit of the topic or broker.
     #[error(
-        "the letter takes {bytes} bytes even after compression, which is too large ({error}); raise the topic's max.message.bytes (or the brokers' message.max.bytes) and replica.fetch.max.bytes to at least {} bytes, and leave its compression.type at `producer`",
+        "the letter takes {bytes} bytes even after compression, which is too large ({error}); raise the \
+         topic's max.message.bytes (or the brokers' message.max.bytes) and replica.fetch.max.bytes to at \
+         least {} bytes, and leave its compression.type at `producer`",
         sufficient_limit(*.bytes)
     )]
     TooLarge {
@@ -87,8 +90,8 @@ pub enum DeadLetterProblem {
     Unwritable(OutputProblem),
 }
 
-/// A size limit that admits a letter of `bytes`. The margin covers a retry's new timestamp, and old brokers, which
-/// compress the letter again.
+/// A size limit that admits a letter of `bytes`. The margin covers a retry's new timestamp, and old brokers,
+/// which compress the letter again.
 fn sufficient_limit(bytes: usize) -> usize {
     (bytes / 1024 * 9 / 8 + 2).saturating_mul(1024)
 }

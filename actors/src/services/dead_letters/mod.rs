@@ -1,21 +1,21 @@
 //! # Dead letters: stores failed records in Kafka
 //!
-//! A letter holds the whole record and the reason for its failure. Streams make it the output of that record through
-//! [`DeadLetters`], so no commit covers a record that is neither handled nor stored. A record reaches a retry topic in the
-//! same way.
+//! A letter holds the whole record and the reason for its failure. Streams make it the output of that record
+//! through [`DeadLetters`], so no commit covers a record that is neither handled nor stored. A record reaches
+//! a retry topic in the same way.
 //!
 //! # Rules
-//! * **At least once.** A record that is delivered again can get a second letter, unless transactions are used. The
-//!   original topic, partition and offset identify duplicates.
-//! * Later records wait for a letter, because an offset that the application stores itself would pass it. If the handler
-//!   of record 8 stored offset 9 while the letter of record 7 is unwritten, a crash would lose record 7. The property
-//!   `troupe.dead.letters.wait` has the exceptions.
-//! * A letter has the record's key. Its partition is the source partition modulo the dead-letter topic's partition count,
-//!   which preserves order.
-//! * A letter's timestamp is the time of dead-lettering. With the record's timestamp, retention might delete it at
-//!   once, or the broker might reject it (`message.timestamp.difference.max.ms`).
-//! * A letter has the member's `compression.type`. If its topic refuses it as too large, the producer tries gzip, and then
-//!   shortens its reason and the key of an envelope.
+//! * **At least once.** A record that is delivered again can get a second letter, unless transactions are
+//!   used. The original topic, partition and offset identify duplicates.
+//! * Later records wait for a letter, because an offset that the application stores itself would pass it. If
+//!   the handler of record 8 stored offset 9 while the letter of record 7 is unwritten, a crash would lose
+//!   record 7. The property `troupe.dead.letters.wait` has the exceptions.
+//! * A letter has the record's key. Its partition is the source partition modulo the dead-letter topic's
+//!   partition count, which preserves order.
+//! * A letter's timestamp is the time of dead-lettering. With the record's timestamp, retention might delete
+//!   it at once, or the broker might reject it (`message.timestamp.difference.max.ms`).
+//! * A letter has the member's `compression.type`. If its topic refuses it as too large, the producer tries
+//!   gzip, and then shortens its reason and the key of an envelope.
 
 mod envelope;
 mod error;
@@ -58,8 +58,8 @@ pub struct Write {
 pub struct WriteSettings {
     /// `client.id` and `socket.timeout.ms`.
     pub connect: ConnectOptions,
-    /// `refresh.leader.backoff.ms` (200): the wait before a failed write is retried with a new leader lookup. Doubles
-    /// with each attempt.
+    /// `refresh.leader.backoff.ms` (200): the wait before a failed write is retried with a new leader lookup.
+    /// Doubles with each attempt.
     pub backoff: Duration,
 }
 

@@ -1,4 +1,5 @@
-//! Encodes a dead letter as a record, and writes the letters that a caller awaits instead of staging them in an outbox.
+//! Encodes a dead letter as a record, and writes the letters that a caller awaits instead of staging them in
+//! an outbox.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -123,7 +124,8 @@ impl QueuedLetter {
 /// Waits until a letter is stored, and reports each failed attempt. Gives up at a lasting problem, or after
 /// [`MAX_ATTEMPTS`].
 ///
-/// `seen_failures` is the writer's count of failures when the letter was queued. Those do not concern the letter.
+/// `seen_failures` is the writer's count of failures when the letter was queued. Those do not concern the
+/// letter.
 async fn await_letter(
     queued: Result<QueuedLetter, OutputProblem>,
     address: LetterAddress,

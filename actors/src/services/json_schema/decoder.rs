@@ -19,11 +19,12 @@ type Decode<T> = Box<dyn Fn(&[u8]) -> serde_json::Result<T> + Send + Sync>;
 type Fallback<T> = Box<dyn Fn(&str) -> T + Send + Sync>;
 
 /// Decodes JSON values, or [keys](Self::key), after checking the `title` of their schema in a [`Registry`].
-/// [`Json::checked`] creates it for one type, and [`Json::one_of`] for several. It does not validate a value against its
-/// schema.
+/// [`Json::checked`] creates it for one type, and [`Json::one_of`] for several. It does not validate a value
+/// against its schema.
 ///
-/// A value with another title is undecodable, and the error names both titles. A record's partition waits while its schema is
-/// being fetched, even through an outage of the registry, and stops if the registry does not know the id.
+/// A value with another title is undecodable, and the error names both titles. A record's partition waits
+/// while its schema is being fetched, even through an outage of the registry, and stops if the registry does
+/// not know the id.
 pub struct CheckedJson<T> {
     writers: WriterSchemas<Writer>,
     cases: Vec<Case<T>>,
@@ -45,21 +46,23 @@ struct Writer {
 }
 
 impl<T: DeserializeOwned + 'static> Json<T> {
-    /// Decodes the wire format of a schema registry, and checks in the registry that each value's schema has this `title`.
+    /// Decodes the wire format of a schema registry, and checks in the registry that each value's schema has
+    /// this `title`.
     pub fn checked(self, registry: &Registry, title: &str) -> CheckedJson<T> {
         Json::one_of(registry).case(title, |value: T| value)
     }
 
-    /// Like [`checked`](Self::checked), but accepts every JSON Schema, with any title or none. A value of another type then
-    /// becomes a `T` if its fields fit.
+    /// Like [`checked`](Self::checked), but accepts every JSON Schema, with any title or none. A value of
+    /// another type then becomes a `T` if its fields fit.
     pub fn checked_without_title(self, registry: &Registry) -> CheckedJson<T> {
         Json::one_of(registry).with_case(None, |value: T| value)
     }
 }
 
 impl Json<()> {
-    /// Decodes a topic with several schemas into one type, usually an enum. Add a [`case`](CheckedJson::case) for each title,
-    /// as in `Json::one_of(&registry).case("Placed", Event::Placed).case("Refunded", Event::Refunded)`.
+    /// Decodes a topic with several schemas into one type, usually an enum. Add a [`case`](CheckedJson::case)
+    /// for each title, as in
+    /// `Json::one_of(&registry).case("Placed", Event::Placed).case("Refunded", Event::Refunded)`.
     pub fn one_of<T>(registry: &Registry) -> CheckedJson<T> {
         let writers = WriterSchemas::new(registry).preferring_prefix(is_well_formed);
         CheckedJson { writers, cases: Vec::new(), fallback: None }
@@ -67,8 +70,8 @@ impl Json<()> {
 }
 
 impl<T> CheckedJson<T> {
-    /// Accepts values whose schema has this `title`. Each is decoded as a `V` and converted with `convert`, which may be the
-    /// variant of an enum.
+    /// Accepts values whose schema has this `title`. Each is decoded as a `V` and converted with `convert`,
+    /// which may be the variant of an enum.
     ///
     /// # Panics
     /// If the decoder already has a case for this title.
@@ -81,8 +84,9 @@ impl<T> CheckedJson<T> {
         self.with_case(Some(vec![title.to_owned()]), convert)
     }
 
-    /// Lets the case that was added last accept another title too. Registries allow a new version to change its title, so
-    /// `.checked(&registry, "Order").also_named("Customer order")` reads the records of both versions.
+    /// Lets the case that was added last accept another title too. Registries allow a new version to change
+    /// its title, so `.checked(&registry, "Order").also_named("Customer order")` reads the records of both
+    /// versions.
     ///
     /// # Panics
     /// If the decoder has no case yet, or already accepts this title.
@@ -111,8 +115,9 @@ impl<T> CheckedJson<T> {
         self
     }
 
-    /// Accepts a value whose schema has no case, instead of making its record undecodable. `convert` gets the schema's title,
-    /// which is empty if it has none. Each such title is logged once, because it may be a case's new title.
+    /// Accepts a value whose schema has no case, instead of making its record undecodable. `convert` gets the
+    /// schema's title, which is empty if it has none. Each such title is logged once, because it may be a
+    /// case's new title.
     pub fn otherwise(mut self, convert: impl Fn(&str) -> T + Send + Sync + 'static) -> Self {
         self.fallback = Some(Box::new(convert));
         self.writers.forget();
@@ -126,15 +131,16 @@ impl<T> CheckedJson<T> {
         self
     }
 
-    /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its partition. With a wrong
-    /// `schema.registry.url`, the failure policy may then skip or dead-letter the whole topic.
+    /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its
+    /// partition. With a wrong `schema.registry.url`, the failure policy may then skip or dead-letter the
+    /// whole topic.
     pub fn unknown_schemas_are_undecodable(mut self) -> Self {
         self.writers.blame_record_for_unknown_id();
         self
     }
 
-    /// Chooses what happens to a record whose schema has an encryption rule. By default, the decoder warns once, and a payload
-    /// that cannot be decoded stops its partition.
+    /// Chooses what happens to a record whose schema has an encryption rule. By default, the decoder warns
+    /// once, and a payload that cannot be decoded stops its partition.
     pub fn on_encryption(mut self, choice: OnEncryption) -> Self {
         self.writers.set_on_encryption(choice);
         self
@@ -164,8 +170,8 @@ impl<T> CheckedJson<T> {
         if self.writers.is_first_warning(Warning::NoCase, topic, &title) {
             tracing::warn!(
                 topic,
-                "no case has the title {title:?}, so `.otherwise` gets its records; if it is another title of a case, add \
-                 `.also_named({title:?})` after that case"
+                "no case has the title {title:?}, so `.otherwise` gets its records; if it is another title \
+                 of a case, add `.also_named({title:?})` after that case"
             );
         }
     }
@@ -198,15 +204,15 @@ impl<T> CheckedJson<T> {
             }
             Title::Known(title) if title.is_empty() => {
                 format!(
-                    "the schema has no title, but the decoder reads {expected}; {ANY_SCHEMA}, or add `.also_named(\"\")` \
-                     after one case"
+                    "the schema has no title, but the decoder reads {expected}; {ANY_SCHEMA}, or add \
+                     `.also_named(\"\")` after one case"
                 )
             }
             Title::Known(title) => {
                 let title = excerpt(title, MAX_QUOTED_BYTES);
                 format!(
-                    "the schema's title is {title:?}, but the decoder reads {expected}; if only the title has changed, add \
-                     `.also_named({title:?})` directly after the case of that type"
+                    "the schema's title is {title:?}, but the decoder reads {expected}; if only the title \
+                     has changed, add `.also_named({title:?})` directly after the case of that type"
                 )
             }
         };

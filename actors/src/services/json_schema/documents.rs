@@ -25,8 +25,9 @@ pub(super) struct Documents {
 pub(super) struct References(Arc<BTreeMap<String, Arc<Value>>>);
 
 impl Documents {
-    /// Parses all schemas. The name of a reference is a URL, which may be relative to the schema that has the reference. For
-    /// example, `money.json` in a schema whose `$id` is `https://shop.example/order.json` is `https://shop.example/money.json`.
+    /// Parses all schemas. The name of a reference is a URL, which may be relative to the schema that has the
+    /// reference. For example, `money.json` in a schema whose `$id` is `https://shop.example/order.json` is
+    /// `https://shop.example/money.json`.
     pub(super) fn parse(sources: &Sources) -> Result<Self, String> {
         let mut root = parse_document(&sources.root.text)?;
         standardize(&mut root, DEFAULT_BASE);
@@ -89,7 +90,8 @@ fn locate_references<'s>(
     Ok(())
 }
 
-/// Returns the URI against which the references of a schema are resolved: its `$id`, or else the URI by which it was found.
+/// Returns the URI against which the references of a schema are resolved: its `$id`, or else the URI by which
+/// it was found.
 fn base_of(document: &Value, default_draft: Draft, found_at: &Uri<String>) -> Result<Uri<String>, String> {
     match default_draft.detect(document).id_of(document) {
         Some(id) => resolve(found_at, id),
@@ -104,10 +106,12 @@ fn resolve(base: &Uri<String>, reference: &str) -> Result<Uri<String>, String> {
     Ok(absolute)
 }
 
-/// This replaces the crate's own retriever, which reads files and URLs if any crate of the application enables those features.
+/// This replaces the crate's own retriever, which reads files and URLs if any crate of the application
+/// enables those features.
 impl Retrieve for References {
     fn retrieve(&self, uri: &Uri<String>) -> Result<Value, Box<dyn Error + Send + Sync>> {
-        const ADVICE: &str = "Troupe fetches schemas only from the registry; register that schema, and name it with `.reference(..)`";
+        const ADVICE: &str = "Troupe fetches schemas only from the registry; register that schema, and name \
+                              it with `.reference(..)`";
 
         let document = self.0.get(uri.as_str()).ok_or(ADVICE)?;
         Ok(Value::clone(document))

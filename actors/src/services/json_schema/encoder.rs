@@ -21,15 +21,17 @@ pub struct JsonSubject {
 }
 
 impl Subject {
-    /// Selects an encoder of JSON. Call [`reference`](Self::reference) first for each other schema that a `$ref` names.
+    /// Selects an encoder of JSON. Call [`reference`](Self::reference) first for each other schema that a
+    /// `$ref` names.
     pub fn json(self) -> JsonSubject {
         JsonSubject { subject: self, validates: true }
     }
 }
 
 impl JsonSubject {
-    /// Gives an encoder that writes any value, as Confluent's Java serializer does by default. Use it for a schema that the
-    /// registry accepts and Troupe cannot compile, such as one with a pattern that only Java understands.
+    /// Gives an encoder that writes any value, as Confluent's Java serializer does by default. Use it for a
+    /// schema that the registry accepts and Troupe cannot compile, such as one with a pattern that only Java
+    /// understands.
     pub fn without_validation(mut self) -> Self {
         self.validates = false;
         self
@@ -38,8 +40,8 @@ impl JsonSubject {
     /// Returns an encoder for `schema`, which must be a version of this subject. The registry is not changed.
     ///
     /// # Errors
-    /// [`RegistryError::NotFound`] if the subject lacks the schema, [`RegistryError::Schema`] if the schema is invalid, or
-    /// [`RegistryError::Unavailable`].
+    /// [`RegistryError::NotFound`] if the subject lacks the schema, [`RegistryError::Schema`] if the schema
+    /// is invalid, or [`RegistryError::Unavailable`].
     pub async fn look_up(self, schema: &str) -> Result<JsonEncoder, RegistryError> {
         self.encoder(Wanted::Existing(schema.to_owned())).await
     }
@@ -47,7 +49,8 @@ impl JsonSubject {
     /// Returns an encoder for `schema`, and registers it as a new version unless the subject has it.
     ///
     /// # Errors
-    /// [`RegistryError::Schema`] if the schema is invalid or incompatible with the subject, or [`RegistryError::Unavailable`].
+    /// [`RegistryError::Schema`] if the schema is invalid or incompatible with the subject, or
+    /// [`RegistryError::Unavailable`].
     pub async fn register(self, schema: &str) -> Result<JsonEncoder, RegistryError> {
         self.encoder(Wanted::Registered(schema.to_owned())).await
     }
@@ -55,8 +58,8 @@ impl JsonSubject {
     /// Returns an encoder for the version that is the subject's latest now.
     ///
     /// # Errors
-    /// [`RegistryError::NotFound`] if the subject does not exist, [`RegistryError::Schema`] if its schema is not a valid JSON
-    /// Schema, or [`RegistryError::Unavailable`].
+    /// [`RegistryError::NotFound`] if the subject does not exist, [`RegistryError::Schema`] if its schema is
+    /// not a valid JSON Schema, or [`RegistryError::Unavailable`].
     pub async fn latest(self) -> Result<JsonEncoder, RegistryError> {
         self.encoder(Wanted::Latest).await
     }
@@ -101,8 +104,8 @@ impl EncodingSchema for Uncompiled {
     }
 }
 
-/// Encodes keys or values as JSON, validates each against one schema, and puts that schema's id before each. It never
-/// contacts the registry, and clones are cheap. Get one from a [`JsonSubject`].
+/// Encodes keys or values as JSON, validates each against one schema, and puts that schema's id before each.
+/// It never contacts the registry, and clones are cheap. Get one from a [`JsonSubject`].
 #[derive(Clone)]
 pub struct JsonEncoder {
     id: u32,
@@ -114,8 +117,8 @@ impl JsonEncoder {
     /// [`key`](kafka_troupe_proto::Outgoing::key).
     ///
     /// # Errors
-    /// [`RegistryError::Value`] if the schema does not accept the value. It has the path of the invalid part, such as
-    /// `/lines/1/count`, but none of its data.
+    /// [`RegistryError::Value`] if the schema does not accept the value. It has the path of the invalid part,
+    /// such as `/lines/1/count`, but none of its data.
     pub fn encode(&self, value: &impl Serialize) -> Result<Vec<u8>, RegistryError> {
         let prefix = prefix(self.id);
         let mut bytes = Vec::with_capacity(128);
@@ -126,8 +129,8 @@ impl JsonEncoder {
         Ok(bytes)
     }
 
-    /// Validates the text, because that is what readers get. For example, the `f32` 0.1 is written as `0.1`, but would become
-    /// 0.10000000149 in a generic value, and fail `"maximum": 0.1`.
+    /// Validates the text, because that is what readers get. For example, the `f32` 0.1 is written as `0.1`,
+    /// but would become 0.10000000149 in a generic value, and fail `"maximum": 0.1`.
     fn validate(&self, json: &[u8]) -> Result<(), RegistryError> {
         let Some(validator) = &self.validator else { return Ok(()) };
 

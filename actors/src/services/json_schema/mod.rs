@@ -1,6 +1,8 @@
-//! JSON keys and values whose schemas are in a schema registry. The module `kafka_troupe::schema_registry` has an example.
+//! JSON keys and values whose schemas are in a schema registry. The module `kafka_troupe::schema_registry`
+//! has an example.
 //!
-//! The decoder only reads a schema's title. Validation belongs to the encoder, which needs the feature `json-schema`.
+//! The decoder only reads a schema's title. Validation belongs to the encoder, which needs the feature
+//! `json-schema`.
 
 mod decoder;
 #[cfg(feature = "json-schema")]

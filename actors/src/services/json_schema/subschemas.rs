@@ -1,15 +1,16 @@
-//! Limits the work that a schema can cause. A small schema can apply its parts to each other without end, so the size of its
-//! text is no limit.
+//! Limits the work that a schema can cause. A small schema can apply its parts to each other without end, so
+//! the size of its text is no limit.
 
 use jsonschema_graph::{Edge, Position, SchemaGraph};
 use serde_json::Value;
 
 /// The most subschemas that a schema may apply, including those of its references.
 const MAX_SUBSCHEMAS: usize = 20_000;
-/// The longest chain of subschemas that apply to one value, as through `$ref`, `allOf` or `not`. Validation recurses along it.
+/// The longest chain of subschemas that apply to one value, as through `$ref`, `allOf` or `not`. Validation
+/// recurses along it.
 const MAX_CHAIN: usize = 32;
-/// The limit of a value's levels times its schema's longest chain. Validation runs on the handler's stack, and may recurse
-/// through that chain at each level.
+/// The limit of a value's levels times its schema's longest chain. Validation runs on the handler's stack,
+/// and may recurse through that chain at each level.
 const MAX_RECURSION: usize = 1024;
 /// The levels of the deepest value that serde_json parses, including its innermost scalar.
 const MAX_LEVELS: usize = 128;
@@ -56,7 +57,8 @@ impl Subschemas {
         for node in graph.nodes() {
             let Some(length) = subschemas.longest_chain(node.index(), MAX_CHAIN, &mut chains) else {
                 return Err(format!(
-                    "at \"#{}\", the schema applies an endless chain of subschemas to one value, or one of over {MAX_CHAIN}, which is the limit",
+                    "at \"#{}\", the schema applies an endless chain of subschemas to one value, or one of \
+                     over {MAX_CHAIN}, which is the limit",
                     graph.node(node).pointer()
                 ));
             };
@@ -70,13 +72,15 @@ impl Subschemas {
         let limit = self.max_levels;
         if limit < MAX_LEVELS && levels(value) > limit {
             return Err(format!(
-                "it has over {limit} levels, which is the limit for a schema with such long chains of subschemas"
+                "it has over {limit} levels, which is the limit for a schema with such long chains of \
+                 subschemas"
             ));
         }
         Ok(())
     }
 
-    /// Returns the length of the longest chain that begins at `subschema`, or `None` if it is longer than `limit`.
+    /// Returns the length of the longest chain that begins at `subschema`, or `None` if it is longer than
+    /// `limit`.
     fn longest_chain(&self, subschema: usize, limit: usize, known: &mut [Option<usize>]) -> Option<usize> {
         if let Some(length) = known[subschema] {
             return (length <= limit).then_some(length);
@@ -95,10 +99,12 @@ impl Subschemas {
         known[subschema]
     }
 
-    /// Whether the validator can say in reasonable time why `value`, whose text has `bytes` bytes, is invalid.
+    /// Whether the validator can say in reasonable time why `value`, whose text has `bytes` bytes, is
+    /// invalid.
     ///
-    /// An explanation has the errors of every alternative. If each of five alternatives has a member with the same five
-    /// alternatives, a value of 15 levels has 5^15 errors. The verdict alone is quick, because the validator remembers its results.
+    /// An explanation has the errors of every alternative. If each of five alternatives has a member with the
+    /// same five alternatives, a value of 15 levels has 5^15 errors. The verdict alone is quick, because the
+    /// validator remembers its results.
     pub(super) fn can_explain(&self, value: &Value, bytes: usize) -> bool {
         let mut steps_left = BASE_STEPS + STEPS_PER_BYTE * bytes;
         self.apply(0, value, &mut steps_left).is_some()

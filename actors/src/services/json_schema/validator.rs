@@ -12,7 +12,8 @@ use super::documents::Documents;
 use super::subschemas::Subschemas;
 use crate::services::schema_registry::{Flaw, Format, ParsedSchema, Sources};
 
-/// The most bytes of a path or of a message of the validator that an error quotes. A message may contain a whole subschema.
+/// The most bytes of a path or of a message of the validator that an error quotes. A message may contain a
+/// whole subschema.
 const MAX_MESSAGE_BYTES: usize = 500;
 
 /// A compiled schema.
@@ -46,8 +47,8 @@ impl Validator {
         Ok(Self { compiled, subschemas })
     }
 
-    /// Validates a value whose text has `bytes` bytes. The error may end up in a log, so it has none of the value's data
-    /// except the names of members.
+    /// Validates a value whose text has `bytes` bytes. The error may end up in a log, so it has none of the
+    /// value's data except the names of members.
     pub(super) fn validate(&self, value: &Value, bytes: usize) -> Result<(), String> {
         self.subschemas.check_nesting(value)?;
         if self.compiled.is_valid(value) {
@@ -78,8 +79,8 @@ fn subschemas_of(documents: &Documents) -> Result<Subschemas, Flaw> {
     Subschemas::within_limits(&graph).map_err(|why| Flaw::Unusable(shortened(&why)))
 }
 
-/// Finds the error that is furthest inside the value. A schema that allows null or an address fails as a whole, but the path
-/// of the address's invalid city is more useful.
+/// Finds the error that is furthest inside the value. A schema that allows null or an address fails as a
+/// whole, but the path of the address's invalid city is more useful.
 fn deepest<'e>(error: &'e ValidationError<'e>) -> &'e ValidationError<'e> {
     let (ValidationErrorKind::AnyOf { context } | ValidationErrorKind::OneOfNotValid { context }) =
         error.kind()

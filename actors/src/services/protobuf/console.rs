@@ -13,7 +13,8 @@ use crate::services::schema_registry::{
     WriterSchemas,
 };
 
-/// Prints keys or values as JSON, with the files of a registry. No import is read from the disk or from another server.
+/// Prints keys or values as JSON, with the files of a registry. No import is read from the disk or from
+/// another server.
 pub struct MessagePrinter {
     writers: WriterSchemas<Arc<Files>>,
     indexing: Indexing,
@@ -90,8 +91,8 @@ impl MessagePrinter {
         if is_assumed && self.writers.is_first_warning(Warning::AssumedType, topic, &name) {
             tracing::warn!(
                 topic,
-                "a record has no indexes, so it is printed as {name}, the first message of its file; for another type, \
-                 decode with protobuf:FILE#MESSAGE"
+                "a record has no indexes, so it is printed as {name}, the first message of its file; for \
+                 another type, decode with protobuf:FILE#MESSAGE"
             );
         }
 

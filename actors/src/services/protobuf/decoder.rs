@@ -18,7 +18,8 @@ use crate::services::schema_registry::{
     WriterSchemas,
 };
 
-/// Decodes a payload. It is given the means to wrap an error, so that no caller has to move a large `T` into another `Result`.
+/// Decodes a payload. It is given the means to wrap an error, so that no caller has to move a large `T` into
+/// another `Result`.
 type Decode<T> = Box<dyn Fn(&[u8], &WrapError<'_>) -> Decoded<T> + Send + Sync>;
 type WrapError<'a> = dyn Fn(DecodeError) -> Box<dyn Error + Send + Sync> + 'a;
 type Fallback<T> = Box<dyn Fn(&str) -> T + Send + Sync>;
@@ -26,8 +27,9 @@ type Fallback<T> = Box<dyn Fn(&str) -> T + Send + Sync>;
 /// Decodes Protobuf values, or [keys](Self::key), after checking their message type in a [`Registry`].
 /// [`Protobuf::checked`] creates it for one type, and [`Protobuf::one_of`] for several.
 ///
-/// A message of another type is undecodable, and the error names both types. A record's partition waits while its schema is
-/// being fetched, even through an outage of the registry, and stops if the registry does not know the id.
+/// A message of another type is undecodable, and the error names both types. A record's partition waits while
+/// its schema is being fetched, even through an outage of the registry, and stops if the registry does not
+/// know the id.
 pub struct CheckedProtobuf<T> {
     writers: WriterSchemas<Writer>,
     cases: Vec<Case<T>>,
@@ -54,7 +56,8 @@ struct Writer {
 }
 
 struct KnownCase {
-    /// The bytes after the schema id. They begin with their count, so those of one message never begin those of another.
+    /// The bytes after the schema id. They begin with their count, so those of one message never begin those
+    /// of another.
     encoded_indexes: Vec<u8>,
     /// The position in the decoder's `cases`.
     position: usize,
@@ -82,8 +85,9 @@ impl<M: Name + Default + 'static> Protobuf<M> {
 }
 
 impl Protobuf<()> {
-    /// Decodes a topic with several message types into one type, usually an enum. Add a [`case`](CheckedProtobuf::case) for
-    /// each, as in `Protobuf::one_of(&registry).case(Event::Placed).case(Event::Refunded)`.
+    /// Decodes a topic with several message types into one type, usually an enum. Add a
+    /// [`case`](CheckedProtobuf::case) for each, as in
+    /// `Protobuf::one_of(&registry).case(Event::Placed).case(Event::Refunded)`.
     pub fn one_of<T>(registry: &Registry) -> CheckedProtobuf<T> {
         let writers = WriterSchemas::new(registry).preferring_prefix(is_well_formed);
         CheckedProtobuf { writers, cases: Vec::new(), fallback: None, indexing: Indexing::default() }
@@ -91,7 +95,8 @@ impl Protobuf<()> {
 }
 
 impl<T> CheckedProtobuf<T> {
-    /// Accepts messages of the type `M`, and converts each with `convert`, which may be the variant of an enum.
+    /// Accepts messages of the type `M`, and converts each with `convert`, which may be the variant of an
+    /// enum.
     ///
     /// # Panics
     /// If the decoder already has a case for a message of the same name.
@@ -108,8 +113,8 @@ impl<T> CheckedProtobuf<T> {
         self
     }
 
-    /// Lets the case that was added last accept another full name too, such as `prod.shop.Order` if the package has the
-    /// prefix of an environment. The numbers and types of the fields must be the same.
+    /// Lets the case that was added last accept another full name too, such as `prod.shop.Order` if the
+    /// package has the prefix of an environment. The numbers and types of the fields must be the same.
     ///
     /// # Panics
     /// If the decoder has no case yet, or already accepts this name.
@@ -131,33 +136,37 @@ impl<T> CheckedProtobuf<T> {
         full_name
     }
 
-    /// Accepts a message that has no case, instead of making its record undecodable. `convert` gets the message's full name,
-    /// such as `shop.Shipped`. Each such name is logged once, because it may be a case's new name.
+    /// Accepts a message that has no case, instead of making its record undecodable. `convert` gets the
+    /// message's full name, such as `shop.Shipped`. Each such name is logged once, because it may be a case's
+    /// new name.
     pub fn otherwise(mut self, convert: impl Fn(&str) -> T + Send + Sync + 'static) -> Self {
         self.fallback = Some(Box::new(convert));
         self
     }
 
-    /// Chooses how the producers number nested messages. Without a choice, Java's count applies, and the decoder warns if
-    /// another differs for one of its cases.
+    /// Chooses how the producers number nested messages. Without a choice, Java's count applies, and the
+    /// decoder warns if another differs for one of its cases.
     pub fn index_counting(mut self, counting: IndexCounting) -> Self {
         self.indexing.counting = Some(counting);
         self.writers.forget();
         self
     }
 
-    /// Also accepts a message that follows its schema id directly, without indexes. kafkajs writes the first message of a
-    /// file in this way, unless it is given a `messageName`. Frames with indexes are still recognized.
+    /// Also accepts a message that follows its schema id directly, without indexes. kafkajs writes the first
+    /// message of a file in this way, unless it is given a `messageName`. Frames with indexes are still
+    /// recognized.
     ///
-    /// If the file has several messages, the decoder warns once of that assumption. If it defines a case that is not its first
-    /// message, the record is undecodable. [`for_frames_without_indexes`](Self::for_frames_without_indexes) ends both.
+    /// If the file has several messages, the decoder warns once of that assumption. If it defines a case that
+    /// is not its first message, the record is undecodable.
+    /// [`for_frames_without_indexes`](Self::for_frames_without_indexes) ends both.
     pub fn optional_indexes(mut self) -> Self {
         self.indexing.is_optional = true;
         self
     }
 
-    /// Like [`optional_indexes`](Self::optional_indexes), and reads such frames as the case that was added last, whenever
-    /// their file defines it. Several cases may be marked, but a record is undecodable if its file defines two of those.
+    /// Like [`optional_indexes`](Self::optional_indexes), and reads such frames as the case that was added
+    /// last, whenever their file defines it. Several cases may be marked, but a record is undecodable if its
+    /// file defines two of those.
     ///
     /// # Panics
     /// If the decoder has no case yet.
@@ -177,15 +186,16 @@ impl<T> CheckedProtobuf<T> {
         self
     }
 
-    /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its partition. With a wrong
-    /// `schema.registry.url`, the failure policy may then skip or dead-letter the whole topic.
+    /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its
+    /// partition. With a wrong `schema.registry.url`, the failure policy may then skip or dead-letter the
+    /// whole topic.
     pub fn unknown_schemas_are_undecodable(mut self) -> Self {
         self.writers.blame_record_for_unknown_id();
         self
     }
 
-    /// Chooses what happens to a record whose schema has an encryption rule. By default, the decoder warns once, and a payload
-    /// that cannot be decoded stops its partition.
+    /// Chooses what happens to a record whose schema has an encryption rule. By default, the decoder warns
+    /// once, and a payload that cannot be decoded stops its partition.
     pub fn on_encryption(mut self, choice: OnEncryption) -> Self {
         self.writers.set_on_encryption(choice);
         self
@@ -221,7 +231,8 @@ impl<T> CheckedProtobuf<T> {
         Writer { messages, known, unknown: RefCell::default() }
     }
 
-    /// Recognizes the usual record by comparing bytes: its indexes are in the prefix, and in their shortest form.
+    /// Recognizes the usual record by comparing bytes: its indexes are in the prefix, and in their shortest
+    /// form.
     #[inline]
     fn read(&self, writer: &Prepared<Writer>, located: &Located<'_>, record: &Record) -> Decoded<T> {
         if located.header_rest.is_none() {
@@ -293,7 +304,8 @@ impl<T> CheckedProtobuf<T> {
             return Ok(Some(case));
         }
 
-        const ADVICE: &str = "add `.for_frames_without_indexes()` directly after the case of the type that the producer writes";
+        const ADVICE: &str = "add `.for_frames_without_indexes()` directly after the case of the type that \
+                              the producer writes";
         if defined().any(|case| case.names.iter().all(|name| name != first_message)) {
             return unknown_type(ADVICE);
         }
@@ -303,8 +315,8 @@ impl<T> CheckedProtobuf<T> {
         {
             tracing::warn!(
                 topic,
-                "a record has no indexes, so it is read as {first_message}, although its file has other messages too; if the \
-                 producer writes only one type, {ADVICE}"
+                "a record has no indexes, so it is read as {first_message}, although its file has other \
+                 messages too; if the producer writes only one type, {ADVICE}"
             );
         }
         Ok(Some(case))
@@ -334,8 +346,8 @@ impl<T> CheckedProtobuf<T> {
         if self.writers.is_first_warning(Warning::NoCase, topic, &name) {
             tracing::warn!(
                 topic,
-                "no case has the message {name}, so `.otherwise` gets its records; if it is another name of a case, add \
-                 `.also_named({name:?})` after that case"
+                "no case has the message {name}, so `.otherwise` gets its records; if it is another name of \
+                 a case, add `.also_named({name:?})` after that case"
             );
         }
     }
@@ -364,7 +376,8 @@ impl<T> CheckedProtobuf<T> {
         }
         if may_be_renamed {
             why += &format!(
-                "; if only its name or its package has changed, add `.also_named({name:?})` directly after the case of that type"
+                "; if only its name or its package has changed, add `.also_named({name:?})` directly after \
+                 the case of that type"
             );
         }
 

@@ -14,8 +14,8 @@ use crate::services::schema_registry::{Flaw, Format, ParsedSchema, RegistryError
 
 /// A subject whose schema defines the Protobuf message `M`, from [`Subject::protobuf`].
 ///
-/// A schema is the text of a `.proto` file, or its `FileDescriptorProto` in Base64. `M` must be defined in that file, and
-/// not in one that it imports, unless the file is only an `import public`.
+/// A schema is the text of a `.proto` file, or its `FileDescriptorProto` in Base64. `M` must be defined in
+/// that file, and not in one that it imports, unless the file is only an `import public`.
 #[must_use = "call look_up, register or latest to get an encoder"]
 pub struct ProtobufSubject<M> {
     subject: Subject,
@@ -27,8 +27,8 @@ pub struct ProtobufSubject<M> {
 }
 
 impl Subject {
-    /// Selects an encoder of the Protobuf message `M`. Call [`reference`](Self::reference) first for each import, except those
-    /// of `google/protobuf`.
+    /// Selects an encoder of the Protobuf message `M`. Call [`reference`](Self::reference) first for each
+    /// import, except those of `google/protobuf`.
     ///
     /// prost-build implements [`prost::Name`] if you call `Config::enable_type_names`.
     pub fn protobuf<M: Name + 'static>(self) -> ProtobufSubject<M> {
@@ -36,11 +36,12 @@ impl Subject {
         ProtobufSubject { subject: self, names, counting: None, writes_indexes: true, message: PhantomData }
     }
 
-    /// Registers a Protobuf file that others import, unless the subject has it, and returns its schema id. The file may
-    /// define only enums. `schema` is its text, or its `FileDescriptorProto` in Base64.
+    /// Registers a Protobuf file that others import, unless the subject has it, and returns its schema id.
+    /// The file may define only enums. `schema` is its text, or its `FileDescriptorProto` in Base64.
     ///
     /// # Errors
-    /// [`RegistryError::Schema`] if the schema is invalid or incompatible with the subject, or [`RegistryError::Unavailable`].
+    /// [`RegistryError::Schema`] if the schema is invalid or incompatible with the subject, or
+    /// [`RegistryError::Unavailable`].
     pub async fn register_import(self, schema: &str) -> Result<u32, RegistryError> {
         let opened = self.open::<Import>(Wanted::Registered(schema.to_owned())).await?;
         Ok(opened.id)
@@ -48,21 +49,22 @@ impl Subject {
 }
 
 impl<M: Name + 'static> ProtobufSubject<M> {
-    /// Lets `M` have another full name in the subject's file, such as `prod.shop.Order` if the package has the prefix of an
-    /// environment. The first name that the file defines applies.
+    /// Lets `M` have another full name in the subject's file, such as `prod.shop.Order` if the package has
+    /// the prefix of an environment. The first name that the file defines applies.
     pub fn also_named(mut self, full_name: &str) -> Self {
         self.names.push(without_leading_dot(full_name));
         self
     }
 
-    /// Chooses how the readers number nested messages. Without a choice, Java's count applies, with a warning if Go's differs
-    /// for `M`.
+    /// Chooses how the readers number nested messages. Without a choice, Java's count applies, with a warning
+    /// if Go's differs for `M`.
     pub fn index_counting(mut self, counting: IndexCounting) -> Self {
         self.counting = Some(counting);
         self
     }
 
-    /// Writes each message directly after its schema id, as kafkajs expects it. Confluent's clients cannot read such frames.
+    /// Writes each message directly after its schema id, as kafkajs expects it. Confluent's clients cannot
+    /// read such frames.
     pub fn without_indexes(mut self) -> Self {
         self.writes_indexes = false;
         self
@@ -71,8 +73,8 @@ impl<M: Name + 'static> ProtobufSubject<M> {
     /// Returns an encoder for `schema`, which must be a version of this subject. The registry is not changed.
     ///
     /// # Errors
-    /// [`RegistryError::NotFound`] if the subject lacks the schema, [`RegistryError::Schema`] if the schema is invalid or does
-    /// not define `M`, or [`RegistryError::Unavailable`].
+    /// [`RegistryError::NotFound`] if the subject lacks the schema, [`RegistryError::Schema`] if the schema
+    /// is invalid or does not define `M`, or [`RegistryError::Unavailable`].
     pub async fn look_up(self, schema: &str) -> Result<ProtobufEncoder<M>, RegistryError> {
         self.encoder(Wanted::Existing(schema.to_owned())).await
     }
@@ -80,17 +82,18 @@ impl<M: Name + 'static> ProtobufSubject<M> {
     /// Returns an encoder for `schema`, and registers it as a new version unless the subject has it.
     ///
     /// # Errors
-    /// [`RegistryError::Schema`] if the schema is invalid, does not define `M` or is incompatible with the subject, or
-    /// [`RegistryError::Unavailable`].
+    /// [`RegistryError::Schema`] if the schema is invalid, does not define `M` or is incompatible with the
+    /// subject, or [`RegistryError::Unavailable`].
     pub async fn register(self, schema: &str) -> Result<ProtobufEncoder<M>, RegistryError> {
         self.encoder(Wanted::Registered(schema.to_owned())).await
     }
 
-    /// Returns an encoder for the version that is the subject's latest now. The fields of `M` are not compared with it.
+    /// Returns an encoder for the version that is the subject's latest now. The fields of `M` are not
+    /// compared with it.
     ///
     /// # Errors
-    /// [`RegistryError::NotFound`] if the subject does not exist, [`RegistryError::Schema`] if its schema is not Protobuf or
-    /// does not define `M`, or [`RegistryError::Unavailable`].
+    /// [`RegistryError::NotFound`] if the subject does not exist, [`RegistryError::Schema`] if its schema is
+    /// not Protobuf or does not define `M`, or [`RegistryError::Unavailable`].
     pub async fn latest(self) -> Result<ProtobufEncoder<M>, RegistryError> {
         self.encoder(Wanted::Latest).await
     }
@@ -121,8 +124,8 @@ impl EncoderFile {
 
         defined.map(String::as_str).ok_or_else(|| {
             format!(
-                "the encoder writes {}, which is not in the file; {}; if the message has another name there, add \
-                 `.also_named(..)`",
+                "the encoder writes {}, which is not in the file; {}; if the message has another name there, \
+                 add `.also_named(..)`",
                 names.join(" or "),
                 self.0.listed()
             )
@@ -132,9 +135,9 @@ impl EncoderFile {
     fn encoded_indexes(&self, name: &str, counting: Option<IndexCounting>) -> Result<Vec<u8>, String> {
         if counting.is_none() && self.0.rival_counting(name) == Some(IndexCounting::Go) {
             tracing::warn!(
-                "Confluent's Java and Go clients count the nested message {name} differently, so a reader in Go will take it \
-                 for another type; use `.index_counting(IndexCounting::Go)` if the readers use Go, and otherwise \
-                 `.index_counting(IndexCounting::Java)`"
+                "Confluent's Java and Go clients count the nested message {name} differently, so a reader in \
+                 Go will take it for another type; use `.index_counting(IndexCounting::Go)` if the readers \
+                 use Go, and otherwise `.index_counting(IndexCounting::Java)`"
             );
         }
 
@@ -158,7 +161,8 @@ impl ParsedSchema for EncoderFile {
 impl EncodingSchema for EncoderFile {
     const ENCODES: Format = Format::Protobuf;
 
-    /// Readers count the indexes in the registry's copy. It may be the text where the application has given the descriptor.
+    /// Readers count the indexes in the registry's copy. It may be the text where the application has given
+    /// the descriptor.
     const USES_REGISTERED_COPY: bool = true;
 
     fn compact(text: &str) -> Result<String, String> {
@@ -191,8 +195,8 @@ impl EncodingSchema for Import {
     }
 }
 
-/// Encodes keys or values of the Protobuf message `M`, and puts the schema id and the message's indexes before each. It never
-/// contacts the registry, and clones are cheap. Get one from a [`ProtobufSubject`].
+/// Encodes keys or values of the Protobuf message `M`, and puts the schema id and the message's indexes
+/// before each. It never contacts the registry, and clones are cheap. Get one from a [`ProtobufSubject`].
 pub struct ProtobufEncoder<M> {
     id: u32,
     prefix: Arc<[u8]>,

@@ -2,16 +2,17 @@
 
 use crate::services::schema_registry::Part;
 
-/// Whose way to number the nested messages of a Protobuf file applies. Pass it to `index_counting` of a decoder or a subject.
+/// Whose way to number the nested messages of a Protobuf file applies. Pass it to `index_counting` of a
+/// decoder or a subject.
 ///
-/// Each `map` has a hidden nested message. Confluent's Java client does not count it, and its Go client does. In
-/// `message Event { map<string, string> labels = 1; message Placed {} message Refunded {} }`, the indexes `[0, 1]` mean
-/// `Refunded` to Java, and `Placed` to Go. They always agree on a message that is not nested.
+/// Each `map` has a hidden nested message. Confluent's Java client does not count it, and its Go client does.
+/// In `message Event { map<string, string> labels = 1; message Placed {} message Refunded {} }`, the indexes
+/// `[0, 1]` mean `Refunded` to Java, and `Placed` to Go. They always agree on a message that is not nested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum IndexCounting {
-    /// Only the messages that the registry's text spells out count. This also fits a Go producer whose own `.proto` file
-    /// declares its maps after its nested messages.
+    /// Only the messages that the registry's text spells out count. This also fits a Go producer whose own
+    /// `.proto` file declares its maps after its nested messages.
     #[default]
     Java,
     /// The hidden messages count too, in the order of the registry's text, where maps usually come first.
@@ -81,8 +82,8 @@ impl Audience {
 
         let advice = if rival == IndexCounting::Go {
             format!(
-                "use {go} if the producer uses Go and its own .proto file declares the maps first, or {java} if it uses Java; \
-                 the manual's page on Protobuf has the other cases"
+                "use {go} if the producer uses Go and its own .proto file declares the maps first, or {java} \
+                 if it uses Java; the manual's page on Protobuf has the other cases"
             )
         } else {
             format!("use {normalizing} for such a producer, {go} for one in Go, and otherwise {java}")
@@ -90,7 +91,8 @@ impl Audience {
 
         tracing::warn!(
             topic,
-            "{} gives the nested message {full_name} other indexes, so one type of {part} may be read as another; {advice}",
+            "{} gives the nested message {full_name} other indexes, so one type of {part} may be read as \
+             another; {advice}",
             rival.client()
         );
     }

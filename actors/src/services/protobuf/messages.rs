@@ -1,7 +1,7 @@
 //! Translates between the name of a message and its indexes in a file.
 //!
-//! The indexes are the positions of the message and of those that enclose it, outermost first. Enums do not count. In this
-//! file, `Order` is `[0]`, `Refund` is `[1]`, and `Refund.Line` is `[1, 0]`:
+//! The indexes are the positions of the message and of those that enclose it, outermost first. Enums do not
+//! count. In this file, `Order` is `[0]`, `Refund` is `[1]`, and `Refund.Line` is `[1, 0]`:
 //!
 //! ```proto
 //! message Order {}
@@ -23,8 +23,8 @@ use crate::services::schema_registry::{Flaw, Format, Located, MAX_QUOTED_BYTES, 
 /// How many of a file's messages an error lists.
 const MAX_LISTED: usize = 10;
 
-/// The messages that one file defines. A record cannot name a message of an imported file, unless its own file only
-/// [forwards](File::forwards_to) to that one.
+/// The messages that one file defines. A record cannot name a message of an imported file, unless its own
+/// file only [forwards](File::forwards_to) to that one.
 pub(super) struct Messages {
     package: String,
     top_level: Vec<Message>,
@@ -96,7 +96,8 @@ impl Messages {
         Ok(Self { package: descriptor.package().to_owned(), top_level })
     }
 
-    /// Returns the indexes of a message as they follow the schema id, or `None` if the file does not define that message.
+    /// Returns the indexes of a message as they follow the schema id, or `None` if the file does not define
+    /// that message.
     pub(super) fn encoded_indexes(&self, full_name: &str, counting: IndexCounting) -> Option<Vec<u8>> {
         let indexes = self.indexes(full_name, counting)?;
 
@@ -191,7 +192,8 @@ impl Messages {
         }
     }
 
-    /// Names the settings under which a record would be read differently. The text is empty, or begins with `; `.
+    /// Names the settings under which a record would be read differently. The text is empty, or begins with
+    /// `; `.
     #[cold]
     pub(super) fn advice(&self, located: &Located<'_>, indexing: Indexing, audience: Audience) -> String {
         let name_under = |indexing| self.named_by(located, indexing).ok().map(|named| named.full_name);
@@ -271,8 +273,9 @@ fn counted(messages: &[Message], counting: IndexCounting) -> impl Iterator<Item 
 impl Message {
     /// Converts the messages of one scope, beside which these fields are declared.
     ///
-    /// A descriptor has a message for each map and each group, and all clients that register a descriptor count them. So
-    /// only a text has hidden ones. The group of an extension is not hidden, because Java never registers such a text.
+    /// A descriptor has a message for each map and each group, and all clients that register a descriptor
+    /// count them. So only a text has hidden ones. The group of an extension is not hidden, because Java
+    /// never registers such a text.
     fn all(messages: &[DescriptorProto], fields: &[FieldDescriptorProto], is_text: bool) -> Vec<Self> {
         let groups = fields.iter().filter(|field| field.r#type == Some(Type::Group.into()));
         let groups: BTreeSet<&str> = groups.map(FieldDescriptorProto::type_name).collect();
@@ -303,8 +306,8 @@ pub(super) fn is_well_formed(after_id: &[u8]) -> bool {
     (has_indexes && is_message(after_indexes)) || is_message(after_id)
 }
 
-/// Returns a full name as records have it. `prost::Name` puts a dot before the name of a message without a package, unless
-/// prost-build has implemented it.
+/// Returns a full name as records have it. `prost::Name` puts a dot before the name of a message without a
+/// package, unless prost-build has implemented it.
 pub(super) fn without_leading_dot(full_name: &str) -> String {
     full_name.trim_start_matches('.').to_owned()
 }

@@ -1,8 +1,8 @@
-//! Protobuf keys and values whose schemas are in a schema registry. The module `kafka_troupe::schema_registry` has an
-//! example.
+//! Protobuf keys and values whose schemas are in a schema registry. The module
+//! `kafka_troupe::schema_registry` has an example.
 //!
-//! A record names a file by its schema id, and a message of that file by its indexes. prost's generated code does the
-//! decoding and the encoding, so the schema only translates between indexes and names.
+//! A record names a file by its schema id, and a message of that file by its indexes. prost's generated code
+//! does the decoding and the encoding, so the schema only translates between indexes and names.
 
 #[cfg(feature = "protobuf-json")]
 mod console;

@@ -9,13 +9,15 @@ use kafka_troupe_proto::collections::OrderedMap;
 
 use crate::data::registry::{ListenerStart, OwnedPartition, TopicRegistry};
 
-/// The partitions that wait for the closure of [`Builder::on_assigned`](crate::consumer_system::Builder::on_assigned).
+/// The partitions that wait for the closure of
+/// [`Builder::on_assigned`](crate::consumer_system::Builder::on_assigned).
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct AssignedPartitions {
     /// The member's id.
     pub consumer_id: String,
-    /// The partitions, including those of retry topics. Each has the group's committed offset, if there is one.
+    /// The partitions, including those of retry topics. Each has the group's committed offset, if there is
+    /// one.
     pub partitions: BTreeMap<TopicPartition, Option<i64>>,
     /// Identifies each partition's claim, so that the claim of a later assignment is not mistaken for it.
     pub(super) starts: OrderedMap<TopicPartition, Arc<ListenerStart>>,
@@ -38,10 +40,11 @@ impl AssignedPartitions {
         Self { consumer_id, partitions: committed, starts, registry }
     }
 
-    /// Whether another member may own one of the partitions by now, for example because this process was suspended.
+    /// Whether another member may own one of the partitions by now, for example because this process was
+    /// suspended.
     ///
-    /// If the closure records this member as the owner in a database, check this after it has locked the rows, and before it
-    /// commits. A former owner can then never overwrite the entry of its successor.
+    /// If the closure records this member as the owner in a database, check this after it has locked the
+    /// rows, and before it commits. A former owner can then never overwrite the entry of its successor.
     pub fn is_fenced(&self) -> bool {
         self.claims().any(|claim| claim.is_none_or(|claim| !claim.gate.is_leased()))
     }
@@ -83,11 +86,12 @@ impl fmt::Debug for AssignedPartitions {
     }
 }
 
-/// What the closure of [`Builder::on_assigned`](crate::consumer_system::Builder::on_assigned) returns: the next offset to
-/// deliver in some of its partitions. The closure can also return `()`, or a map or `Vec` of partitions and offsets.
+/// What the closure of [`Builder::on_assigned`](crate::consumer_system::Builder::on_assigned) returns: the
+/// next offset to deliver in some of its partitions. The closure can also return `()`, or a map or `Vec` of
+/// partitions and offsets.
 ///
-/// An omitted partition starts at its committed offset, or else by `auto.offset.reset`. An entry for a partition that the call
-/// did not name is ignored, so the closure may return all offsets of its store.
+/// An omitted partition starts at its committed offset, or else by `auto.offset.reset`. An entry for a
+/// partition that the call did not name is ignored, so the closure may return all offsets of its store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartOffsets(pub(super) BTreeMap<TopicPartition, i64>);
 

@@ -63,7 +63,8 @@ pub(crate) type Started = OrderedMap<TopicPartition, Generation>;
 struct CallHistory {
     /// Started, and neither released nor lost since.
     started: Started,
-    /// The statistics. `failing` is the error of the last call, until the listener replies to it or to a later call.
+    /// The statistics. `failing` is the error of the last call, until the listener replies to it or to a
+    /// later call.
     calls: status::RebalanceListener,
     /// Why the application could not store its state at the shutdown.
     shutdown_failure: Option<String>,
@@ -117,7 +118,8 @@ impl RebalanceListener {
             loss_limit,
         };
 
-        // In a bounded mailbox, a release that waits for room could be overtaken by the partition's next assignment.
+        // In a bounded mailbox, a release that waits for room could be overtaken by the partition's next
+        // assignment.
         let (sender, mailbox) = channel(UNBOUNDED);
         let listener = Addr::new(sender);
         tasks::spawn_in(arbiter, || {
@@ -167,7 +169,8 @@ impl RebalanceListener {
         }
     }
 
-    /// Sends [`BeforeStartingPartitions`] to the application's actor immediately. The returned future waits for the reply.
+    /// Sends [`BeforeStartingPartitions`] to the application's actor immediately. The returned future waits
+    /// for the reply.
     pub(crate) fn before_starting(
         self: &Arc<Self>,
         call_context: CallContext,
@@ -222,8 +225,8 @@ impl RebalanceListener {
 
     /// Records the end of the starts in `started`, and returns their partitions for the listener's message.
     ///
-    /// It omits a partition that has ended or started again since [`begin_stop`](Self::begin_stop), so that each start is
-    /// followed by exactly one release or loss.
+    /// It omits a partition that has ended or started again since [`begin_stop`](Self::begin_stop), so that
+    /// each start is followed by exactly one release or loss.
     fn finish_stop(&self, started: Started) -> Vec<TopicPartition> {
         let mut history = self.history();
         let ended: Vec<_> = started
@@ -236,8 +239,8 @@ impl RebalanceListener {
         ended
     }
 
-    /// Returns the started partitions that `is_stopping` selects. Those that still wait for the listener accept no more
-    /// seeks.
+    /// Returns the started partitions that `is_stopping` selects. Those that still wait for the listener
+    /// accept no more seeks.
     fn begin_stop(&self, is_stopping: impl Fn(&TopicPartition) -> bool) -> Started {
         let mut started = self.history().started.clone();
         started.retain(|partition, _| is_stopping(partition));
@@ -248,7 +251,8 @@ impl RebalanceListener {
         started
     }
 
-    /// Waits up to `limit` for the listener's reply, and records the call. Returns whether the listener has replied in time.
+    /// Waits up to `limit` for the listener's reply, and records the call. Returns whether the listener has
+    /// replied in time.
     ///
     /// `step` is "start" or "release", for the log and the status.
     async fn wait_for_reply(
@@ -300,7 +304,8 @@ impl RebalanceListener {
         false
     }
 
-    /// Waits for the end of a call that has timed out, and updates its failure unless another call has ended since.
+    /// Waits for the end of a call that has timed out, and updates its failure unless another call has ended
+    /// since.
     async fn await_late_reply(
         self: Arc<Self>,
         error: String,
@@ -323,7 +328,8 @@ impl RebalanceListener {
         self.history().shutdown_failure.clone()
     }
 
-    /// Why the listener's actor has not replied at the shutdown. That fails a job, but not the shutdown, which commits anyway.
+    /// Why the listener's actor has not replied at the shutdown. That fails a job, but not the shutdown,
+    /// which commits anyway.
     pub(crate) fn unanswered_shutdown(&self) -> Option<String> {
         self.history().unanswered_shutdown.clone()
     }
@@ -346,7 +352,8 @@ fn release_positions(
     partitions: &[TopicPartition],
     stopped: &[Arc<OwnedPartition>],
 ) -> BTreeMap<TopicPartition, Option<i64>> {
-    // Until a claim has moved to the offset from `on_assigned`, its position says nothing about the application's store.
+    // Until a claim has moved to the offset from `on_assigned`, its position says nothing about the
+    // application's store.
     let offsets: BTreeMap<_, _> = stopped
         .iter()
         .filter(|claim| !claim.is_starting())
@@ -357,8 +364,9 @@ fn release_positions(
     partitions.iter().map(|partition| (partition.clone(), position(partition))).collect_tree()
 }
 
-/// A pending [`BeforeReleasingPartitions`] call for the starts that were current at revocation. While handlers drain,
-/// the session may expire and a partition start again. That new claim must not be reported as released.
+/// A pending [`BeforeReleasingPartitions`] call for the starts that were current at revocation. While
+/// handlers drain, the session may expire and a partition start again. That new claim must not be reported as
+/// released.
 pub(crate) struct ReleaseCall {
     listener: Option<Arc<RebalanceListener>>,
     call_context: CallContext,
@@ -388,13 +396,14 @@ impl ReleaseCall {
         Self { listener, call_context, started }
     }
 
-    /// The handlers' part of `limit`, which bounds the whole revocation (rule 6). A quarter is reserved if the listener will
-    /// be called.
+    /// The handlers' part of `limit`, which bounds the whole revocation (rule 6). A quarter is reserved if
+    /// the listener will be called.
     pub(crate) fn time_for_handlers(&self, limit: Duration) -> Duration {
         if self.started.is_empty() { limit } else { limit * 3 / 4 }
     }
 
-    /// Calls the listener if any partitions remain, and waits up to `limit`. `stopped` supplies their positions.
+    /// Calls the listener if any partitions remain, and waits up to `limit`. `stopped` supplies their
+    /// positions.
     pub(crate) async fn ask(self, stopped: &[Arc<OwnedPartition>], why: ReleaseReason, limit: Duration) {
         let Self { listener, call_context, started } = self;
         let Some(listener) = listener else { return };
@@ -435,7 +444,8 @@ impl ReleaseCall {
                 Some(format!("its rebalance listener has failed {}", history.calls.last_error));
         }
 
-        // This failure does not set `failing`: the records are redelivered, and no later call may come that would clear it.
+        // This failure does not set `failing`: the records are redelivered, and no later call may come that
+        // would clear it.
         if let Some(failure) = failure {
             let error = format!("the flush before a release failed: {failure}");
 

@@ -1,10 +1,11 @@
-//! The rebalance listener: an application actor that is called before partitions start and before they are released
-//! (`ConsumerRebalanceListener` of the old consumer, Kafka 0.9 to 1.1).
+//! The rebalance listener: an application actor that is called before partitions start and before they are
+//! released (`ConsumerRebalanceListener` of the old consumer, Kafka 0.9 to 1.1).
 //!
-//! An actor needs an actix `System`. The async closures of [`Builder::on_assigned`], `on_revoked` and `on_lost` also work under
-//! tokio, and can fail. Prefer them for a database.
+//! An actor needs an actix `System`. The async closures of [`Builder::on_assigned`], `on_revoked` and
+//! `on_lost` also work under tokio, and can fail. Prefer them for a database.
 //!
-//! The listener receives three messages. Each start of a partition is followed by exactly one release or loss:
+//! The listener receives three messages. Each start of a partition is followed by exactly one release or
+//! loss:
 //!
 //! | message | sent | timeout |
 //! |---|---|---|
@@ -12,25 +13,27 @@
 //! | [`BeforeReleasingPartitions`] | after handlers have finished, before the final commit and the release | the rest of `troupe.drain.timeout.ms`, at least a quarter of it |
 //! | [`OwnershipLost`] | when another member may already own the partitions | not awaited |
 //!
-//! Partitions that the member keeps are not listed, and their delivery continues while the listener runs. (The old
-//! consumer stopped and listed all partitions in each rebalance, with an empty map in the first.) A partition that
-//! moves to another thread of this member is released and started.
+//! Partitions that the member keeps are not listed, and their delivery continues while the listener runs.
+//! (The old consumer stopped and listed all partitions in each rebalance, with an empty map in the first.) A
+//! partition that moves to another thread of this member is released and started.
 //!
 //! The listener can [choose where a partition starts](BeforeStartingPartitions::seek), and
 //! [prevent the final commit](BeforeReleasingPartitions::fail) if it could not store its state.
 //!
-//! If the listener times out, panics or has stopped, a release proceeds, and so does the start of a partition with a valid
-//! committed offset. **An offset reset waits for the listener** if it would skip records, or if commits are not
-//! automatic. That wait ends with the listener's late seek or reply, or with a seek through the member's handle. After a
-//! panic no reply can come, so restart the process.
+//! If the listener times out, panics or has stopped, a release proceeds, and so does the start of a partition
+//! with a valid committed offset. **An offset reset waits for the listener** if it would skip records, or if
+//! commits are not automatic. That wait ends with the listener's late seek or reply, or with a seek through
+//! the member's handle. After a panic no reply can come, so restart the process.
 //!
-//! If the application has declared that it stores offsets, every start waits like that, unless the partition has an actor
-//! of its own. A job waits for a late listener too, and fails if the listener fails at the job's shutdown.
+//! If the application has declared that it stores offsets, every start waits like that, unless the partition
+//! has an actor of its own. A job waits for a late listener too, and fails if the listener fails at the job's
+//! shutdown.
 //!
-//! The failure is logged and counted in the [status](kafka_troupe_proto::schemas::status::v1::RebalanceListener). (In the
-//! old consumer, an exception failed the rebalance attempt after ownership was taken.) An actix `Supervisor` can restart a
-//! stopped listener. A listener must not wait for the member to finish a rebalance or to shut down, because both wait for
-//! the listener.
+//! The failure is logged and counted in the
+//! [status](kafka_troupe_proto::schemas::status::v1::RebalanceListener). (In the old consumer, an exception
+//! failed the rebalance attempt after ownership was taken.) An actix `Supervisor` can restart a stopped
+//! listener. A listener must not wait for the member to finish a rebalance or to shut down, because both wait
+//! for the listener.
 //!
 //! ```
 //! use actix::prelude::*;
@@ -89,9 +92,9 @@
 //! ```
 //!
 //! With `enable.auto.commit=false` a listener that holds the [`ConsumerHandle`] may
-//! [commit](crate::ConsumerHandle::commit) in `BeforeReleasingPartitions`. The commit includes the revoked partitions.
-//! It also includes those that the member keeps, which continue during a flush. If the listener stores a buffer, use
-//! [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit).
+//! [commit](crate::ConsumerHandle::commit) in `BeforeReleasingPartitions`. The commit includes the revoked
+//! partitions. It also includes those that the member keeps, which continue during a flush. If the listener
+//! stores a buffer, use [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit).
 //!
 //! [`Builder::on_assigned`]: crate::consumer_system::Builder::on_assigned
 //! [`Builder::rebalance_listener_timeout`]: crate::consumer_system::Builder::rebalance_listener_timeout
@@ -119,9 +122,9 @@ pub(crate) use closures::{Closure, RebalanceClosures};
 use replies::{ALL_PARTITIONS, Flush, PendingStarts};
 pub(crate) use replies::{ChosenStart, LateSeek, ListeningMember};
 
-/// Announces revoked partitions, after delivery has stopped and handlers have finished or timed out. Once the listener
-/// replies or [`answer_within`](Self::answer_within) elapses, their offsets are committed (with `enable.auto.commit`)
-/// and they are released.
+/// Announces revoked partitions, after delivery has stopped and handlers have finished or timed out. Once the
+/// listener replies or [`answer_within`](Self::answer_within) elapses, their offsets are committed (with
+/// `enable.auto.commit`) and they are released.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -130,8 +133,8 @@ pub struct BeforeReleasingPartitions {
     pub consumer_id: String,
     /// This member's sequence number for the rebalance that revokes the partitions.
     pub generation: Generation,
-    /// The revoked partitions, each with the next offset to consume: all earlier records are acknowledged. `None` if
-    /// the partition never had a position, or had not yet moved to the offset from `on_assigned`.
+    /// The revoked partitions, each with the next offset to consume: all earlier records are acknowledged.
+    /// `None` if the partition never had a position, or had not yet moved to the offset from `on_assigned`.
     pub partitions: BTreeMap<TopicPartition, Option<i64>>,
     /// The reason for the release.
     pub why: ReleaseReason,
@@ -141,13 +144,14 @@ pub struct BeforeReleasingPartitions {
 }
 
 impl BeforeReleasingPartitions {
-    /// Reports that the listener could not store its state. From this call on, nothing is committed for the partitions
-    /// of this message, so their next owners start at the last commit. The partitions are still released. A listener that
-    /// panics or is late does not prevent the final commit, so give the flush a timeout below
-    /// [`answer_within`](Self::answer_within).
+    /// Reports that the listener could not store its state. From this call on, nothing is committed for the
+    /// partitions of this message, so their next owners start at the last commit. The partitions are still
+    /// released. A listener that panics or is late does not prevent the final commit, so give the flush a
+    /// timeout below [`answer_within`](Self::answer_within).
     ///
-    /// Earlier commits stay, including those of `auto.commit.interval.ms`. If state is stored only by the listener, set
-    /// `enable.auto.commit=false`, and commit with [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit).
+    /// Earlier commits stay, including those of `auto.commit.interval.ms`. If state is stored only by the
+    /// listener, set `enable.auto.commit=false`, and commit with
+    /// [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit).
     pub fn fail(&self, why: impl Display) {
         let why = format!("{why:#}");
         lock(&self.flush).fail(ALL_PARTITIONS, why);
@@ -175,8 +179,8 @@ pub enum ReleaseReason {
 }
 
 /// Announces claimed partitions and their positions. Delivery begins once the listener replies. After
-/// [`answer_within`](Self::answer_within), it also begins where no offset reset could skip records. Partitions start
-/// independently, so one rebalance may send several of these messages concurrently.
+/// [`answer_within`](Self::answer_within), it also begins where no offset reset could skip records.
+/// Partitions start independently, so one rebalance may send several of these messages concurrently.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -185,12 +189,13 @@ pub struct BeforeStartingPartitions {
     pub consumer_id: String,
     /// This member's sequence number for the rebalance that starts the partitions.
     pub generation: Generation,
-    /// The starting partitions, each with its stored offset, which is the next to deliver. `None` if no offset is
-    /// stored: `auto.offset.reset` (or `troupe.new.partitions.reset`) chooses the position afterwards.
+    /// The starting partitions, each with its stored offset, which is the next to deliver. `None` if no
+    /// offset is stored: `auto.offset.reset` (or `troupe.new.partitions.reset`) chooses the position
+    /// afterwards.
     pub partitions: BTreeMap<TopicPartition, Option<i64>>,
     /// The planned assignment of partitions to consumer threads, for all members. With
-    /// `partition.assignment.strategy=range` it covers only this member's topics. If brokers coordinate the group, it
-    /// holds only this member's share.
+    /// `partition.assignment.strategy=range` it covers only this member's topics. If brokers coordinate the
+    /// group, it holds only this member's share.
     pub assignment: Arc<Plan>,
     /// How long the member waits for the listener's reply.
     pub answer_within: Duration,
@@ -199,9 +204,9 @@ pub struct BeforeStartingPartitions {
     pub(crate) call: u64,
 }
 
-/// Reports partitions that were lost because the session expired or their owner nodes were taken. Delivery has stopped
-/// and no final commit is possible: the next owner may already be reading from the last commit. Partitions already
-/// announced by [`BeforeReleasingPartitions`] are not reported again.
+/// Reports partitions that were lost because the session expired or their owner nodes were taken. Delivery
+/// has stopped and no final commit is possible: the next owner may already be reading from the last commit.
+/// Partitions already announced by [`BeforeReleasingPartitions`] are not reported again.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 #[non_exhaustive]

@@ -1,6 +1,8 @@
-//! What the application decides during a listener call: where partitions start, and whether their flush failed.
+//! What the application decides during a listener call: where partitions start, and whether their flush
+//! failed.
 //!
-//! A *flush* is here the listener's write of its own state before a release, and not the message of a partition's actor.
+//! A *flush* is here the listener's write of its own state before a release, and not the message of a
+//! partition's actor.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,8 +17,8 @@ use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
 use crate::data::registry::{ListenerAnswer, ListenerStart, OwnedPartition};
 
-/// The listener has sought in a partition that has started without its reply, or `on_assigned` has succeeded. `start` has
-/// the offset, if there is one.
+/// The listener has sought in a partition that has started without its reply, or `on_assigned` has succeeded.
+/// `start` has the offset, if there is one.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct LateSeek {
@@ -41,8 +43,8 @@ pub(crate) struct PendingStarts {
     member: OnceLock<ListeningMember>,
 }
 
-/// A partition that a call has announced. It is kept until the listener has replied and the partition has started, in
-/// either order, or until the partition is released or lost.
+/// A partition that a call has announced. It is kept until the listener has replied and the partition has
+/// started, in either order, or until the partition is released or lost.
 struct PendingStart {
     /// The number of the call that has announced the partition.
     call: u64,
@@ -166,7 +168,8 @@ impl PendingStarts {
         true
     }
 
-    /// Has the member apply the start offset of a claim that is halted for it, if there is one, and end that halt.
+    /// Has the member apply the start offset of a claim that is halted for it, if there is one, and end that
+    /// halt.
     pub(crate) fn start_halted(
         &self,
         partition: TopicPartition,
@@ -228,8 +231,8 @@ pub(super) const ALL_PARTITIONS: fn(&TopicPartition) -> bool = |_| true;
 /// The claims of one release, and the last failure that the listener reported for them.
 #[derive(Debug, Default)]
 pub(super) struct Flush {
-    /// The references are weak, because the registry counts a claim as unflushed for as long as it exists, and the
-    /// listener may keep its message.
+    /// The references are weak, because the registry counts a claim as unflushed for as long as it exists,
+    /// and the listener may keep its message.
     pub(super) claims: Vec<Weak<OwnedPartition>>,
     pub(super) failure: Option<String>,
 }

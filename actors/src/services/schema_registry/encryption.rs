@@ -9,15 +9,17 @@ use super::MAX_QUOTED_BYTES;
 
 const PAYLOAD: &str = "ENCRYPT_PAYLOAD";
 
-/// What a decoder does with a record whose schema has an `ENCRYPT` or `ENCRYPT_PAYLOAD` rule. Pass it to the decoder's
-/// `on_encryption`.
+/// What a decoder does with a record whose schema has an `ENCRYPT` or `ENCRYPT_PAYLOAD` rule. Pass it to the
+/// decoder's `on_encryption`.
 ///
-/// Troupe does not decrypt, and cannot tell ciphertext from data that a gateway has already decrypted. Unless the choice is
-/// [`Stop`](Self::Stop), the handler gets each record that can be decoded, and the decoder logs one warning for each rule.
+/// Troupe does not decrypt, and cannot tell ciphertext from data that a gateway has already decrypted. Unless
+/// the choice is [`Stop`](Self::Stop), the handler gets each record that can be decoded, and the decoder logs
+/// one warning for each rule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnEncryption {
-    /// A payload that cannot be decoded stops its partition, so that the failure policy does not take the whole topic.
+    /// A payload that cannot be decoded stops its partition, so that the failure policy does not take the
+    /// whole topic.
     #[default]
     StopIfUndecodable,
     /// Every such record stops its partition, so that no handler gets ciphertext.
@@ -34,7 +36,8 @@ pub(super) struct EncryptionRule {
 }
 
 impl EncryptionRule {
-    /// Finds such a rule of a schema in the registry's JSON form, preferably one that encrypts whole payloads.
+    /// Finds such a rule of a schema in the registry's JSON form, preferably one that encrypts whole
+    /// payloads.
     pub(super) fn of(schema: &Value) -> Option<Self> {
         let rule_set = &schema["ruleSet"];
         if matches!(rule_set["enableAt"].as_str(), Some("GATEWAY" | "SERVER" | "NONE")) {

@@ -32,8 +32,8 @@ impl Format {
         }
     }
 
-    /// Returns the format of a schema in the registry's JSON form, if it is `wanted` or none is wanted. The error completes
-    /// the sentence "the schema is".
+    /// Returns the format of a schema in the registry's JSON form, if it is `wanted` or none is wanted. The
+    /// error completes the sentence "the schema is".
     pub(super) fn of(schema: &Value, wanted: Option<Self>) -> Result<Self, String> {
         // The API omits the type of an Avro schema.
         let schema_type = schema["schemaType"].as_str().unwrap_or("AVRO");
@@ -68,7 +68,8 @@ pub(crate) trait ParsedSchema: Sized + Send + Sync + 'static {
     /// Whether [`parse`](Self::parse) can do without a reference that the registry no longer has.
     const TOLERATES_MISSING_REFERENCES: bool = false;
 
-    /// Whether [`parse`](Self::parse) reads the schemas that this text refers to. They are only fetched if it does.
+    /// Whether [`parse`](Self::parse) reads the schemas that this text refers to. They are only fetched if it
+    /// does.
     fn needs_references(_text: &str) -> bool {
         false
     }

@@ -1,8 +1,8 @@
-//! What Avro, Protobuf and JSON Schema share of a schema registry. The module `kafka_troupe::schema_registry` has an
-//! example.
+//! What Avro, Protobuf and JSON Schema share of a schema registry. The module `kafka_troupe::schema_registry`
+//! has an example.
 //!
-//! A format implements [`ParsedSchema`] for what it keeps of a schema. Its decoder then asks [`WriterSchemas`] for the
-//! schema of each record, and its encoder asks a `Subject` once.
+//! A format implements [`ParsedSchema`] for what it keeps of a schema. Its decoder then asks
+//! [`WriterSchemas`] for the schema of each record, and its encoder asks a `Subject` once.
 //!
 //! | File | Job |
 //! |---|---|

@@ -4,8 +4,8 @@ use super::{Decoded, Part};
 use crate::data::record::Record;
 use crate::data::record::decoder::Decoder;
 
-/// A decoder that gives `None` for a null key or a tombstone. The method `optional` of a checked Protobuf or JSON decoder
-/// creates it.
+/// A decoder that gives `None` for a null key or a tombstone. The method `optional` of a checked Protobuf or
+/// JSON decoder creates it.
 #[derive(Debug)]
 pub struct Nullable<D> {
     decoder: D,

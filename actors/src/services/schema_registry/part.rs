@@ -38,7 +38,8 @@ impl Part {
         }
     }
 
-    /// Takes the schema id from its header, or else from a prefix. This order is for Avro, whose data can start like a prefix.
+    /// Takes the schema id from its header, or else from a prefix. This order is for Avro, whose data can
+    /// start like a prefix.
     #[inline]
     pub(crate) fn locate_header_first(self, record: &Record) -> Decoded<Located<'_>> {
         let bytes = self.non_null(record)?;
@@ -49,8 +50,9 @@ impl Part {
         self.valid(located, bytes)
     }
 
-    /// Takes the schema id from a prefix, or else from its header, which may have been copied from another record. This
-    /// order is for Protobuf and JSON, which cannot start like a prefix unless they are encrypted.
+    /// Takes the schema id from a prefix, or else from its header, which may have been copied from another
+    /// record. This order is for Protobuf and JSON, which cannot start like a prefix unless they are
+    /// encrypted.
     #[inline]
     pub(crate) fn locate_prefix_first(self, record: &Record) -> Decoded<Located<'_>> {
         let bytes = self.non_null(record)?;
@@ -61,7 +63,8 @@ impl Part {
         self.valid(located, bytes)
     }
 
-    /// Locates a payload by its header, if it also starts like a prefix and what follows that is not `is_well_formed`.
+    /// Locates a payload by its header, if it also starts like a prefix and what follows that is not
+    /// `is_well_formed`.
     pub(super) fn locate_behind_false_prefix(
         self,
         record: &Record,
@@ -101,8 +104,8 @@ impl Part {
         let header = self.header();
         let start = &bytes[..bytes.len().min(5)];
         format!(
-            "no schema id is in the header {header}, or at the start of the {self}, {start:02x?}; does the producer use a \
-             schema registry?"
+            "no schema id is in the header {header}, or at the start of the {self}, {start:02x?}; does the \
+             producer use a schema registry?"
         )
     }
 

@@ -15,8 +15,8 @@ pub(super) struct Query {
     pub(super) id: SchemaId,
     /// A number is unique only in its context, which the registry finds by the subject. A GUID needs none.
     subject: Option<String>,
-    /// The id is a GUID in a prefix. Any junk that starts with a byte 1 looks like that, so the first denial makes the
-    /// record undecodable.
+    /// The id is a GUID in a prefix. Any junk that starts with a byte 1 looks like that, so the first denial
+    /// makes the record undecodable.
     pub(super) is_doubtful: bool,
 }
 
@@ -33,8 +33,9 @@ impl Query {
         let Some(subject) = &self.subject else { return self.ask_by_guid(client).await };
         let path = format!("/schemas/ids/{}", self.id.text());
 
-        // The producer may name its subjects in another way. Confluent's server then looks in the default context, but it
-        // denies the id if the URL names a context. Every second attempt therefore omits the subject.
+        // The producer may name its subjects in another way. Confluent's server then looks in the default
+        // context, but it denies the id if the URL names a context. Every second attempt therefore omits the
+        // subject.
         if denials % 2 == 1 {
             return client.request(&path, None).await;
         }
@@ -71,7 +72,8 @@ impl Query {
     }
 }
 
-/// The topic for which a record was encoded. This is the topic of [`Record::origin`], without its allocations.
+/// The topic for which a record was encoded. This is the topic of [`Record::origin`], without its
+/// allocations.
 #[inline]
 pub(super) fn original_topic(record: &Record) -> &str {
     let origins = record

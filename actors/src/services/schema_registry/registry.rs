@@ -37,8 +37,9 @@ const CONCURRENT_LOOKUPS: usize = 8;
 
 /// A client of a schema registry, with a cache of its schemas. Clones are cheap and share both.
 ///
-/// Concurrent lookups of one schema are merged. They run on a thread of their own, so a handler that blocks its stream
-/// delays no other stream's schema. The thread ends when the last clone and the last decoder are dropped.
+/// Concurrent lookups of one schema are merged. They run on a thread of their own, so a handler that blocks
+/// its stream delays no other stream's schema. The thread ends when the last clone and the last decoder are
+/// dropped.
 #[derive(Clone)]
 pub struct Registry(pub(super) Arc<Shared>);
 
@@ -48,7 +49,8 @@ pub(super) struct Shared {
     cache: Mutex<Cache>,
     permits: Semaphore,
     pub(super) warnings: Warnings,
-    /// The thread's runtime, and the sender whose drop ends it. Without a thread, lookups use the caller's runtime.
+    /// The thread's runtime, and the sender whose drop ends it. Without a thread, lookups use the caller's
+    /// runtime.
     thread: Option<(Handle, oneshot::Sender<()>)>,
 }
 
@@ -64,8 +66,9 @@ struct Cache {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     query: Query,
-    /// The [`ParsedSchema`] that is wanted. A decoder never parses a schema of another format, so a Protobuf schema that
-    /// is invalid makes a record undecodable for an Avro decoder, and does not stop its partition.
+    /// The [`ParsedSchema`] that is wanted. A decoder never parses a schema of another format, so a Protobuf
+    /// schema that is invalid makes a record undecodable for an Avro decoder, and does not stop its
+    /// partition.
     parsed_as: TypeId,
 }
 
@@ -114,8 +117,8 @@ impl Blame {
 /// A lookup that is running.
 struct Lookup {
     progress: watch::Sender<Progress>,
-    /// Completes when the lookup's task ends. `progress` would wake its waiters in a random order, and a simulation's story
-    /// would then not be repeatable.
+    /// Completes when the lookup's task ends. `progress` would wake its waiters in a random order, and a
+    /// simulation's story would then not be repeatable.
     ended: future::Shared<oneshot::Receiver<()>>,
 }
 
@@ -154,7 +157,8 @@ impl Attempt {
 }
 
 impl Registry {
-    /// Creates a client from `schema.registry.url` and the other properties of Confluent's clients. It sends no request yet.
+    /// Creates a client from `schema.registry.url` and the other properties of Confluent's clients. It sends
+    /// no request yet.
     ///
     /// # Errors
     /// [`RegistryError::Config`] if the URL is missing, or if one of the registry's properties is invalid.
@@ -338,7 +342,8 @@ impl Shared {
             }
             Err(Problem::NotFound(_)) if denials >= DENIALS || query.is_doubtful => {
                 let why = format!(
-                    "{id} is unknown to the registry at {}; check that schema.registry.url names the producer's registry",
+                    "{id} is unknown to the registry at {}; check that schema.registry.url names the \
+                     producer's registry",
                     self.client
                 );
                 Attempt::failed(State::Unknown, why)

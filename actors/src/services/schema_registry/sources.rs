@@ -1,4 +1,5 @@
-//! Fetches the schemas that a schema refers to. Every request goes to the registry, whatever a reference is called.
+//! Fetches the schemas that a schema refers to. Every request goes to the registry, whatever a reference is
+//! called.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,8 @@ pub(crate) struct Sources {
 
 /// The text of one schema.
 pub(crate) struct Source {
-    /// What other schemas call it: an Avro type, the path of a Protobuf import, or the URL of a `$ref`. The root has no name.
+    /// What other schemas call it: an Avro type, the path of a Protobuf import, or the URL of a `$ref`. The
+    /// root has no name.
     #[cfg_attr(
         not(any(feature = "json-schema", feature = "protobuf")),
         expect(dead_code, reason = "Avro names its own types")
@@ -133,7 +135,8 @@ struct Walk<'c> {
     references: References,
     /// The references from the root to the current schema.
     chain: Vec<String>,
-    /// The subject and the version of each name so far. As in Confluent's Java client, the first one is used everywhere.
+    /// The subject and the version of each name so far. As in Confluent's Java client, the first one is used
+    /// everywhere.
     links: BTreeMap<String, String>,
     conflict: Option<String>,
     missing: Option<String>,
@@ -170,8 +173,8 @@ impl Walk<'_> {
         if first != link && self.conflict.is_none() {
             let [name, first, link] = [name, first, link].map(|text| excerpt(text, MAX_QUOTED_BYTES));
             self.conflict = Some(format!(
-                "the schema's references give {name} as both {first} and {link}; Troupe uses the first, as Java does, but \
-                 Python writes Avro with the last; register a version whose references agree"
+                "the schema's references give {name} as both {first} and {link}; Troupe uses the first, as \
+                 Java does, but Python writes Avro with the last; register a version whose references agree"
             ));
         }
         false

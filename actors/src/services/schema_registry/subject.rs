@@ -11,11 +11,12 @@ use crate::clients::schema_registry::{Problem, context_of, escaped, outlasting_r
 const LATEST: &str = "/versions/latest";
 const NORMALIZED: &str = "?normalize=true";
 
-/// A subject of a registry, from [`Registry::subject`]. It gives an encoder of Avro, or after `.protobuf()` or `.json()`
-/// one of those formats.
+/// A subject of a registry, from [`Registry::subject`]. It gives an encoder of Avro, or after `.protobuf()`
+/// or `.json()` one of those formats.
 ///
-/// The async methods try again for some seconds while the registry is down or busy, so call them when the application
-/// starts. Troupe cannot encrypt, so they fail with [`RegistryError::Schema`] if the subject has an encryption rule.
+/// The async methods try again for some seconds while the registry is down or busy, so call them when the
+/// application starts. Troupe cannot encrypt, so they fail with [`RegistryError::Schema`] if the subject has
+/// an encryption rule.
 #[derive(Clone, Debug)]
 #[must_use = "call look_up, register or latest to get an encoder"]
 pub struct Subject {
@@ -25,7 +26,8 @@ pub struct Subject {
 }
 
 impl Registry {
-    /// Names the subject of an encoder. By default, Confluent's clients use `<topic>-value` and `<topic>-key`.
+    /// Names the subject of an encoder. By default, Confluent's clients use `<topic>-value` and
+    /// `<topic>-key`.
     pub fn subject(&self, name: impl Into<String>) -> Subject {
         Subject { registry: self.clone(), name: name.into(), references: Vec::new() }
     }
@@ -39,8 +41,8 @@ pub(crate) trait EncodingSchema: ParsedSchema {
     /// Whether the encoder must use the registry's copy of a schema that the application has given.
     const USES_REGISTERED_COPY: bool = false;
 
-    /// Returns an application's text in the form that Confluent's Java client registers. The error says why the text is not
-    /// valid.
+    /// Returns an application's text in the form that Confluent's Java client registers. The error says why
+    /// the text is not valid.
     fn compact(text: &str) -> Result<String, String> {
         Ok(text.to_owned())
     }
@@ -79,8 +81,9 @@ struct Given<S> {
 }
 
 impl Subject {
-    /// Lets the schema use another one, which is a version of another subject. `name` is what the schema calls it: the full
-    /// name of an Avro type, the path of a Protobuf import, or the URL in a `$ref` of JSON Schema.
+    /// Lets the schema use another one, which is a version of another subject. `name` is what the schema
+    /// calls it: the full name of an Avro type, the path of a Protobuf import, or the URL in a `$ref` of JSON
+    /// Schema.
     pub fn reference(mut self, name: &str, subject: &str, version: u32) -> Self {
         self.references.push(json!({ "name": name, "subject": subject, "version": version }));
         self
@@ -108,8 +111,8 @@ impl Subject {
                 "; register the schema, or call `register`"
             }
             Wanted::Existing(_) => {
-                "; if it was registered with normalize.schemas=true, set that property too; otherwise register the schema, \
-                 or call `register`"
+                "; if it was registered with normalize.schemas=true, set that property too; otherwise \
+                 register the schema, or call `register`"
             }
             Wanted::Latest | Wanted::Registered(_) => "",
         };
@@ -207,7 +210,8 @@ impl Subject {
         Ok(Version { response, schema })
     }
 
-    /// Whether to register a text in its normalized form. That would be a second version if the subject has it as it is.
+    /// Whether to register a text in its normalized form. That would be a second version if the subject has
+    /// it as it is.
     async fn needs_normalizing(&self, format: Format, text: &str) -> Result<bool, Problem> {
         if !self.registry.0.client.normalizes() {
             return Ok(false);
@@ -220,7 +224,8 @@ impl Subject {
         }
     }
 
-    /// Parses a schema of the application, with references in the context of `subject`. All references must exist.
+    /// Parses a schema of the application, with references in the context of `subject`. All references must
+    /// exist.
     async fn parse<S: EncodingSchema>(&self, text: &str, subject: &str) -> Result<Given<S>, Problem> {
         let compact = S::compact(text).map_err(|why| sources::invalid(S::ENCODES, &why))?;
 
@@ -256,7 +261,8 @@ impl Subject {
         sources::load(client, &response).await.map(Some)
     }
 
-    /// Finds a version that was registered with its white space. To Apicurio, the compact text is another schema.
+    /// Finds a version that was registered with its white space. To Apicurio, the compact text is another
+    /// schema.
     async fn find_verbatim(
         &self,
         format: Format,
@@ -273,7 +279,8 @@ impl Subject {
         }
     }
 
-    /// Checks the rules of the latest version. A new version would inherit them, and an older one would evade them.
+    /// Checks the rules of the latest version. A new version would inherit them, and an older one would evade
+    /// them.
     async fn check_latest(&self) -> Result<(), Problem> {
         match self.get(LATEST).await {
             Ok(version) => refuse_encryption(&version),
@@ -325,6 +332,7 @@ fn without_byte_order_mark(text: &str) -> &str {
 fn refuse_encryption(version: &Value) -> Result<(), Problem> {
     let Some(rule) = EncryptionRule::of(version) else { return Ok(()) };
     Err(Problem::Refused(format!(
-        "it has {rule}, but Troupe would write plain text; use one of Confluent's serializers, or disable the rule"
+        "it has {rule}, but Troupe would write plain text; use one of Confluent's serializers, or disable \
+         the rule"
     )))
 }

@@ -1,4 +1,5 @@
-//! Gives a decoder the schema with which each record was written, and applies the decoder's choice for encrypted records.
+//! Gives a decoder the schema with which each record was written, and applies the decoder's choice for
+//! encrypted records.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,7 +18,8 @@ use crate::data::record::Record;
 use crate::data::record::decoder::NotReady;
 use crate::data::record::decoder::schema_id::SchemaId;
 
-/// The schemas that one decoder has met. `R` is what the decoder has prepared for reading the records of one schema.
+/// The schemas that one decoder has met. `R` is what the decoder has prepared for reading the records of one
+/// schema.
 pub(crate) struct WriterSchemas<R: Send> {
     pub(crate) registry: Registry,
     pub(crate) part: Part,
@@ -65,7 +67,8 @@ impl<R: Send> WriterSchemas<R> {
         }
     }
 
-    /// Creates the schemas of a decoder for the console consumer, which can skip any record that it cannot print.
+    /// Creates the schemas of a decoder for the console consumer, which can skip any record that it cannot
+    /// print.
     pub(crate) fn for_console(registry: &Registry, is_key: bool) -> Self {
         Self {
             part: if is_key { Part::Key } else { Part::Value },
@@ -85,7 +88,8 @@ impl<R: Send> WriterSchemas<R> {
         self.part.locate_prefix_first(record).map_err(|error| self.real_cause(record, error))
     }
 
-    /// Lets an id that the registry does not know make its record undecodable, instead of stopping its partition.
+    /// Lets an id that the registry does not know make its record undecodable, instead of stopping its
+    /// partition.
     pub(crate) fn blame_record_for_unknown_id(&mut self) {
         self.blame = self.blame.max(Blame::UnknownId);
     }
@@ -144,11 +148,11 @@ impl<R: Send> WriterSchemas<R> {
         Ok(fetched)
     }
 
-    /// Fails if a record has its schema id in a header, and an encrypted payload that starts like a prefix. Call it before a
-    /// record is given up or goes to a fallback.
+    /// Fails if a record has its schema id in a header, and an encrypted payload that starts like a prefix.
+    /// Call it before a record is given up or goes to a fallback.
     ///
-    /// When keys are rotated, each ciphertext starts with a zero byte and the key's version, such as `00 00 00 00 01`. That
-    /// reads as the schema id 1, which has no rule.
+    /// When keys are rotated, each ciphertext starts with a zero byte and the key's version, such as
+    /// `00 00 00 00 01`. That reads as the schema id 1, which has no rule.
     pub(crate) fn check_false_prefix(&self, record: &Record) -> Decoded<()> {
         let Some(is_well_formed) = self.is_well_formed else { return Ok(()) };
         let Some(Located { id, .. }) = self.part.locate_behind_false_prefix(record, is_well_formed) else {
@@ -173,7 +177,8 @@ impl<R: Send> WriterSchemas<R> {
         Err(self.payload_error(&writer, &"it is not in the format of its schema"))
     }
 
-    /// Returns the error of [`check_false_prefix`](Self::check_false_prefix) if there is one, and otherwise `error`.
+    /// Returns the error of [`check_false_prefix`](Self::check_false_prefix) if there is one, and otherwise
+    /// `error`.
     #[cold]
     pub(crate) fn real_cause(
         &self,
@@ -189,8 +194,9 @@ impl<R: Send> WriterSchemas<R> {
 
         if self.on_encryption == OnEncryption::Stop {
             return Err(NotReady::stop(format!(
-                "{part} with {id}: the schema has {rule}, and Troupe does not decrypt; if a gateway decrypts the records, \
-                 or the handler needs no encrypted field, remove `.on_encryption(OnEncryption::Stop)`"
+                "{part} with {id}: the schema has {rule}, and Troupe does not decrypt; if a gateway decrypts \
+                 the records, or the handler needs no encrypted field, remove \
+                 `.on_encryption(OnEncryption::Stop)`"
             )));
         }
 
@@ -198,14 +204,16 @@ impl<R: Send> WriterSchemas<R> {
             tracing::warn!(
                 topic,
                 %id,
-                "the schema of a {part} has {rule}, and Troupe does not decrypt, so what it reads is ciphertext unless a \
-                 gateway has decrypted it; a program can stop instead with `.on_encryption(OnEncryption::Stop)`"
+                "the schema of a {part} has {rule}, and Troupe does not decrypt, so what it reads is \
+                 ciphertext unless a gateway has decrypted it; a program can stop instead with \
+                 `.on_encryption(OnEncryption::Stop)`"
             );
         }
         Ok(())
     }
 
-    /// Returns `true` the first time that any stream of the client has this cause for a warning in this topic.
+    /// Returns `true` the first time that any stream of the client has this cause for a warning in this
+    /// topic.
     pub(crate) fn is_first_warning(&self, kind: Warning, topic: &str, cause: &str) -> bool {
         self.registry.0.warnings.is_first(kind, format!("{topic} {} {cause}", self.part))
     }
@@ -230,8 +238,8 @@ impl<R: Send> WriterSchemas<R> {
         format!("{} with {}: {why}", self.part, writer.id).into()
     }
 
-    /// Like [`error`](Self::error), for a payload that cannot be decoded. Under an encryption rule, no later one may be
-    /// either, so the error stops the partition.
+    /// Like [`error`](Self::error), for a payload that cannot be decoded. Under an encryption rule, no later
+    /// one may be either, so the error stops the partition.
     #[cold]
     pub(crate) fn payload_error<S>(
         &self,
@@ -250,8 +258,8 @@ impl<R: Send> WriterSchemas<R> {
         }
 
         Box::new(NotReady::stop(format!(
-            "{why}; read the topic through a gateway that decrypts; if you do, give such records to the failure policy, \
-             or to `.as_value()`, with `.on_encryption(OnEncryption::ApplyFailurePolicy)`"
+            "{why}; read the topic through a gateway that decrypts; if you do, give such records to the \
+             failure policy, or to `.as_value()`, with `.on_encryption(OnEncryption::ApplyFailurePolicy)`"
         )))
     }
 }

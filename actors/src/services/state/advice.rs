@@ -58,41 +58,44 @@ impl Place<'_> {
 
         match problem {
             Problem::Missing => format!(
-                "changelog {changelog} does not exist; create it with `troupe topics create {topic} --partitions \
-                 {input_partitions} --config cleanup.policy=compact`"
+                "changelog {changelog} does not exist; create it with `troupe topics create {topic} \
+                 --partitions {input_partitions} --config cleanup.policy=compact`"
             ),
             Problem::Deleted => format!(
                 "changelog {changelog} was deleted, and a new one would lack the state; {}",
                 self.rebuild()
             ),
             Problem::TooFewPartitions(count) => format!(
-                "changelog {changelog} has {count} partitions, and its input has {input_partitions}; grow it with \
-                 `kafka-topics.sh {topic} --alter --partitions {input_partitions}`"
+                "changelog {changelog} has {count} partitions, and its input has {input_partitions}; grow it \
+                 with `kafka-topics.sh {topic} --alter --partitions {input_partitions}`"
             ),
             Problem::UnknownPolicy => format!(
-                "the brokers do not report the cleanup.policy of changelog {changelog}; allow that with `kafka-acls.sh {topic} \
-                 --command-config FILE --add --operation DescribeConfigs --allow-principal User:NAME`"
+                "the brokers do not report the cleanup.policy of changelog {changelog}; allow that with \
+                 `kafka-acls.sh {topic} --command-config FILE --add --operation DescribeConfigs \
+                 --allow-principal User:NAME`"
             ),
             Problem::WrongPolicy(policy) => format!(
-                "changelog {changelog} has cleanup.policy={policy}, so retention would delete state; correct that with \
-                 `kafka-configs.sh {topic} --alter --add-config cleanup.policy=compact`"
+                "changelog {changelog} has cleanup.policy={policy}, so retention would delete state; correct \
+                 that with `kafka-configs.sh {topic} --alter --add-config cleanup.policy=compact`"
             ),
             Problem::UnknownInputPolicy => format!(
-                "the brokers do not report the cleanup.policy of {input}, which must not be compacted; allow that with \
-                 `kafka-acls.sh --bootstrap-server {server} --topic {input} --command-config FILE --add \
-                 --operation DescribeConfigs --allow-principal User:NAME`"
+                "the brokers do not report the cleanup.policy of {input}, which must not be compacted; allow \
+                 that with `kafka-acls.sh --bootstrap-server {server} --topic {input} --command-config FILE \
+                 --add --operation DescribeConfigs --allow-principal User:NAME`"
             ),
             Problem::CompactedInput => format!(
-                "{input} is compacted, so a forwarded record can replace an earlier one with its key; correct that with \
-                 `kafka-configs.sh --bootstrap-server {server} --topic {input} --alter --add-config cleanup.policy=delete`"
+                "{input} is compacted, so a forwarded record can replace an earlier one with its key; \
+                 correct that with `kafka-configs.sh --bootstrap-server {server} --topic {input} --alter \
+                 --add-config cleanup.policy=delete`"
             ),
             Problem::Unreadable(why) => format!(
-                "changelog {changelog} cannot be read: {why}; pass the right topic to Changelog::topic, or run the release that \
-                 wrote it; `troupe changelog {topic}` prints it"
+                "changelog {changelog} cannot be read: {why}; pass the right topic to Changelog::topic, or \
+                 run the release that wrote it; `troupe changelog {topic}` prints it"
             ),
             Problem::TooLarge { bytes } => format!(
-                "the member's durable state would exceed its limit of {max_bytes} bytes, because this partition needs at least \
-                 {bytes}; raise Changelog::max_bytes, or add members; the partition continues when it fits"
+                "the member's durable state would exceed its limit of {max_bytes} bytes, because this \
+                 partition needs at least {bytes}; raise Changelog::max_bytes, or add members; the partition \
+                 continues when it fits"
             ),
             Problem::Judged(finding) => self.explain_finding(finding),
         }
@@ -123,38 +126,41 @@ impl Place<'_> {
 
         match finding {
             Finding::Foreign { group, topic: other_topic } => format!(
-                "changelog {changelog} belongs to group {group:?} and topic {other_topic:?}; name a changelog of its own, which \
-                 `troupe topics create {servers} --topic NAME --partitions {input_partitions} --config cleanup.policy=compact` \
-                 creates, or if the group was renamed, set troupe.former.group.ids; if this member has the former name, stop it"
+                "changelog {changelog} belongs to group {group:?} and topic {other_topic:?}; name a \
+                 changelog of its own, which `troupe topics create {servers} --topic NAME --partitions \
+                 {input_partitions} --config cleanup.policy=compact` creates, or if the group was renamed, \
+                 set troupe.former.group.ids; if this member has the former name, stop it"
             ),
             Finding::MissingSeals { committed, found } => format!(
-                "changelog {changelog} has lost data: the committed offset includes seal {committed}, and the changelog ends \
-                 with seal {found}; {rebuild}"
+                "changelog {changelog} has lost data: the committed offset includes seal {committed}, and \
+                 the changelog ends with seal {found}; {rebuild}"
             ),
-            // A replica that was offline for longer than `delete.retention.ms` keeps keys that the others have deleted.
+            // A replica that was offline for longer than `delete.retention.ms` keeps keys that the others
+            // have deleted.
             Finding::MissingEntries { counted, found } if found > counted => format!(
-                "changelog {changelog} has lost data, or has another writer: it has {found} entries, and its last mark counts \
-                 {counted}; the replica on {leader} may have missed deletions, so first make another replica the leader and \
-                 remove this one with kafka-reassign-partitions.sh, after which the partition continues by itself; if no replica \
-                 is whole, then {rebuild}"
+                "changelog {changelog} has lost data, or has another writer: it has {found} entries, and its \
+                 last mark counts {counted}; the replica on {leader} may have missed deletions, so first \
+                 make another replica the leader and remove this one with kafka-reassign-partitions.sh, \
+                 after which the partition continues by itself; if no replica is whole, then {rebuild}"
             ),
             Finding::MissingEntries { counted, found } => format!(
-                "changelog {changelog} has lost data, or has another writer: it has {found} entries, and its last mark counts \
-                 {counted}; {rebuild}"
+                "changelog {changelog} has lost data, or has another writer: it has {found} entries, and its \
+                 last mark counts {counted}; {rebuild}"
             ),
             Finding::OtherLog => format!(
-                "changelog {changelog} was written for an earlier topic {topic}, or for that of another cluster; resume the \
-                 partition to keep its state, or {rebuild}"
+                "changelog {changelog} was written for an earlier topic {topic}, or for that of another \
+                 cluster; resume the partition to keep its state, or {rebuild}"
             ),
             Finding::Rewound { committed, next_offset } => format!(
-                "the group's offset was reset to {committed}, and the state has the records before {next_offset}; resume the \
-                 partition to count those twice, or stop the group and run `{reset} --topic {topic}:{partition} --to-offset \
-                 {next_offset} --execute`"
+                "the group's offset was reset to {committed}, and the state has the records before \
+                 {next_offset}; resume the partition to count those twice, or stop the group and run \
+                 `{reset} --topic {topic}:{partition} --to-offset {next_offset} --execute`"
             ),
             Finding::AddedPartitions => format!(
-                "partitions were added to {topic}, so keys have moved away from their state; resume the partition to accept \
-                 that, or copy {topic} into a new topic with {input_partitions} partitions, and start a new group with a new \
-                 changelog on that, as the guide to durable state shows; a rebuild from {topic} would leave those keys split"
+                "partitions were added to {topic}, so keys have moved away from their state; resume the \
+                 partition to accept that, or copy {topic} into a new topic with {input_partitions} \
+                 partitions, and start a new group with a new changelog on that, as the guide to durable \
+                 state shows; a rebuild from {topic} would leave those keys split"
             ),
         }
     }

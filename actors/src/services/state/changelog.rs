@@ -5,10 +5,11 @@ use std::time::Duration;
 
 const DEFAULT_MAX_BYTES: usize = 256 << 20;
 
-/// The compacted topic that stores a subscription's durable state. Its partition *n* belongs to input partition *n*.
+/// The compacted topic that stores a subscription's durable state. Its partition *n* belongs to input
+/// partition *n*.
 ///
-/// Troupe does not create the topic. It needs `cleanup.policy=compact`, at least as many partitions as the input, and the ACLs
-/// Read, Write and DescribeConfigs. Nothing else may write to it.
+/// Troupe does not create the topic. It needs `cleanup.policy=compact`, at least as many partitions as the
+/// input, and the ACLs Read, Write and DescribeConfigs. Nothing else may write to it.
 #[derive(Clone, Debug)]
 #[must_use = "pass the changelog to Subscription::handle_state"]
 pub struct Changelog {
@@ -24,31 +25,35 @@ impl Changelog {
         Self { topic: name.into().into(), max_bytes: DEFAULT_MAX_BYTES, grace: None }
     }
 
-    /// Limits the memory for the state of all partitions that this member owns (default 256 MiB). An entry counts with its
-    /// name, key and value, and about 80 bytes more; a timer or an expiry adds its key and about 50.
+    /// Limits the memory for the state of all partitions that this member owns (default 256 MiB). An entry
+    /// counts with its name, key and value, and about 80 bytes more; a timer or an expiry adds its key and
+    /// about 50.
     ///
-    /// A write past the limit fails, and its record is retried until there is room. Leave room for the partitions of a member
-    /// that has crashed: a partition that does not fit is stopped until it does. During restores, the member may hold twice
-    /// the limit.
+    /// A write past the limit fails, and its record is retried until there is room. Leave room for the
+    /// partitions of a member that has crashed: a partition that does not fit is stopped until it does.
+    /// During restores, the member may hold twice the limit.
     pub fn max_bytes(mut self, bytes: usize) -> Self {
         self.max_bytes = bytes;
         self
     }
 
-    /// Lets timers and lifetimes follow the timestamps of the records instead of the wall clock. A member that ran all day, one
-    /// that was down, and a rebuild then give the same results, if `grace` covers how late a record may arrive, plus how far the
-    /// clock of a producer or a member may be ahead.
+    /// Lets timers and lifetimes follow the timestamps of the records instead of the wall clock. A member
+    /// that ran all day, one that was down, and a rebuild then give the same results, if `grace` covers how
+    /// late a record may arrive, plus how far the clock of a producer or a member may be ahead.
     ///
     /// - [`State::now`](super::State::now) is the record's timestamp, or the timer's time.
-    /// - Before a record, all timers and expiries up to its timestamp minus `grace` fire. The record waits while one fails.
+    /// - Before a record, all timers and expiries up to its timestamp minus `grace` fire. The record waits
+    ///   while one fails.
     /// - Without further input, a timer fires twice the `grace` after its time.
     /// - A call does not see a value that has expired by its `now`.
     ///
-    /// With a grace of 5 s and a timer at 12:00:00, a record of 11:59:59 always comes first, and one of 12:00:05 always comes
-    /// later. One of 12:00:02 may come first, so store the deadline, and compare it with `now`.
+    /// With a grace of 5 s and a timer at 12:00:00, a record of 11:59:59 always comes first, and one of
+    /// 12:00:05 always comes later. One of 12:00:02 may come first, so store the deadline, and compare it
+    /// with `now`.
     ///
-    /// A record without a timestamp, or dated more than `grace` ahead, gets the wall clock, fires nothing and sees all values.
-    /// The member logs and counts it. An existing changelog can switch to record time, and keeps its deadlines.
+    /// A record without a timestamp, or dated more than `grace` ahead, gets the wall clock, fires nothing and
+    /// sees all values. The member logs and counts it. An existing changelog can switch to record time, and
+    /// keeps its deadlines.
     pub fn record_time(mut self, grace: Duration) -> Self {
         self.grace = Some(i64::try_from(grace.as_millis()).unwrap_or(i64::MAX));
         self

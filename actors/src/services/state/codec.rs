@@ -6,8 +6,9 @@ use std::error::Error;
 use crate::data::record::decoder::Json;
 use crate::data::record::decoder::{Protobuf, Utf8};
 
-/// Turns the values of a [`Map`](super::Map) into bytes and back. `decoder::Json`, `decoder::Protobuf` and `decoder::Utf8`
-/// are codecs. `Json` refuses a value that it could not read again, such as an infinite `f64`.
+/// Turns the values of a [`Map`](super::Map) into bytes and back. `decoder::Json`, `decoder::Protobuf` and
+/// `decoder::Utf8` are codecs. `Json` refuses a value that it could not read again, such as an infinite
+/// `f64`.
 ///
 /// The bytes outlive your program, so its later versions must read what earlier ones have written.
 ///
@@ -50,7 +51,10 @@ impl<V: serde::Serialize + serde::de::DeserializeOwned + 'static> Codec<V> for J
         // Once it is committed, an unreadable value would stop the partition at each later record of its key.
         if may_be_unreadable(out) {
             serde_json::from_slice::<V>(out).map_err(|error| {
-                format!("its JSON could not be read again ({error}); JSON has no infinity or NaN, and nests at most 127 levels")
+                format!(
+                    "its JSON could not be read again ({error}); JSON has no infinity or NaN, and nests \
+                         at most 127 levels"
+                )
             })?;
         }
         Ok(())
@@ -61,7 +65,8 @@ impl<V: serde::Serialize + serde::de::DeserializeOwned + 'static> Codec<V> for J
     }
 }
 
-/// Whether `json` has a `null`, which is also how an infinite float is written, or may nest more deeply than the reader allows.
+/// Whether `json` has a `null`, which is also how an infinite float is written, or may nest more deeply than
+/// the reader allows.
 #[cfg(feature = "json")]
 fn may_be_unreadable(json: &[u8]) -> bool {
     const DEPTH_LIMIT: usize = 128;

@@ -7,14 +7,16 @@ use crate::services::writer::OutputError;
 /// The most bytes of a key that a message shows.
 const SHOWN_KEY_BYTES: usize = 100;
 
-/// Why an operation on a [`State`](super::State) or a [`Map`](super::Map) has failed. It has changed nothing. Return the error
-/// from the handler.
+/// Why an operation on a [`State`](super::State) or a [`Map`](super::Map) has failed. It has changed nothing.
+/// Return the error from the handler.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StateError {
-    /// Only the call of a record or a timer may write or emit, because nothing would repeat any other write after a crash.
+    /// Only the call of a record or a timer may write or emit, because nothing would repeat any other write
+    /// after a crash.
     #[error(
-        "durable state changes only in the call of a record or a timer; produce a record to the input topic instead"
+        "durable state changes only in the call of a record or a timer; produce a record to the input topic \
+         instead"
     )]
     OutsideCall,
     /// The actor that had this state has ended.
@@ -23,21 +25,23 @@ pub enum StateError {
     /// The name of a map or a timer is empty or too long.
     #[error("the name of a map or a timer must have 1 to 255 bytes, and this one has {0}")]
     InvalidName(usize),
-    /// The write would exceed [`Changelog::max_bytes`](super::Changelog::max_bytes). Its record is retried, whatever the
-    /// failure policy says, until you raise the limit or add members. Without record time, the partition's expiries wait for
-    /// that record.
+    /// The write would exceed [`Changelog::max_bytes`](super::Changelog::max_bytes). Its record is retried,
+    /// whatever the failure policy says, until you raise the limit or add members. Without record time, the
+    /// partition's expiries wait for that record.
     #[error(
-        "the member's durable state has reached its limit of {max_bytes} bytes; raise Changelog::max_bytes, or add members"
+        "the member's durable state has reached its limit of {max_bytes} bytes; raise Changelog::max_bytes, \
+         or add members"
     )]
     #[non_exhaustive]
     Full {
         /// The limit.
         max_bytes: usize,
     },
-    /// The changelog would refuse the entry. If the failure policy stops the partition for this, it continues by itself once the
-    /// changelog's `max.message.bytes` is high enough.
+    /// The changelog would refuse the entry. If the failure policy stops the partition for this, it continues
+    /// by itself once the changelog's `max.message.bytes` is high enough.
     #[error(
-        "{entry} has {bytes} bytes, and only {limit} fit a record of the changelog; store less under one key, or raise {setting}"
+        "{entry} has {bytes} bytes, and only {limit} fit a record of the changelog; store less under one \
+         key, or raise {setting}"
     )]
     #[non_exhaustive]
     TooLarge {
@@ -59,8 +63,8 @@ pub enum StateError {
         /// The codec's error.
         why: String,
     },
-    /// A stored value or key cannot be read as its type. In the call of a record or a timer, this stops the partition, and no record is
-    /// skipped or dead-lettered for it.
+    /// A stored value or key cannot be read as its type. In the call of a record or a timer, this stops the
+    /// partition, and no record is skipped or dead-lettered for it.
     #[error("{entry} cannot be decoded: {why}; run a version of the application that can read it")]
     #[non_exhaustive]
     Undecodable {

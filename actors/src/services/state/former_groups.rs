@@ -56,8 +56,8 @@ impl FormerGroups {
     }
 }
 
-/// The assignments do not show this. Between the two rounds of a cooperative rebalance, the group is stable and a moving partition
-/// is in no assignment, while its old owner still commits.
+/// The assignments do not show this. Between the two rounds of a cooperative rebalance, the group is stable
+/// and a moving partition is in no assignment, while its old owner still commits.
 fn may_own(group: &KafkaGroup, input: &TopicPartition) -> bool {
     let reads_topic =
         |member: &KafkaMember| member.topics.contains(&input.topic) || member.partitions.contains(input);

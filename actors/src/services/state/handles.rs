@@ -59,10 +59,12 @@ fn has_expired(entry: &Entry, now: Option<i64>) -> bool {
     entry.due().zip(now).is_some_and(|(expiry, now)| expiry <= now)
 }
 
-/// The durable state of one partition: its [maps](Self::map), its timers and its output. Keep it in the actor; clones are cheap.
+/// The durable state of one partition: its [maps](Self::map), its timers and its output. Keep it in the
+/// actor; clones are cheap.
 ///
-/// No method waits. Only the call of a record or a [`Timer`] may change anything, and its changes count only if it
-/// succeeds. The factory and the actor's other messages may read, and see the writes of all calls that have succeeded.
+/// No method waits. Only the call of a record or a [`Timer`] may change anything, and its changes count only
+/// if it succeeds. The factory and the actor's other messages may read, and see the writes of all calls that
+/// have succeeded.
 #[derive(Clone)]
 pub struct State {
     session: Session,
@@ -83,7 +85,8 @@ impl State {
         self.session.partition().partition
     }
 
-    /// Opens the map with this name, which is empty at first. The name is stored in each key, so keep it short.
+    /// Opens the map with this name, which is empty at first. The name is stored in each key, so keep it
+    /// short.
     ///
     /// # Errors
     /// [`StateError::InvalidName`] unless the name has 1 to 255 bytes.
@@ -92,20 +95,21 @@ impl State {
         Ok(Map { session: self.session.clone(), name: name.into(), codec: Rc::new(codec), keys: PhantomData })
     }
 
-    /// The time from which delays and lifetimes count: that of the system's clock, or in the testkit that of the test's clock.
+    /// The time from which delays and lifetimes count: that of the system's clock, or in the testkit that of
+    /// the test's clock.
     ///
-    /// With [record time](super::Changelog::record_time), it is the record's timestamp in the call of a record, and the timer's
-    /// time in the call of a timer.
+    /// With [record time](super::Changelog::record_time), it is the record's timestamp in the call of a
+    /// record, and the timer's time in the call of a timer.
     pub fn now(&self) -> SystemTime {
         self.session.now()
     }
 
-    /// Sets the timer with this name and key, in place of an earlier one. The actor then receives a [`Timer`],
-    /// also on another member and without further input.
+    /// Sets the timer with this name and key, in place of an earlier one. The actor then receives a
+    /// [`Timer`], also on another member and without further input.
     ///
-    /// A timer fires after the partition has handled all input that existed at its `time`. Without a backlog, that is within
-    /// about a second. Timers fire in the order of their times. With [record time](super::Changelog::record_time), they fire
-    /// between the records, by their timestamps.
+    /// A timer fires after the partition has handled all input that existed at its `time`. Without a backlog,
+    /// that is within about a second. Timers fire in the order of their times. With
+    /// [record time](super::Changelog::record_time), they fire between the records, by their timestamps.
     ///
     /// # Errors
     /// Fails outside a call, if the name is invalid, and if the state is full.
@@ -201,7 +205,8 @@ impl<K: Key, V: 'static> Map<K, V> {
     /// Sets the value of a key. It does not expire, even if the earlier value would have.
     ///
     /// # Errors
-    /// Fails outside a call, if the codec fails, if the entry is too large for the changelog, and if the state is full.
+    /// Fails outside a call, if the codec fails, if the entry is too large for the changelog, and if the
+    /// state is full.
     #[inline]
     pub fn put<Q: KeyBytes + ?Sized>(&self, key: &Q, value: &V) -> Result<(), StateError>
     where
@@ -210,10 +215,12 @@ impl<K: Key, V: 'static> Map<K, V> {
         self.store(self.key(key), value, None)
     }
 
-    /// Like [`put`](Self::put), for a value that is deleted after `lifetime`, which counts from [`State::now`].
+    /// Like [`put`](Self::put), for a value that is deleted after `lifetime`, which counts from
+    /// [`State::now`].
     ///
-    /// An expiry is a timer. So the value stays visible to the input that arrived during its lifetime, even if that input is
-    /// handled later. After downtime, later input sees it too, unless you use [record time](super::Changelog::record_time).
+    /// An expiry is a timer. So the value stays visible to the input that arrived during its lifetime, even
+    /// if that input is handled later. After downtime, later input sees it too, unless you use
+    /// [record time](super::Changelog::record_time).
     ///
     /// # Errors
     /// Those of `put`.
@@ -229,8 +236,8 @@ impl<K: Key, V: 'static> Map<K, V> {
         self.store(self.key(key), value, Some(millis_after(self.session.now(), lifetime)))
     }
 
-    /// Like [`put_for`](Self::put_for), for a value that is deleted at `expiry`. Use this to change a value without extending
-    /// its life.
+    /// Like [`put_for`](Self::put_for), for a value that is deleted at `expiry`. Use this to change a value
+    /// without extending its life.
     ///
     /// # Errors
     /// Those of `put`.
@@ -258,10 +265,11 @@ impl<K: Key, V: 'static> Map<K, V> {
         self.session.write(self.key(key), None)
     }
 
-    /// Iterates over the entries whose keys begin with these bytes, in the order of the keys. `scan("")` yields all.
+    /// Iterates over the entries whose keys begin with these bytes, in the order of the keys. `scan("")`
+    /// yields all.
     ///
-    /// If the keys are pairs that begin with text or bytes, any other prefix is a whole first part: `scan("page1")` yields
-    /// `("page1", 7)`, and not `("page10", 7)`.
+    /// If the keys are pairs that begin with text or bytes, any other prefix is a whole first part:
+    /// `scan("page1")` yields `("page1", 7)`, and not `("page10", 7)`.
     pub fn scan(&self, prefix: impl AsRef<[u8]>) -> Scan<K, V> {
         let mut encoded = Vec::new();
         let is_leading = false;
@@ -325,7 +333,8 @@ impl<K, V> fmt::Debug for Map<K, V> {
     }
 }
 
-/// The keys and values of a part of a [`Map`]. The map may change meanwhile: each step finds the next key that exists then.
+/// The keys and values of a part of a [`Map`]. The map may change meanwhile: each step finds the next key
+/// that exists then.
 #[must_use = "an iterator does nothing unless it is consumed"]
 pub struct Scan<K, V> {
     map: Map<K, V>,

@@ -1,15 +1,18 @@
 //! The types of keys, whose bytes have the order of their values.
 
-/// Something that names an entry of a [`Map`](super::Map) or a timer: text, bytes, an integer, or a pair of those.
+/// Something that names an entry of a [`Map`](super::Map) or a timer: text, bytes, an integer, or a pair of
+/// those.
 ///
-/// Text is stored as UTF-8. An integer is stored in big-endian order, and a signed one with its first bit inverted, so that
-/// -1 comes before 0. A `u32` and a `u64` with the same value are therefore different keys.
+/// Text is stored as UTF-8. An integer is stored in big-endian order, and a signed one with its first bit
+/// inverted, so that -1 comes before 0. A `u32` and a `u64` with the same value are therefore different keys.
 ///
 /// Pairs are ordered by their first parts, and then by their second parts. So all windows of one customer are
-/// `windows.scan(&customer)`, and its first ten are `windows.range((customer.clone(), 0)..(customer, 10))`. A part may itself be a pair.
+/// `windows.scan(&customer)`, and its first ten are `windows.range((customer.clone(), 0)..(customer, 10))`. A
+/// part may itself be a pair.
 pub trait KeyBytes: Encode {}
 
-/// The type of a map's keys: `String`, `Vec<u8>`, an integer of 32, 64 or 128 bits, or a pair such as `(String, u64)`.
+/// The type of a map's keys: `String`, `Vec<u8>`, an integer of 32, 64 or 128 bits, or a pair such as
+/// `(String, u64)`.
 pub trait Key: KeyBytes + Decode + 'static {}
 
 pub(super) mod sealed {
@@ -26,8 +29,8 @@ pub(super) mod sealed {
         /// Reads what `encode_leading` has written, and removes that from `bytes`.
         fn decode_leading(bytes: &mut &[u8]) -> Option<Self>;
 
-        /// Appends the bytes with which each key begins that a scan for `prefix` yields. The key `is_leading` as the first part
-        /// of a pair.
+        /// Appends the bytes with which each key begins that a scan for `prefix` yields. The key `is_leading`
+        /// as the first part of a pair.
         fn encode_prefix(prefix: &[u8], _is_leading: bool, out: &mut Vec<u8>) {
             out.extend_from_slice(prefix);
         }
@@ -35,7 +38,8 @@ pub(super) mod sealed {
 }
 use sealed::{Decode, Encode};
 
-/// Ends the bytes of a leading part. It is lower than any continuation, so `("a", 9)` comes before `("ab", 1)`.
+/// Ends the bytes of a leading part. It is lower than any continuation, so `("a", 9)` comes before
+/// `("ab", 1)`.
 const END: [u8; 2] = [0, 0];
 /// Stands for a zero within a leading part.
 const ZERO: [u8; 2] = [0, 0xff];

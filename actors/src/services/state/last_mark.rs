@@ -20,8 +20,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Returns the last mark before any open transaction. The error says why the brokers have not answered.
 ///
-/// The result is `None` if the partition has no mark. It also is if an ACL denies the topic or its records cannot be read,
-/// because the restore reports those faults.
+/// The result is `None` if the partition has no mark. It also is if an ACL denies the topic or its records
+/// cannot be read, because the restore reports those faults.
 pub(crate) async fn last_mark(
     client: &ClusterClient,
     config: &ConsumerConfig,

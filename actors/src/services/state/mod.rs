@@ -1,17 +1,21 @@
 //! Maps and timers that survive crashes and follow their partition.
 //!
-//! [`Subscription::handle_state`](crate::Subscription::handle_state) gives the actor of each partition a [`State`]. It is held
-//! in memory, and stored in a [`Changelog`].
+//! [`Subscription::handle_state`](crate::Subscription::handle_state) gives the actor of each partition a
+//! [`State`]. It is held in memory, and stored in a [`Changelog`].
 
 // From the bottom, each module using only those before it:
 //
-// - `keys`, `codec`, `error`, `timer` and `changelog` are plain public types, and `record_time` judges timestamps.
-// - `stores` keeps a subscription's states within its limit, also between claims, and `restore_limits` bounds their restores.
-// - `checking` reads the changelog's settings, `last_mark` who has written it, and `former_groups` who else may write to it.
+// - `keys`, `codec`, `error`, `timer` and `changelog` are plain public types, and `record_time` judges
+//   timestamps.
+// - `stores` keeps a subscription's states within its limit, also between claims, and `restore_limits` bounds
+//   their restores.
+// - `checking` reads the changelog's settings, `last_mark` who has written it, and `former_groups` who else
+//   may write to it.
 // - `setup` is what the streams of a subscription share, and `reporting` tells the status what a store holds.
 // - `session` lends one state to one actor, and has what its driver does.
 // - `handles` is what the actor does.
-// - `advice` words why a partition stops, `passes` applies a changelog's records to a state, and `reading` fetches them.
+// - `advice` words why a partition stops, `passes` applies a changelog's records to a state, and `reading`
+//   fetches them.
 // - `restoring` leads a claim to its session.
 
 mod advice;

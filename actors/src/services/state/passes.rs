@@ -1,8 +1,9 @@
-//! Applies the records of a changelog to a store, in several passes if the state was once too large to be held.
+//! Applies the records of a changelog to a store, in several passes if the state was once too large to be
+//! held.
 //!
-//! Suppose that the changelog puts the keys `a` to `z` and then deletes most of them, and that only half fit. The first pass
-//! forgets `n` to `z` when it runs out of room, and ends with the few of `a` to `m` that remain. The second pass reads the same
-//! offsets again, and applies only the keys from `n` on.
+//! Suppose that the changelog puts the keys `a` to `z` and then deletes most of them, and that only half fit.
+//! The first pass forgets `n` to `z` when it runs out of room, and ends with the few of `a` to `m` that
+//! remain. The second pass reads the same offsets again, and applies only the keys from `n` on.
 
 use kafka_troupe_proto::state::ShortBytes;
 use kafka_troupe_proto::state::format::{Change, EXPIRES, FormatError};
@@ -49,8 +50,9 @@ impl Pass {
         *key >= self.floor && self.ceiling.as_ref().is_none_or(|ceiling| key < ceiling)
     }
 
-    /// Leaves the highest keys to later passes, until the store has at most `bytes`. One key of this pass stays, so that each
-    /// pass makes progress. The restore must have begun at the beginning of the changelog.
+    /// Leaves the highest keys to later passes, until the store has at most `bytes`. One key of this pass
+    /// stays, so that each pass makes progress. The restore must have begun at the beginning of the
+    /// changelog.
     pub(super) fn shrink(&mut self, store: &mut Store, bytes: usize) {
         while store.layers.size().bytes > bytes
             && let Some(forgotten) = store.layers.forget_highest(&self.floor)

@@ -1,4 +1,5 @@
-//! Reads the committed records of one partition of a changelog into a store, within the limits that all restores share.
+//! Reads the committed records of one partition of a changelog into a store, within the limits that all
+//! restores share.
 
 use std::mem::take;
 use std::pin::pin;
@@ -20,7 +21,8 @@ use crate::services::admin::{
     KafkaAdmin, PartitionReadError, PartitionReadOptions, PartitionReader, ReadProgress, ReadUntil, StartAt,
 };
 
-/// After so many records, or so much growth, a restore checks its limits and lets the thread's other partitions run.
+/// After so many records, or so much growth, a restore checks its limits and lets the thread's other
+/// partitions run.
 const RECORDS_PER_STEP: u32 = 2_048;
 const BYTES_PER_STEP: usize = 256 << 10;
 /// A restore that gets no record for so long reports that, and lets another have its turn.
@@ -40,7 +42,8 @@ pub(super) enum Interruption {
 
 /// Why a read has ended before the end of the changelog.
 pub(super) enum ReadError {
-    /// The restore has discarded its work, because all restores together held too much. It is now the first in their line.
+    /// The restore has discarded its work, because all restores together held too much. It is now the first
+    /// in their line.
     GaveWay,
     Interrupted(Interruption),
 }
@@ -78,7 +81,8 @@ fn changelog_of(setup: &StateSetup, claim: &OwnedPartition) -> TopicPartition {
 
 /// Finds the ends of the changelog's partition. The reader fetches nothing until it is polled.
 async fn start_reader(member: &Member, partition: TopicPartition, position: Option<i64>) -> PartitionReader {
-    // The last stable offset would not do: committed seals can follow the open transaction of a crashed member.
+    // The last stable offset would not do: committed seals can follow the open transaction of a crashed
+    // member.
     let mut options = PartitionReadOptions {
         until: ReadUntil::HighWatermark,
         read: ReadOptions::from(&*member.config),
@@ -249,7 +253,8 @@ impl Reading<'_> {
         self.check_memory().await
     }
 
-    /// Waits until few other restores of this one's length are fetching. Ends without a turn if the restore must free memory.
+    /// Waits until few other restores of this one's length are fetching. Ends without a turn if the restore
+    /// must free memory.
     async fn wait_for_turn(&mut self) {
         let length = Length::of(self.remaining());
         if self.turn.as_ref().is_some_and(|turn| turn.length == length || turn.length == Length::Long) {

@@ -7,7 +7,8 @@ use crate::base::clock;
 /// Judges the timestamps of one partition. All times are Unix milliseconds.
 pub(super) struct RecordTime {
     grace: i64,
-    /// A timestamp up to this one is known not to be in the future, so most records need no reading of the clock.
+    /// A timestamp up to this one is known not to be in the future, so most records need no reading of the
+    /// clock.
     trusted_until: Cell<i64>,
 }
 
@@ -16,8 +17,8 @@ impl RecordTime {
         Self { grace, trusted_until: Cell::new(-1) }
     }
 
-    /// The time of a record with this timestamp. `None` if it has no timestamp, or one beyond the wall clock and the grace: a
-    /// record that is dated next year would otherwise fire every timer.
+    /// The time of a record with this timestamp. `None` if it has no timestamp, or one beyond the wall clock
+    /// and the grace: a record that is dated next year would otherwise fire every timer.
     #[inline]
     pub(super) fn of_record(&self, timestamp: i64) -> Option<i64> {
         if timestamp > self.trusted_until.get() {

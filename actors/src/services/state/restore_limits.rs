@@ -1,9 +1,9 @@
-//! Limits what the restores of one subscription hold together: their fetches, and the entries that do not count towards
-//! `Changelog::max_bytes` yet.
+//! Limits what the restores of one subscription hold together: their fetches, and the entries that do not
+//! count towards `Changelog::max_bytes` yet.
 //!
-//! The restores stand in a line, the oldest first. Suppose that there is room for 64 MiB, and twelve restores of 24 MiB each have
-//! read that much together. Eleven discard their work, and the first continues. Each of the others begins anew when it is the
-//! first, so one always comes to its end.
+//! The restores stand in a line, the oldest first. Suppose that there is room for 64 MiB, and twelve restores
+//! of 24 MiB each have read that much together. Eleven discard their work, and the first continues. Each of
+//! the others begins anew when it is the first, so one always comes to its end.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;

@@ -1,7 +1,7 @@
 //! Leads a claim to its state, or stops its partition.
 //!
-//! The claim has read the group's stable offset before this begins. So every seal that belongs to that offset is committed, and
-//! no former owner can commit another.
+//! The claim has read the group's stable offset before this begins. So every seal that belongs to that offset
+//! is committed, and no former owner can commit another.
 //!
 //! ```text
 //! check the topic ──▶ read the tail, or all ──▶ judge the mark ──▶ session
@@ -34,7 +34,8 @@ use crate::data::lease::BootInstant;
 use crate::data::registry::{HaltReason, OwnedPartition, TopicRegistry};
 use crate::services::admin::tombstones::longest_lag;
 
-/// The pause before a second attempt. A broker with stale metadata, or an offset that is being committed, can mislead the first.
+/// The pause before a second attempt. A broker with stale metadata, or an offset that is being committed, can
+/// mislead the first.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often a stopped partition checks whether its changelog's settings were repaired.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -221,7 +222,8 @@ impl Restoring<'_> {
             Err(finding) => return Err(Interruption::Problem(Problem::Judged(finding))),
         };
 
-        // A record that the former group has given up has left no mark. After the input was recreated, the start is 0.
+        // A record that the former group has given up has left no mark. After the input was recreated, the
+        // start is 0.
         if let Some(start) = &mut continuation.start_at
             && self.store.mark.as_ref().is_some_and(|mark| mark.next_offset == *start)
         {
@@ -240,7 +242,8 @@ impl Restoring<'_> {
         Ok(continuation)
     }
 
-    /// Reports if the changelog of the copy in memory is gone. Under traffic, that aborts a transaction before an actor sees it.
+    /// Reports if the changelog of the copy in memory is gone. Under traffic, that aborts a transaction
+    /// before an actor sees it.
     fn check_copy(&self, facts: &TopicFacts) -> Result<(), Interruption> {
         let is_lost = self.store.mark.is_some() && facts.has_replaced(self.store.changelog_id);
         if is_lost {
@@ -281,7 +284,8 @@ impl Restoring<'_> {
         is_former.then(|| writer.clone())
     }
 
-    /// Waits until no member of `group` owns the partition. The brokers would let both groups write to the changelog.
+    /// Waits until no member of `group` owns the partition. The brokers would let both groups write to the
+    /// changelog.
     async fn wait_for_release(&self, group: &str) {
         let partition = &self.claim.topic_partition;
         let mut has_waited = false;
@@ -290,15 +294,19 @@ impl Restoring<'_> {
             match self.setup.former_groups.ownership(&self.member.client, group, partition).await {
                 Ownership::Released => break,
                 Ownership::Hidden(why) => {
-                    let message = "the partition continues although its former group may still own it; stop that group, or \
-                                   allow this member to describe it";
+                    let message = "the partition continues although its former group may still own it; stop \
+                                   that group, or allow this member to describe it";
                     log_failure!(self.log, warn, message, &why, %partition, former_group = group, why);
                     break;
                 }
                 Ownership::Unknown(why) => self.note_obstacle(why),
                 Ownership::Owned if has_waited => {}
                 Ownership::Owned => {
-                    tracing::info!(%partition, former_group = group, "the partition waits until its former group has released it");
+                    tracing::info!(
+                        %partition,
+                        former_group = group,
+                        "the partition waits until its former group has released it"
+                    );
                     has_waited = true;
 
                     if let Some(restore) = &mut self.claim.state_report().restore {
@@ -360,7 +368,14 @@ impl Restoring<'_> {
         let partition = &self.claim.topic_partition;
         let entries = self.store.layers.size().entries;
         let took = BootInstant::now().since(began);
-        tracing::info!(%partition, entries, from = first_offset, to = self.store.position, ?took, "the state is restored");
+        tracing::info!(
+            %partition,
+            entries,
+            from = first_offset,
+            to = self.store.position,
+            ?took,
+            "the state is restored"
+        );
         Ok(first_offset.is_none())
     }
 
@@ -385,7 +400,14 @@ impl Restoring<'_> {
 
     fn discard(&mut self, why: &str) {
         let partition = &self.claim.topic_partition;
-        log_failure!(self.log, warn, "the state is restored from the beginning of its changelog", why, %partition, why);
+        log_failure!(
+            self.log,
+            warn,
+            "the state is restored from the beginning of its changelog",
+            why,
+            %partition,
+            why
+        );
 
         self.store.discard();
         if let Some(restore) = &mut self.claim.state_report().restore {
@@ -414,8 +436,8 @@ impl Restoring<'_> {
 
     /// Whether this partition is unread, and did not exist when partition 0 wrote its last mark.
     ///
-    /// The stamps do not always show that. They count no partitions in a topic that is younger than its group, and a member that
-    /// starts at the beginning anyway does not read those of other partitions.
+    /// The stamps do not always show that. They count no partitions in a topic that is younger than its
+    /// group, and a member that starts at the beginning anyway does not read those of other partitions.
     async fn is_beyond_first_mark(&self) -> bool {
         let TopicPartition { topic, partition, .. } = &self.claim.topic_partition;
         if *partition == 0 || self.claim.positions.acked() > 0 {
@@ -439,7 +461,14 @@ impl Restoring<'_> {
         let is_reported = self.claim.is_stopped_for_state_with(&why);
         if !is_reported {
             let partition = &self.claim.topic_partition;
-            log_failure!(self.log, error, "the partition is stopped, because its state cannot be used", &why, %partition, why);
+            log_failure!(
+                self.log,
+                error,
+                "the partition is stopped, because its state cannot be used",
+                &why,
+                %partition,
+                why
+            );
             self.claim.stop_for_state(&why);
             halts_changed();
         }
@@ -459,7 +488,11 @@ impl Restoring<'_> {
             && finding.may_be_accepted()
             && is_resumed
         {
-            tracing::warn!(partition = %self.claim.topic_partition, why, "the partition was resumed, and keeps its state");
+            tracing::warn!(
+                partition = %self.claim.topic_partition,
+                why,
+                "the partition was resumed, and keeps its state"
+            );
             self.accepted.push(finding.clone());
         }
     }

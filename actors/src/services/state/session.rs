@@ -58,7 +58,8 @@ struct Shared {
     follower: RefCell<Option<Timer>>,
     unsealed: Cell<Unsealed>,
     is_seal_full: Cell<bool>,
-    /// Why a write of the running call was refused. For lack of room, the call is retried without a limit if it fails.
+    /// Why a write of the running call was refused. For lack of room, the call is retried without a limit if
+    /// it fails.
     lack: Cell<Option<Lack>>,
     /// Why the partition must stop.
     undecodable: RefCell<Option<String>>,
@@ -165,8 +166,8 @@ impl Session {
         self.0.continuation.start_at
     }
 
-    /// Checks that the former group, if that has written the last mark, has not returned since the restore. Only this group's first
-    /// mark keeps it away, and the application's factory may have taken long.
+    /// Checks that the former group, if that has written the last mark, has not returned since the restore.
+    /// Only this group's first mark keeps it away, and the application's factory may have taken long.
     pub(crate) async fn check_former_group(&self) -> Result<(), String> {
         let Shared { setup, member, partition, store, .. } = &*self.0;
         let restored = store.borrow().as_ref().and_then(|store| Some((store.mark.clone()?, store.position?)));
@@ -191,8 +192,8 @@ impl Session {
         Ok(())
     }
 
-    /// Lets the actor run under `claim`, which differs from the restored one after a [start offset](Self::start_at). Returns
-    /// whether the changelog needs a new mark.
+    /// Lets the actor run under `claim`, which differs from the restored one after a
+    /// [start offset](Self::start_at). Returns whether the changelog needs a new mark.
     pub(crate) fn begin(&self, claim: &Arc<OwnedPartition>) -> bool {
         if let Some(store) = &mut *self.0.store.borrow_mut() {
             let seal = store.mark.as_ref().map_or(0, |mark| mark.seal);
@@ -233,8 +234,8 @@ impl Session {
             return;
         }
 
-        // Only another restore gives the next actor its start offset, without which `auto.offset.reset` would decide.
-        // It also waits for a former group that has returned.
+        // Only another restore gives the next actor its start offset, without which `auto.offset.reset` would
+        // decide. It also waits for a former group that has returned.
         let Some(mut store) = self.0.store.take() else { return };
         let is_of_former_group =
             store.mark.as_ref().is_some_and(|mark| mark.group != self.0.member.config.group_id);
@@ -261,7 +262,8 @@ impl Session {
             store.committed_due = seal.first_due;
         }
 
-        // Nobody else writes to the changelog under this claim's lease, and what the base lacks is being committed now.
+        // Nobody else writes to the changelog under this claim's lease, and what the base lacks is being
+        // committed now.
         if !claim.gate.is_fenced() {
             store.current_at = BootInstant::now();
         }
@@ -283,11 +285,19 @@ impl Session {
         let newly_lost = claim.set_changelog_lost(is_lost);
         if let Some(why) = newly_lost {
             let partition = &self.0.partition;
-            log_failure!(self.0.setup.log, error, "the partition's state exists only in memory", &why, %partition, why);
+            log_failure!(
+                self.0.setup.log,
+                error,
+                "the partition's state exists only in memory",
+                &why,
+                %partition,
+                why
+            );
         }
     }
 
-    /// Whether the last call has failed for lack of something that it would get now. This is true once for each such call.
+    /// Whether the last call has failed for lack of something that it would get now. This is true once for
+    /// each such call.
     pub(crate) fn take_supplied_lack(&self) -> bool {
         let mut store = self.0.store.borrow_mut();
         let Some(store) = &mut *store else { return false };
@@ -306,11 +316,11 @@ impl Session {
 
 /// Calls.
 impl Session {
-    /// Prepares the call of a record with this timestamp, which record time needs before each record. Returns the time up to
-    /// which timers must fire first, if there are any.
+    /// Prepares the call of a record with this timestamp, which record time needs before each record. Returns
+    /// the time up to which timers must fire first, if there are any.
     ///
-    /// In a backlog, most records follow the expiry of an earlier one's value. So this deletes expired values itself, if their
-    /// deletions can [join the next seal](Self::has_unsealed_record).
+    /// In a backlog, most records follow the expiry of an earlier one's value. So this deletes expired values
+    /// itself, if their deletions can [join the next seal](Self::has_unsealed_record).
     #[inline]
     pub(crate) fn timers_before_record(&self, timestamp: i64) -> Option<i64> {
         let record_time = self.0.record_time.as_ref()?;
@@ -367,7 +377,8 @@ impl Session {
         self.0.call.borrow().is_some()
     }
 
-    /// Keeps or drops the writes of the running call, and returns the result to which the failure policy applies.
+    /// Keeps or drops the writes of the running call, and returns the result to which the failure policy
+    /// applies.
     #[inline]
     pub(crate) fn end_call(&self, result: HandlerResult) -> HandlerResult {
         // In neither case is the record at fault, and the handler's error may have lost that mark.
@@ -420,7 +431,8 @@ impl Session {
 
         let why = match record.timestamp() {
             Some(_) => {
-                "its timestamp is ahead by more than the grace; correct the producer's clock, or raise the grace"
+                "its timestamp is ahead by more than the grace; correct the producer's clock, or raise the \
+                 grace"
             }
             None => {
                 "it has no timestamp; let the producer set one, or set message.timestamp.type=LogAppendTime"
@@ -485,7 +497,8 @@ impl Session {
         Some(full.to_string())
     }
 
-    /// Why the partition must stop, if a call has met a value that it cannot decode. The call must have ended.
+    /// Why the partition must stop, if a call has met a value that it cannot decode. The call must have
+    /// ended.
     pub(crate) fn take_undecodable(&self) -> Option<String> {
         self.0.undecodable.take()
     }
@@ -506,8 +519,9 @@ impl Session {
         self.0.unsealed.get() != Unsealed::Nothing
     }
 
-    /// Whether the next seal has the call of a record. Only then may timers wait for that seal too: the unfinished record keeps
-    /// an offset reset from beginning, and gives their output its place before that of later records.
+    /// Whether the next seal has the call of a record. Only then may timers wait for that seal too: the
+    /// unfinished record keeps an offset reset from beginning, and gives their output its place before that
+    /// of later records.
     #[inline]
     pub(crate) fn has_unsealed_record(&self) -> bool {
         self.0.unsealed.get() == Unsealed::Records
@@ -570,7 +584,8 @@ impl Session {
         layers.get(&timer.entry, View::Successful).and_then(Entry::due) == Some(timer.due_millis())
     }
 
-    /// Waits until the partition has handled the input that exists now. Yields `false` if it is stopped or revoked before.
+    /// Waits until the partition has handled the input that exists now. Yields `false` if it is stopped or
+    /// revoked before.
     pub(crate) fn catch_up(&self) -> LocalBoxFuture<'static, bool> {
         (self.0.member.catch_up)(self.0.partition.clone())
     }
@@ -585,8 +600,8 @@ impl Session {
         layers.map_err(|_| StateError::Ended)
     }
 
-    /// Whether the code that is running now belongs to the call of a record or a timer. While a call awaits something, the
-    /// actor handles other messages.
+    /// Whether the code that is running now belongs to the call of a record or a timer. While a call awaits
+    /// something, the actor handles other messages.
     #[inline]
     pub(super) fn view(&self) -> View {
         match &*self.0.claim.borrow() {

@@ -30,7 +30,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 /// The share of `Changelog::max_bytes` from which the log warns.
 const NEARLY_FULL_PERCENT: usize = 80;
 
-/// Waits until a partition has handled the input that exists now. Yields `false` if it is stopped or revoked before.
+/// Waits until a partition has handled the input that exists now. Yields `false` if it is stopped or revoked
+/// before.
 type CatchUp = dyn Fn(TopicPartition) -> LocalBoxFuture<'static, bool> + Send + Sync;
 
 /// What durable state needs of its member.
@@ -84,8 +85,9 @@ impl StateSetup {
 
     /// Moves all restores from the threads of their streams to this one.
     ///
-    /// An allocator keeps freed memory for the thread that has allocated it. So if twelve streams each read a state and discarded
-    /// it, the process would keep all twelve, although the restores never held more than two at once.
+    /// An allocator keeps freed memory for the thread that has allocated it. So if twelve streams each read a
+    /// state and discarded it, the process would keep all twelve, although the restores never held more than
+    /// two at once.
     pub(crate) fn set_restore_thread(&self, thread: ArbiterHandle) {
         self.restore_thread.get_or_init(|| thread);
     }
@@ -98,7 +100,8 @@ impl StateSetup {
         self.member.get().expect("a subscription with durable state runs only in a member")
     }
 
-    /// Returns the member, and begins to watch the stores and the changelog on this thread unless that has begun.
+    /// Returns the member, and begins to watch the stores and the changelog on this thread unless that has
+    /// begun.
     pub(super) fn start(self: &Arc<Self>) -> Arc<Member> {
         let member = self.member();
 
@@ -175,7 +178,11 @@ async fn watch_changelog(setup: Weak<StateSetup>, interval: Duration) {
         if setup.stores.is_any_lent()
             && let Err(Unanswered { why, .. }) = setup.topic_facts().await
         {
-            tracing::debug!(changelog = %setup.changelog.topic, why, "the changelog's settings were not refreshed");
+            tracing::debug!(
+                changelog = %setup.changelog.topic,
+                why,
+                "the changelog's settings were not refreshed"
+            );
         }
     }
 }

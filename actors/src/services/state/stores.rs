@@ -1,8 +1,8 @@
 //! The states of a subscription's partitions, and their memory.
 //!
-//! A *store* is the state of one partition, with what a restore must know about it. It is *lent* to a restore or an actor, and
-//! *parked* otherwise. The store of a revoked partition stays parked for a while, or each eager rebalance would read all
-//! changelogs again.
+//! A *store* is the state of one partition, with what a restore must know about it. It is *lent* to a restore
+//! or an actor, and *parked* otherwise. The store of a revoked partition stays parked for a while, or each
+//! eager rebalance would read all changelogs again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Deref, DerefMut};
@@ -38,7 +38,8 @@ pub(super) struct Store {
     pub(super) uncommitted: VecDeque<UncommittedSeal>,
     /// What the last call has failed for lack of. The partition may be stopped until that is supplied.
     pub(super) lack: Option<Lack>,
-    /// A restore in several passes has not read all keys yet, so `position` and `mark` say nothing about the base.
+    /// A restore in several passes has not read all keys yet, so `position` and `mark` say nothing about the
+    /// base.
     pub(super) is_partial: bool,
     pub(super) changelog_id: Option<TopicId>,
     /// The base lacks no change from before this time, or its first restore began then.
@@ -153,14 +154,15 @@ impl Stores {
         self.needed_bytes().saturating_add(bytes) <= self.max_bytes
     }
 
-    /// What all restores together may hold beside the stores that count. It is never less than the limit, so a state that fits
-    /// can be read.
+    /// What all restores together may hold beside the stores that count. It is never less than the limit, so
+    /// a state that fits can be read.
     pub(super) fn room_for_restores(&self) -> usize {
         let free = self.max_bytes.saturating_sub(self.used.load(Relaxed));
         self.max_bytes.saturating_add(free)
     }
 
-    /// Whether `bytes` more fit. To make room, this drops the stores of partitions that have moved, the oldest first.
+    /// Whether `bytes` more fit. To make room, this drops the stores of partitions that have moved, the
+    /// oldest first.
     #[inline]
     pub(super) fn has_room(&self, bytes: usize) -> bool {
         self.fits(bytes) || self.make_room(bytes)

@@ -15,10 +15,10 @@ use crate::data::record::HandlerResult;
 
 /// Tells an actor that a time has come which it has passed to [`State::wake_at`](super::State::wake_at).
 ///
-/// The call may read, write and emit like that of a record. If it succeeds, all that commits together with the timer's
-/// deletion, so the timer takes effect once. Otherwise it is called again after a backoff, and the partition's later timers
-/// wait. With [record time](super::Changelog::record_time), so do its later records. The failure policy does not apply, but the
-/// subscription's timeout does.
+/// The call may read, write and emit like that of a record. If it succeeds, all that commits together with
+/// the timer's deletion, so the timer takes effect once. Otherwise it is called again after a backoff, and
+/// the partition's later timers wait. With [record time](super::Changelog::record_time), so do its later
+/// records. The failure policy does not apply, but the subscription's timeout does.
 #[derive(Clone)]
 pub struct Timer {
     /// The encoded key of its entry.
@@ -38,7 +38,8 @@ impl Timer {
 
     /// The key for which the timer was set, such as `timer.key::<String>()`.
     ///
-    /// Only the key's bytes are stored, so read it as the type that has set it. `7_i64` read as a `u64` is 9223372036854775815.
+    /// Only the key's bytes are stored, so read it as the type that has set it. `7_i64` read as a `u64`
+    /// is 9223372036854775815.
     ///
     /// # Errors
     /// [`StateError::Undecodable`] if the bytes cannot be a `K`, such as an integer of another width.

@@ -20,8 +20,8 @@ pub(crate) type Scope = Option<Topics>;
 /// The scope of all topics of the cluster.
 pub(crate) const ALL_TOPICS: Scope = None;
 
-/// Like [`ReadTopics`], for a snapshot that covers at least these topics. If the polls do not cover them, they are
-/// requested once.
+/// Like [`ReadTopics`], for a snapshot that covers at least these topics. If the polls do not cover them,
+/// they are requested once.
 #[derive(Message)]
 #[rtype(result = "Result<Arc<MetadataSnapshot>, String>")]
 pub(crate) struct ReadScope(pub(crate) Scope);
@@ -31,8 +31,8 @@ pub(crate) struct ReadScope(pub(crate) Scope);
 #[rtype(result = "()")]
 pub(crate) struct Follow(pub(crate) Scope);
 
-/// Requests all current topics and brokers. A snapshot older than one second is refreshed first, and is returned only
-/// if that fails or takes over a second. Fails if no broker has responded yet.
+/// Requests all current topics and brokers. A snapshot older than one second is refreshed first, and is
+/// returned only if that fails or takes over a second. Fails if no broker has responded yet.
 #[derive(Message)]
 #[rtype(result = "Result<Arc<MetadataSnapshot>, String>")]
 pub struct ReadTopics;
@@ -43,8 +43,8 @@ pub struct ReadTopics;
 #[rtype(result = "()")]
 pub struct PollNow;
 
-/// Reports that the group knows a topic id to be outdated, because the topic was recreated. Brokers that still report
-/// this id are polled last, until a response no longer has it.
+/// Reports that the group knows a topic id to be outdated, because the topic was recreated. Brokers that
+/// still report this id are polled last, until a response no longer has it.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Outdated {
@@ -70,8 +70,9 @@ pub(crate) struct ReportAgain {
     pub(crate) after: Duration,
 }
 
-/// Reports that a claim fetches with an id that a leader lookup does not show. Acts like [`PollNow`]. If the snapshot
-/// has another id too, the topic is also reported as changed, because only a group read gives a claim a new id.
+/// Reports that a claim fetches with an id that a leader lookup does not show. Acts like [`PollNow`]. If the
+/// snapshot has another id too, the topic is also reported as changed, because only a group read gives a
+/// claim a new id.
 ///
 /// Polls alone can miss a recreation: the ids A, none and B in successive snapshots are no [`Changes`].
 #[derive(Message)]

@@ -1,29 +1,32 @@
 //! # TopicMetadata: discovers topics, partitions and brokers
 //!
-//! Replaces the watches on `/brokers` in ZooKeeper when `bootstrap.servers` is set. Sends a Metadata request every
-//! `metadata.max.age.ms`, when the group is read, and when fetching fails, and reports the changes.
+//! Replaces the watches on `/brokers` in ZooKeeper when `bootstrap.servers` is set. Sends a Metadata request
+//! every `metadata.max.age.ms`, when the group is read, and when fetching fails, and reports the changes.
 //!
-//! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: `Follow`,
-//!   `ReadScope`, `Watch`, `DisputedId`, `Confirmed`, `ReportAgain`.
-//! - *State*: the last snapshot ([`MetadataSnapshot`]) and its age, the topics to poll, and the readers that wait for a poll.
-//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new actor starts empty, polls at once, and
-//!   reports the first response as a change.
+//! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal:
+//!   `Follow`, `ReadScope`, `Watch`, `DisputedId`, `Confirmed`, `ReportAgain`.
+//! - *State*: the last snapshot ([`MetadataSnapshot`]) and its age, the topics to poll, and the readers that
+//!   wait for a poll.
+//! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new actor starts empty, polls at
+//!   once, and reports the first response as a change.
 //! - *Talks to*: brokers (Metadata, through the cluster client); the `RebalanceCoordinator` ([`Changes`]).
 //!
 //! # Rules
-//! * After a failed poll, readers get the previous snapshot. Until a snapshot covers the topics that they need, they
-//!   get an error and must retry.
+//! * After a failed poll, readers get the previous snapshot. Until a snapshot covers the topics that they
+//!   need, they get an error and must retry.
 //! * A poll that fails at all brokers is retried after `refresh.leader.backoff.ms`, doubling up to
 //!   `metadata.max.age.ms`.
-//! * A broker may have stale metadata, so the next one takes over after six polls, or when a [`PollNow`] finds no
-//!   change. A new topic id in its first response needs the same confirmation as a missing topic.
+//! * A broker may have stale metadata, so the next one takes over after six polls, or when a [`PollNow`]
+//!   finds no change. A new topic id in its first response needs the same confirmation as a missing topic.
 //! * A lagging broker may omit topics or partitions. They count as deleted when a second broker, polled after
-//!   `refresh.leader.backoff.ms`, omits them too, or after 5 s if no other responds. Only advertised addresses identify a
-//!   broker, because a bootstrap name may be an alias for any of them. Meanwhile, created, grown and recreated topics take
-//!   effect if the broker of the last accepted response reports them.
+//!   `refresh.leader.backoff.ms`, omits them too, or after 5 s if no other responds. Only advertised
+//!   addresses identify a broker, because a bootstrap name may be an alias for any of them. Meanwhile,
+//!   created, grown and recreated topics take effect if the broker of the last accepted response reports
+//!   them.
 //! * A response without brokers counts as a failure: its sender has not received any metadata yet.
-//! * A member's polls name the topics that its assignment depends on. They cover all topics only if those
-//!   are the matches of a topic filter. In a large cluster, most regular polls then refresh only the known matches.
+//! * A member's polls name the topics that its assignment depends on. They cover all topics only if those are
+//!   the matches of a topic filter. In a large cluster, most regular polls then refresh only the known
+//!   matches.
 //! * Brokers omit the topics that an ACL denies. If a subscribed topic is missing, the poll checks for that.
 
 mod messages;
@@ -59,7 +62,8 @@ const READER_TIMEOUT: Duration = Duration::from_secs(1);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much each partition of an unwatched topic adds to the interval between requests for all topics.
 const LISTING_COST: Duration = Duration::from_millis(10);
-/// The time that the group has to apply a change of a watched topic, before a [`DisputedId`] reports one again.
+/// The time that the group has to apply a change of a watched topic, before a [`DisputedId`] reports one
+/// again.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 const NO_METADATA: &str = "cannot get metadata from bootstrap.servers";
@@ -157,8 +161,8 @@ impl TopicMetadata {
 
     /// The last snapshot of all topics, if the next poll need only refresh its watched ones.
     ///
-    /// Listing all topics is expensive in a large cluster, so the time between two listings grows with the number of
-    /// partitions that this member does not watch.
+    /// Listing all topics is expensive in a large cluster, so the time between two listings grows with the
+    /// number of partitions that this member does not watch.
     fn recent_listing(&self) -> Option<Arc<MetadataSnapshot>> {
         let is_regular = self.waiting.is_empty() && !self.prompted && self.unconfirmed_removal.is_none();
         if !is_regular || self.scope.is_some() {
@@ -193,7 +197,8 @@ impl TopicMetadata {
         }
 
         let known = self.last_snapshot().cloned();
-        // With a snapshot to fall back on, the poll can wait longer for a broker and keep to the open connections.
+        // With a snapshot to fall back on, the poll can wait longer for a broker and keep to the open
+        // connections.
         let client = if known.is_some() { self.client.routine() } else { self.client.clone() };
         let mut brokers = client.candidates();
         let listing = self.recent_listing();
@@ -331,7 +336,8 @@ impl TopicMetadata {
         self.poll_in(next, ctx);
     }
 
-    /// Requests a poll `refresh.leader.backoff.ms` after the last response. After a failed poll, its backoff stays.
+    /// Requests a poll `refresh.leader.backoff.ms` after the last response. After a failed poll, its backoff
+    /// stays.
     fn poll_soon(&mut self, ctx: &mut Context<Self>) {
         // A poll in flight may predate the change, so another must follow it.
         self.wants_early_poll = self.polling;
@@ -375,7 +381,8 @@ pub(crate) fn is_outage(why: &str) -> bool {
     why.starts_with(NO_METADATA) || why == NO_ANSWER
 }
 
-/// Requests a snapshot of `scope` from one broker, and checks the `watched` topics that it lacks for a denial.
+/// Requests a snapshot of `scope` from one broker, and checks the `watched` topics that it lacks for a
+/// denial.
 async fn ask(
     mut connection: Connection,
     known: Option<&MetadataSnapshot>,

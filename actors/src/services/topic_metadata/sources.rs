@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use super::snapshot::MetadataSnapshot;
 use crate::clients::brokers::BrokerAddress;
 
-/// How long a single broker must keep omitting a topic or partition to confirm its removal. It may have just started.
+/// How long a single broker must keep omitting a topic or partition to confirm its removal. It may have just
+/// started.
 pub(super) const CONFIRM_AFTER: Duration = Duration::from_secs(5);
 
 /// After this many answers in a row, the next broker is asked: a broker may have stopped receiving updates.
@@ -32,23 +33,24 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// Moves the addresses that reported an outdated id to the end. While a removal is unconfirmed, brokers that can
-    /// confirm it come first.
+    /// Moves the addresses that reported an outdated id to the end. While a removal is unconfirmed, brokers
+    /// that can confirm it come first.
     pub(super) fn sort(&mut self, brokers: &mut [BrokerAddress], removal: Option<&UnconfirmedRemoval>) {
         if brokers.iter().all(|broker| self.avoided.contains(&broker.address())) {
             // Every broker has reported the outdated id, so start over, and avoid only the last one.
             self.avoided.retain(|address| Some(address) == self.last_accepted.as_ref());
         }
 
-        // A bootstrap address has a negative id. It may be an alias of a broker that has already reported the removal.
+        // A bootstrap address has a negative id. It may be an alias of a broker that has already reported the
+        // removal.
         let cannot_confirm = |id| removal.is_some_and(|removal| id < 0 || removal.reported_by.contains(&id));
         brokers.shared_sort_by_key(|broker| {
             (self.avoided.contains(&broker.address()), cannot_confirm(broker.id))
         });
     }
 
-    /// Records an accepted response. Returns whether the next poll should go to another broker, because this one has
-    /// had its turn or because its response `did_not_help` to explain a failure.
+    /// Records an accepted response. Returns whether the next poll should go to another broker, because this
+    /// one has had its turn or because its response `did_not_help` to explain a failure.
     pub(super) fn answered(
         &mut self,
         address: ServerAddress,
@@ -72,7 +74,8 @@ impl Sources {
         self.last_accepted.as_ref() == Some(address)
     }
 
-    /// Whether a new topic id from `address` needs confirmation: that broker may be stale, and no new id is expected.
+    /// Whether a new topic id from `address` needs confirmation: that broker may be stale, and no new id is
+    /// expected.
     pub(super) fn doubts(&self, address: &ServerAddress) -> bool {
         !self.is_last_accepted(address) && self.outdated.is_empty()
     }

@@ -2,8 +2,8 @@
 //!
 //! The collector takes a claim's records only under its lease, and drops what is unsent when the claim ends.
 //!
-//! A [`Ticket`] names a record by its *sender* and its number. An outbox gets its sender when it is *bound* to the
-//! collector. An *orphan* is a record that is still in the producer after its claim has ended.
+//! A [`Ticket`] names a record by its *sender* and its number. An outbox gets its sender when it is *bound*
+//! to the collector. An *orphan* is a record that is still in the producer after its claim has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -35,7 +35,8 @@ pub(crate) struct Collector {
     writer: Slot<Writer>,
     linger: Duration,
     max_bytes: usize,
-    /// The claims that have released records since the last collection. An outbox adds to this under its own lock.
+    /// The claims that have released records since the last collection. An outbox adds to this under its own
+    /// lock.
     announced: Mutex<Vec<(u64, Weak<OwnedPartition>)>>,
     /// The claims that have unstored output, by sender.
     claims: Mutex<BTreeMap<u64, Weak<OwnedPartition>>>,
@@ -93,7 +94,8 @@ impl Collector {
         Binding { collector: self.id, sender, announce, max_bytes: self.max_bytes }
     }
 
-    /// Returns the claims that have unstored output. Those that have ended are forgotten, and passed to `ended`.
+    /// Returns the claims that have unstored output. Those that have ended are forgotten, and passed to
+    /// `ended`.
     pub(crate) fn review(
         &self,
         mut ended: impl FnMut(Option<Arc<OwnedPartition>>),
@@ -148,7 +150,12 @@ impl Collector {
 
         if let Some(total) = claim.positions.with(|outbox| outbox.discarded_total()) {
             writer.status.discarded_records += 1;
-            tracing::error!(partition = %claim.topic_partition, from = total.offset, why = total.why, "a rejected total is discarded");
+            tracing::error!(
+                partition = %claim.topic_partition,
+                from = total.offset,
+                why = total.why,
+                "a rejected total is discarded"
+            );
         }
 
         // An outbox remembers only its first failure, so any further rejection has to be reported again.
@@ -216,7 +223,8 @@ impl Source for Collector {
     ) {
         let mut tickets = batch.tickets().peekable();
 
-        // The consecutive records of one sender are reported together, so that its outbox is locked once for them.
+        // The consecutive records of one sender are reported together, so that its outbox is locked once for
+        // them.
         while let Some(&Ticket { sender, .. }) = tickets.peek() {
             let index = batch.tickets().len() - tickets.len();
             let first_offset = base_offset.map(|base| base.saturating_add(index as i64));
@@ -274,8 +282,8 @@ impl Source for Collector {
             let Some(claim) = self.claim_of(sender) else { continue };
             let letter_error = claim.output_failed(number, topic, problem);
 
-            // Overlapping requests displace each other's verification, which is not worth a log line. If the cause
-            // lasts, the abort of the transaction names it.
+            // Overlapping requests displace each other's verification, which is not worth a log line. If the
+            // cause lasts, the abort of the transaction names it.
             if matches!(problem, OutputProblem::Unverified { .. }) {
                 continue;
             }

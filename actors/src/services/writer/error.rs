@@ -13,8 +13,8 @@ use crate::data::traces::SendSpan;
 
 /// An [`Output`](crate::Output) or a [`Producer`](crate::Producer) did not accept or store a record.
 ///
-/// If a handler returns this error, it counts as [permanent](crate::HandlerError::permanent) where the record itself is
-/// the cause, and otherwise as [transient](crate::HandlerError::transient).
+/// If a handler returns this error, it counts as [permanent](crate::HandlerError::permanent) where the record
+/// itself is the cause, and otherwise as [transient](crate::HandlerError::transient).
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct OutputError {
@@ -41,8 +41,8 @@ impl OutputError {
         Self::new(topic, problem)
     }
 
-    /// Whether a broker may have stored the record, or may still store it, so that sending it again can duplicate it. If
-    /// this is `false`, the record never appears in its topic.
+    /// Whether a broker may have stored the record, or may still store it, so that sending it again can
+    /// duplicate it. If this is `false`, the record never appears in its topic.
     pub fn may_be_stored(&self) -> bool {
         self.accepted.as_ref().is_some_and(|failed| failed.may_be_stored)
     }
@@ -110,14 +110,24 @@ impl Failed {
     pub(super) fn log(self: &Arc<Self>, records: u64) {
         let in_doubt = if self.may_be_stored { records } else { 0 };
         let not_stored = records - in_doubt;
-        tracing::error!(target: log_target::WRITER_BUFFER, not_stored, in_doubt, error = %self.error(), "{records} records were not delivered");
+        tracing::error!(
+            target: log_target::WRITER_BUFFER,
+            not_stored,
+            in_doubt,
+            error = %self.error(),
+            "{records} records were not delivered"
+        );
     }
 
     /// Logs the failure once, when a `Delivery` that has outlived its producer is dropped unread.
     pub(super) fn log_late(self: &Arc<Self>) {
         let was_logged = self.is_logged_late.swap(true, Relaxed);
         if !was_logged {
-            tracing::error!(target: log_target::WRITER_BUFFER, error = %self.error(), "records were not delivered");
+            tracing::error!(
+                target: log_target::WRITER_BUFFER,
+                error = %self.error(),
+                "records were not delivered"
+            );
         }
     }
 
@@ -133,7 +143,8 @@ impl Failed {
 /// The records of a [`Producer`](crate::Producer) that have failed, as a flush or a close reports them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{not_stored} records were not stored, and {in_doubt} more may not have been; the last error: {last_error}"
+    "{not_stored} records were not stored, and {in_doubt} more may not have been; the last error: \
+     {last_error}"
 )]
 #[non_exhaustive]
 pub struct Undelivered {

@@ -13,7 +13,8 @@ use super::OutputStatus;
 use crate::base::clock;
 use crate::clients::brokers::{BrokerAddress, Cluster, RETRY_QUIET_PERIOD};
 
-/// The producer and its counters. The writer shares them with its sources and with the status, behind one lock.
+/// The producer and its counters. The writer shares them with its sources and with the status, behind one
+/// lock.
 ///
 /// Take that lock with `lock_deferring_spans` to call a source, which may end the spans of its records.
 pub(crate) struct WriterState {

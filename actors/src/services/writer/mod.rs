@@ -1,8 +1,8 @@
 //! # Writer: produces the records of its sources
 //!
-//! The decisions are those of [`Producer`]. This actor supplies its timers and connections. Every request has `acks=all`,
-//! and none creates a topic. A *letter* is a failed record on its way to a dead-letter or retry topic. The *linger* is
-//! the time for which new records wait, so that later ones can share their request.
+//! The decisions are those of [`Producer`]. This actor supplies its timers and connections. Every request has
+//! `acks=all`, and none creates a topic. A *letter* is a failed record on its way to a dead-letter or retry
+//! topic. The *linger* is the time for which new records wait, so that later ones can share their request.
 //!
 //! | Writer of | [Sources](Source) |
 //! |---|---|
@@ -11,11 +11,11 @@
 //! | A member of a share group | The same, but its output and letters go through the buffer, because it has no claims |
 //! | A member with `troupe.exactly.once` | The offset committer's open transaction; a second writer has the buffer |
 //!
-//! - *Mailbox*: `Announced` (a source has records), `Answered`, [`Stop`], and the messages of `dead_letters`. Records cost
-//!   a message per linger or per 512 KiB, and not each their own.
+//! - *Mailbox*: `Announced` (a source has records), `Answered`, [`Stop`], and the messages of `dead_letters`.
+//!   Records cost a message per linger or per 512 KiB, and not each their own.
 //! - *State*: the [`WriterState`], and a connection to each broker that has unanswered requests.
-//! - *Supervision*: restarted by its member or producer after a panic. The `WriterState` and the sources survive, and
-//!   unanswered batches are sent again under their sequence numbers.
+//! - *Supervision*: restarted by its member or producer after a panic. The `WriterState` and the sources
+//!   survive, and unanswered batches are sent again under their sequence numbers.
 //! - *Talks to*: brokers (Metadata, InitProducerId, Produce).
 
 mod buffer;
@@ -207,8 +207,8 @@ impl Writer {
         }
     }
 
-    /// Runs `update` on the locked state, and schedules a poll of the producer. That poll waits until the mailbox is
-    /// empty, so that the records of several updates share their requests.
+    /// Runs `update` on the locked state, and schedules a poll of the producer. That poll waits until the
+    /// mailbox is empty, so that the records of several updates share their requests.
     fn update<T>(
         &mut self,
         ctx: &mut Context<Self>,
@@ -275,8 +275,8 @@ impl Writer {
         let state = Arc::clone(&self.setup.state);
         let mut state = lock_deferring_spans(&state);
 
-        // A source that drops a failed record lets those behind it proceed, so the producer is polled again after a
-        // failure.
+        // A source that drops a failed record lets those behind it proceed, so the producer is polled again
+        // after a failure.
         let next_poll_ms = loop {
             let (effects, next_poll_ms) = state.producer.poll();
             let has_failed = effects.iter().any(|effect| matches!(effect, Effect::Failed { .. }));
@@ -299,8 +299,8 @@ impl Writer {
 
     /// Like [`update`](Self::update), for an event that can decide the outcomes of records.
     ///
-    /// The sources learn those outcomes under the same lock. Otherwise a record could be stored according to the
-    /// producer, and then be given up and reported as not stored before its source has heard of that.
+    /// The sources learn those outcomes under the same lock. Otherwise a record could be stored according to
+    /// the producer, and then be given up and reported as not stored before its source has heard of that.
     fn update_outcomes(
         &mut self,
         ctx: &mut Context<Self>,
@@ -350,7 +350,11 @@ impl Writer {
                     let deserves_warning =
                         self.setup.client.cluster.is_new_cause(&topic, "compression", RETRY_QUIET_PERIOD);
                     if deserves_warning {
-                        tracing::warn!(%topic, "the broker refuses compressed records, and gets them uncompressed; check compression.type");
+                        tracing::warn!(
+                            %topic,
+                            "the broker refuses compressed records, and gets them uncompressed; check \
+                             compression.type"
+                        );
                     }
                 }
                 Effect::Disconnect => {

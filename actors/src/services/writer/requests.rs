@@ -131,7 +131,8 @@ pub(super) struct ProduceConnection<F> {
 }
 
 impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
-    /// `answered` gets the outcomes of each request, in order, with the time for which the connection is muted.
+    /// `answered` gets the outcomes of each request, in order, with the time for which the connection is
+    /// muted.
     pub(super) fn new(
         requests: UnboundedReceiver<Vec<Sending>>,
         transactional_id: Option<Arc<str>>,
@@ -176,7 +177,8 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
                     Ok(batches) => batches,
                     Err(_) => return Ok(()),
                 },
-                // Nothing of this request was sent, but its outcomes had to wait for those of the earlier ones.
+                // Nothing of this request was sent, but its outcomes had to wait for those of the earlier
+                // ones.
                 Some(UnansweredRequest { id: None, .. }) => {
                     self.report_outcomes(None, connection);
                     continue;
@@ -219,9 +221,10 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
             encoded.clone().filter_map(|(partition, parts)| Some((partition, parts.ok()?))).collect();
 
         let sent = if magic_of(version) < 2 && batches.iter().any(|sending| sending.has_sequences) {
-            // This version has no sequences, but the partition has stored batches with them. So the broker only looks old,
-            // because lost connections have misled the negotiation of versions. Writing without the sequences could
-            // duplicate a batch. Asking for a request that old brokers lack yields an error, which ends the connection.
+            // This version has no sequences, but the partition has stored batches with them. So the broker
+            // only looks old, because lost connections have misled the negotiation of versions. Writing
+            // without the sequences could duplicate a batch. Asking for a request that old brokers lack
+            // yields an error, which ends the connection.
             connection.version_of::<InitProducerIdRequest>().map(|_| None)
         } else if to_send.is_empty() {
             Ok(None)
@@ -243,7 +246,8 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
         sent.map(drop)
     }
 
-    /// Reports the outcomes of the earliest unanswered request. It has no `response` if none of its batches was sent.
+    /// Reports the outcomes of the earliest unanswered request. It has no `response` if none of its batches
+    /// was sent.
     fn report_outcomes(&mut self, response: Option<ProduceResponse>, connection: &Connection) {
         let broker = connection.address();
 
@@ -282,7 +286,8 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
     }
 }
 
-/// Interprets the error with which a broker has answered a batch of `bytes`. `message` is the broker's explanation.
+/// Interprets the error with which a broker has answered a batch of `bytes`. `message` is the broker's
+/// explanation.
 fn problem_of_batch(
     broker: &str,
     partition: &TopicPartition,
@@ -323,7 +328,8 @@ async fn encode(
     let &Sending { codec, sequence, .. } = sending;
     let error = ErrorCode::UnsupportedForMessageFormat;
 
-    // Troupe adds the headers of the application's propagator by itself, so they must not fail a record in an old format.
+    // Troupe adds the headers of the application's propagator by itself, so they must not fail a record in an
+    // old format.
     let is_old_request = magic_of(version) < 2;
     let without_context = if conventions.is_on() && (sending.is_legacy || is_old_request) {
         Arc::new(sending.batch.omitting_headers(&traces::header_names()))

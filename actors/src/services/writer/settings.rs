@@ -30,8 +30,8 @@ impl Settings {
         }
     }
 
-    /// Reads the settings. Fails if `compression.type` or `partitioner` is invalid: a configuration may hold those for
-    /// another producer, so they are validated here.
+    /// Reads the settings. Fails if `compression.type` or `partitioner` is invalid: a configuration may hold
+    /// those for another producer, so they are validated here.
     pub(crate) fn of(config: &ConsumerConfig) -> Result<Self, String> {
         Ok(Self {
             codec: codec(config)?,
@@ -42,8 +42,8 @@ impl Settings {
         })
     }
 
-    /// The settings of a member without an `Output`. It must start even if `compression.type` or `partitioner` is
-    /// invalid, so those fall back to their defaults.
+    /// The settings of a member without an `Output`. It must start even if `compression.type` or
+    /// `partitioner` is invalid, so those fall back to their defaults.
     pub(crate) fn for_letters(config: &ConsumerConfig) -> Self {
         Self {
             partitioner: partitioner(config).unwrap_or_default(),
@@ -60,7 +60,8 @@ fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, String> {
         "murmur2_random" => Ok(Partitioner::Murmur2),
         "consistent_random" => Ok(Partitioner::Crc32),
         other => Err(format!(
-            "partitioner is {other:?}; set murmur2_random (as in Java) or consistent_random (as in librdkafka)"
+            "partitioner is {other:?}; set murmur2_random (as in Java) or consistent_random (as in \
+             librdkafka)"
         )),
     }
 }

@@ -8,13 +8,15 @@ use kafka_troupe_proto::{OutputProblem, TopicPartition};
 
 use super::WriterState;
 
-/// Supplies a writer with records. Each source of a writer sees all outcomes, and knows its own records by their
-/// [senders](Ticket::sender). The [`WriterState`] is always locked before a source's own state.
+/// Supplies a writer with records. Each source of a writer sees all outcomes, and knows its own records by
+/// their [senders](Ticket::sender). The [`WriterState`] is always locked before a source's own state.
 pub(crate) trait Source: Send + Sync {
-    /// Moves the waiting records into the producer. Returns how soon to call again, even without an announcement.
+    /// Moves the waiting records into the producer. Returns how soon to call again, even without an
+    /// announcement.
     fn collect(&self, writer: &mut WriterState) -> Option<Duration>;
 
-    /// The producer has taken the outcomes of a request. The broker reads no further request for the time of `throttle`.
+    /// The producer has taken the outcomes of a request. The broker reads no further request for the time of
+    /// `throttle`.
     fn answered(&self, writer: &mut WriterState, has_failed: bool, throttle: Duration);
 
     /// The brokers have stored a batch, at `offset` if they have named it.

@@ -33,7 +33,8 @@ pub(super) fn begin_output<'a, T>(
     SendSpan::default()
 }
 
-/// Adds the context of the current span, or else that in the `input`'s headers, unless the record has its own.
+/// Adds the context of the current span, or else that in the `input`'s headers, unless the record has its
+/// own.
 #[inline]
 fn add_w3c_headers<'a>(record: &mut Outgoing<'a>, input: impl Iterator<Item = Header<'a>>) {
     let [traceparent, _] = TRACE_HEADERS;

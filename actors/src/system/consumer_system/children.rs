@@ -363,8 +363,9 @@ impl ConsumerSystem {
         stream.queue.put(Address::start(arbiter, stream.credit.queue_meter.clone(), start));
     }
 
-    /// Restarts a stream and renews its claims, so that records held by the old instance have no effect. Renewal also
-    /// recomputes the halts, because the old instance may have missed a resume or the retry of an unreadable batch.
+    /// Restarts a stream and renews its claims, so that records held by the old instance have no effect.
+    /// Renewal also recomputes the halts, because the old instance may have missed a resume or the retry of
+    /// an unreadable batch.
     fn restart_stream(&mut self, child: &str, ctx: &mut Context<Self>) {
         let streams = Arc::clone(&self.parts.streams);
         let name = child.strip_prefix(STREAM).unwrap_or(child);
@@ -385,8 +386,9 @@ impl ConsumerSystem {
         }));
     }
 
-    /// Shuts the member down if the arbiter of the stream's handler has stopped, and returns whether it has. An actor started
-    /// there would end at once, and be restarted forever. A pulled stream can move to another arbiter.
+    /// Shuts the member down if the arbiter of the stream's handler has stopped, and returns whether it has.
+    /// An actor started there would end at once, and be restarted forever. A pulled stream can move to
+    /// another arbiter.
     pub(super) fn leaves_with_arbiter(&self, stream: &str, ctx: &mut Context<Self>) -> bool {
         let has_ended = self.parts.handlers.contains_key(stream)
             && self.parts.stream_arbiters.get(stream).is_some_and(|arbiter| !arbiter.alive());

@@ -1,7 +1,8 @@
 //! A member's lifetime: waiting for its shutdown, and leaving the group when the application's runtime ends.
 //!
-//! A runtime that ends drops all its tasks in any order, so the member runs on its own threads and puts only a
-//! [`RuntimeGuard`] there. The guard's drop blocks the application's thread, so the shutdown must never need that thread.
+//! A runtime that ends drops all its tasks in any order, so the member runs on its own threads and puts only
+//! a [`RuntimeGuard`] there. The guard's drop blocks the application's thread, so the shutdown must never
+//! need that thread.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::Receiver;
@@ -25,11 +26,12 @@ use crate::system::threads::{Thread, has_ended};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShutdownOutcome {
-    /// One line for each step that did not finish in time, with its partition and offset if any. Each is also logged.
-    /// If the member failed to start or was refused by its group, the first line says why.
+    /// One line for each step that did not finish in time, with its partition and offset if any. Each is also
+    /// logged. If the member failed to start or was refused by its group, the first line says why.
     pub cut_off: Vec<String>,
-    /// For each partition, how many pulled records the application had not acknowledged. The next owner receives them again.
-    /// A loop may leave records open on purpose, so these do not make the shutdown [incomplete](Self::is_complete).
+    /// For each partition, how many pulled records the application had not acknowledged. The next owner
+    /// receives them again. A loop may leave records open on purpose, so these do not make the shutdown
+    /// [incomplete](Self::is_complete).
     pub open_records: BTreeMap<TopicPartition, u64>,
     /// Why the member has ended by itself, if every step of its shutdown could still finish.
     pub(super) fault: Option<String>,
@@ -37,7 +39,8 @@ pub struct ShutdownOutcome {
     pub(super) release_failure: Option<String>,
 }
 
-/// A member has ended by itself, or its shutdown was not complete. Created by [`ShutdownOutcome::into_result`].
+/// A member has ended by itself, or its shutdown was not complete. Created by
+/// [`ShutdownOutcome::into_result`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the member did not end cleanly: {}", reasons.join("; "))]
 #[non_exhaustive]
@@ -47,18 +50,19 @@ pub struct ShutdownError {
 }
 
 impl ShutdownOutcome {
-    /// Whether the shutdown was clean: handlers finished, `on_revoked` and automatic commits succeeded, partitions were released, the
-    /// session closed and the threads ended.
+    /// Whether the shutdown was clean: handlers finished, `on_revoked` and automatic commits succeeded,
+    /// partitions were released, the session closed and the threads ended.
     pub fn is_complete(&self) -> bool {
         self.cut_off.is_empty()
     }
 
-    /// Turns the outcome into an error, unless the member was asked to end and has done so cleanly. Pass that error out of
-    /// `main`: a supervisor such as systemd with `Restart=on-failure` does not restart a process that exits with 0.
+    /// Turns the outcome into an error, unless the member was asked to end and has done so cleanly. Pass that
+    /// error out of `main`: a supervisor such as systemd with `Restart=on-failure` does not restart a process
+    /// that exits with 0.
     ///
     /// # Errors
-    /// Fails if the member has ended by itself, for example because another has taken its `group.instance.id`, or if the
-    /// shutdown is not [complete](Self::is_complete).
+    /// Fails if the member has ended by itself, for example because another has taken its
+    /// `group.instance.id`, or if the shutdown is not [complete](Self::is_complete).
     pub fn into_result(self) -> Result<(), ShutdownError> {
         let reasons: Vec<_> = self.fault.into_iter().chain(self.cut_off).collect();
         if reasons.is_empty() { Ok(()) } else { Err(ShutdownError { reasons }) }
@@ -74,8 +78,8 @@ pub(crate) struct Life {
     pub(super) joined: watch::Sender<Option<Result<(), JoinError>>>,
     /// What a job or a table adds to the status.
     pub(super) additions: Mutex<Vec<Addition>>,
-    /// Counts, by its receivers, the callers that wait in `ConsumerHandle::joined`. While there is one, an outage fails the
-    /// first join instead of being retried.
+    /// Counts, by its receivers, the callers that wait in `ConsumerHandle::joined`. While there is one, an
+    /// outage fails the first join instead of being retried.
     pub(super) awaited: watch::Sender<()>,
     /// The deadline for the handlers of a share group to finish.
     pub(super) drained: Deadline,
@@ -241,8 +245,8 @@ impl Drop for StopGuard {
     }
 }
 
-/// Dropped with the application's runtime. The drop makes the member leave its group, and blocks until it has, because
-/// the process may exit next.
+/// Dropped with the application's runtime. The drop makes the member leave its group, and blocks until it
+/// has, because the process may exit next.
 pub(super) struct RuntimeGuard {
     pub(super) system: Addr<ConsumerSystem>,
     pub(super) life: Arc<Life>,
@@ -269,12 +273,14 @@ fn guarded() -> MutexGuard<'static, Vec<Guarded>> {
 }
 
 impl RuntimeGuard {
-    /// Makes the member leave its group when the application's `System` stops, or when its runtime drops this guard.
+    /// Makes the member leave its group when the application's `System` stops, or when its runtime drops this
+    /// guard.
     pub(super) fn watch(self, application: &Application, control: &ArbiterHandle) {
         let system = self.system.clone();
         let limit = self.limit;
 
-        // `block_on` outlives `System::stop`, and so does this guard, so the control thread polls for that stop
+        // `block_on` outlives `System::stop`, and so does this guard, so the control thread polls for that
+        // stop
         let main_arbiter = application.system.arbiter().clone();
         let member = system.clone();
         control.spawn(async move {
@@ -293,7 +299,8 @@ impl RuntimeGuard {
         });
     }
 
-    /// Starts the shutdown of every member of this `System` at once, because their guards drop and block one by one.
+    /// Starts the shutdown of every member of this `System` at once, because their guards drop and block one
+    /// by one.
     fn shut_down_all(&self) {
         let mut guarded = guarded();
         let Some(index) = guarded.iter().position(|member| member.system == self.system) else { return };
@@ -327,7 +334,11 @@ impl Drop for RuntimeGuard {
         // the margin lets the threads end after the shutdown
         let until = Instant::now() + self.limit + EXIT_MARGIN;
         if !has_ended(&self.control_alive, until) {
-            tracing::error!(limit = ?self.limit, why = "troupe.shutdown.timeout.ms", "shutdown timed out; unreleased partitions stay owned until the session expires");
+            tracing::error!(
+                limit = ?self.limit,
+                why = "troupe.shutdown.timeout.ms",
+                "shutdown timed out; unreleased partitions stay owned until the session expires"
+            );
         }
     }
 }

@@ -1,20 +1,21 @@
 //! # ConsumerSystem: starts, supervises and monitors one member, with or without a group
 //!
-//! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`], [`PauseTopic`],
-//!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`, `ReadTopicSetting`,
-//!   `GetOutput`, `LogEnd`, `OffsetAt`, `FindTarget`, `MarkPositions`;
-//!   events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`,
-//!   `Rewind`, `LateSeek` (also the result of `on_assigned`), `StreamSeek`, `Added` (a second member, for subscriptions added
-//!   at runtime).
-//! - *State*: the children's shared parts (`Parts`), a meter and a restart budget per child, the added members, the `Monitor`,
-//!   operators' running actions, and a guard that stops the threads when this actor is dropped (`life.rs`).
+//! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`],
+//!   [`PauseTopic`], [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`,
+//!   `ReadTopicSetting`, `GetOutput`, `LogEnd`, `OffsetAt`, `FindTarget`, `MarkPositions`; events
+//!   `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek` (also the result of
+//!   `on_assigned`), `StreamSeek`, `Added` (a second member, for subscriptions added at runtime).
+//! - *State*: the children's shared parts (`Parts`), a meter and a restart budget per child, the added
+//!   members, the `Monitor`, operators' running actions, and a guard that stops the threads when this actor
+//!   is dropped (`life.rs`).
 //! - *Supervision*: restarts any child that panics. The `ZkSession` takes over the live client, the rebalance
-//!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
-//!   receives all partitions again, and a stream resumes at the acknowledged position. The writer resends its batches. The
-//!   group reader starts from scratch. So does the `GroupSession`, which loses all partitions.
-//! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched
-//!   or that must catch up, the metadata and settings of retry and dead-letter topics, and a record that is read again for
-//!   rejected output, an operator's preview or a dead letter).
+//!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the
+//!   fetcher manager receives all partitions again, and a stream resumes at the acknowledged position. The
+//!   writer resends its batches. The group reader starts from scratch. So does the `GroupSession`, which
+//!   loses all partitions.
+//! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being
+//!   fetched or that must catch up, the metadata and settings of retry and dead-letter topics, and a record
+//!   that is read again for rejected output, an operator's preview or a dead letter).
 //!
 //! | Folder | Job |
 //! |---|---|
@@ -25,14 +26,17 @@
 //! | `status` | Collects the figures and the typed faults, from which health and the snapshot's reports are derived. |
 //! | `catching_up` | Waits for the end of the logs, for jobs and tables. |
 //!
-//! `shutdown.rs` leaves the group. It is not in `control`, because released programs filter its log lines by its path.
+//! `shutdown.rs` leaves the group. It is not in `control`, because released programs filter its log lines by
+//! its path.
 //!
-//! A member of a share group has the actors of `sharing` instead of those that claim, fetch, queue and commit partitions.
+//! A member of a share group has the actors of `sharing` instead of those that claim, fetch, queue and commit
+//! partitions.
 //!
-//! The control thread runs this actor, the session, topic metadata, rebalance coordinator, committer, fetcher manager
-//! and group reader. The fetch thread runs the fetchers and the writer. Each has its own actix `System`, so
-//! the member can still leave its group after the application's runtime ends. Each handler has its own arbiter, so a
-//! blocking handler delays no other stream. These arbiters stop last; if one stops early, the member leaves its group.
+//! The control thread runs this actor, the session, topic metadata, rebalance coordinator, committer, fetcher
+//! manager and group reader. The fetch thread runs the fetchers and the writer. Each has its own actix
+//! `System`, so the member can still leave its group after the application's runtime ends. Each handler has
+//! its own arbiter, so a blocking handler delays no other stream. These arbiters stop last; if one stops
+//! early, the member leaves its group.
 
 pub(crate) mod catching_up;
 pub(crate) mod children;
@@ -212,7 +216,8 @@ impl Parts {
         self.streams.of(&claim.topic_partition.topic, claim.thread.index())
     }
 
-    /// The delay of each retry topic and delayed topic. The topics of a filter count while the member has partitions of them.
+    /// The delay of each retry topic and delayed topic. The topics of a filter count while the member has
+    /// partitions of them.
     fn delays(&self) -> OrderedMap<Arc<str>, Duration> {
         let mut delays = OrderedMap::new();
 
@@ -289,8 +294,8 @@ pub struct ConsumerSystem {
     pub(crate) parts: Arc<Parts>,
     /// The restart backoff of each child that has ended, by name.
     budgets: OrderedMap<String, RestartBudget>,
-    /// How often each child has been started, by name. That is also the number of its current instance, so the
-    /// [`ChildExited`] of an earlier instance restarts nothing.
+    /// How often each child has been started, by name. That is also the number of its current instance, so
+    /// the [`ChildExited`] of an earlier instance restarts nothing.
     instance_counts: OrderedMap<String, u64>,
     /// Members added by [`ConsumerHandle::subscribe`].
     added_members: Vec<ConsumerHandle>,

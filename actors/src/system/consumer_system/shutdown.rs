@@ -1,5 +1,5 @@
-//! Leaves the group: stops delivery, commits offsets, releases partitions, closes the session and stops the threads. A
-//! deadline shortens these steps but never reorders them.
+//! Leaves the group: stops delivery, commits offsets, releases partitions, closes the session and stops the
+//! threads. A deadline shortens these steps but never reorders them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,12 +28,13 @@ const COMMIT_AND_RELEASE: Duration = Duration::from_secs(5);
 /// The time reserved for closing the session.
 const SESSION_CLOSE: Duration = Duration::from_secs(2);
 
-/// Starts a shutdown, and replies as soon as it has begun. A second message can only bring the deadline forward. Use
-/// [`ConsumerHandle::shutdown`] to wait for completion.
+/// Starts a shutdown, and replies as soon as it has begun. A second message can only bring the deadline
+/// forward. Use [`ConsumerHandle::shutdown`] to wait for completion.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 pub struct Shutdown {
-    /// The time limit, as in [`ConsumerHandle::shutdown_within`]. With `None`, each step has its usual timeout.
+    /// The time limit, as in [`ConsumerHandle::shutdown_within`]. With `None`, each step has its usual
+    /// timeout.
     pub within: Option<Duration>,
     /// The reason to log.
     pub why: &'static str,
@@ -121,15 +122,16 @@ impl ConsumerSystem {
     }
 }
 
-/// The longest that handlers may take in a shutdown of length `total`. The rest is for committing and leaving.
+/// The longest that handlers may take in a shutdown of length `total`. The rest is for committing and
+/// leaving.
 fn max_drain_time(total: Duration) -> Duration {
     total - COMMIT_AND_RELEASE.min(total / 2)
 }
 
 /// Sets the deadlines for a shutdown of length `total`; returns `false` if they were already earlier.
 ///
-/// With 30 s, the handlers have until second 25 at most, the commit and the release until 28, and the session's close
-/// until 30. `troupe.drain.timeout.ms` can end the handlers' time earlier.
+/// With 30 s, the handlers have until second 25 at most, the commit and the release until 28, and the
+/// session's close until 30. `troupe.drain.timeout.ms` can end the handlers' time earlier.
 fn set_deadlines(life: &Life, begun: Instant, total: Duration) -> bool {
     let closed = begun + total;
 
@@ -138,8 +140,8 @@ fn set_deadlines(life: &Life, begun: Instant, total: Duration) -> bool {
     life.closed.bring_forward(closed)
 }
 
-/// The time limit for all steps. Nothing can be released without a session, and a shutdown must not hang, so the wait
-/// for a session is limited to two backoffs plus `zookeeper.connection.timeout.ms`.
+/// The time limit for all steps. Nothing can be released without a session, and a shutdown must not hang, so
+/// the wait for a session is limited to two backoffs plus `zookeeper.connection.timeout.ms`.
 fn time_needed(config: &ConsumerConfig, is_connected: bool) -> Duration {
     if !is_connected {
         return config.drain_timeout.min(config.rebalance_backoff * 2) + config.zookeeper_connection_timeout;
@@ -154,7 +156,8 @@ fn time_needed(config: &ConsumerConfig, is_connected: bool) -> Duration {
     config.drain_timeout + in_flight + COMMIT_AND_RELEASE + SESSION_CLOSE
 }
 
-/// Runs the shutdown steps. A dead or hung actor cannot block them: closing the session releases whatever remains.
+/// Runs the shutdown steps. A dead or hung actor cannot block them: closing the session releases whatever
+/// remains.
 async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life>) {
     let begun = Instant::now();
     life.stopped.bring_forward(begun + within.unwrap_or(parts.config.shutdown_timeout));
@@ -257,7 +260,8 @@ fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life)
     }
 }
 
-/// Adds the pulled records that are not acknowledged to the outcome. Warns if their loop has never acknowledged one.
+/// Adds the pulled records that are not acknowledged to the outcome. Warns if their loop has never
+/// acknowledged one.
 fn report_open_records(claims: &[Arc<OwnedPartition>], life: &Life) {
     let mut never_acknowledged = 0;
 
@@ -276,28 +280,32 @@ fn report_open_records(claims: &[Arc<OwnedPartition>], life: &Life) {
     if never_acknowledged > 0 {
         tracing::warn!(
             open = never_acknowledged,
-            "pulled records were not acknowledged, and will be delivered again; with enable.auto.offset.store=false, the loop must call ack()"
+            "pulled records were not acknowledged, and will be delivered again; with \
+             enable.auto.offset.store=false, the loop must call ack()"
         );
     }
 }
 
 impl ConsumerHandle {
-    /// Leaves the group, together with any added members. Stops delivery, waits up to `troupe.drain.timeout.ms` for
-    /// handlers, commits offsets if commits are automatic, releases the partitions, closes the session and stops the
-    /// threads. Each handler's `Actor::stopped` may run until `troupe.shutdown.timeout.ms` has passed. Further calls
-    /// wait for the same shutdown and return its outcome.
+    /// Leaves the group, together with any added members. Stops delivery, waits up to
+    /// `troupe.drain.timeout.ms` for handlers, commits offsets if commits are automatic, releases the
+    /// partitions, closes the session and stops the threads. Each handler's `Actor::stopped` may run until
+    /// `troupe.shutdown.timeout.ms` has passed. Further calls wait for the same shutdown and return its
+    /// outcome.
     pub async fn shutdown(&self) -> ShutdownOutcome {
         self.leave(None, BY_APPLICATION).await
     }
 
-    /// Runs [`shutdown`](Self::shutdown) with a time limit. Its last 5 s, or its second half if that is shorter, are
-    /// reserved for committing and leaving, so handlers may get less than `troupe.drain.timeout.ms`. The outcome lists
-    /// the steps that did not finish. This can shorten a running shutdown, but never extends it.
+    /// Runs [`shutdown`](Self::shutdown) with a time limit. Its last 5 s, or its second half if that is
+    /// shorter, are reserved for committing and leaving, so handlers may get less than
+    /// `troupe.drain.timeout.ms`. The outcome lists the steps that did not finish. This can shorten a running
+    /// shutdown, but never extends it.
     pub async fn shutdown_within(&self, deadline: Duration) -> ShutdownOutcome {
         self.leave(Some(deadline), BY_APPLICATION).await
     }
 
-    /// Requests a shutdown and waits for its outcome. With a time limit, it stops waiting shortly after that limit.
+    /// Requests a shutdown and waits for its outcome. With a time limit, it stops waiting shortly after that
+    /// limit.
     pub(crate) async fn leave(&self, within: Option<Duration>, why: &'static str) -> ShutdownOutcome {
         self.system.do_send(Shutdown { within, why });
         let Some(deadline) = within else { return self.life.over().await };

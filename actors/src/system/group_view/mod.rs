@@ -6,15 +6,16 @@
 //! - *Mailbox*: requests [`ReadGroup`], [`Describe`], [`Stop`].
 //! - *State*: the last [`GroupView`], cached for [`FRESH`].
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic; only the cache is lost.
-//! - *Talks to*: the `ZkSession` (the group's nodes); `TopicMetadata` if `bootstrap.servers` is set; brokers (log end
-//!   offsets, committed offsets with `offsets.storage=kafka`, and the members of a group that they coordinate), through
-//!   the member's cluster client. A share group has start offsets and lags instead of committed offsets.
+//! - *Talks to*: the `ZkSession` (the group's nodes); `TopicMetadata` if `bootstrap.servers` is set; brokers
+//!   (log end offsets, committed offsets with `offsets.storage=kafka`, and the members of a group that they
+//!   coordinate), through the member's cluster client. A share group has start offsets and lags instead of
+//!   committed offsets.
 //!
 //! # Rules
 //! - The actor reads only on request and at most once a second, so a dashboard without viewers costs nothing.
 //! - [`ZooKeeperAdmin::view`](crate::admin::ZooKeeperAdmin::view) runs the same code over its own connection.
-//! - Reads share the member's session, so only a few are in flight at once: claims, commits and heartbeats must not
-//!   wait behind the view of a large group.
+//! - Reads share the member's session, so only a few are in flight at once: claims, commits and heartbeats
+//!   must not wait behind the view of a large group.
 //! - Reads set no watches, which would trigger needless rebalances.
 //! - A view that takes longer than [`PATIENCE`] fails, so a slow ZooKeeper does not block callers for long.
 //! - Names and registrations are shown as stored, with an error beside any that is invalid.

@@ -18,8 +18,8 @@ pub(super) struct Admission {
     buffer: Arc<Buffer>,
     /// `max.block.ms`.
     limit: Duration,
-    /// The number of callers that wait for room. While there is one, a new record waits too, even if it would fit:
-    /// otherwise it would overtake theirs.
+    /// The number of callers that wait for room. While there is one, a new record waits too, even if it would
+    /// fit: otherwise it would overtake theirs.
     waiters: AtomicUsize,
     /// Held by the first waiter. Tokio's mutex is fair, so the others get it in the order of their arrival.
     front_of_queue: Mutex<()>,
@@ -72,8 +72,8 @@ impl Admission {
         let _waiter = Waiter(&self.waiters);
 
         let admitted = async {
-            // If the task had used up tokio's cooperative budget, the lock would yield without queueing the caller, and a
-            // later caller could take its place.
+            // If the task had used up tokio's cooperative budget, the lock would yield without queueing the
+            // caller, and a later caller could take its place.
             let _front = unconstrained(self.front_of_queue.lock()).await;
             self.buffer.until(|| self.buffer.try_enqueue(record, span, Awaited::WhenPolled)).await
         };

@@ -1,7 +1,8 @@
 //! Delivers a producer's records before the process exits.
 //!
-//! The process may exit as soon as the application's runtime has ended, so that end blocks until the records have their
-//! outcomes. It does not close the producer, because the handlers of a member that is leaving may still use it.
+//! The process may exit as soon as the application's runtime has ended, so that end blocks until the records
+//! have their outcomes. It does not close the producer, because the handlers of a member that is leaving may
+//! still use it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -18,13 +19,14 @@ pub(super) struct Exit {
     shared: Arc<Shared>,
     /// `troupe.shutdown.timeout.ms`.
     limit: Duration,
-    /// The runtime in which the producer was started has ended. The producer's own end also sets this, with nothing left
-    /// to flush.
+    /// The runtime in which the producer was started has ended. The producer's own end also sets this, with
+    /// nothing left to flush.
     has_runtime_ended: AtomicBool,
 }
 
 impl Exit {
-    /// Watches for the end of `runtime`. A runtime drops its tasks when it ends, so a task holds a guard that flushes.
+    /// Watches for the end of `runtime`. A runtime drops its tasks when it ends, so a task holds a guard that
+    /// flushes.
     pub(super) fn watch(shared: Arc<Shared>, limit: Duration, runtime: &tokio::runtime::Handle) -> Arc<Self> {
         let exit = Arc::new(Self { shared, limit, has_runtime_ended: AtomicBool::new(false) });
 

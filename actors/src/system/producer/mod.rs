@@ -40,12 +40,13 @@ use supervisor::{Close, Contact, Shared, Supervisor};
 /// The longest that a start waits for a bootstrap server.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
-/// Writes records to Kafka without a group or a subscription, under tokio or actix. Clones are cheap, and share one buffer
-/// and one thread.
+/// Writes records to Kafka without a group or a subscription, under tokio or actix. Clones are cheap, and
+/// share one buffer and one thread.
 ///
-/// Every write waits for all in-sync replicas and is idempotent, so retries neither duplicate nor reorder records. Dropping
-/// the last clone closes the producer. When the runtime that started it ends, as it does when `main` returns, that runtime
-/// waits up to `troupe.shutdown.timeout.ms` for the enqueued records, and any that remain are logged as an error.
+/// Every write waits for all in-sync replicas and is idempotent, so retries neither duplicate nor reorder
+/// records. Dropping the last clone closes the producer. When the runtime that started it ends, as it does
+/// when `main` returns, that runtime waits up to `troupe.shutdown.timeout.ms` for the enqueued records, and
+/// any that remain are logged as an error.
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -60,8 +61,8 @@ const START_LIMIT: Duration = Duration::from_secs(30);
 /// ```
 pub struct Producer {
     running: Arc<Running>,
-    /// The failures that this clone's next flush leaves out: those that preceded the clone, or that its flushes have
-    /// returned.
+    /// The failures that this clone's next flush leaves out: those that preceded the clone, or that its
+    /// flushes have returned.
     reported_failures: Mutex<Undelivered>,
 }
 
@@ -102,23 +103,25 @@ pub struct ProducerStatus {
     pub has_connected: bool,
     /// Whether the producer refuses further records.
     pub is_closed: bool,
-    /// Why the producer is failing: brokers refuse its security settings, a record has waited for 15 s, or a topic has been
-    /// unable to take any record within the last 15 s.
+    /// Why the producer is failing: brokers refuse its security settings, a record has waited for 15 s, or a
+    /// topic has been unable to take any record within the last 15 s.
     pub problem: Option<String>,
 }
 
 /// Starting.
 impl Producer {
-    /// Starts a producer, and waits until a broker has responded. `config` is a [`ProducerConfig`] or its builder.
+    /// Starts a producer, and waits until a broker has responded. `config` is a [`ProducerConfig`] or its
+    /// builder.
     ///
     /// # Errors
-    /// Fails if there is no runtime, a property is invalid, the brokers refuse the security settings, or no bootstrap server
-    /// responds within `request.timeout.ms` (at most 30 s).
+    /// Fails if there is no runtime, a property is invalid, the brokers refuse the security settings, or no
+    /// bootstrap server responds within `request.timeout.ms` (at most 30 s).
     pub async fn start(config: impl TryInto<ProducerConfig, Error: Display>) -> Result<Self, StartError> {
         Self::spawn(config).await?.connected().await
     }
 
-    /// Starts a producer without waiting for any broker. It accepts records at once, and is not ready until it has connected.
+    /// Starts a producer without waiting for any broker. It accepts records at once, and is not ready until
+    /// it has connected.
     ///
     /// # Errors
     /// Fails if there is no runtime, a property is invalid, or a security setting is unusable.
@@ -240,13 +243,13 @@ async fn prepare(config: &ProducerConfig, transport: Transport) -> Result<Arc<Sh
 
 /// Writing.
 impl Producer {
-    /// Writes a record, and waits until all in-sync replicas have it. Concurrent calls share their requests. Dropping the
-    /// future does not cancel a record that is already enqueued.
+    /// Writes a record, and waits until all in-sync replicas have it. Concurrent calls share their requests.
+    /// Dropping the future does not cancel a record that is already enqueued.
     ///
     /// # Errors
-    /// Fails like [`enqueue`](Self::enqueue), and promptly if the topic rejects the record, the topic is missing or an ACL
-    /// is. Other problems are retried for `delivery.timeout.ms`. [`OutputError::may_be_stored`] says whether sending the
-    /// record again can duplicate it.
+    /// Fails like [`enqueue`](Self::enqueue), and promptly if the topic rejects the record, the topic is
+    /// missing or an ACL is. Other problems are retried for `delivery.timeout.ms`.
+    /// [`OutputError::may_be_stored`] says whether sending the record again can duplicate it.
     pub async fn send(&self, mut record: Outgoing<'_>) -> Result<Written, OutputError> {
         let delivery = self.admit(&mut record, Awaited::AtOnce).await?;
         drop(record);
@@ -262,20 +265,20 @@ impl Producer {
     /// enqueued.
     ///
     /// # Errors
-    /// Fails if the record is invalid or exceeds `max.request.size`, if it has found no room within `max.block.ms`, or if
-    /// the producer is closed. The record is then not stored.
+    /// Fails if the record is invalid or exceeds `max.request.size`, if it has found no room within
+    /// `max.block.ms`, or if the producer is closed. The record is then not stored.
     #[inline]
     pub async fn enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
         self.admit(&mut record, Awaited::WhenPolled).await
     }
 
-    /// Like [`enqueue`](Self::enqueue), but never waits, so that synchronous code can call it from any thread.
-    /// In a handler, use [`Output::emit`](crate::Output::emit) instead: no commit waits for an enqueued
-    /// record, so a crash can lose it.
+    /// Like [`enqueue`](Self::enqueue), but never waits, so that synchronous code can call it from any
+    /// thread. In a handler, use [`Output::emit`](crate::Output::emit) instead: no commit waits for an
+    /// enqueued record, so a crash can lose it.
     ///
     /// # Errors
-    /// Fails with [`OutputProblem::BufferFull`] if `buffer.memory` is full now, or if other records wait for room. Otherwise
-    /// fails like `enqueue`. The record is then not stored.
+    /// Fails with [`OutputProblem::BufferFull`] if `buffer.memory` is full now, or if other records wait for
+    /// room. Otherwise fails like `enqueue`. The record is then not stored.
     #[inline]
     pub fn try_enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
         let span = self.prepare_record(&mut record)?;
@@ -325,8 +328,8 @@ impl Producer {
     /// Waits until every record that any clone has enqueued so far is stored or has failed.
     ///
     /// # Errors
-    /// Counts the failed records whose [`Delivery`] was dropped, since this clone was made or last flushed. Tasks that
-    /// flush independently therefore each need their own clone.
+    /// Counts the failed records whose [`Delivery`] was dropped, since this clone was made or last flushed.
+    /// Tasks that flush independently therefore each need their own clone.
     pub async fn flush(&self) -> Result<(), Undelivered> {
         let earlier = lock(&self.reported_failures).clone();
         self.running.shared.flushed().await;
@@ -334,8 +337,8 @@ impl Producer {
         let failed = self.running.shared.buffer.unobserved();
         lock(&self.reported_failures).clone_from(&failed);
 
-        // A clone does not return the failures that preceded it. If no other flush has returned those either, the shared
-        // count must stay, so that `close` still returns them.
+        // A clone does not return the failures that preceded it. If no other flush has returned those either,
+        // the shared count must stay, so that `close` still returns them.
         let mut reported_by_any = lock(&self.running.reported_failures);
         if reported_by_any.covers(&earlier) {
             reported_by_any.clone_from(&failed);
@@ -344,12 +347,12 @@ impl Producer {
         failed.since(&earlier).into_result()
     }
 
-    /// Refuses further records from all clones, waits up to `within` for the enqueued ones, and fails those that remain.
-    /// The producer closes even if the future is dropped after its first poll.
+    /// Refuses further records from all clones, waits up to `within` for the enqueued ones, and fails those
+    /// that remain. The producer closes even if the future is dropped after its first poll.
     ///
     /// # Errors
-    /// Counts the records that fail meanwhile, and earlier failures that no [`Delivery`], flush or close has returned. That
-    /// includes a failure whose `Delivery` the program still holds, and has not awaited.
+    /// Counts the records that fail meanwhile, and earlier failures that no [`Delivery`], flush or close has
+    /// returned. That includes a failure whose `Delivery` the program still holds, and has not awaited.
     pub async fn close(&self, within: Duration) -> Result<(), Undelivered> {
         let Running { shared, reported_failures, closed_with, .. } = &*self.running;
         let earlier_close = lock(closed_with).clone();
@@ -389,8 +392,8 @@ impl Producer {
         }
     }
 
-    /// Returns the producer's health for probes: suspended until it has connected, failing while its status has a
-    /// [problem](ProducerStatus::problem), and ended once it is closed.
+    /// Returns the producer's health for probes: suspended until it has connected, failing while its status
+    /// has a [problem](ProducerStatus::problem), and ended once it is closed.
     pub fn health(&self) -> Health {
         let ProducerStatus { has_connected, is_closed, problem, .. } = self.status();
         health::of_producer(has_connected, is_closed, problem.as_deref())

@@ -21,8 +21,8 @@ pub struct Enqueued<'a> {
 }
 
 impl Enqueued<'_> {
-    /// Returns the process that has enqueued the record. A task of `tokio::spawn` has none, so it counts as part of the
-    /// process that has started the producer.
+    /// Returns the process that has enqueued the record. A task of `tokio::spawn` has none, so it counts as
+    /// part of the process that has started the producer.
     pub fn process(&self) -> Option<MemoryProcess> {
         MemoryProcess::current().or_else(|| self.producer.process.clone())
     }

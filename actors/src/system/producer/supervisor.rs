@@ -2,7 +2,8 @@
 //!
 //! - *Mailbox*: [`Close`], and `ChildExited`.
 //! - *State*: the writer's restart budget. All else is [`Shared`] with the handles.
-//! - *Supervision*: restarts the writer after a panic. If this actor ends, the producer fails its records and is closed.
+//! - *Supervision*: restarts the writer after a panic. If this actor ends, the producer fails its records and
+//!   is closed.
 //! - *Talks to*: the writer, and brokers until one has responded.
 
 use std::sync::Arc;
@@ -79,7 +80,8 @@ pub(super) struct Close(pub(super) Duration);
 pub(super) struct Supervisor {
     shared: Arc<Shared>,
     budget: RestartBudget,
-    /// The `System` of the producer's own thread, which stops with this actor. `None` if it runs on the caller's thread.
+    /// The `System` of the producer's own thread, which stops with this actor. `None` if it runs on the
+    /// caller's thread.
     system: Option<System>,
 }
 
@@ -164,7 +166,8 @@ impl Handler<Close> for Supervisor {
 
 impl Drop for Supervisor {
     fn drop(&mut self) {
-        // A task of `tokio::spawn` outlasts a simulated kill. It would see failures that no real process lives to see.
+        // A task of `tokio::spawn` outlasts a simulated kill. It would see failures that no real process
+        // lives to see.
         #[cfg(feature = "testkit")]
         if super::observing::is_in_killed_process() {
             self.shared.buffer.discard_all();

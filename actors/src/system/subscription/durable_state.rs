@@ -11,20 +11,21 @@ use crate::data::record::{HandlerError, Record};
 use crate::services::state::{Changelog, State, StateSetup, Timer};
 
 impl<D: Decoder> Subscription<D> {
-    /// Handles each partition with its own actor, whose maps and timers survive crashes and follow the partition. A call's
-    /// writes, timers, output and offset take effect together or not at all. `kafka_troupe::guide::durable_state` has an
-    /// example.
+    /// Handles each partition with its own actor, whose maps and timers survive crashes and follow the
+    /// partition. A call's writes, timers, output and offset take effect together or not at all.
+    /// `kafka_troupe::guide::durable_state` has an example.
     ///
-    /// - `load` creates the actor once the partition's [`State`] is restored from `changelog`. If it fails, it is called again
-    ///   after a backoff.
-    /// - The actor receives its partition's records in order, under the failure policy, and each [`Timer`] between two of them.
-    /// - An actor that panics or stops is created again. Only what it keeps in its `State` survives that, or an aborted
-    ///   transaction.
-    /// - [`ConsumerHandle::ask_key`](crate::ConsumerHandle::ask_key) sends it the application's messages, which may read the
-    ///   state.
+    /// - `load` creates the actor once the partition's [`State`] is restored from `changelog`. If it fails,
+    ///   it is called again after a backoff.
+    /// - The actor receives its partition's records in order, under the failure policy, and each [`Timer`]
+    ///   between two of them.
+    /// - An actor that panics or stops is created again. Only what it keeps in its `State` survives that, or
+    ///   an aborted transaction.
+    /// - [`ConsumerHandle::ask_key`](crate::ConsumerHandle::ask_key) sends it the application's messages,
+    ///   which may read the state.
     ///
-    /// The start refuses a member without `troupe.exactly.once` or with a rebalance listener, and a subscription of several
-    /// topics or with retry topics.
+    /// The start refuses a member without `troupe.exactly.once` or with a rebalance listener, and a
+    /// subscription of several topics or with retry topics.
     pub fn handle_state<H, E: Into<HandlerError>>(
         self,
         changelog: Changelog,
@@ -43,18 +44,21 @@ impl<D: Decoder> Subscription<D> {
         Subscribed { state: Some(setup), ..Subscribed::new(self.topics, self.streams).handled_by(handler) }
     }
 
-    /// Declares that other subscriptions of the member forward the records of these topics, the *sources*, to this topic. That lets
-    /// one actor of [`handle_state`](Self::handle_state) join them. `kafka_troupe::guide::joins` has an example.
+    /// Declares that other subscriptions of the member forward the records of these topics, the *sources*, to
+    /// this topic. That lets one actor of [`handle_state`](Self::handle_state) join them.
+    /// `kafka_troupe::guide::joins` has an example.
     ///
-    /// A timer or an expiry then fires only after the actor has handled what was forwarded from all records that the sources held
-    /// at its time, whichever member reads them. So a payment of 11:59 still prevents a timeout at 12:00 if the group was down
-    /// until 12:05. One stopped or paused partition of a source holds up every timer.
+    /// A timer or an expiry then fires only after the actor has handled what was forwarded from all records
+    /// that the sources held at its time, whichever member reads them. So a payment of 11:59 still prevents a
+    /// timeout at 12:00 if the group was down until 12:05. One stopped or paused partition of a source holds
+    /// up every timer.
     ///
-    /// This topic starts at its beginning, whatever `auto.offset.reset` says, and must not be compacted. A job ends only after the
-    /// actor has handled what was forwarded.
+    /// This topic starts at its beginning, whatever `auto.offset.reset` says, and must not be compacted. A
+    /// job ends only after the actor has handled what was forwarded.
     ///
-    /// The start refuses any other handler than `handle_state`, [record time](Changelog::record_time) and a cycle. It also refuses
-    /// a source that the member does not subscribe to by name, or that has retry topics, a delay or `handle_partitions`.
+    /// The start refuses any other handler than `handle_state`, [record time](Changelog::record_time) and a
+    /// cycle. It also refuses a source that the member does not subscribe to by name, or that has retry
+    /// topics, a delay or `handle_partitions`.
     pub fn fed_by(mut self, sources: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.handling.sources = Some(sources.into_iter().map(|source| Arc::from(source.into())).collect());
         self
@@ -75,8 +79,9 @@ impl<D: Decoder> Subscription<D> {
         }
         if handling.sources.is_some() && changelog.grace.is_some() {
             handling.refusal = Some(
-                "forwarded records are not in the order of their timestamps, so fed_by cannot have record time; remove \
-                 record_time, forward each timestamp in a header, and pass deadlines to State::wake_at",
+                "forwarded records are not in the order of their timestamps, so fed_by cannot have record \
+                 time; remove record_time, forward each timestamp in a header, and pass deadlines to \
+                 State::wake_at",
             );
         }
         handling

@@ -1,7 +1,7 @@
 //! The topics that other subscriptions of the member feed, and the order in which records pass through them.
 //!
-//! A topic that nobody feeds has the *stage* 0. A fed topic has the stage after the last of its sources. If `orders` and
-//! `payments` feed `checkout`, and that feeds `revenue`, their stages are 0, 0, 1 and 2.
+//! A topic that nobody feeds has the *stage* 0. A fed topic has the stage after the last of its sources. If
+//! `orders` and `payments` feed `checkout`, and that feeds `revenue`, their stages are 0, 0, 1 and 2.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +46,8 @@ impl FedTopics {
             fed.0.insert(topic.into(), Arc::clone(sources));
         }
 
-        // The brokers' default assignor evens out only the totals. It can give one member all state, and another all sources.
+        // The brokers' default assignor evens out only the totals. It can give one member all state, and
+        // another all sources.
         if !fed.0.is_empty() && config.group_protocol == GroupProtocol::Consumer {
             config.group_remote_assignor.get_or_insert_with(|| Assignor::Range.to_string());
         }
@@ -111,13 +112,11 @@ fn check_source(all: &[Subscribed], source: &str) -> Result<(), &'static str> {
     if !handling.on_failure.stages().is_empty() {
         Err("a timer would overtake the records in its retry topics; remove retry_topics, and retry in place")
     } else if handling.delay.is_some() {
-        Err(
-            "each timer would wait for its delayed records; remove delay, and use State::wake_after in the actor",
-        )
+        Err("each timer would wait for its delayed records; remove delay, and use State::wake_after in the \
+             actor")
     } else if handling.mode.is_per_partition() && handling.changelog.is_none() {
-        Err(
-            "each timer would wait for the records that its actors defer; forward them with handle or handle_async",
-        )
+        Err("each timer would wait for the records that its actors defer; forward them with handle or \
+             handle_async")
     } else {
         Ok(())
     }

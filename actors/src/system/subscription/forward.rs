@@ -1,11 +1,11 @@
 //! The handler that forwards records to an existing actor and returns its replies.
 //!
-//! When that actor drops a message, nothing shows whether its record was the cause. A record that always ends the actor
-//! must still meet the failure policy, or each new actor would end in turn. So each unanswered record is delivered again
-//! alone, and only an end in such a call counts as the record's failure.
+//! When that actor drops a message, nothing shows whether its record was the cause. A record that always ends
+//! the actor must still meet the failure policy, or each new actor would end in turn. So each unanswered
+//! record is delivered again alone, and only an end in such a call counts as the record's failure.
 //!
-//! Suppose that an actor has the records 5, 6 and 7 in its mailbox, and panics at 5. None of them gets a reply, and none
-//! is blamed yet. The next actor has only 5 when it panics, so that end counts against 5.
+//! Suppose that an actor has the records 5, 6 and 7 in its mailbox, and panics at 5. None of them gets a
+//! reply, and none is blamed yet. The next actor has only 5 when it panics, so that end counts against 5.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use crate::actors::stream_queue::{
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::data::record::{Detached, HandlerError, HandlerResult};
 
-/// The error of a record that has stopped a supervised actor, or has ended a thread of a pool or a spawned response.
+/// The error of a record that has stopped a supervised actor, or has ended a thread of a pool or a spawned
+/// response.
 const STOPPED: &str = "the handler stopped while handling the record";
 
 /// A record or a batch.
@@ -31,8 +32,8 @@ impl<M: Message<Result = HandlerResult> + Called + Send + 'static> Forwarded for
 
 /// Returns a closure that sends each message to the current actor of `target`.
 ///
-/// The application can replace that actor, and each replacement has a higher *generation*. While the current actor has
-/// ended, calls fail with [`Detached`].
+/// The application can replace that actor, and each replacement has a higher *generation*. While the current
+/// actor has ended, calls fail with [`Detached`].
 pub(super) fn to<M: Forwarded>(
     target: Arc<Target<Recipient<M>>>,
     handling: &Handling,
@@ -58,8 +59,8 @@ pub(super) fn to<M: Forwarded>(
         let sender = mailer.sender();
         let call = judge.check_earlier_ends(call, &sender)?;
 
-        // Pinned here, the message is in this future only once. Each call allocates the future, and glibc's malloc takes a
-        // much slower path from 1 KB on.
+        // Pinned here, the message is in this future only once. Each call allocates the future, and glibc's
+        // malloc takes a much slower path from 1 KB on.
         let reply = {
             let sending = pin!(mailer.send(&sender, message));
             judge.actor.probe.watch(sending, call.began, call.is_alone()).await
@@ -87,11 +88,13 @@ struct Judge {
 impl Judge {
     /// Fails a call without sending its record, if the record's earlier ends require that.
     ///
-    /// While the mailbox stays open, the driver counts the attempts. With `retry(2)`, a record ends a pool's first thread
-    /// as a suspect, and two more alone. The first end was then its own too, so it is reported now, and the record ends
-    /// three threads instead of four. One end alone would not show that, because an actor may also stop by itself.
+    /// While the mailbox stays open, the driver counts the attempts. With `retry(2)`, a record ends a pool's
+    /// first thread as a suspect, and two more alone. The first end was then its own too, so it is reported
+    /// now, and the record ends three threads instead of four. One end alone would not show that, because an
+    /// actor may also stop by itself.
     ///
-    /// A closed mailbox stops the stream, whose driver forgets its count. So the ends of replaced actors are counted here.
+    /// A closed mailbox stops the stream, whose driver forgets its count. So the ends of replaced actors are
+    /// counted here.
     #[inline]
     fn check_earlier_ends<M: Forwarded>(
         &self,
@@ -133,8 +136,8 @@ impl Judge {
         }
         let is_connected = sender.is_connected();
 
-        // A mailbox closes some time after its actor's panic. Suppose that record 5 has panicked, and 6 is sent alone in
-        // that time. The actor has never seen 6, which must not be blamed for the same end.
+        // A mailbox closes some time after its actor's panic. Suppose that record 5 has panicked, and 6 is
+        // sent alone in that time. The actor has never seen 6, which must not be blamed for the same end.
         let may_be_earlier_end = !is_connected && was_damaged;
         let view = if may_be_earlier_end { CallView::Hidden } else { view };
         let blame = Blame::of(view, EndSeen::Nowhere, OtherCauses::Application);

@@ -1,4 +1,5 @@
-//! Sends the messages of concurrent calls to an actor's mailbox in one burst, so that its thread wakes once for all.
+//! Sends the messages of concurrent calls to an actor's mailbox in one burst, so that its thread wakes once
+//! for all.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -36,7 +37,8 @@ pub(super) struct Mailer<M: Answered> {
     relaying: Arc<Relaying<SharedExchange<M>>>,
 }
 
-/// Sends one message at a time to one actor. Dropping it withdraws a message that the actor has not begun to handle.
+/// Sends one message at a time to one actor. Dropping it withdraws a message that the actor has not begun to
+/// handle.
 pub(super) struct Sender<M: Answered> {
     /// How many actors its actor has replaced.
     pub(super) generation: u64,
@@ -174,7 +176,8 @@ impl<M: Answered> Unsent for SharedExchange<M> {
             let request = exchange.mailbox.send(message);
             exchange.request.set(Some(request));
 
-            // This poll makes the reply wake the caller. It also sends the message if the mailbox has parked this sender.
+            // This poll makes the reply wake the caller. It also sends the message if the mailbox has parked
+            // this sender.
             let waker = waker_for(caller.clone());
             let Poll::Ready(reply) = exchange.poll_reply(&mut Context::from_waker(&waker)) else { return };
             reply

@@ -1,11 +1,13 @@
 //! Subscriptions: which topics to read, and how to handle their records.
 //!
-//! Actors from a factory and closures are called directly. [Batches](Subscription::handle_batches) cost the least per
-//! record, and [single records through a mailbox](Subscription::send_to) the most; `benches/RESULTS.md` has the figures.
+//! Actors from a factory and closures are called directly. [Batches](Subscription::handle_batches) cost the
+//! least per record, and [single records through a mailbox](Subscription::send_to) the most;
+//! `benches/RESULTS.md` has the figures.
 //!
 //! A partition's records are delivered in order, each after the previous one is acknowledged, unless you set
-//! [`InFlight::by_key`] or [`InFlight::window`]. Automatic commits cover only acknowledged records. The partitions of a stream take
-//! turns of 100 ms, and one that waits for a retry or a dead letter delays no other.
+//! [`InFlight::by_key`] or [`InFlight::window`]. Automatic commits cover only acknowledged records. The
+//! partitions of a stream take turns of 100 ms, and one that waits for a retry or a dead letter delays no
+//! other.
 //!
 //! ```
 //! use actix::prelude::*;
@@ -67,10 +69,11 @@ pub use runtime::{on_runtime, on_runtime_cloned};
 pub use subscribed::Subscribed;
 use subscribed::Topics;
 
-/// Describes which topics to read and how to handle their records. Finish it with a handler or with `pull`, and pass
-/// the result to [`Builder::subscription`](crate::consumer_system::Builder::subscription).
+/// Describes which topics to read and how to handle their records. Finish it with a handler or with `pull`,
+/// and pass the result to [`Builder::subscription`](crate::consumer_system::Builder::subscription).
 ///
-/// One or more *streams* read the topics. Each stream is a consumer thread that delivers whole partitions in order.
+/// One or more *streams* read the topics. Each stream is a consumer thread that delivers whole partitions in
+/// order.
 #[must_use = "a subscription is incomplete until it has a handler or is pulled"]
 pub struct Subscription<D = Undecoded> {
     topics: Topics,
@@ -97,15 +100,17 @@ impl Subscription {
         Self::topics([name])
     }
 
-    /// Subscribes to several topics, which share the streams, the decoder, the handler and the failure policy. The streams
-    /// are named after the first topic, so pass that one to [`ConsumerHandle::streams`](crate::ConsumerHandle::streams).
+    /// Subscribes to several topics, which share the streams, the decoder, the handler and the failure
+    /// policy. The streams are named after the first topic, so pass that one to
+    /// [`ConsumerHandle::streams`](crate::ConsumerHandle::streams).
     pub fn topics(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self::of(Topics::Named(names.into_iter().map(Into::into).collect()))
     }
 
-    /// Subscribes to every current and future topic that matches `filter`, like `createMessageStreamsByFilter`. All
-    /// matching topics share the streams. A topic created while the member runs is read from its beginning. Internal
-    /// topics are excluded unless `exclude.internal.topics` is false.
+    /// Subscribes to every current and future topic that matches `filter`, like
+    /// `createMessageStreamsByFilter`. All matching topics share the streams. A topic created while the
+    /// member runs is read from its beginning. Internal topics are excluded unless `exclude.internal.topics`
+    /// is false.
     pub fn matching(filter: TopicFilter) -> Self {
         Self::of(Topics::Matching(filter))
     }
@@ -126,8 +131,8 @@ impl Subscription {
 // of its message. No `diagnostic` attribute applies to a type that cannot be inferred, or to a wrong
 // signature.
 impl<D: Decoder> Subscription<D> {
-    /// Sets the number of streams (default 1). Each stream runs its handler on its own thread. Streams in excess of the
-    /// number of partitions stay idle.
+    /// Sets the number of streams (default 1). Each stream runs its handler on its own thread. Streams in
+    /// excess of the number of partitions stay idle.
     pub fn streams(mut self, streams: u32) -> Self {
         self.streams = streams;
         self
@@ -141,9 +146,10 @@ impl<D: Decoder> Subscription<D> {
 
     /// Sets the policy for records that fail to be handled or decoded.
     ///
-    /// Without a policy, a failed record is retried 10 times. Its partition is then reported as stopped, and the record is
-    /// retried every 10 s until it succeeds. A policy that is set here, even [`FailurePolicy::default`], makes no further
-    /// attempt after it has stopped a partition, unless it has [`FailurePolicy::keep_retrying`].
+    /// Without a policy, a failed record is retried 10 times. Its partition is then reported as stopped, and
+    /// the record is retried every 10 s until it succeeds. A policy that is set here, even
+    /// [`FailurePolicy::default`], makes no further attempt after it has stopped a partition, unless it has
+    /// [`FailurePolicy::keep_retrying`].
     pub fn on_failure(mut self, policy: FailurePolicy) -> Self {
         self.handling.on_failure = policy;
         self.handling.has_policy = true;
@@ -156,36 +162,39 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// When the time is up, the call's future is dropped. A call that blocks its thread is not interrupted.
     ///
-    /// The handler must be async: a closure, or an actor that returns `ResponseFuture` or `ResponseActFuture`. `start`
-    /// rejects other result types and [`send_to`](Self::send_to), whose calls cannot be cancelled, and a limit of zero.
+    /// The handler must be async: a closure, or an actor that returns `ResponseFuture` or
+    /// `ResponseActFuture`. `start` rejects other result types and [`send_to`](Self::send_to), whose calls
+    /// cannot be cancelled, and a limit of zero.
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.handling.timeout = Some(limit);
         self
     }
 
-    /// Delivers each record only when it is this old, by its timestamp. The records of a partition keep their order, and a batch
-    /// is due with its newest record. A waiting record holds up neither health, a rebalance, a shutdown nor other partitions.
+    /// Delivers each record only when it is this old, by its timestamp. The records of a partition keep their
+    /// order, and a batch is due with its newest record. A waiting record holds up neither health, a
+    /// rebalance, a shutdown nor other partitions.
     ///
-    /// A record without a timestamp, as before Kafka 0.10, or dated in the future waits one delay from when its partition's owner
-    /// first saw it. The topic's `retention.ms` must be well above the delay.
+    /// A record without a timestamp, as before Kafka 0.10, or dated in the future waits one delay from when
+    /// its partition's owner first saw it. The topic's `retention.ms` must be well above the delay.
     ///
-    /// The start refuses a delay above 365 days, in a share group, with `handle_state`, in a source of `fed_by`, and with
-    /// [`pull`](Self::pull) or [`pull_with_acks`](Self::pull_with_acks).
+    /// The start refuses a delay above 365 days, in a share group, with `handle_state`, in a source of
+    /// `fed_by`, and with [`pull`](Self::pull) or [`pull_with_acks`](Self::pull_with_acks).
     ///
     /// ```
     /// use std::time::Duration;
     /// use kafka_troupe::{Record, Subscription};
     /// # async fn send_welcome(_: Record) -> anyhow::Result<()> { Ok(()) }
-    /// let signups = Subscription::topic("signups").delay(Duration::from_secs(900)).handle_async(send_welcome);
+    /// let signups =
+    ///     Subscription::topic("signups").delay(Duration::from_secs(900)).handle_async(send_welcome);
     /// ```
     pub fn delay(mut self, age: Duration) -> Self {
         self.handling.delay = Some(age);
         self
     }
 
-    /// Sets how many records a stream's handler processes concurrently (default [`InFlight::one`]). This helps async
-    /// handlers and actors behind a mailbox; [`InFlight`] describes the effect on ordering. `start` rejects a higher
-    /// limit for batches; gathered ones have [`Gather::in_flight`].
+    /// Sets how many records a stream's handler processes concurrently (default [`InFlight::one`]). This
+    /// helps async handlers and actors behind a mailbox; [`InFlight`] describes the effect on ordering.
+    /// `start` rejects a higher limit for batches; gathered ones have [`Gather::in_flight`].
     pub fn in_flight(mut self, in_flight: InFlight) -> Self {
         self.in_flight = in_flight;
         self
@@ -195,14 +204,18 @@ impl<D: Decoder> Subscription<D> {
     /// records or passes them to tasks, use [`pull_with_acks`](Self::pull_with_acks), or a crash can lose
     /// them.
     ///
-    /// The records come as bytes from [`ConsumerHandle::streams`](crate::ConsumerHandle::streams),
-    /// or decoded from [`ConsumerHandle::decoded_streams`](crate::ConsumerHandle::decoded_streams). The failure policy,
+    /// The records come as bytes from [`ConsumerHandle::streams`](crate::ConsumerHandle::streams), or decoded
+    /// from [`ConsumerHandle::decoded_streams`](crate::ConsumerHandle::decoded_streams). The failure policy,
     /// the timeout and the in-flight limit do not apply, and setting one logs a warning.
     /// [`pull_with_replies`](Self::pull_with_replies) applies a policy.
     pub fn pull(self) -> Subscribed {
         let Self { topics, streams, decoder, handling, in_flight, .. } = self;
         if handling.has_policy || handling.timeout.is_some() || !in_flight.is_one() {
-            tracing::warn!(%topics, "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use handle_async or pull_with_replies (which has no timeout)");
+            tracing::warn!(
+                %topics,
+                "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use \
+                 handle_async or pull_with_replies (which has no timeout)"
+            );
         }
 
         let refusal = if handling.sources.is_some() {
@@ -217,11 +230,11 @@ impl<D: Decoder> Subscription<D> {
     }
 
     /// Like [`pull`](Self::pull), but only [`KafkaStream::ack`](crate::KafkaStream::ack) or a record's
-    /// [token](Record::ack_token) acknowledges it. Commits stop at the first record that is not acknowledged, whatever
-    /// `enable.auto.offset.store` says.
+    /// [token](Record::ack_token) acknowledges it. Commits stop at the first record that is not acknowledged,
+    /// whatever `enable.auto.offset.store` says.
     ///
-    /// A pull waits while `troupe.pull.max.open.records` are unacknowledged, so keep that property at or above the number of
-    /// records that the loop collects.
+    /// A pull waits while `troupe.pull.max.open.records` are unacknowledged, so keep that property at or
+    /// above the number of records that the loop collects.
     pub fn pull_with_acks(self) -> Subscribed {
         Subscribed { needs_acks: true, ..self.pull() }
     }
@@ -233,8 +246,8 @@ impl<D: Decoder> Subscription<D> {
     /// A record is acknowledged when the handler returns `Ok`, directly or from a future such as
     /// `ResponseFuture` or `ResponseActFuture`. By default, the next record is delivered only then.
     ///
-    /// Records bypass the actor's mailbox, which keeps delivery cheap. Other messages in the mailbox are processed
-    /// every 256 records or 100 ms, and whenever the handler awaits.
+    /// Records bypass the actor's mailbox, which keeps delivery cheap. Other messages in the mailbox are
+    /// processed every 256 records or 100 ms, and whenever the handler awaits.
     pub fn handle<H>(
         self,
         make: impl Fn() -> H + Send + Sync + 'static, // creates an actor; for a function, use `handle_async`
@@ -268,8 +281,8 @@ impl<D: Decoder> Subscription<D> {
     /// as `anyhow::Ok(())`. That may be any type that `?` can box. The ordering, the failure policy and the
     /// metrics are those of an actor.
     ///
-    /// All streams share the one closure, so what it captures is shared state. Each stream calls it on its own thread,
-    /// and the future need not be `Send`.
+    /// All streams share the one closure, so what it captures is shared state. Each stream calls it on its
+    /// own thread, and the future need not be `Send`.
     ///
     /// ```
     /// use std::sync::atomic::{AtomicU64, Ordering};
@@ -310,12 +323,13 @@ impl<D: Decoder> Subscription<D> {
         self.in_batches(most, SharedClosure::new(handler))
     }
 
-    /// Gathers the records of all partitions of a stream into batches, and handles them with actors created as in
-    /// [`handle`](Self::handle). The handler has one batch, or [several](Gather::in_flight), while the next gathers.
-    /// A revocation or a shutdown delivers the gathered records at once, within `troupe.drain.timeout.ms`.
+    /// Gathers the records of all partitions of a stream into batches, and handles them with actors created
+    /// as in [`handle`](Self::handle). The handler has one batch, or [several](Gather::in_flight), while the
+    /// next gathers. A revocation or a shutdown delivers the gathered records at once, within
+    /// `troupe.drain.timeout.ms`.
     ///
-    /// `Ok` acknowledges the whole batch. After an error nothing is acknowledged, so store a batch in one transaction, or
-    /// in a way that tolerates repeats.
+    /// `Ok` acknowledges the whole batch. After an error nothing is acknowledged, so store a batch in one
+    /// transaction, or in a way that tolerates repeats.
     ///
     /// | The call ends with | What follows |
     /// |---|---|
@@ -323,8 +337,9 @@ impl<D: Decoder> Subscription<D> {
     /// | [`HandlerError::at`] | The failure policy applies to that record, and the others are delivered again. |
     /// | another error, a timeout or a panic | The batch is halved until one record fails alone and meets the policy. |
     ///
-    /// While a record waits for a retry or a dead letter, so do the later records of its partition, and the other
-    /// partitions continue. A record that cannot be decoded ends the batch before it, and meets the policy alone.
+    /// While a record waits for a retry or a dead letter, so do the later records of its partition, and the
+    /// other partitions continue. A record that cannot be decoded ends the batch before it, and meets the
+    /// policy alone.
     pub fn handle_gathered<H>(
         self,
         gather: Gather,
@@ -337,8 +352,9 @@ impl<D: Decoder> Subscription<D> {
         self.gathered(gather, Actors(make))
     }
 
-    /// Gathers the records of all partitions of a stream into batches, and handles them with an async closure or function,
-    /// which all streams share. [`handle_gathered`](Self::handle_gathered) describes the batches and their failures.
+    /// Gathers the records of all partitions of a stream into batches, and handles them with an async closure
+    /// or function, which all streams share. [`handle_gathered`](Self::handle_gathered) describes the batches
+    /// and their failures.
     ///
     /// ```
     /// use std::time::Duration;
@@ -362,16 +378,19 @@ impl<D: Decoder> Subscription<D> {
         self.gathered(gather, SharedClosure::new(handler))
     }
 
-    /// Delivers records to an existing actor, which may run on any thread and serve other senders. Records bypass the
-    /// mailbox and cost as little as with [`handle`](Self::handle), under the same ordering and failure policy. Each
-    /// stream sends the actor one [`Attach`] message, and another after a restart by an actix `Supervisor`.
+    /// Delivers records to an existing actor, which may run on any thread and serve other senders. Records
+    /// bypass the mailbox and cost as little as with [`handle`](Self::handle), under the same ordering and
+    /// failure policy. Each stream sends the actor one [`Attach`] message, and another after a restart by an
+    /// actix `Supervisor`.
     ///
-    /// The streams take turns of 100 ms, between which the actor's thread runs its timers and sockets. A panic or a stop
-    /// inside a call is a failed attempt at that record alone, and the other streams' calls are repeated.
+    /// The streams take turns of 100 ms, between which the actor's thread runs its timers and sockets. A
+    /// panic or a stop inside a call is a failed attempt at that record alone, and the other streams' calls
+    /// are repeated.
     ///
-    /// Troupe neither stops nor restarts the actor. If it ends, its streams stop, no further record is acknowledged,
-    /// and the partitions are reported as failed, until [`replace_actor`](crate::ConsumerHandle::replace_actor) gives
-    /// them a new one. `start` rejects an [in-flight](Self::in_flight) limit above one.
+    /// Troupe neither stops nor restarts the actor. If it ends, its streams stop, no further record is
+    /// acknowledged, and the partitions are reported as failed, until
+    /// [`replace_actor`](crate::ConsumerHandle::replace_actor) gives them a new one. `start` rejects an
+    /// [in-flight](Self::in_flight) limit above one.
     ///
     /// ```
     /// use actix::prelude::*;
@@ -426,10 +445,11 @@ impl<D: Decoder> Subscription<D> {
     /// `Ok`. With the default of one record [in flight](Self::in_flight), each record costs a round trip
     /// between threads: 10 to 40 us of CPU time. The records of a higher limit share that round trip.
     ///
-    /// Troupe cannot restart this actor. If it ends, its streams stop, no further record is acknowledged, and the
-    /// partitions are reported as failed, until [`replace_recipient`](crate::ConsumerHandle::replace_recipient) gives
-    /// them a new one. An actix `Supervisor` restarts an actor after `ctx.stop()`, but not after a
-    /// panic, which also ends the supervisor and closes the mailbox.
+    /// Troupe cannot restart this actor. If it ends, its streams stop, no further record is acknowledged, and
+    /// the partitions are reported as failed, until
+    /// [`replace_recipient`](crate::ConsumerHandle::replace_recipient) gives them a new one. An actix
+    /// `Supervisor` restarts an actor after `ctx.stop()`, but not after a panic, which also ends the
+    /// supervisor and closes the mailbox.
     pub fn send_to(mut self, recipient: Recipient<Record<D::Output>>) -> Subscribed
     where
         D::Output: Send,

@@ -10,16 +10,18 @@ use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, Record};
 
 impl<D: Decoder> Subscription<D> {
-    /// Handles each partition with its own actor, which keeps the partition's state. `kafka_troupe::guide::state` has an
-    /// example.
+    /// Handles each partition with its own actor, which keeps the partition's state.
+    /// `kafka_troupe::guide::state` has an example.
     ///
-    /// - `load` creates the actor after the partition is claimed, and may choose the [start
-    ///   offset](PartitionClaim::start_at). If it fails, it is called again after a backoff, for as long as it takes.
+    /// - `load` creates the actor after the partition is claimed, and may choose the
+    ///   [start offset](PartitionClaim::start_at). If it fails, it is called again after a backoff, for as
+    ///   long as it takes.
     /// - The actor receives its partition's records in order, under the failure policy. It can
     ///   [defer](PartitionClaim::defer) their acknowledgements.
-    /// - Before the final commit or a seek, the actor receives [`Flush`] and then stops. If its partition is lost, it stops
-    ///   without a flush.
-    /// - An actor that panics, stops or fails to flush is loaded again, and receives its deferred records again.
+    /// - Before the final commit or a seek, the actor receives [`Flush`] and then stops. If its partition is
+    ///   lost, it stops without a flush.
+    /// - An actor that panics, stops or fails to flush is loaded again, and receives its deferred records
+    ///   again.
     /// - [`ConsumerHandle::ask_key`](crate::ConsumerHandle::ask_key) sends it the application's messages.
     ///
     /// The actors of a stream share its thread. While one of them awaits, the others run.
@@ -37,8 +39,9 @@ impl<D: Decoder> Subscription<D> {
         Subscribed::new(self.topics, self.streams).handled_by(handler)
     }
 
-    /// Sets how long a record may stay [deferred](PartitionClaim::defer) before its partition's actor receives [`Flush`]
-    /// (default 60 s). This bounds the work that a crash repeats, and the wait of an offset reset.
+    /// Sets how long a record may stay [deferred](PartitionClaim::defer) before its partition's actor
+    /// receives [`Flush`] (default 60 s). This bounds the work that a crash repeats, and the wait of an
+    /// offset reset.
     pub fn flush_after(mut self, age: Duration) -> Self {
         self.flush_after = Some(age);
         self

@@ -1,10 +1,12 @@
 //! Lets an actor's own thread put a batch of messages into its mailbox.
 //!
-//! A mailbox takes messages one by one, and allocates four times for each. Across threads, that costs several times as
-//! much as on one thread. So a batch crosses as one task, the *relay*, which sends its messages from there.
+//! A mailbox takes messages one by one, and allocates four times for each. Across threads, that costs several
+//! times as much as on one thread. So a batch crosses as one task, the *relay*, which sends its messages from
+//! there.
 //!
-//! A `Recipient` does not name its thread, so the thread of a reply stands in for it. That is wrong for an actor that lets
-//! another thread reply, and that thread may be blocked. So the caller's thread sends what a relay leaves for [`RELAY_WAIT`].
+//! A `Recipient` does not name its thread, so the thread of a reply stands in for it. That is wrong for an
+//! actor that lets another thread reply, and that thread may be blocked. So the caller's thread sends what a
+//! relay leaves for [`RELAY_WAIT`].
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -111,8 +113,8 @@ impl<U: Unsent> Relaying<U> {
 }
 
 impl<U: Unsent> Queue<U> {
-    /// Sends the batch with this number and all before it, unless they are sent already. With `replier`, the reply to the
-    /// first message of each notes its thread there.
+    /// Sends the batch with this number and all before it, unless they are sent already. With `replier`, the
+    /// reply to the first message of each notes its thread there.
     fn send_up_to(&mut self, number: usize, replier: Option<&Arc<Mutex<Option<Replier>>>>) {
         while self.sent <= number
             && let Some(batch) = self.batches.pop_front()

@@ -1,11 +1,12 @@
 //! Runs calls as tasks of another runtime, and lets their caller cancel them.
 //!
-//! A batch of calls enters the runtime as one task, the *spawner*, which spawns the tasks of the calls from there. That wakes
-//! the runtime once. No task is tied to a call before it runs: it then takes the oldest call of a queue. So calls start in
-//! their order, although tokio runs the tasks that a worker spawns in another.
+//! A batch of calls enters the runtime as one task, the *spawner*, which spawns the tasks of the calls from
+//! there. That wakes the runtime once. No task is tied to a call before it runs: it then takes the oldest
+//! call of a queue. So calls start in their order, although tokio runs the tasks that a worker spawns in
+//! another.
 //!
-//! A task costs as much as the rest of a call's delivery. So a task whose call has ended takes a further one, if the spawner
-//! has not reached that yet. No call waits for another, because the spawner goes on meanwhile.
+//! A task costs as much as the rest of a call's delivery. So a task whose call has ended takes a further one,
+//! if the spawner has not reached that yet. No call waits for another, because the spawner goes on meanwhile.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -29,7 +30,8 @@ type CallFuture = BoxFuture<'static, HandlerResult>;
 
 /// How many tasks a spawner spawns before it lets them run.
 const TASKS_PER_POLL: usize = 8;
-/// The most calls that a task begins before the worker's other tasks run. It also stops at a tick of the coarse clock.
+/// The most calls that a task begins before the worker's other tasks run. It also stops at a tick of the
+/// coarse clock.
 const CALLS_PER_POLL: usize = 32;
 
 /// How a call has ended.
@@ -60,7 +62,8 @@ impl RemoteRuntime {
         Arc::new(Self { handle, unstarted: Mutex::default() })
     }
 
-    /// Runs `future` as a task, from the first poll of the returned future on. Dropping that cancels the call.
+    /// Runs `future` as a task, from the first poll of the returned future on. Dropping that cancels the
+    /// call.
     pub(super) fn call<'a>(self: &'a Arc<Self>, future: CallFuture) -> Call<'a> {
         let future = Mutex::new(Some(future));
         let shared = SharedCall { future, observed: ObservedCall::current(), state: Mutex::default() };
@@ -110,8 +113,9 @@ impl Destination for RemoteRuntime {
 
 /// What the caller and the task of one call share.
 ///
-/// A call that has timed out must have ended before the next attempt at its record begins, but aborting a task does not wait
-/// for it. So the task does not own the future: it polls it under a lock, and the caller drops it under the same lock.
+/// A call that has timed out must have ended before the next attempt at its record begins, but aborting a
+/// task does not wait for it. So the task does not own the future: it polls it under a lock, and the caller
+/// drops it under the same lock.
 pub(super) struct SharedCall {
     future: Mutex<Option<CallFuture>>,
     observed: ObservedCall,
@@ -159,7 +163,8 @@ impl SharedCall {
         let task = state.task.take();
         drop(state);
 
-        // Memory is cheapest to free on the thread that has allocated it, so the caller should have the last reference.
+        // Memory is cheapest to free on the thread that has allocated it, so the caller should have the last
+        // reference.
         drop((self, task));
         if let Some(caller) = caller {
             caller.wake();
@@ -294,8 +299,8 @@ impl Drop for CallTask {
     }
 }
 
-/// The caller's side of a call. Dropping it drops the handler's future. If the task is polling that just then, the driver
-/// that cancels the call takes over the wait. Without such a driver, the drop blocks.
+/// The caller's side of a call. Dropping it drops the handler's future. If the task is polling that just
+/// then, the driver that cancels the call takes over the wait. Without such a driver, the drop blocks.
 pub(super) struct Call<'a> {
     runtime: &'a Arc<RemoteRuntime>,
     shared: Arc<SharedCall>,

@@ -11,10 +11,11 @@ use crate::data::observed::{self, Delivery};
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 
-/// The records of [`Subscription::pull_with_replies`], each with the [`Reply`] that decides its fate. The stream ends after
-/// the member has shut down, and `next()` is cancel-safe.
+/// The records of [`Subscription::pull_with_replies`], each with the [`Reply`] that decides its fate. The
+/// stream ends after the member has shut down, and `next()` is cancel-safe.
 ///
-/// A revocation or a shutdown waits for the replies, so keep pulling during a shutdown, or drop the stream first.
+/// A revocation or a shutdown waits for the replies, so keep pulling during a shutdown, or drop the stream
+/// first.
 #[derive(Debug)]
 pub struct ReplyStream<T = ()>(mpsc::UnboundedReceiver<(Record<T>, Reply)>);
 
@@ -51,12 +52,13 @@ impl<T> Stream for ReplyStream<T> {
 }
 
 impl<D: Decoder<Output: Send>> Subscription<D> {
-    /// Lets the application pull the records, and [reply](Reply::send) to each as a handler would. Unlike with
-    /// [`pull`](Self::pull), the failure policy applies, and each record costs a round trip between threads.
+    /// Lets the application pull the records, and [reply](Reply::send) to each as a handler would. Unlike
+    /// with [`pull`](Self::pull), the failure policy applies, and each record costs a round trip between
+    /// threads.
     ///
-    /// One [`ReplyStream`] has the records of all the subscription's streams and retry topics. Each of those waits for its
-    /// reply before it delivers another record, unless you set [`in_flight`](Self::in_flight). `start` rejects a
-    /// [`timeout`](Self::timeout).
+    /// One [`ReplyStream`] has the records of all the subscription's streams and retry topics. Each of those
+    /// waits for its reply before it delivers another record, unless you set [`in_flight`](Self::in_flight).
+    /// `start` rejects a [`timeout`](Self::timeout).
     pub fn pull_with_replies(mut self) -> (Subscribed, ReplyStream<D::Output>) {
         self.handling.uncancellable = true;
 

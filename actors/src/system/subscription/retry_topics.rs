@@ -56,9 +56,8 @@ fn check_subscription(
 
     let keeps_key_order = matches!(handling.mode, Mode::Concurrent(limit) if limit.is_by_key());
     if keeps_key_order && !handling.on_failure.allows_reordering() {
-        return Err(
-            "it breaks the order that by_key keeps; remove it, or accept that with FailurePolicy::allow_reordering",
-        );
+        return Err("it breaks the order that by_key keeps; remove it, or accept that with \
+             FailurePolicy::allow_reordering");
     }
 
     Ok(())

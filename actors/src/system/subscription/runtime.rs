@@ -12,17 +12,20 @@ use crate::data::record::{HandlerError, HandlerResult};
 /// Makes a closure run on `runtime` instead of its stream's thread. Pass the result to
 /// [`handle_async`](crate::Subscription::handle_async) or any other method that takes an async closure.
 ///
-/// Use this function if the calls need that runtime, for example to spread over its threads or to use `block_in_place`. For
-/// an `async move` closure that captures a handle, use [`on_runtime_cloned`]. To share a connection pool with the application,
-/// a [`StreamRuntime`](crate::StreamRuntime) costs less, and also works for actors.
+/// Use this function if the calls need that runtime, for example to spread over its threads or to use
+/// `block_in_place`. For an `async move` closure that captures a handle, use [`on_runtime_cloned`]. To share
+/// a connection pool with the application, a [`StreamRuntime`](crate::StreamRuntime) costs less, and also
+/// works for actors.
 ///
 /// A call alone wakes two threads, which costs many times more than the rest of its delivery. With an
-/// [`in_flight`](crate::Subscription::in_flight) limit in a consumer group, calls cross in batches and share that cost.
+/// [`in_flight`](crate::Subscription::in_flight) limit in a consumer group, calls cross in batches and share
+/// that cost.
 ///
-/// Ordering, panics, spans and the failure policy work as on the stream's thread. A timeout or the stream's end drops
-/// the call before any other attempt at its record begins. If the call is in `block_in_place` then, its timeout takes effect
-/// when it yields, and the calls of other keys continue meanwhile. If `runtime` has shut down, calls fail with a
-/// [transient](HandlerError::transient) error, so no record is skipped or dead-lettered.
+/// Ordering, panics, spans and the failure policy work as on the stream's thread. A timeout or the stream's
+/// end drops the call before any other attempt at its record begins. If the call is in `block_in_place` then,
+/// its timeout takes effect when it yields, and the calls of other keys continue meanwhile. If `runtime` has
+/// shut down, calls fail with a [transient](HandlerError::transient) error, so no record is skipped or
+/// dead-lettered.
 ///
 /// ```
 /// use kafka_troupe::{Record, Subscription, on_runtime};
@@ -51,8 +54,8 @@ where
         let call = async move { handler(message).await.map_err(Into::into) };
         let outcome = runtime.call(Box::pin(call.in_current_span())).await;
 
-        // A runtime that shuts down also makes running calls fail or panic, by ending the tasks that they depend on.
-        // That is not the record's fault.
+        // A runtime that shuts down also makes running calls fail or panic, by ending the tasks that they
+        // depend on. That is not the record's fault.
         let is_shut_down = match outcome {
             Outcome::Returned(Ok(())) => false,
             _ => runtime.has_shut_down().await,
@@ -66,8 +69,9 @@ where
     }
 }
 
-/// Like [`on_runtime`], for a closure whose future uses what the closure has captured. Each call gets a clone of the
-/// closure, so capture handles such as a pool or an `Arc`: a change to any other captured value is lost after the call.
+/// Like [`on_runtime`], for a closure whose future uses what the closure has captured. Each call gets a clone
+/// of the closure, so capture handles such as a pool or an `Arc`: a change to any other captured value is
+/// lost after the call.
 ///
 /// ```
 /// use std::sync::{Arc, Mutex};

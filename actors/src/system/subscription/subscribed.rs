@@ -85,8 +85,8 @@ impl Subscribed {
         }
     }
 
-    /// Returns the handler factory, or `None` if the streams are pulled. Use this to run a stream without a member, for
-    /// example in a benchmark.
+    /// Returns the handler factory, or `None` if the streams are pulled. Use this to run a stream without a
+    /// member, for example in a benchmark.
     #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn into_handler(self) -> Option<HandlerFactory> {
         self.handler
@@ -165,23 +165,24 @@ fn check_handling(topics: &Topics, handling: &Handling) -> Result<(), String> {
     }
     if handling.timeout.is_some() && handling.uncancellable {
         return Err(format!(
-            "{topics}: a timeout cannot cancel this handler's calls; remove timeout, or use an async closure, or \
-             use handle or attach_to with an actor that returns ResponseFuture or ResponseActFuture"
+            "{topics}: a timeout cannot cancel this handler's calls; remove timeout, or use an async \
+             closure, or use handle or attach_to with an actor that returns ResponseFuture or \
+             ResponseActFuture"
         ));
     }
 
     if *handling.on_failure.on_rejection() == Then::StopStream {
         return Err(format!(
-            "{topics}: rejected output stops only its own partition; pass Then::StopPartition, Skip or DeadLetter \
-             to rejected_output"
+            "{topics}: rejected output stops only its own partition; pass Then::StopPartition, Skip or \
+             DeadLetter to rejected_output"
         ));
     }
     if let Some((records, of)) = handling.on_failure.limit()
         && !(1..of).contains(&records)
     {
         return Err(format!(
-            "{topics}: give_up_at_most({records}, {of}) is no share of the records; pass at least 1, and fewer than \
-             the second number"
+            "{topics}: give_up_at_most({records}, {of}) is no share of the records; pass at least 1, and \
+             fewer than the second number"
         ));
     }
 
@@ -207,8 +208,8 @@ fn check_topics(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), String> 
             }
             Topics::Matching(_) if uses_zookeeper && all.len() > 1 => {
                 return Err(format!(
-                    "{topics} cannot be combined with other subscriptions: a registration in ZooKeeper holds either \
-                     named topics or one filter; add the others with ConsumerHandle::subscribe"
+                    "{topics} cannot be combined with other subscriptions: a registration in ZooKeeper holds \
+                     either named topics or one filter; add the others with ConsumerHandle::subscribe"
                 ));
             }
             Topics::Matching(_) if has_filter => {
@@ -225,8 +226,8 @@ fn check_topics(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), String> 
 
 /// Checks that the subscriptions work with `troupe.exactly.once`.
 ///
-/// Gathered batches must keep their order. Otherwise the offsets of a retried batch could enclose those of another batch
-/// of the same partition, and a transaction would then take only a part of a batch's output.
+/// Gathered batches must keep their order. Otherwise the offsets of a retried batch could enclose those of
+/// another batch of the same partition, and a transaction would then take only a part of a batch's output.
 pub(crate) fn check_transactional(all: &[Subscribed]) -> Result<(), String> {
     for Subscribed { topics, handler, .. } in all {
         if let Some(handler) = handler
@@ -234,7 +235,8 @@ pub(crate) fn check_transactional(all: &[Subscribed]) -> Result<(), String> {
             && gather.allows_reordering()
         {
             return Err(format!(
-                "{topics}: troupe.exactly.once commits a partition's batches in order; remove Gather::allow_reordering"
+                "{topics}: troupe.exactly.once commits a partition's batches in order; remove \
+                 Gather::allow_reordering"
             ));
         }
     }
@@ -268,7 +270,8 @@ pub(crate) fn dead_letter_topics(all: &[Subscribed]) -> Vec<String> {
     distinct.into_iter().collect()
 }
 
-/// The meter of the application's actor, if `handler` is one. It is named after the first of `all` that has this actor.
+/// The meter of the application's actor, if `handler` is one. It is named after the first of `all` that has
+/// this actor.
 pub(crate) fn shared_actor_of(all: &[Subscribed], handler: Option<&HandlerFactory>) -> Option<NamedMeter> {
     let meter_of = |handler: Option<&HandlerFactory>| {
         let target = handler?.handling().target.as_ref()?;
@@ -286,7 +289,8 @@ pub(crate) fn shared_actor_of(all: &[Subscribed], handler: Option<&HandlerFactor
     Some(NamedMeter { name: format!("actor/{topic}"), meter })
 }
 
-/// The subscription as it is registered in ZooKeeper. Named topics beside a filter are known only to the streams.
+/// The subscription as it is registered in ZooKeeper. Named topics beside a filter are known only to the
+/// streams.
 pub(crate) fn registered(all: &[Subscribed]) -> Subscription {
     let mut stream_counts = Vec::new();
     for Subscribed { topics, streams, .. } in all {

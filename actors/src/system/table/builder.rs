@@ -17,15 +17,18 @@ use crate::system::consumer_system::{Builder, ConsumerSystem};
 use crate::system::subscription::{Subscribed, Subscription};
 
 const DEFAULT_MAX_BYTES: usize = 256 << 20;
-/// The most records in a batch of the [`Follower`]. Its checks share the thread, and cannot run during a batch.
+/// The most records in a batch of the [`Follower`]. Its checks share the thread, and cannot run during a
+/// batch.
 const BATCH_RECORDS: usize = 4_096;
-/// The lowest `max_staleness`. A table learns that it has caught up from periodic *checks* of its topic's end. So even one
-/// that keeps up is as stale as the pause between those, plus their requests.
+/// The lowest `max_staleness`. A table learns that it has caught up from periodic *checks* of its topic's
+/// end. So even one that keeps up is as stale as the pause between those, plus their requests.
 const LEAST_STALENESS: Duration = Duration::from_secs(5);
-/// The longest that a broker may hold a fetch. Each check waits for a fetch, so this time adds to the staleness.
+/// The longest that a broker may hold a fetch. Each check waits for a fetch, so this time adds to the
+/// staleness.
 const LONGEST_FETCH_WAIT: Duration = Duration::from_secs(1);
 
-/// Completes the subscription, once the state that its handler needs exists. It hides the types of the decoders.
+/// Completes the subscription, once the state that its handler needs exists. It hides the types of the
+/// decoders.
 type Subscribe<K, V> = Box<dyn FnOnce(Arc<Shared<K, V>>) -> Subscribed + Send>;
 
 /// What the start of a table's member waits for.
@@ -73,42 +76,46 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         Self { config, settings, subscribe, member_builder: Box::new(ConsumerSystem::builder) }
     }
 
-    /// Limits the size of the table's live keys (default 256 MiB). A key counts with its record's key and value bytes, plus
-    /// its entry in the map. A table that has caught up and exceeds the limit stops, and lookups fail with
-    /// [`TableProblem::Full`]. While it catches up, [`max_load_bytes`](Self::max_load_bytes) applies instead.
+    /// Limits the size of the table's live keys (default 256 MiB). A key counts with its record's key and
+    /// value bytes, plus its entry in the map. A table that has caught up and exceeds the limit stops, and
+    /// lookups fail with [`TableProblem::Full`]. While it catches up,
+    /// [`max_load_bytes`](Self::max_load_bytes) applies instead.
     ///
-    /// The count omits the map's spare capacity and what decoding adds, and a table that loads again has two maps.
+    /// The count omits the map's spare capacity and what decoding adds, and a table that loads again has two
+    /// maps.
     pub fn max_bytes(mut self, bytes: usize) -> Self {
         self.settings.max_bytes = bytes;
         self
     }
 
-    /// Limits the table's size while it loads or catches up. It then also holds keys whose tombstones it has yet to read, and
-    /// remembers each deleted key, so that an older value in another partition cannot bring that key back. At the limit the
-    /// table stops, and lookups fail with [`TableProblem::Full`].
+    /// Limits the table's size while it loads or catches up. It then also holds keys whose tombstones it has
+    /// yet to read, and remembers each deleted key, so that an older value in another partition cannot bring
+    /// that key back. At the limit the table stops, and lookups fail with [`TableProblem::Full`].
     ///
-    /// The default is twice [`max_bytes`](Self::max_bytes), and at least 64 MiB more. The limit is never below `max_bytes`.
+    /// The default is twice [`max_bytes`](Self::max_bytes), and at least 64 MiB more. The limit is never
+    /// below `max_bytes`.
     pub fn max_load_bytes(mut self, bytes: usize) -> Self {
         self.settings.max_load_bytes = Some(bytes);
         self
     }
 
-    /// Treats a topic that has never existed as an error, even if the configuration has `troupe.allow.missing.topics=true`.
-    /// Otherwise that property makes such a table empty, so that a mistyped name answers every lookup with `None`.
+    /// Treats a topic that has never existed as an error, even if the configuration has
+    /// `troupe.allow.missing.topics=true`. Otherwise that property makes such a table empty, so that a
+    /// mistyped name answers every lookup with `None`.
     pub fn require_topic(mut self) -> Self {
         self.config.allow_missing_topics = false;
         self
     }
 
-    /// Makes lookups and readiness fail while the table's [staleness](Table::staleness) exceeds `limit`, which must be at
-    /// least 5 s. By default, a table answers throughout an outage.
+    /// Makes lookups and readiness fail while the table's [staleness](Table::staleness) exceeds `limit`,
+    /// which must be at least 5 s. By default, a table answers throughout an outage.
     pub fn max_staleness(mut self, limit: Duration) -> Self {
         self.settings.max_staleness = Some(limit);
         self
     }
 
-    /// States the topic's `delete.retention.ms`, for brokers that do not report it: that needs Kafka 1.1 and the ACL
-    /// DescribeConfigs. Otherwise the table assumes Kafka's default of one day, with a warning.
+    /// States the topic's `delete.retention.ms`, for brokers that do not report it: that needs Kafka 1.1 and
+    /// the ACL DescribeConfigs. Otherwise the table assumes Kafka's default of one day, with a warning.
     pub fn delete_retention(mut self, retention: Duration) -> Self {
         self.settings.delete_retention = Some(retention);
         self
@@ -120,8 +127,8 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         Self { member_builder: Box::new(member), ..self }
     }
 
-    /// Starts the table, and waits until it has every record that the topic holds now. A failure or a dropped future
-    /// leaves nothing running.
+    /// Starts the table, and waits until it has every record that the topic holds now. A failure or a dropped
+    /// future leaves nothing running.
     ///
     /// # Errors
     /// The errors of [`Table::caught_up`], and [`TableProblem::Ended`] for those of [`Builder::start`].
@@ -131,8 +138,9 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         Ok(table)
     }
 
-    /// Starts the table without waiting for any broker, so that the application can serve its probes meanwhile. Until the
-    /// table has loaded, its [member](Table::member) is not ready, and lookups fail with [`TableProblem::Loading`].
+    /// Starts the table without waiting for any broker, so that the application can serve its probes
+    /// meanwhile. Until the table has loaded, its [member](Table::member) is not ready, and lookups fail with
+    /// [`TableProblem::Loading`].
     ///
     /// # Errors
     /// [`TableProblem::Ended`] for the errors of [`Builder::spawn`], and if `bootstrap.servers` is not set.
@@ -147,7 +155,8 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
             && limit < LEAST_STALENESS
         {
             let why = format!(
-                "a max_staleness of {limit:?} would expire between two checks; set at least {LEAST_STALENESS:?}"
+                "a max_staleness of {limit:?} would expire between two checks; set at least \
+                 {LEAST_STALENESS:?}"
             );
             return Err(settings.error(TableProblem::Ended, why));
         }
@@ -173,7 +182,8 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         let member = started.map_err(|error| settings.error(TableProblem::Ended, error))?;
         member_sender.send_replace(Some(member.clone()));
 
-        // The member must not keep the table alive, because it is the table's drop that shuts the member down.
+        // The member must not keep the table alive, because it is the table's drop that shuts the member
+        // down.
         let running = Arc::new(Running { member, served, check_now });
         let weak = Arc::downgrade(&running);
         running.member.add_to_status(move |status| {

@@ -1,11 +1,13 @@
 //! Tracks whether a map has seen every record of its topic. No I/O.
 //!
-//! A map is right if it has read each partition in one [`ReadEpoch`] from the start of its log. Whatever moves a
-//! position, such as a recreation, a truncation or retention, begins another epoch, and the map must then be replaced.
+//! A map is right if it has read each partition in one [`ReadEpoch`] from the start of its log. Whatever
+//! moves a position, such as a recreation, a truncation or retention, begins another epoch, and the map must
+//! then be replaced.
 //!
-//! A map can also miss a tombstone within one epoch. Suppose that it has read key `a` at offset 3, and then falls behind.
-//! A tombstone for `a` is written at offset 8, and the cleaner removes it after `delete.retention.ms`. The map then reads 7
-//! and 9, and would keep `a` for ever. The only trace is the offset without a record, so gaps are tracked too.
+//! A map can also miss a tombstone within one epoch. Suppose that it has read key `a` at offset 3, and then
+//! falls behind. A tombstone for `a` is written at offset 8, and the cleaner removes it after
+//! `delete.retention.ms`. The map then reads 7 and 9, and would keep `a` for ever. The only trace is the
+//! offset without a record, so gaps are tracked too.
 
 use kafka_troupe_proto::collections::OrderedMap;
 
@@ -17,16 +19,16 @@ use crate::data::registry::ReadEpoch;
 pub(super) struct Coverage {
     /// By partition number.
     cursors: OrderedMap<i32, Cursor>,
-    /// When the map got its first batch or, after that, the time as of which it last had all records. A tombstone that
-    /// the map lacks for one of its keys may have been ageing since then.
+    /// When the map got its first batch or, after that, the time as of which it last had all records. A
+    /// tombstone that the map lacks for one of its keys may have been ageing since then.
     behind_since: Option<BootInstant>,
 }
 
 /// How far the latest read epoch of one partition has come.
 pub(super) struct Cursor {
     epoch: ReadEpoch,
-    /// Whether the current map has all records of the epoch so far. A cursor outlives its map, so that the next map ignores
-    /// the rest of an epoch whose beginning it lacks.
+    /// Whether the current map has all records of the epoch so far. A cursor outlives its map, so that the
+    /// next map ignores the rest of an epoch whose beginning it lacks.
     is_in_map: bool,
     next_offset: i64,
     /// An offset had no record since the map last caught up, so the cleaner may have removed a tombstone.
@@ -48,7 +50,8 @@ impl Cursor {
 }
 
 impl Coverage {
-    /// Whether the map has read an earlier epoch of the partition, and so must be replaced before it reads this one.
+    /// Whether the map has read an earlier epoch of the partition, and so must be replaced before it reads
+    /// this one.
     pub(super) fn is_broken_by(&self, partition: i32, epoch: ReadEpoch) -> bool {
         let Some(cursor) = self.cursors.get(&partition) else { return false };
         cursor.is_in_map && cursor.epoch.number < epoch.number
@@ -97,14 +100,16 @@ impl Coverage {
         self.cursors.values().filter(|cursor| cursor.is_in_map).count()
     }
 
-    /// Notes that all records before `offset` were delivered. This finds a gap at the end of a log, which no record follows.
+    /// Notes that all records before `offset` were delivered. This finds a gap at the end of a log, which no
+    /// record follows.
     pub(super) fn reached(&mut self, partition: i32, offset: i64) {
         if let Some(cursor) = self.cursors.get_mut(&partition) {
             cursor.has_gap |= offset > cursor.next_offset;
         }
     }
 
-    /// Since when the cleaner has had the chance to remove a tombstone unread; `None` if no offset was without a record.
+    /// Since when the cleaner has had the chance to remove a tombstone unread; `None` if no offset was
+    /// without a record.
     pub(super) fn exposed_since(&self) -> Option<BootInstant> {
         let behind_since = self.behind_since?;
         let has_gap = self.cursors.values().any(|cursor| cursor.is_in_map && cursor.has_gap);

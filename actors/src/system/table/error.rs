@@ -13,8 +13,8 @@ pub enum TableProblem {
     Loading,
     /// The table is further behind than [`max_staleness`](super::TableBuilder::max_staleness) allows.
     Stale,
-    /// The table cannot follow its topic at present: a record is undecodable or unreadable, the topic is missing, or
-    /// loads outlast the topic's tombstones.
+    /// The table cannot follow its topic at present: a record is undecodable or unreadable, the topic is
+    /// missing, or loads outlast the topic's tombstones.
     Blocked,
     /// The table has exceeded [`max_bytes`](super::TableBuilder::max_bytes) or
     /// [`max_load_bytes`](super::TableBuilder::max_load_bytes), and has stopped for good.
@@ -23,10 +23,11 @@ pub enum TableProblem {
     Ended,
 }
 
-/// Why a [`Table`](super::Table) cannot answer or has not loaded. The text names the topic, the cause and the remedy.
+/// Why a [`Table`](super::Table) cannot answer or has not loaded. The text names the topic, the cause and the
+/// remedy.
 ///
-/// The error is [transient](crate::HandlerError::transient). A handler that returns it is retried until the table
-/// answers, and its record is neither skipped nor dead-lettered.
+/// The error is [transient](crate::HandlerError::transient). A handler that returns it is retried until the
+/// table answers, and its record is neither skipped nor dead-lettered.
 pub struct TableError {
     problem: TableProblem,
     text: MarkedError,

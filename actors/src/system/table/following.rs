@@ -1,8 +1,8 @@
 //! # Follower: the handler of a table's member
 //!
 //! - *Mailbox*: the topic's batches, which go to the [`Loader`].
-//! - *State*: a task that repeats a *check*: it waits until the member has caught up, and then publishes the map. It shares
-//!   the thread with the batches, so the map changes only while the task awaits.
+//! - *State*: a task that repeats a *check*: it waits until the member has caught up, and then publishes the
+//!   map. It shares the thread with the batches, so the map changes only while the task awaits.
 //! - *Supervision*: recreated by its stream after a panic. The `Loader` survives.
 //! - *Talks to*: the member's `ConsumerSystem` (log ends, the topic's settings, seeks).
 
@@ -97,8 +97,8 @@ struct Checker<K, V> {
 enum Review {
     /// The map has all that the claims have delivered.
     Sound,
-    /// The map cannot be judged yet: a partition has no position or a new read epoch, or must be read again. The list
-    /// has those of the last kind, and may be empty.
+    /// The map cannot be judged yet: a partition has no position or a new read epoch, or must be read again.
+    /// The list has those of the last kind, and may be empty.
     Unsettled(Vec<Rewind>),
     /// The map was replaced or is full, so the check is over.
     Discarded,
@@ -125,8 +125,8 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
         Ok(())
     }
 
-    /// Waits until the map has all records that exist now, and then publishes or replaces it. Returns early if the map is
-    /// discarded meanwhile.
+    /// Waits until the map has all records that exist now, and then publishes or replaces it. Returns early
+    /// if the map is discarded meanwhile.
     async fn check(&mut self) -> Result<(), CatchUpError> {
         let began = BootInstant::now();
         let map_number = lock(&self.shared.loader).map_number();
@@ -179,8 +179,8 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
         }
     }
 
-    /// Applies `troupe.allow.missing.topics` only to a topic that has never existed. An empty map for a deleted topic
-    /// would deny keys that the application has just read.
+    /// Applies `troupe.allow.missing.topics` only to a topic that has never existed. An empty map for a
+    /// deleted topic would deny keys that the application has just read.
     fn judge_missing_topic(&mut self, goal: &mut Goal) {
         let mut loader = lock(&self.shared.loader);
         loader.has_seen_topic |= goal.logs().next().is_some();
@@ -192,8 +192,9 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
             self.has_warned_of_topic = true;
             tracing::warn!(
                 topic = %self.shared.settings.topic,
-                "the table's topic does not exist, or an ACL hides it, and troupe.allow.missing.topics=true makes every \
-                 lookup find nothing; check the name, or call TableBuilder::require_topic to make lookups fail instead"
+                "the table's topic does not exist, or an ACL hides it, and troupe.allow.missing.topics=true \
+                 makes every lookup find nothing; check the name, or call TableBuilder::require_topic to \
+                 make lookups fail instead"
             );
         }
     }
@@ -294,7 +295,8 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
             // one slow load may have met an outage
             _ if self.slow_loads > 1 => {
                 format!(
-                    "each load takes longer than {:?}, so it could miss tombstones; raise the topic's delete.retention.ms",
+                    "each load takes longer than {:?}, so it could miss tombstones; raise the topic's \
+                     delete.retention.ms",
                     self.retention.limit_of_load()
                 )
             }

@@ -1,4 +1,5 @@
-//! Applies records to the map that is being loaded or served, and replaces that map once it may have missed some.
+//! Applies records to the map that is being loaded or served, and replaces that map once it may have missed
+//! some.
 
 use std::error::Error;
 use std::hash::Hash;
@@ -121,7 +122,11 @@ impl<K: Eq + Hash + 'static, V: 'static> Loader<K, V> {
     pub(super) fn restart(&mut self, why: &str) {
         if self.is_served {
             self.is_served = false;
-            tracing::warn!(topic = %self.settings.topic, why, "the table loads its topic again, and answers from its old map meanwhile");
+            tracing::warn!(
+                topic = %self.settings.topic,
+                why,
+                "the table loads its topic again, and answers from its old map meanwhile"
+            );
         }
 
         self.rows = Rows::new();
@@ -130,8 +135,8 @@ impl<K: Eq + Hash + 'static, V: 'static> Loader<K, V> {
         self.map_number += 1;
     }
 
-    /// Takes note of a partition's read epoch, and begins a new map if the current one has read an earlier epoch. Returns
-    /// whether the epoch is new.
+    /// Takes note of a partition's read epoch, and begins a new map if the current one has read an earlier
+    /// epoch. Returns whether the epoch is new.
     pub(super) fn observe(&mut self, partition: i32, epoch: ReadEpoch) -> bool {
         self.has_seen_topic = true;
 
@@ -171,7 +176,12 @@ impl<K: Eq + Hash + 'static, V: 'static> Loader<K, V> {
                 Change::Keyless if self.has_warned_of_keyless => {}
                 Change::Keyless => {
                     self.has_warned_of_keyless = true;
-                    tracing::warn!(topic = %self.settings.topic, partition, offset, "the table ignores records without a key");
+                    tracing::warn!(
+                        topic = %self.settings.topic,
+                        partition,
+                        offset,
+                        "the table ignores records without a key"
+                    );
                 }
             }
 
@@ -203,8 +213,8 @@ impl<K: Eq + Hash + 'static, V: 'static> Loader<K, V> {
         let keys = self.rows.map().len();
         let bytes = self.bytes();
         let why = format!(
-            "the limit of {limit} bytes is exceeded with {keys} keys, at offset {offset} of partition {partition}; raise \
-             TableBuilder::{setting}, and start the table again"
+            "the limit of {limit} bytes is exceeded with {keys} keys, at offset {offset} of partition \
+             {partition}; raise TableBuilder::{setting}, and start the table again"
         );
 
         let error = self.settings.error(TableProblem::Full, why);
@@ -219,7 +229,8 @@ impl<K: Eq + Hash + 'static, V: 'static> Loader<K, V> {
         self.is_full = true;
     }
 
-    /// Serves the map, which has every record that existed `at` that time, unless its rows exceed `max_bytes`.
+    /// Serves the map, which has every record that existed `at` that time, unless its rows exceed
+    /// `max_bytes`.
     pub(super) fn publish(&mut self, at: BootInstant) {
         if let Some(exceeded_at) = self.exceeded_at {
             self.overflow(self.settings.max_bytes, exceeded_at, "max_bytes");
@@ -232,10 +243,16 @@ impl<K: Eq + Hash + 'static, V: 'static> Loader<K, V> {
         let is_new = !self.is_served;
         self.is_served = true;
         if is_new {
-            tracing::info!(topic = %self.settings.topic, keys = self.rows.map().len(), bytes = self.bytes(), "the table has loaded");
+            tracing::info!(
+                topic = %self.settings.topic,
+                keys = self.rows.map().len(),
+                bytes = self.bytes(),
+                "the table has loaded"
+            );
         }
 
-        // Freeing a large map takes long, and lookups wait for this lock. So the old map is swapped out, and dropped later.
+        // Freeing a large map takes long, and lookups wait for this lock. So the old map is swapped out, and
+        // dropped later.
         let mut loaded = Some(LoadedMap { map: Arc::clone(self.rows.map()), complete_as_of: at });
         self.served.send_modify(|served| {
             std::mem::swap(&mut served.loaded, &mut loaded);

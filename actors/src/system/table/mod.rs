@@ -35,8 +35,8 @@ pub use error::{TableError, TableProblem};
 use rows::Map;
 use served::Served;
 
-/// The latest value of each key of a compacted topic, in memory. The table follows its topic, and answers lookups from any
-/// thread. Clones share the table, which stops when the last of them is dropped.
+/// The latest value of each key of a compacted topic, in memory. The table follows its topic, and answers
+/// lookups from any thread. Clones share the table, which stops when the last of them is dropped.
 ///
 /// ```no_run
 /// use kafka_troupe::Table;
@@ -48,8 +48,8 @@ use served::Served;
 /// # }
 /// ```
 ///
-/// A tombstone deletes its key. After a recreation, a truncation, or an outage that may have outlasted tombstones, the
-/// table loads a new map, and answers from the old one until the new one has caught up.
+/// A tombstone deletes its key. After a recreation, a truncation, or an outage that may have outlasted
+/// tombstones, the table loads a new map, and answers from the old one until the new one has caught up.
 pub struct Table<K, V>(Arc<Running<K, V>>);
 
 /// What all clones of a table share. It is dropped with the last of them, which shuts the member down.
@@ -67,7 +67,8 @@ impl<K, V> Drop for Running<K, V> {
 }
 
 impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V> {
-    /// Loads a topic with the defaults of [`builder`](Self::builder), and returns once the table has caught up.
+    /// Loads a topic with the defaults of [`builder`](Self::builder), and returns once the table has caught
+    /// up.
     ///
     /// # Errors
     /// See [`TableBuilder::start`].
@@ -79,11 +80,11 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V>
         Self::builder(config, topic, decoders).start().await
     }
 
-    /// Returns a builder for a table with these decoders of keys and values. The first one sees the key as the record's
-    /// value too, so every decoder works for keys. The second one never sees a tombstone.
+    /// Returns a builder for a table with these decoders of keys and values. The first one sees the key as
+    /// the record's value too, so every decoder works for keys. The second one never sees a tombstone.
     ///
-    /// `config` needs `bootstrap.servers`, and may be that of a group's member. Whatever it says, the table joins no group,
-    /// starts at the beginning, and omits the records of aborted transactions.
+    /// `config` needs `bootstrap.servers`, and may be that of a group's member. Whatever it says, the table
+    /// joins no group, starts at the beginning, and omits the records of aborted transactions.
     pub fn builder(
         config: ConsumerConfig,
         topic: &str,
@@ -95,8 +96,8 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V>
     /// Returns a clone of a key's value, or `None` if the topic has no such key.
     ///
     /// # Errors
-    /// Fails while the answer could be wrong; [`TableProblem`] lists the causes. A handler that passes the error on is
-    /// retried until the table answers.
+    /// Fails while the answer could be wrong; [`TableProblem`] lists the causes. A handler that passes the
+    /// error on is retried until the table answers.
     pub fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Result<Option<V>, TableError>
     where
         K: Borrow<Q>,
@@ -105,7 +106,8 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V>
         self.read(key, V::clone)
     }
 
-    /// Calls `read` with a key's value, without cloning it. The call delays updates of the table, so keep it brief.
+    /// Calls `read` with a key's value, without cloning it. The call delays updates of the table, so keep it
+    /// brief.
     ///
     /// # Errors
     /// See [`get`](Self::get).
@@ -120,8 +122,8 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V>
         Ok(self.map()?.get(key).map(|row| read(&row.value)))
     }
 
-    /// Calls `each` with every key and its value, in no order. The calls delay updates of the table, and can see some of
-    /// those that arrive meanwhile.
+    /// Calls `each` with every key and its value, in no order. The calls delay updates of the table, and can
+    /// see some of those that arrive meanwhile.
     ///
     /// # Errors
     /// See [`get`](Self::get).
@@ -147,8 +149,9 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V>
         self.0.served.borrow()
     }
 
-    /// The time since the table last had every record of its topic; `None` until it has loaded. This is an upper bound:
-    /// records are applied as they arrive, but the table checks the topic's end only once a second.
+    /// The time since the table last had every record of its topic; `None` until it has loaded. This is an
+    /// upper bound: records are applied as they arrive, but the table checks the topic's end only once a
+    /// second.
     pub fn staleness(&self) -> Option<Duration> {
         self.served().staleness()
     }
@@ -158,8 +161,8 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V>
         self.served().status()
     }
 
-    /// Waits until the table has every record that its topic holds now, for example to read a write that was just
-    /// acknowledged. The wait outlasts outages and open transactions.
+    /// Waits until the table has every record that its topic holds now, for example to read a write that was
+    /// just acknowledged. The wait outlasts outages and open transactions.
     ///
     /// # Errors
     /// [`TableProblem::Blocked`], [`TableProblem::Full`] or [`TableProblem::Ended`].
@@ -188,8 +191,8 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V>
         }
     }
 
-    /// The member that reads the topic. Add it to the application's probes, metrics and dashboard: it is ready only while
-    /// lookups succeed.
+    /// The member that reads the topic. Add it to the application's probes, metrics and dashboard: it is
+    /// ready only while lookups succeed.
     pub fn member(&self) -> &ConsumerHandle {
         &self.0.member
     }

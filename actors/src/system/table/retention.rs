@@ -17,8 +17,8 @@ impl Retention {
         self.0.is_some()
     }
 
-    /// How long a map may be behind before it could miss a tombstone. A map `is_served` once lookups use it, and is
-    /// loading until then.
+    /// How long a map may be behind before it could miss a tombstone. A map `is_served` once lookups use it,
+    /// and is loading until then.
     pub(super) fn limit(&self, is_served: bool) -> Duration {
         longest_lag(self.0.unwrap_or(DEFAULT_RETENTION), is_served)
     }
@@ -28,7 +28,8 @@ impl Retention {
         self.limit(false)
     }
 
-    /// Reads the topic's settings. The first read warns of those under which a table can differ from its topic.
+    /// Reads the topic's settings. The first read warns of those under which a table can differ from its
+    /// topic.
     pub(super) async fn read(&mut self, member: &ConsumerHandle, settings: &Settings) {
         let topic = &settings.topic;
 
@@ -44,17 +45,30 @@ impl Retention {
 
         match retention {
             None => {
-                tracing::warn!(%topic, "the table assumes that its topic keeps tombstones for a day; grant DescribeConfigs on the topic, or set TableBuilder::delete_retention");
+                tracing::warn!(
+                    %topic,
+                    "the table assumes that its topic keeps tombstones for a day; grant DescribeConfigs on \
+                     the topic, or set TableBuilder::delete_retention"
+                );
             }
             Some(retention) if retention < TRUSTED_LOAD_TIME => {
-                tracing::warn!(%topic, ?retention, "the topic can remove a tombstone before the table has read it; raise its delete.retention.ms to 60000 or more");
+                tracing::warn!(
+                    %topic,
+                    ?retention,
+                    "the topic can remove a tombstone before the table has read it; raise its \
+                     delete.retention.ms to 60000 or more"
+                );
             }
             Some(_) => {}
         }
 
         let cleanup_policy = read_setting(member, topic, "cleanup.policy").await;
         if cleanup_policy.is_some_and(|policy| policy.contains("delete")) {
-            tracing::warn!(%topic, "retention deletes records of the topic, but their keys stay in the table until its next load; set cleanup.policy=compact");
+            tracing::warn!(
+                %topic,
+                "retention deletes records of the topic, but their keys stay in the table until its next \
+                 load; set cleanup.policy=compact"
+            );
         }
     }
 }

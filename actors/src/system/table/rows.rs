@@ -25,9 +25,9 @@ pub(super) struct Source {
 impl Source {
     /// Whether this record overrides `old`, which has the same key and was read before it.
     ///
-    /// Within a partition the later offset wins, and between partitions the later timestamp. With equal timestamps, a map
-    /// that `is_loaded` takes the record that it read last. A load reads partitions in any order, so it takes that of the
-    /// higher partition: keys mostly move to added partitions.
+    /// Within a partition the later offset wins, and between partitions the later timestamp. With equal
+    /// timestamps, a map that `is_loaded` takes the record that it read last. A load reads partitions in any
+    /// order, so it takes that of the higher partition: keys mostly move to added partitions.
     fn replaces(self, old: Self, is_loaded: bool) -> bool {
         self.partition == old.partition
             || self.timestamp > old.timestamp
@@ -48,8 +48,8 @@ pub(super) struct Rows<K, V> {
     map: Arc<Map<K, V>>,
     /// The deleted keys of which another partition may still deliver an older value.
     ///
-    /// A key was set in partition 0, and deleted in partition 2 after partitions were added. If partition 2 is read first,
-    /// only this entry keeps the older value from bringing the key back.
+    /// A key was set in partition 0, and deleted in partition 2 after partitions were added. If partition 2
+    /// is read first, only this entry keeps the older value from bringing the key back.
     tombstones: HashMap<K, Tombstone>,
     /// How often all partitions have caught up.
     catch_ups: u64,
@@ -116,8 +116,8 @@ impl<K: Eq + Hash, V> Rows<K, V> {
         self.tombstones.insert(deleted, Tombstone { source, catch_ups: self.catch_ups });
     }
 
-    /// Notes that all partitions have caught up, and forgets the tombstones that were read before the previous call. Any
-    /// older value of their keys existed by then, and so has been read by now.
+    /// Notes that all partitions have caught up, and forgets the tombstones that were read before the
+    /// previous call. Any older value of their keys existed by then, and so has been read by now.
     pub(super) fn caught_up(&mut self) {
         let expired = self.tombstones.extract_if(|_, tombstone| tombstone.catch_ups < self.catch_ups);
         for (_, tombstone) in expired {

@@ -32,7 +32,8 @@ impl MemoryBrokers {
         self.with(partition, |stored| compact(&mut stored.log, Tombstones::Kept));
     }
 
-    /// Like [`compact`](Self::compact), after `delete.retention.ms`: also removes tombstones and the markers of transactions.
+    /// Like [`compact`](Self::compact), after `delete.retention.ms`: also removes tombstones and the markers
+    /// of transactions.
     pub fn compact_tombstones(&self, partition: &TopicPartition) {
         self.with(partition, |stored| compact(&mut stored.log, Tombstones::Removed));
     }

@@ -85,8 +85,8 @@ impl Drop for HangUpOnDrop {
     }
 }
 
-/// Ends a connection's share sessions when its task ends. As on a real broker, a fetch that is waiting when the client
-/// disconnects first runs to its end.
+/// Ends a connection's share sessions when its task ends. As on a real broker, a fetch that is waiting when
+/// the client disconnects first runs to its end.
 #[cfg(feature = "share")]
 struct ReleaseOnDrop<'a> {
     brokers: &'a MemoryBrokers,

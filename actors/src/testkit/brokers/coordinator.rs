@@ -34,18 +34,18 @@ pub(super) struct Isolated {
 }
 
 impl MemoryBrokers {
-    /// Moves the group coordinator. The new one responds with `COORDINATOR_LOAD_IN_PROGRESS` for `loading`, and other
-    /// brokers with `NOT_COORDINATOR`. With `None`, lookups fail with `COORDINATOR_NOT_AVAILABLE`. Groups keep their
-    /// members, but a classic group forgets an unfinished rebalance.
+    /// Moves the group coordinator. The new one responds with `COORDINATOR_LOAD_IN_PROGRESS` for `loading`,
+    /// and other brokers with `NOT_COORDINATOR`. With `None`, lookups fail with `COORDINATOR_NOT_AVAILABLE`.
+    /// Groups keep their members, but a classic group forgets an unfinished rebalance.
     pub fn set_coordinator(&self, broker: Option<i32>, loading: Duration) {
         let mut state = self.state();
         state.coordinator.move_to(broker, loading);
         state.offsets.refusal = None;
     }
 
-    /// Moves the group coordinator to `successor` without notifying the current one. Until [`thaw`](Self::thaw), the
-    /// former coordinator names itself in lookups, accepts its members' heartbeats and serves its old offsets, while its
-    /// writes time out.
+    /// Moves the group coordinator to `successor` without notifying the current one. Until
+    /// [`thaw`](Self::thaw), the former coordinator names itself in lookups, accepts its members' heartbeats
+    /// and serves its old offsets, while its writes time out.
     pub fn isolate_coordinator(&self, successor: i32) {
         let State { coordinator, offsets, .. } = &mut *self.state();
         if let Some(broker) = coordinator.broker {

@@ -12,21 +12,23 @@ const FENCED_LEADER_EPOCH: i16 = 74;
 const UNKNOWN_LEADER_EPOCH: i16 = 75;
 
 impl MemoryBrokers {
-    /// Sets a partition's leader epoch, which new batches carry. By default, epochs are neither reported nor checked.
+    /// Sets a partition's leader epoch, which new batches carry. By default, epochs are neither reported nor
+    /// checked.
     pub fn set_leader_epoch(&self, partition: &TopicPartition, epoch: i32) {
         self.with(partition, |stored| stored.begin_epoch(epoch));
         self.shared().changed.notify_waiters();
     }
 
-    /// Sets whether a partition's leader refuses to list any offset but the earliest, as it does after its election until
-    /// its followers have fetched (KIP-207).
+    /// Sets whether a partition's leader refuses to list any offset but the earliest, as it does after its
+    /// election until its followers have fetched (KIP-207).
     #[doc(hidden)]
     pub fn withhold_high_watermark(&self, partition: &TopicPartition, is_withheld: bool) {
         self.with(partition, |stored| stored.lacks_high_watermark = is_withheld);
     }
 
-    /// Keeps only the batches that lie entirely before `offset`, as an unclean leader election does, and raises the
-    /// leader epoch if the partition has one. Returns the new log end offset, or `None` if the partition does not exist.
+    /// Keeps only the batches that lie entirely before `offset`, as an unclean leader election does, and
+    /// raises the leader epoch if the partition has one. Returns the new log end offset, or `None` if the
+    /// partition does not exist.
     pub fn truncate(&self, partition: &TopicPartition, offset: i64) -> Option<i64> {
         let end = self.with(partition, |stored| {
             stored.log.truncate(offset);

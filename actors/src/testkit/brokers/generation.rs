@@ -30,7 +30,8 @@ pub enum Generation {
     HangsUp,
     /// Kafka 2.3, whose metadata may contain stale leader epochs.
     Kafka2_3,
-    /// Kafka 4.1, whose share groups cannot renew locks. It advertises their requests, but serves no share fetches.
+    /// Kafka 4.1, whose share groups cannot renew locks. It advertises their requests, but serves no share
+    /// fetches.
     #[doc(hidden)]
     Kafka4_1,
     /// Kafka 0.10.2, whose records have timestamps but no headers.

@@ -71,7 +71,8 @@ impl Partition {
         Ok(match asked.timestamp {
             EARLIEST => Some(self.log.start()),
             LATEST => Some(visible_end),
-            // Version 0 searches by the times of segments (`UnifiedLog.legacyFetchOffsetsBefore`). This log counts as one segment with the time 0, so a later time finds nothing.
+            // Version 0 searches by the times of segments (`UnifiedLog.legacyFetchOffsetsBefore`). This log
+            // counts as one segment with the time 0, so a later time finds nothing.
             time if version == 0 => (time <= 0).then(|| self.log.start()),
             // A match that the client may not fetch yet counts as none (`ReplicaManager.fetchOffset`).
             time => first_since(&self.log, time).filter(|offset| *offset < visible_end),

@@ -1,9 +1,9 @@
 //! An in-memory Kafka cluster.
 //!
-//! The brokers serve ApiVersions, Metadata, ListOffsets, Fetch, OffsetForLeaderEpoch, FindCoordinator, OffsetCommit,
-//! OffsetFetch, Produce, transactions and both group protocols over in-process byte streams, encoded by `kafka-protocol`. After
-//! [`register`](MemoryBrokers::register), they publish themselves and their topics in an in-memory ZooKeeper.
-//! With the feature `share`, they also serve share groups.
+//! The brokers serve ApiVersions, Metadata, ListOffsets, Fetch, OffsetForLeaderEpoch, FindCoordinator,
+//! OffsetCommit, OffsetFetch, Produce, transactions and both group protocols over in-process byte streams,
+//! encoded by `kafka-protocol`. After [`register`](MemoryBrokers::register), they publish themselves and
+//! their topics in an in-memory ZooKeeper. With the feature `share`, they also serve share groups.
 //!
 //! All brokers share one [`State`] behind one lock. A request passes through these modules:
 //!
@@ -208,7 +208,8 @@ struct Connection {
 }
 
 impl MemoryBrokers {
-    /// Creates a cluster of running brokers with the ids `0..count`. Broker `n` has the address `broker-n:9092`.
+    /// Creates a cluster of running brokers with the ids `0..count`. Broker `n` has the address
+    /// `broker-n:9092`.
     pub fn new(count: i32) -> Self {
         let brokers = Self::default();
 
@@ -256,7 +257,8 @@ impl MemoryBrokers {
         state.cut(|connection| connection.broker == broker);
     }
 
-    /// Sets the throttle time that responses report. Responses are not delayed; the client is expected to wait.
+    /// Sets the throttle time that responses report. Responses are not delayed; the client is expected to
+    /// wait.
     pub fn set_throttle(&self, time: Duration) {
         self.state().throttle_ms = i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
     }
@@ -289,7 +291,8 @@ impl MemoryBrokers {
         generation.unwrap_or_default()
     }
 
-    /// Creates a topic, or grows it to `partitions`. Leaders are assigned round-robin among the running brokers.
+    /// Creates a topic, or grows it to `partitions`. Leaders are assigned round-robin among the running
+    /// brokers.
     pub fn create_topic(&self, name: &str, partitions: usize) {
         let mut state = self.state();
         if !state.topics.contains_key(name) {
@@ -405,8 +408,8 @@ impl MemoryBrokers {
         self.state().up().collect()
     }
 
-    /// Stops a broker, which closes its connections and refuses new ones. No other broker takes over its partitions or
-    /// its role as group coordinator until you call [`elect`](Self::elect).
+    /// Stops a broker, which closes its connections and refuses new ones. No other broker takes over its
+    /// partitions or its role as group coordinator until you call [`elect`](Self::elect).
     pub fn stop(&self, broker: i32) {
         let mut state = self.state();
         state.brokers.insert(broker, false);

@@ -59,7 +59,8 @@ pub enum OffsetsFault {
     CommitUnanswered,
     /// The next commit is applied after this delay, even if its connection has closed.
     CommitLate(Duration),
-    /// The next commit of this partition fails with this error code. Other partitions in the request are stored.
+    /// The next commit of this partition fails with this error code. Other partitions in the request are
+    /// stored.
     CommitRefused(TopicPartition, i16),
     /// The next read of this partition's offset fails with this error code.
     FetchRefused(TopicPartition, i16),
@@ -109,8 +110,8 @@ pub(super) struct Offsets {
 }
 
 impl MemoryBrokers {
-    /// Fails OffsetCommit and OffsetFetch requests with `code` for `time`. Lookups still return the group coordinator,
-    /// even if the code is `NOT_COORDINATOR`.
+    /// Fails OffsetCommit and OffsetFetch requests with `code` for `time`. Lookups still return the group
+    /// coordinator, even if the code is `NOT_COORDINATOR`.
     pub fn refuse_offsets(&self, code: i16, time: Duration) {
         let mut state = self.state();
         state.coordinator.end_loading();

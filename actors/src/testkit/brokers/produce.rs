@@ -58,7 +58,8 @@ impl MemoryBrokers {
         };
     }
 
-    /// Sets the `max.message.bytes` of `topic`, above which a produced batch is rejected. There is no limit by default.
+    /// Sets the `max.message.bytes` of `topic`, above which a produced batch is rejected. There is no limit
+    /// by default.
     pub fn set_max_message_bytes(&self, topic: &str, bytes: usize) {
         self.state().producing.limits.insert(topic.into(), bytes);
         self.set_topic_config(topic, "max.message.bytes", &bytes.to_string());
@@ -69,8 +70,8 @@ impl MemoryBrokers {
         self.state().acks_seen.clone()
     }
 
-    /// Calls `observer` with the partition and base offset of each produced record set, before the response is sent.
-    /// The observer may call methods of these brokers.
+    /// Calls `observer` with the partition and base offset of each produced record set, before the response
+    /// is sent. The observer may call methods of these brokers.
     pub fn observe_produced(&self, observer: impl Fn(&TopicPartition, i64) + Send + Sync + 'static) {
         self.state().produce_observer = Some(Arc::new(observer));
     }

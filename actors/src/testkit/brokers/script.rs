@@ -46,7 +46,8 @@ pub enum Fate {
     Ignore,
     /// Sends these bytes without framing, then closes the connection.
     Raw(&'static [u8]),
-    /// Fails a FindCoordinator, transaction, group or share request, or each partition of an OffsetCommit or OffsetFetch, with this code.
+    /// Fails a FindCoordinator, transaction, group or share request, or each partition of an OffsetCommit or
+    /// OffsetFetch, with this code.
     Refuse(i16),
     /// Fails one partition of an OffsetCommit, OffsetFetch, ShareFetch or ShareAcknowledge. The fields are
     /// the partition's number and the error code.
@@ -62,8 +63,8 @@ pub enum Fate {
     RespondLate(Duration),
     /// Applies the request, and sends the response at this many bytes per millisecond.
     RespondSlowly(usize),
-    /// Applies a Produce request, reports this throttle time, and reads nothing from the connection for that long.
-    /// A ShareFetch also acquires its records, but returns none.
+    /// Applies a Produce request, reports this throttle time, and reads nothing from the connection for that
+    /// long. A ShareFetch also acquires its records, but returns none.
     Throttle(Duration),
     /// Fails each partition of a Produce request with this error code and message.
     RefuseProduce(i16, &'static str),

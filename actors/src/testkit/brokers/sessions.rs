@@ -45,7 +45,8 @@ struct Session {
 
 /// What a session remembers about one partition.
 struct Remembered {
-    /// The topic's name and id, without partitions. The name is empty for an unknown id, and the id is nil in a session by name.
+    /// The topic's name and id, without partitions. The name is empty for an unknown id, and the id is nil in
+    /// a session by name.
     topic: FetchTopic,
     asked: FetchPartition,
     /// The value last sent to the client.

@@ -20,13 +20,14 @@ enum Staleness {
 }
 
 impl MemoryBrokers {
-    /// Makes a broker keep reporting the present brokers, topics, leaders and group coordinator, whatever changes.
+    /// Makes a broker keep reporting the present brokers, topics, leaders and group coordinator, whatever
+    /// changes.
     pub fn freeze_metadata(&self, broker: i32) {
         self.freeze(broker, Staleness::Metadata);
     }
 
-    /// Cuts a broker off from its cluster, but not from clients: it keeps its present metadata and logs, and serves
-    /// the partitions that it leads now. A fetch that is already waiting still sees changes.
+    /// Cuts a broker off from its cluster, but not from clients: it keeps its present metadata and logs, and
+    /// serves the partitions that it leads now. A fetch that is already waiting still sees changes.
     pub fn isolate(&self, broker: i32) {
         self.freeze(broker, Staleness::Isolated);
     }

@@ -114,8 +114,8 @@ impl MemoryBrokers {
         end.map(|end| end - 1)
     }
 
-    /// Returns a partition's records in order, as a reader with `read_committed` sees them. The list is empty if the
-    /// partition does not exist.
+    /// Returns a partition's records in order, as a reader with `read_committed` sees them. The list is empty
+    /// if the partition does not exist.
     ///
     /// # Errors
     /// Returns [`RecordsError`] if a batch is corrupt.
@@ -129,13 +129,14 @@ impl MemoryBrokers {
         self.state().fetch_errors.0.push(error);
     }
 
-    /// Makes reads of a partition slow, as tiered storage does on Kafka 3.6 and 3.7: a fetch with a shorter wait gets
-    /// neither records nor an error.
+    /// Makes reads of a partition slow, as tiered storage does on Kafka 3.6 and 3.7: a fetch with a shorter
+    /// wait gets neither records nor an error.
     pub fn set_read_time(&self, partition: &TopicPartition, time: Duration) {
         self.with(partition, |stored| stored.read_time = time);
     }
 
-    /// Returns the partitions that the members of `group` believe they own, in the order in which the members started.
+    /// Returns the partitions that the members of `group` believe they own, in the order in which the members
+    /// started.
     #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn owned(&self, group: &str) -> Vec<Arc<OwnedPartition>> {
         let state = self.state();

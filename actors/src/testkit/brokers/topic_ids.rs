@@ -12,8 +12,8 @@ use super::{MemoryBrokers, State};
 const BY_ID: i16 = 13;
 
 impl MemoryBrokers {
-    /// Sets whether the brokers neither report topic ids nor accept them in a fetch, although they support Fetch 13. A
-    /// cluster does that while its `inter.broker.protocol.version` is below 2.8.
+    /// Sets whether the brokers neither report topic ids nor accept them in a fetch, although they support
+    /// Fetch 13. A cluster does that while its `inter.broker.protocol.version` is below 2.8.
     #[doc(hidden)]
     pub fn hide_topic_ids(&self, is_hidden: bool) {
         self.state().hides_topic_ids = is_hidden;

@@ -1,4 +1,5 @@
-//! Responds to CreateTopics, CreatePartitions and DeleteTopics. A topic's replicas are ignored, and its settings are only reported.
+//! Responds to CreateTopics, CreatePartitions and DeleteTopics. A topic's replicas are ignored, and its
+//! settings are only reported.
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages as wire;

@@ -53,7 +53,8 @@ impl Transactional {
 }
 
 impl MemoryBrokers {
-    /// Aborts all open transactions, as their coordinator does when they time out. Returns how many there were.
+    /// Aborts all open transactions, as their coordinator does when they time out. Returns how many there
+    /// were.
     pub fn abort_transactions(&self) -> usize {
         let state = self.state();
         let open = state.transactions.iter().filter(|(_, transactional)| transactional.is_open());

@@ -1,9 +1,10 @@
 //! An in-memory ZooKeeper behind the traits that Troupe requires of a ZooKeeper client.
 //!
-//! Each session has an ordered connection to one server: requests are served in sequence, and a watch fires before any
-//! response that shows the change. A test can drop the connection, make the server [`lag`](MemoryZooKeeper::lag) behind
-//! the leader, or [`cut_off`](MemoryZooKeeper::cut_off) the server from the leader. A session expires when the leader
-//! has not heard from it for its timeout, and the client learns this when it reconnects.
+//! Each session has an ordered connection to one server: requests are served in sequence, and a watch fires
+//! before any response that shows the change. A test can drop the connection, make the server
+//! [`lag`](MemoryZooKeeper::lag) behind the leader, or [`cut_off`](MemoryZooKeeper::cut_off) the server from
+//! the leader. A session expires when the leader has not heard from it for its timeout, and the client learns
+//! this when it reconnects.
 //!
 //! A comment that names a class, such as `DataTree`, refers to the place of that rule in Apache ZooKeeper. A
 //! path that is called `full` includes the client's chroot.
@@ -62,8 +63,8 @@ impl MemoryZooKeeper {
         self.state().pace = Some(pace);
     }
 
-    /// Calls `observer` with the path and new state of each changed node, in order, replacing any earlier observer. The
-    /// observer runs under a lock and must not call this ensemble.
+    /// Calls `observer` with the path and new state of each changed node, in order, replacing any earlier
+    /// observer. The observer runs under a lock and must not call this ensemble.
     pub fn observe(&self, observer: impl Fn(&str, Option<&Znode>) + Send + Sync + 'static) {
         self.state().observer = Some(Arc::new(observer));
     }
@@ -114,8 +115,8 @@ impl MemoryZooKeeper {
         }
     }
 
-    /// Creates an ephemeral node owned by `session`, which need not be a live session. Does nothing if the node exists
-    /// or its parent is missing or ephemeral.
+    /// Creates an ephemeral node owned by `session`, which need not be a live session. Does nothing if the
+    /// node exists or its parent is missing or ephemeral.
     pub fn put_ephemeral(&self, path: &str, data: &[u8], session: i64) {
         let mut state = self.state();
         let created = state.tree.create(path, data.to_vec(), session, ZkCall::new("put", path));
@@ -129,8 +130,8 @@ impl MemoryZooKeeper {
         state.changed(deleted.unwrap_or_default());
     }
 
-    /// Drops a session's connection: its watches and pending responses are lost, and operations fail. The session
-    /// expires after its timeout unless you [`reconnect`](Self::reconnect) it.
+    /// Drops a session's connection: its watches and pending responses are lost, and operations fail. The
+    /// session expires after its timeout unless you [`reconnect`](Self::reconnect) it.
     pub fn suspend(&self, id: i64) {
         let mut state = self.state();
         let Some(session) = state.session_with_link(id, Link::Up) else { return };
@@ -177,8 +178,8 @@ impl MemoryZooKeeper {
         self.with(id, |session| session.loses_reply = true);
     }
 
-    /// Makes a session's server lag behind the leader: reads return stale data, and responses to writes wait for
-    /// [`catch_up`](Self::catch_up).
+    /// Makes a session's server lag behind the leader: reads return stale data, and responses to writes wait
+    /// for [`catch_up`](Self::catch_up).
     pub fn lag(&self, id: i64) {
         let mut state = self.state();
         let tree = state.tree.clone();
@@ -187,8 +188,8 @@ impl MemoryZooKeeper {
         }
     }
 
-    /// Cuts a session's server off from the leader: reads return stale data, writes hang, and the session expires after
-    /// its timeout.
+    /// Cuts a session's server off from the leader: reads return stale data, writes hang, and the session
+    /// expires after its timeout.
     pub fn cut_off(&self, id: i64) {
         self.lag(id);
 
@@ -203,8 +204,8 @@ impl MemoryZooKeeper {
         }
     }
 
-    /// Ends [`lag`](Self::lag) or [`cut_off`](Self::cut_off). Watches fire for the missed changes; if the session has
-    /// expired, its client is notified instead.
+    /// Ends [`lag`](Self::lag) or [`cut_off`](Self::cut_off). Watches fire for the missed changes; if the
+    /// session has expired, its client is notified instead.
     pub fn catch_up(&self, id: i64) {
         let mut state = self.state();
         let Some(session) = state.session_with_link(id, Link::Up) else { return };
@@ -219,7 +220,8 @@ impl MemoryZooKeeper {
         events(ZkEvent::Expired);
     }
 
-    /// Simulates a crash of the clients called `name`: their tasks stop, and their sessions expire after the timeout.
+    /// Simulates a crash of the clients called `name`: their tasks stop, and their sessions expire after the
+    /// timeout.
     pub fn vanish(&self, name: &str) {
         for id in self.sessions_of(name) {
             self.abandon(id);
@@ -326,8 +328,9 @@ impl Ensemble {
 
     /// Brings a session's server up to date, and fires the watches on what it has missed.
     ///
-    /// This compares two trees, whereas a real server applies each missed transaction. So the events of data watches come before
-    /// those of child watches, each in the order of their paths, and a node that was created and deleted again has none.
+    /// This compares two trees, whereas a real server applies each missed transaction. So the events of data
+    /// watches come before those of child watches, each in the order of their paths, and a node that was
+    /// created and deleted again has none.
     fn catch_up(&mut self, id: i64) {
         let arrives = self.arrival();
         let Some(session) = self.sessions.get_mut(&id) else { return };

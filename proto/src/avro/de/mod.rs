@@ -70,7 +70,8 @@ impl<'de> Cursor<'de> {
         self.read(self.layout.root(), PhantomData)
     }
 
-    /// Reads one value. The input then is at its end, even if the type has ignored the value, a part of it or an error.
+    /// Reads one value. The input then is at its end, even if the type has ignored the value, a part of it or
+    /// an error.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn read<S: DeserializeSeed<'de>>(&mut self, declared: &'de Node, seed: S) -> Result<S::Value> {
         let start = self.input.rest;

@@ -132,7 +132,8 @@ fn choose_by_position<'de>(value: &Value<'_, 'de>, variants: &'static [&'static 
     let lists_symbols = || symbols.iter().all(|symbol| variants.contains(&symbol.as_str()));
     let names_record = |variant: &&str| branches.named(variant).is_some_and(|branch| branch.node.is_record());
     match (in_position, &value.node.kind) {
-        // An Avro enum is read by its symbol, unless a variant is in its position and the Rust enum lacks one of its symbols.
+        // An Avro enum is read by its symbol, unless a variant is in its position and the Rust enum lacks one
+        // of its symbols.
         (_, Kind::Enum { .. }) if in_position.is_none() || lists_symbols() => Choice::Text,
         // Other variants name records, so a struct in this one must confirm the position.
         (Some(variant), Kind::Record(_)) if variants.iter().any(names_record) => {

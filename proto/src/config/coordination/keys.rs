@@ -48,7 +48,8 @@ pub const IGNORED_IN_SHARE_GROUP: &[&str] = &[
     "queued.max.message.chunks",
 ];
 
-/// The keys of the Java consumer and librdkafka that Kafka coordination applies, each with the property that it sets.
+/// The keys of the Java consumer and librdkafka that Kafka coordination applies, each with the property that
+/// it sets.
 pub const ALIASES: &[(&str, &str)] = &[
     (JAVA_AUTO_COMMIT, AUTO_COMMIT),
     (BROKER_LIST, "bootstrap.servers"),

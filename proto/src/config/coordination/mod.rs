@@ -1,7 +1,7 @@
 //! Chooses the coordination, and applies the properties whose meaning depends on it.
 //!
-//! Properties arrive in any order, so the builder first reads each one as ZooKeeper coordination does, and keeps its
-//! text. If brokers turn out to coordinate the group, the affected keys are read again.
+//! Properties arrive in any order, so the builder first reads each one as ZooKeeper coordination does, and
+//! keeps its text. If brokers turn out to coordinate the group, the affected keys are read again.
 
 pub(super) mod keys;
 
@@ -52,7 +52,8 @@ impl ConsumerConfig {
         self.coordination != Coordination::None
     }
 
-    /// Whether a client without a group reads its first brokers from `zookeeper.connect`, because it has no `bootstrap.servers`.
+    /// Whether a client without a group reads its first brokers from `zookeeper.connect`, because it has no
+    /// `bootstrap.servers`.
     #[doc(hidden)]
     pub fn finds_brokers_in_zookeeper(&self) -> bool {
         !self.has_group()
@@ -86,8 +87,8 @@ impl ConsumerConfig {
         }
     }
 
-    /// What a member offers after its group has refused the default assignor; empty if a strategy is set. The default
-    /// stays on the list, so that the group can select it once its other clients have left.
+    /// What a member offers after its group has refused the default assignor; empty if a strategy is set. The
+    /// default stays on the list, so that the group can select it once its other clients have left.
     #[doc(hidden)]
     pub fn fallback_assignors(&self) -> &'static [Assignor] {
         if self.has_default_assignors && self.assignors == [Assignor::CooperativeSticky] {
@@ -105,8 +106,8 @@ impl ConsumerConfig {
     pub fn assign_by_range(&mut self) -> Result<(), &'static str> {
         match (self.coordination, self.group_protocol) {
             (Coordination::Bridge, _) => Err(
-                "a bridge assigns by cooperative-sticky, which separates them; stop all members to move the group, and \
-                 set troupe.coordination to zookeeper or kafka",
+                "a bridge assigns by cooperative-sticky, which separates them; stop all members to move the \
+                 group, and set troupe.coordination to zookeeper or kafka",
             ),
             (Coordination::Zookeeper, _)
                 if self.partition_assignment_strategy != AssignmentStrategy::Range =>
@@ -126,8 +127,8 @@ impl ConsumerConfig {
                     self.assignors = fallback.to_vec();
                 }
 
-                let why = "only the range assignor keeps them together; remove partition.assignment.strategy, or \
-                           list range first";
+                let why = "only the range assignor keeps them together; remove \
+                           partition.assignment.strategy, or list range first";
                 if self.assignors.first() == Some(&Assignor::Range) { Ok(()) } else { Err(why) }
             }
             _ => Ok(()),
@@ -138,8 +139,8 @@ impl ConsumerConfig {
 impl ConsumerConfigBuilder {
     /// Sets the assignors that a member offers to a broker group, in order of preference.
     ///
-    /// Property `partition.assignment.strategy`, default with [`Coordination::Kafka`]: `cooperative-sticky`, with a
-    /// fallback to `range` and `roundrobin` if the group refuses that.
+    /// Property `partition.assignment.strategy`, default with [`Coordination::Kafka`]: `cooperative-sticky`,
+    /// with a fallback to `range` and `roundrobin` if the group refuses that.
     pub fn assignors(self, assignors: impl IntoIterator<Item = Assignor>) -> Self {
         let names: Vec<_> = assignors.into_iter().map(Assignor::protocol_name).collect();
         self.property(STRATEGY, &names.join(","))

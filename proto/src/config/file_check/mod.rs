@@ -85,8 +85,8 @@ pub struct CheckedProperty {
     pub old_default: Option<&'static str>,
 }
 
-/// Checks the text of a consumer.properties file. Returns its properties in file order, then the missing ones. The file
-/// is valid if [`Treatment::starts`] is true for all of them.
+/// Checks the text of a consumer.properties file. Returns its properties in file order, then the missing
+/// ones. The file is valid if [`Treatment::starts`] is true for all of them.
 pub fn check_file(text: &str) -> Vec<CheckedProperty> {
     let lines: Vec<_> = java_properties::lines(text).collect();
     let file = BuiltFile::new(&lines);

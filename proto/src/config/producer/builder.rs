@@ -28,12 +28,14 @@ impl ProducerConfigBuilder {
         Self(self.0.bootstrap_servers(servers))
     }
 
-    /// Sets `zookeeper.connect`: the ensemble in which the producer looks up the brokers if it has no bootstrap servers.
+    /// Sets `zookeeper.connect`: the ensemble in which the producer looks up the brokers if it has no
+    /// bootstrap servers.
     pub fn zookeeper_connect(self, ensemble: impl TryInto<ConnectString, Error: Display>) -> Self {
         Self(self.0.zookeeper_connect(ensemble))
     }
 
-    /// Sets `client.id`: the producer's name in the brokers' logs, metrics and quotas. The default is `troupe-producer`.
+    /// Sets `client.id`: the producer's name in the brokers' logs, metrics and quotas. The default is
+    /// `troupe-producer`.
     pub fn client_id(self, client_id: impl Into<String>) -> Self {
         Self(self.0.client_id(client_id.into()))
     }
@@ -63,14 +65,14 @@ impl ProducerConfigBuilder {
         Self(self.0.property(key, value))
     }
 
-    /// Sets every property in the text of a Java `.properties` file. Those of a group are skipped, so a member and a
-    /// producer can share a file.
+    /// Sets every property in the text of a Java `.properties` file. Those of a group are skipped, so a
+    /// member and a producer can share a file.
     pub fn properties(self, text: &str) -> Self {
         Self(self.0.properties(text))
     }
 
-    /// Sets properties from the environment, as [`ConsumerConfigBuilder::env`] does. With the prefix `KAFKA`, the
-    /// variable `KAFKA_BOOTSTRAP_SERVERS` sets `bootstrap.servers`.
+    /// Sets properties from the environment, as [`ConsumerConfigBuilder::env`] does. With the prefix `KAFKA`,
+    /// the variable `KAFKA_BOOTSTRAP_SERVERS` sets `bootstrap.servers`.
     pub fn env(self, prefix: &str) -> Self {
         Self(self.0.env(prefix))
     }

@@ -45,8 +45,8 @@ pub struct ProducerConfig {
 }
 
 impl ProducerConfig {
-    /// Returns the builder of members, which must end with `build_producer`: its `build` makes a member's configuration.
-    /// Prefer [`ProducerConfigBuilder`].
+    /// Returns the builder of members, which must end with `build_producer`: its `build` makes a member's
+    /// configuration. Prefer [`ProducerConfigBuilder`].
     #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn builder() -> ConsumerConfigBuilder {
         ConsumerConfigBuilder::default()
@@ -86,12 +86,12 @@ impl TryFrom<ConsumerConfigBuilder> for ProducerConfig {
 }
 
 impl ConsumerConfigBuilder {
-    /// Checks the settings of a `Producer`, and reports all problems at once. The producer logs the warnings when it
-    /// starts.
+    /// Checks the settings of a `Producer`, and reports all problems at once. The producer logs the warnings
+    /// when it starts.
     ///
-    /// Only `bootstrap.servers` is required, or else `zookeeper.connect`, where the producer then looks up the brokers. The
-    /// producer properties of Java and librdkafka apply. A group's properties
-    /// are skipped, even in [strict](Self::strict) mode, so a member and a producer can share a file or an environment.
+    /// Only `bootstrap.servers` is required, or else `zookeeper.connect`, where the producer then looks up
+    /// the brokers. The producer properties of Java and librdkafka apply. A group's properties are skipped,
+    /// even in [strict](Self::strict) mode, so a member and a producer can share a file or an environment.
     pub fn build_producer(mut self) -> Result<ProducerConfig, ConfigErrors> {
         // `without_group` drops this setting, so it is read first for the warning at the end.
         self.apply(EXACTLY_ONCE, EXACTLY_ONCE);

@@ -1,7 +1,7 @@
 //! JAAS login configurations: `module flag name=value ...;`, alone or in the named sections of a file.
 //!
-//! Tokens follow Java's `StreamTokenizer` as Kafka 4 configures it, which also accepts what older versions accept.
-//! Errors never quote the text, because a misplaced quote can turn any token into part of a password.
+//! Tokens follow Java's `StreamTokenizer` as Kafka 4 configures it, which also accepts what older versions
+//! accept. Errors never quote the text, because a misplaced quote can turn any token into part of a password.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;

@@ -53,7 +53,8 @@ pub struct SecurityConfig {
 }
 
 impl SecurityConfig {
-    /// Reads the security settings in the text of a Java `.properties` file, and ignores all other properties.
+    /// Reads the security settings in the text of a Java `.properties` file, and ignores all other
+    /// properties.
     pub fn from_properties(text: &str) -> Result<Self, ConfigErrors> {
         let pairs = java_properties::parse(text).map_err(|syntax| ConfigErrors(vec![syntax]))?;
         Self::from_pairs(pairs)
@@ -118,7 +119,8 @@ impl SecurityConfig {
         entries.collect::<Vec<_>>().join(",").parse()
     }
 
-    /// Checks the values that typed methods accept unchecked. Building a configuration and connecting both call this.
+    /// Checks the values that typed methods accept unchecked. Building a configuration and connecting both
+    /// call this.
     pub fn check(&self) -> Result<(), ConfigError> {
         match &self.sasl {
             Some(SaslConfig::Plain(user) | SaslConfig::ScramSha256(user) | SaslConfig::ScramSha512(user)) => {
@@ -139,7 +141,8 @@ impl ConsumerConfigBuilder {
         self
     }
 
-    /// Authenticates to brokers with SASL, whatever `security.protocol` says. Replaces the `sasl.*` properties.
+    /// Authenticates to brokers with SASL, whatever `security.protocol` says. Replaces the `sasl.*`
+    /// properties.
     pub fn sasl(mut self, sasl: impl Into<SaslConfig>) -> Self {
         self.security.typed.sasl = Some(sasl.into());
         self

@@ -26,7 +26,8 @@ pub struct OAuthConfig {
 }
 
 impl OAuthConfig {
-    /// Obtains tokens from `callback`, which is called again before a token expires. The callback must not block.
+    /// Obtains tokens from `callback`, which is called again before a token expires. The callback must not
+    /// block.
     pub fn callback<F>(callback: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<OAuthToken, Box<dyn Error + Send + Sync>>> + Send + 'static,
@@ -119,7 +120,8 @@ pub struct TokenEndpoint {
     pub scope: Option<String>,
     /// The audience to request, if any (the option `oauth.audience` of Strimzi's login handler).
     pub audience: Option<String>,
-    /// Whether id and secret are URL-encoded in the `Authorization` header (`sasl.oauthbearer.header.urlencode`).
+    /// Whether id and secret are URL-encoded in the `Authorization` header
+    /// (`sasl.oauthbearer.header.urlencode`).
     pub urlencode: bool,
     /// The TLS settings for the endpoint, which are separate from those for brokers.
     pub tls: TlsConfig,
@@ -162,8 +164,8 @@ impl TokenEndpoint {
         Self { tls, ..self }
     }
 
-    /// Sends requests through the proxy at `http://[user:password@]host:port`. With `env`, the variables `HTTPS_PROXY`,
-    /// `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` choose the proxy.
+    /// Sends requests through the proxy at `http://[user:password@]host:port`. With `env`, the variables
+    /// `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` choose the proxy.
     pub fn proxy(self, url: impl Into<Secret>) -> Self {
         Self { proxy: Some(url.into()), ..self }
     }

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use super::Secret;
 
-/// TLS settings. The default trusts the system's roots, verifies the host name and presents no client certificate.
+/// TLS settings. The default trusts the system's roots, verifies the host name and presents no client
+/// certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsConfig {
@@ -63,7 +64,8 @@ impl TlsConfig {
         Self { key_password: Some(password.into()), ..self }
     }
 
-    /// Turns the host name check on or off. Without it, any holder of a trusted certificate can pose as the server.
+    /// Turns the host name check on or off. Without it, any holder of a trusted certificate can pose as the
+    /// server.
     pub fn verify_hostname(self, verify_hostname: bool) -> Self {
         Self { verify_hostname, ..self }
     }

@@ -9,7 +9,8 @@ use crate::config::ConfigError;
 pub struct ZooKeeperSecurity {
     /// The credentials for ZooKeeper's `digest` scheme, as in `addauth digest`.
     pub digest: Option<Credentials>,
-    /// Whether only their creator's identity may change new nodes (`zookeeper.set.acl`). Everyone may read them.
+    /// Whether only their creator's identity may change new nodes (`zookeeper.set.acl`). Everyone may read
+    /// them.
     pub set_acl: bool,
     /// The TLS settings, if TLS is on.
     pub tls: Option<TlsConfig>,
@@ -23,7 +24,8 @@ impl ZooKeeperSecurity {
         Self { digest: Some(Credentials::new("ZooKeeperSecurity::digest", username, password)), ..self }
     }
 
-    /// Lets only this client's identity change the nodes that it creates. All members then need that identity.
+    /// Lets only this client's identity change the nodes that it creates. All members then need that
+    /// identity.
     pub fn set_acl(self, set_acl: bool) -> Self {
         Self { set_acl, ..self }
     }
@@ -51,7 +53,8 @@ impl ZooKeeperSecurity {
             Some(digest) => digest.check(),
             None if self.set_acl && self.sasl.is_none() && !has_certificate => Err(ConfigError::invalid(
                 "zookeeper.set.acl",
-                "ACLs need an identity; set zookeeper.digest.username, zookeeper.sasl.jaas.config or zookeeper.ssl.keystore.location",
+                "ACLs need an identity; set zookeeper.digest.username, zookeeper.sasl.jaas.config or \
+                 zookeeper.ssl.keystore.location",
             )),
             None => Ok(()),
         }

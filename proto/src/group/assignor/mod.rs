@@ -1,4 +1,5 @@
-//! Partition assignment. Troupe and Scala members must compute the same result from the same snapshot (INV-5).
+//! Partition assignment. Troupe and Scala members must compute the same result from the same snapshot
+//! (INV-5).
 
 use std::collections::BTreeMap;
 
@@ -9,21 +10,22 @@ use crate::config::{AssignmentStrategy, ConsumerConfig, RoundRobinPeers};
 use crate::java::java_hash;
 use crate::zk::ConsumerThreadId;
 
-/// `partition.assignment.strategy`. ZooKeeper does not record it, so configure all members alike; otherwise their
-/// assignments never converge. [`PeerCheck`](super::PeerCheck) reports members that disagree.
+/// `partition.assignment.strategy`. ZooKeeper does not record it, so configure all members alike; otherwise
+/// their assignments never converge. [`PeerCheck`](super::PeerCheck) reports members that disagree.
 ///
 /// # Differences between versions of the Scala consumer
 /// - `range` is the same in all versions. So is the order of thread ids: as text, by UTF-16 code units.
-/// - `roundrobin` sorts partitions by the hash of a key that Kafka 1.0 changed. `troupe.roundrobin.peers` selects the
-///   variant.
-/// - Before 0.10.2 (KAFKA-2434), `roundrobin` requires at least one topic, and the same threads on every topic.
-///   Otherwise the Scala member fails `rebalance.max.retries` times and stops trying. It stays registered, so nobody
-///   reads its partitions. Troupe follows the relaxed rule of 0.10.2.
-/// - Scala leaves the order of partitions with equal hashes (topics `Aa` and `BB`) undefined. Troupe orders them by
-///   topic and partition.
-/// - Before 0.11, a filter such as `.*` includes `__transaction_state` regardless of `exclude.internal.topics`;
-///   `troupe.internal.topics.peers` selects the behaviour. A group with both kinds of member disagrees on that topic
-///   under `range`, and possibly on all topics under `roundrobin`, so exclude it in the filter.
+/// - `roundrobin` sorts partitions by the hash of a key that Kafka 1.0 changed. `troupe.roundrobin.peers`
+///   selects the variant.
+/// - Before 0.10.2 (KAFKA-2434), `roundrobin` requires at least one topic, and the same threads on every
+///   topic. Otherwise the Scala member fails `rebalance.max.retries` times and stops trying. It stays
+///   registered, so nobody reads its partitions. Troupe follows the relaxed rule of 0.10.2.
+/// - Scala leaves the order of partitions with equal hashes (topics `Aa` and `BB`) undefined. Troupe orders
+///   them by topic and partition.
+/// - Before 0.11, a filter such as `.*` includes `__transaction_state` regardless of
+///   `exclude.internal.topics`; `troupe.internal.topics.peers` selects the behaviour. A group with both kinds
+///   of member disagrees on that topic under `range`, and possibly on all topics under `roundrobin`, so
+///   exclude it in the filter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Strategy {
@@ -71,7 +73,8 @@ impl Strategy {
     }
 }
 
-/// Gives each thread consecutive partitions of each topic. With 8 partitions and 3 threads, they get 3, 3 and 2.
+/// Gives each thread consecutive partitions of each topic. With 8 partitions and 3 threads, they get 3, 3
+/// and 2.
 fn range(snapshot: &GroupSnapshot) -> Pairs {
     let mut pairs = Pairs::new();
     for topic in snapshot.subscribed_topics() {
@@ -92,7 +95,8 @@ fn range(snapshot: &GroupSnapshot) -> Pairs {
     pairs
 }
 
-/// The relaxed rule of 0.10.2 and later: cycles through all threads, skipping those not subscribed to the topic.
+/// The relaxed rule of 0.10.2 and later: cycles through all threads, skipping those not subscribed to the
+/// topic.
 fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String) -> Pairs {
     let topics = snapshot.subscribed_topics();
     let subscribed: BTreeMap<_, _> =

@@ -2,11 +2,12 @@
 
 use crate::zk::paths::GroupPaths;
 
-/// The name of the marker: a persistent child of `ids` that exists while brokers assign the group's partitions.
+/// The name of the marker: a persistent child of `ids` that exists while brokers assign the group's
+/// partitions.
 pub const MARKER: &str = "moved-to-kafka";
 
-/// The marker's data: a registration whose filter neither Scala members nor Troupe's first release can evaluate, which
-/// keeps them from joining.
+/// The marker's data: a registration whose filter neither Scala members nor Troupe's first release can
+/// evaluate, which keeps them from joining.
 pub const MARKER_DATA: &str =
     r#"{"version":1,"subscription":{"(?=moved-to-kafka":1},"pattern":"white_list","timestamp":"0"}"#;
 
@@ -29,8 +30,8 @@ pub fn bridges_path(paths: &GroupPaths) -> String {
     format!("{}/bridges", paths.root())
 }
 
-/// `…/bridges/<consumer>`: ephemeral, and created right after the registration in the same session. Its data is an
-/// [`acknowledgement`].
+/// `…/bridges/<consumer>`: ephemeral, and created right after the registration in the same session. Its data
+/// is an [`acknowledgement`].
 pub fn bridge_path(paths: &GroupPaths, consumer_id: &str) -> String {
     format!("{}/{consumer_id}", bridges_path(paths))
 }
@@ -50,7 +51,8 @@ pub fn client_id(consumer_id: &str) -> String {
     format!("{CLIENT_ID_PREFIX}{consumer_id}")
 }
 
-/// The consumer id of the bridge that uses `client_id`. `None` means an outsider: a member without owner nodes.
+/// The consumer id of the bridge that uses `client_id`. `None` means an outsider: a member without owner
+/// nodes.
 pub fn consumer_id(client_id: &str) -> Option<&str> {
     client_id.strip_prefix(CLIENT_ID_PREFIX)
 }
@@ -69,15 +71,16 @@ pub struct KafkaOffset {
 pub struct Start {
     /// The next offset to consume, or `None` if neither store has one.
     pub offset: Option<i64>,
-    /// Whether `offset` must be written to ZooKeeper, even if it is lower, before any tagged commit and any delivery.
+    /// Whether `offset` must be written to ZooKeeper, even if it is lower, before any tagged commit and any
+    /// delivery.
     pub overwrites_zookeeper: bool,
 }
 
 /// Chooses where a bridge's claim starts (rule 20).
 ///
-/// That is the larger offset, unless the claim is made under a grant and Kafka's offset is untagged. An outsider has
-/// committed that one, so it counts alone. If ZooKeeper has 9 and an outsider has sought back to 5, the larger offset
-/// would undo the seek.
+/// That is the larger offset, unless the claim is made under a grant and Kafka's offset is untagged. An
+/// outsider has committed that one, so it counts alone. If ZooKeeper has 9 and an outsider has sought back to
+/// 5, the larger offset would undo the seek.
 pub fn start(in_zookeeper: Option<i64>, in_kafka: Option<KafkaOffset>, is_granted: bool) -> Start {
     let stored = in_kafka.map(|stored| stored.offset);
 

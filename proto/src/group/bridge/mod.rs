@@ -1,9 +1,11 @@
-//! Moves a running group between ZooKeeper and the brokers, so that any two members that deliver share a lock (INV-12).
+//! Moves a running group between ZooKeeper and the brokers, so that any two members that deliver share a lock
+//! (INV-12).
 //!
-//! The *marker* is a znode that exists while brokers assign the group's partitions; see [`MARKER`]. INV-12 and the numbered
-//! rules are in the [parent module](super).
+//! The *marker* is a znode that exists while brokers assign the group's partitions; see [`MARKER`]. INV-12
+//! and the numbered rules are in the [parent module](super).
 //!
-//! A bridge always holds owner nodes. [`Bridge`] wraps its [`Machine`] and decides only where the plan comes from:
+//! A bridge always holds owner nodes. [`Bridge`] wraps its [`Machine`] and decides only where the plan comes
+//! from:
 //!
 //! ```text
 //!           no marker, no outsider              marker             granted, revoked, committed
@@ -14,8 +16,8 @@
 //!   └── the ZooKeeper session ends, or the driver restarts
 //! ```
 //!
-//! An *outsider* is a member of the broker group that holds no owner nodes. It may join once every registered member
-//! has acknowledged the marker, because from then on all of them also need the broker's lease.
+//! An *outsider* is a member of the broker group that holds no owner nodes. It may join once every registered
+//! member has acknowledged the marker, because from then on all of them also need the broker's lease.
 
 mod formats;
 
@@ -32,8 +34,8 @@ use crate::collections::CollectTree;
 pub enum Mode {
     /// The marker exists.
     Marked(Marker),
-    /// There is no marker. Unless the bridge [follows ZooKeeper](Bridge::follows_zookeeper) already, the driver has
-    /// also found no outsider afterwards.
+    /// There is no marker. Unless the bridge [follows ZooKeeper](Bridge::follows_zookeeper) already, the
+    /// driver has also found no outsider afterwards.
     Unmarked,
     /// There is no marker, but the broker group has an outsider or could not be described.
     Blocked(String),
@@ -70,8 +72,8 @@ pub enum Action {
         /// The number of the grant.
         grant: u64,
     },
-    /// Commit all claims as a member in this session, until that succeeds. This opens the broker's lease before it is
-    /// needed, so that delivery does not pause.
+    /// Commit all claims as a member in this session, until that succeeds. This opens the broker's lease
+    /// before it is needed, so that delivery does not pause.
     Commit(u64),
     /// Deliver only while the lease of this broker session is live too. `None` ends that requirement.
     RequireLease(Option<u64>),
@@ -87,12 +89,13 @@ enum Stage {
     /// The mode has not been read in this session, and nothing is delivered.
     #[default]
     Unknown,
-    /// The plan is computed from znodes. The member stays out of the broker group, where it would make brokers refuse
-    /// the commits of Scala members.
+    /// The plan is computed from znodes. The member stays out of the broker group, where it would make
+    /// brokers refuse the commits of Scala members.
     Zookeeper,
     /// Running partitions continue under their owner nodes alone, and no others are claimed.
     Joining { marker: Marker, offer: Option<Offer> },
-    /// The plan is the grant, and delivery needs both leases. `session` is `None` from a loss until the next grant.
+    /// The plan is the grant, and delivery needs both leases. `session` is `None` from a loss until the next
+    /// grant.
     Granted { marker: Marker, session: Option<u64> },
 }
 
@@ -179,7 +182,8 @@ impl Step<'_> {
 
         let has_lost_session = session_before.is_some() && session_before != self.machine.session();
         if has_lost_session && self.machine.phase() != Phase::Leaving {
-            // The owner nodes went with the session, so the member must not keep a grant that others could use.
+            // The owner nodes went with the session, so the member must not keep a grant that others could
+            // use.
             self.leave(Stage::Unknown);
         } else if let Some(grant) = revoked {
             self.revoked(grant);
@@ -206,7 +210,8 @@ impl Step<'_> {
         self.out.push(Action::Leave);
     }
 
-    /// Changes the stage by what the read found about the marker, and then passes the snapshot to the machine.
+    /// Changes the stage by what the read found about the marker, and then passes the snapshot to the
+    /// machine.
     fn group_read(&mut self, generation: Generation, snapshot: GroupSnapshot, mode: Mode) {
         if generation != self.machine.generation() {
             return;
@@ -217,8 +222,8 @@ impl Step<'_> {
             (Mode::Marked(marker), Stage::Unknown | Stage::Zookeeper) => {
                 self.bridge.stage = Stage::Joining { marker, offer: None };
 
-                // Only running partitions are kept. A node that was adopted after a restart of the driver is not
-                // running, and an outsider may have its partition by now.
+                // Only running partitions are kept. A node that was adopted after a restart of the driver is
+                // not running, and an outsider may have its partition by now.
                 let partitions = self.running().cloned().collect_tree();
                 self.step_machine(Input::Granted(Grant { number: 0, partitions }));
 
@@ -231,7 +236,8 @@ impl Step<'_> {
                 self.out.push(Action::Acknowledge(Some(current)));
             }
             (Mode::Unmarked, Stage::Unknown | Stage::Joining { .. } | Stage::Granted { .. }) => {
-                // Nothing waits for the write, because the old acknowledgement names a marker that cannot return.
+                // Nothing waits for the write, because the old acknowledgement names a marker that cannot
+                // return.
                 self.out.extend([Action::Acknowledge(None), Action::RequireLease(None)]);
                 self.leave(Stage::Zookeeper);
                 self.step_machine(Input::GrantWithdrawn);
@@ -274,7 +280,8 @@ impl Step<'_> {
         self.step_machine(Input::Granted(grant));
     }
 
-    /// Reports a completed revocation. A joining member then commits to open the broker's lease, unless nothing runs.
+    /// Reports a completed revocation. A joining member then commits to open the broker's lease, unless
+    /// nothing runs.
     fn revoked(&mut self, grant: u64) {
         let Some(session) = self.bridge.session() else { return };
 
@@ -291,9 +298,11 @@ impl Step<'_> {
         }
     }
 
-    /// Requires the broker's lease, and only then acknowledges the marker and claims the rest of the grant (rule 18).
+    /// Requires the broker's lease, and only then acknowledges the marker and claims the rest of the grant
+    /// (rule 18).
     ///
-    /// The last acknowledgement lets outsiders join, and only that lease keeps this member off their partitions.
+    /// The last acknowledgement lets outsiders join, and only that lease keeps this member off their
+    /// partitions.
     fn accept_offer(&mut self, session: u64) {
         let Stage::Joining { marker, offer } = &mut self.bridge.stage else { return };
         let Some(offer) = offer.take_if(|offer| offer.session == session && offer.is_revoked) else { return };

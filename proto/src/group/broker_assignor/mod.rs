@@ -1,7 +1,7 @@
 //! The assignors that the leader of a classic broker group runs.
 //!
-//! Range and round-robin give the results of Java's `RangeAssignor` and `RoundRobinAssignor`, which differ from the
-//! Scala consumer's. No assignor considers racks.
+//! Range and round-robin give the results of Java's `RangeAssignor` and `RoundRobinAssignor`, which differ
+//! from the Scala consumer's. No assignor considers racks.
 
 mod quotas;
 mod sticky;
@@ -28,17 +28,18 @@ pub struct Subscriber {
     pub generation: i32,
 }
 
-/// Assigns each topic in `partitions`, which holds partition counts, to its subscribers. The result has an entry for
-/// every member id, and does not depend on the order of `members`.
+/// Assigns each topic in `partitions`, which holds partition counts, to its subscribers. The result has an
+/// entry for every member id, and does not depend on the order of `members`.
 ///
-/// Cooperative-sticky omits the partitions that a member must revoke first. That member then rejoins, and the next
-/// round assigns them.
+/// Cooperative-sticky omits the partitions that a member must revoke first. That member then rejoins, and the
+/// next round assigns them.
 pub fn assign(
     assignor: Assignor,
     members: &[Subscriber],
     partitions: &BTreeMap<Arc<str>, i32>,
 ) -> BTreeMap<Arc<str>, BTreeSet<TopicPartition>> {
-    // This is Java's order: static members by instance id, which survives their restart, then the others by member id.
+    // This is Java's order: static members by instance id, which survives their restart, then the others by
+    // member id.
     let mut members = Vec::from_iter(members);
     members.shared_sort_by_key(|member| {
         let name = member.instance_id.as_ref().unwrap_or(&member.id);
@@ -61,8 +62,9 @@ pub fn assign(
     ids.zip(shares).collect_tree()
 }
 
-/// Like [`assign`], but cooperative-sticky divides each of the `spread` topics evenly by itself, as the others always do. Otherwise
-/// it evens out only the totals, and a further member may get no partition of such a topic.
+/// Like [`assign`], but cooperative-sticky divides each of the `spread` topics evenly by itself, as the
+/// others always do. Otherwise it evens out only the totals, and a further member may get no partition of
+/// such a topic.
 pub(crate) fn assign_spreading(
     assignor: Assignor,
     members: &[Subscriber],
@@ -111,7 +113,8 @@ fn subscribed_topics(members: &[&Subscriber], partitions: &BTreeMap<Arc<str>, i3
     topics
 }
 
-/// Gives each subscriber consecutive partitions of each topic. The first ones get one more if they do not divide evenly.
+/// Gives each subscriber consecutive partitions of each topic. The first ones get one more if they do not
+/// divide evenly.
 fn range(topics: &[Topic], mut grant: impl FnMut(usize, &Topic, i32)) {
     for topic in topics {
         let mut rest = 0..topic.partitions;
@@ -124,7 +127,8 @@ fn range(topics: &[Topic], mut grant: impl FnMut(usize, &Topic, i32)) {
     }
 }
 
-/// Deals the partitions to the members in turn. Each topic continues with the member after the one served last.
+/// Deals the partitions to the members in turn. Each topic continues with the member after the one served
+/// last.
 fn round_robin(topics: &[Topic], mut grant: impl FnMut(usize, &Topic, i32)) {
     let mut next = 0;
     for topic in topics {

@@ -1,12 +1,13 @@
 //! Decides how many partitions of each pool each member gets.
 //!
-//! The result is as even as the subscriptions allow (the least sum of squared loads), and no equally even result keeps
-//! more partitions with their owners. This is a minimum-cost flow from pools to members, found by successive shortest
-//! paths: the member with the least load gets one more partition, either a *spare* one, which is in no quota yet, or one
-//! that another member exchanges for a spare one. A partition that stays with its owner costs -1, and any other costs 0.
+//! The result is as even as the subscriptions allow (the least sum of squared loads), and no equally even
+//! result keeps more partitions with their owners. This is a minimum-cost flow from pools to members, found
+//! by successive shortest paths: the member with the least load gets one more partition, either a *spare*
+//! one, which is in no quota yet, or one that another member exchanges for a spare one. A partition that
+//! stays with its owner costs -1, and any other costs 0.
 //!
-//! With unequal subscriptions, Java's assignor accepts less even results, because it makes no exchanges. A complete
-//! assignment that it would accept is kept, so that a change of leader moves nothing.
+//! With unequal subscriptions, Java's assignor accepts less even results, because it makes no exchanges. A
+//! complete assignment that it would accept is kept, so that a change of leader moves nothing.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -140,7 +141,8 @@ impl Flow {
         }
     }
 
-    /// Runs Bellman-Ford from the pools with spare partitions. Transfers along cheapest paths leave no negative cycle.
+    /// Runs Bellman-Ford from the pools with spare partitions. Transfers along cheapest paths leave no
+    /// negative cycle.
     fn update_costs(&mut self) {
         for member in &mut self.members {
             member.cost = UNREACHABLE;
@@ -167,7 +169,8 @@ impl Flow {
         }
     }
 
-    /// Searches breadth first from `receiver` for a pool with a spare partition, along paths that meet the lower bounds.
+    /// Searches breadth first from `receiver` for a pool with a spare partition, along paths that meet the
+    /// lower bounds.
     fn find_spare(&mut self, receiver: usize) -> Option<usize> {
         self.search += 1;
 

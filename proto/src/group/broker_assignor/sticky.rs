@@ -1,7 +1,7 @@
 //! The cooperative-sticky assignor (KIP-429).
 //!
-//! Topics with the same subscribers form a *pool*, whose partitions are interchangeable. `quotas` decides how many
-//! partitions of each pool a member gets, and this module decides which.
+//! Topics with the same subscribers form a *pool*, whose partitions are interchangeable. `quotas` decides how
+//! many partitions of each pool a member gets, and this module decides which.
 
 use std::cmp::Ordering;
 use std::collections::hash_map::Entry;
@@ -10,12 +10,13 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use super::quotas::{self, Pool};
 use super::{Subscriber, Topic};
 
-/// The newest report in a JoinGroup that a member owns a partition. A claim of any generation counts, because its member
-/// may still be reading (KAFKA-14639).
+/// The newest report in a JoinGroup that a member owns a partition. A claim of any generation counts, because
+/// its member may still be reading (KAFKA-14639).
 #[derive(Clone, Copy)]
 struct Claim {
     generation: i32,
-    /// `None` if several members claim the partition in that generation. All of them must revoke it (KAFKA-12984).
+    /// `None` if several members claim the partition in that generation. All of them must revoke it
+    /// (KAFKA-12984).
     owner: Option<usize>,
 }
 
@@ -33,7 +34,8 @@ impl Partition<'_> {
     }
 }
 
-/// Calls `grant` with the index of a member, a topic and a partition, for each partition that can be assigned now.
+/// Calls `grant` with the index of a member, a topic and a partition, for each partition that can be assigned
+/// now.
 pub(super) fn assign(members: &[&Subscriber], topics: &[Topic], mut grant: impl FnMut(usize, &Topic, i32)) {
     let claims = newest_claims(members);
     let mut by_subscribers = BTreeMap::<&[usize], Vec<Partition>>::new();
@@ -79,8 +81,8 @@ fn newest_claims<'a>(members: &[&'a Subscriber]) -> HashMap<(&'a str, i32), Clai
     claims
 }
 
-/// Grants owned partitions up to their owner's quota, and unclaimed ones in turn. All others are withheld, so that
-/// their owners revoke them and the next rebalance can assign them.
+/// Grants owned partitions up to their owner's quota, and unclaimed ones in turn. All others are withheld, so
+/// that their owners revoke them and the next rebalance can assign them.
 fn distribute(
     pool: &Pool,
     partitions: &[Partition],

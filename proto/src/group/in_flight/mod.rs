@@ -11,12 +11,12 @@ use crate::TopicPartition;
 pub use gather::Gather;
 pub use tracker::OffsetTracker;
 
-/// How many records the handler of one stream has at once; one by default. The same number limits the records of each
-/// partition that are *in flight*: with the handler, or waiting for a retry or a dead letter. A partition whose records
-/// all fail therefore waits, and the others keep the whole window.
+/// How many records the handler of one stream has at once; one by default. The same number limits the records
+/// of each partition that are *in flight*: with the handler, or waiting for a retry or a dead letter. A
+/// partition whose records all fail therefore waits, and the others keep the whole window.
 ///
-/// Concurrency helps asynchronous handlers and actors that receive records through a mailbox. It does not speed up a
-/// synchronous handler.
+/// Concurrency helps asynchronous handlers and actors that receive records through a mailbox. It does not
+/// speed up a synchronous handler.
 ///
 /// | Mode | Records start | Records finish | A failed record is retried |
 /// |---|---|---|---|
@@ -25,25 +25,26 @@ pub use tracker::OffsetTracker;
 /// | [`window`](Self::window) | in order | in any order | while later ones continue |
 /// | [`by_key`](Self::by_key) | in order per key | in order per key | before the next one with its key starts |
 ///
-/// These orders apply within a partition. No mode orders the records of different partitions. The two sections below
-/// concern `window` and `by_key`, which let a partition have several records in flight.
+/// These orders apply within a partition. No mode orders the records of different partitions. The two
+/// sections below concern `window` and `by_key`, which let a partition have several records in flight.
 ///
 /// # Slow and hot keys
-/// A call that hangs occupies one place of the window. With `by_key`, the later records of a hung or hot key wait in
-/// memory while the other keys continue. A stream's unfinished records take up to twice
-/// `troupe.queued.max.bytes`; each counts with 512 bytes more than its size. One partition's waiting records take at most
-/// half of `troupe.queued.max.bytes`. A partition that has used up its room is not read until some of its records
-/// finish, and every other partition keeps a share of its own.
+/// A call that hangs occupies one place of the window. With `by_key`, the later records of a hung or hot key
+/// wait in memory while the other keys continue. A stream's unfinished records take up to twice
+/// `troupe.queued.max.bytes`; each counts with 512 bytes more than its size. One partition's waiting records
+/// take at most half of `troupe.queued.max.bytes`. A partition that has used up its room is not read until
+/// some of its records finish, and every other partition keeps a share of its own.
 ///
-/// Only the subscription's `timeout` ends a hung call. After a seek or a rebalance, its key still waits for it.
+/// Only the subscription's `timeout` ends a hung call. After a seek or a rebalance, its key still waits for
+/// it.
 ///
 /// # Repeated records
-/// Offsets are acknowledged and committed only up to the first unfinished record. After a crash, an actor's panic or a
-/// stopped partition, delivery resumes there and **repeats the later records that had finished**. Behind a hung call or
-/// a hot key, these can be very many.
+/// Offsets are acknowledged and committed only up to the first unfinished record. After a crash, an actor's
+/// panic or a stopped partition, delivery resumes there and **repeats the later records that had finished**.
+/// Behind a hung call or a hot key, these can be very many.
 ///
-/// When a partition is revoked or paused, running calls get `troupe.drain.timeout.ms` to finish. Delivery resumes at
-/// the first record that failed, took too long or, with `by_key`, was still waiting for its key.
+/// When a partition is revoked or paused, running calls get `troupe.drain.timeout.ms` to finish. Delivery
+/// resumes at the first record that failed, took too long or, with `by_key`, was still waiting for its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InFlight {
     most: usize,
@@ -70,19 +71,22 @@ impl InFlight {
         Self { most: if n == 0 { 1 } else { n }, order: Order::None }
     }
 
-    /// Handles up to `n` records at once (0 counts as 1). Records with the same key and partition stay in order, even
-    /// across retries. Records without a key are unordered.
+    /// Handles up to `n` records at once (0 counts as 1). Records with the same key and partition stay in
+    /// order, even across retries. Records without a key are unordered.
     pub const fn by_key(n: usize) -> Self {
         Self::ordered(n, Order::ByKey)
     }
 
-    /// Handles one record at a time in each partition, and up to `n` partitions of a stream at once (0 counts as 1).
+    /// Handles one record at a time in each partition, and up to `n` partitions of a stream at once (0 counts
+    /// as 1).
     ///
-    /// Each partition behaves as with [`one`](Self::one): a record starts when the one before it has finished, also
-    /// across retries, and a rebalance repeats no finished record. Further partitions than `n` take turns of 100 ms.
+    /// Each partition behaves as with [`one`](Self::one): a record starts when the one before it has
+    /// finished, also across retries, and a rebalance repeats no finished record. Further partitions than `n`
+    /// take turns of 100 ms.
     ///
-    /// A call that hangs holds up its partition, and keeps one of the `n` places. Only the subscription's `timeout` ends
-    /// it. Its partition still waits for it after a seek, or after a rebalance that leaves it in the same stream.
+    /// A call that hangs holds up its partition, and keeps one of the `n` places. Only the subscription's
+    /// `timeout` ends it. Its partition still waits for it after a seek, or after a rebalance that leaves it
+    /// in the same stream.
     pub const fn by_partition(n: usize) -> Self {
         Self::ordered(n, Order::ByPartition)
     }
@@ -112,8 +116,8 @@ impl InFlight {
         self.most == 1
     }
 
-    /// Returns a record's lane, or `None` if it is unordered. The records of a lane are handled one at a time.
-    /// Different keys may share a lane.
+    /// Returns a record's lane, or `None` if it is unordered. The records of a lane are handled one at a
+    /// time. Different keys may share a lane.
     #[inline]
     pub fn lane(&self, partition: &TopicPartition, key: Option<&[u8]>) -> Option<u64> {
         let shared_bytes = match self.order {
@@ -136,8 +140,8 @@ impl Default for InFlight {
 
 /// Decides when records start: up to a limit at once, and one at a time in each lane.
 ///
-/// A record stays in flight until it is [finished](Self::finish). A retry therefore keeps its lane, and a handler that
-/// always fails receives no more records.
+/// A record stays in flight until it is [finished](Self::finish). A retry therefore keeps its lane, and a
+/// handler that always fails receives no more records.
 #[derive(Clone, Debug)]
 pub struct Lanes<R> {
     most: usize,
@@ -171,7 +175,8 @@ impl<R> Lanes<R> {
         self.in_flight < self.most
     }
 
-    /// Returns `record` if it may start now, or else queues it in its lane. Check [`has_room`](Self::has_room) first.
+    /// Returns `record` if it may start now, or else queues it in its lane. Check
+    /// [`has_room`](Self::has_room) first.
     pub fn take(&mut self, lane: Option<u64>, record: R) -> Option<R> {
         self.take_or(lane, record, |_| {})
     }
@@ -255,7 +260,8 @@ impl Hasher for LaneHasher {
 
     #[inline]
     fn write_u64(&mut self, lane: u64) {
-        // The multiplier is 2^64 divided by the golden ratio, which spreads a change in the low bits over the high ones.
+        // The multiplier is 2^64 divided by the golden ratio, which spreads a change in the low bits over the
+        // high ones.
         self.0 = (self.0 ^ lane).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     }
 

@@ -8,16 +8,16 @@ const SPARE_RUNS: usize = 16;
 
 /// Tracks the acknowledged offset of a partition whose records start in order and finish in any order.
 ///
-/// A record is *taken* when it starts. If 5, 6 and 7 are taken and 6 finishes, the offset stays at 5. Once 5 finishes
-/// too, it moves to 7.
+/// A record is *taken* when it starts. If 5, 6 and 7 are taken and 6 finishes, the offset stays at 5. Once 5
+/// finishes too, it moves to 7.
 #[derive(Clone, Debug, Eq)]
 pub struct OffsetTracker {
     /// The next offset to be taken.
     reached: i64,
     /// The number of records taken.
     taken: u64,
-    /// The runs from the first unfinished one on, in the order of their offsets. Finished ones among them are removed
-    /// once they outnumber the unfinished ones by more than [`SPARE_RUNS`].
+    /// The runs from the first unfinished one on, in the order of their offsets. Finished ones among them are
+    /// removed once they outnumber the unfinished ones by more than [`SPARE_RUNS`].
     runs: VecDeque<RecordRun>,
     /// The number of unfinished entries in `runs`.
     unfinished: usize,
@@ -41,8 +41,8 @@ impl OffsetTracker {
         Self { reached: position, taken: 0, runs: VecDeque::new(), unfinished: 0 }
     }
 
-    /// Marks `offset` as unfinished, and any gap before it as needing no handling. Does nothing and returns `false` if
-    /// `offset` is below [`reached`](Self::reached).
+    /// Marks `offset` as unfinished, and any gap before it as needing no handling. Does nothing and returns
+    /// `false` if `offset` is below [`reached`](Self::reached).
     pub fn take(&mut self, offset: i64) -> bool {
         self.take_run(offset..offset + 1, 1)
     }
@@ -64,7 +64,8 @@ impl OffsetTracker {
         true
     }
 
-    /// Ends the unfinished run at `first` after `kept` records. The others become a run that begins at `offset`.
+    /// Ends the unfinished run at `first` after `kept` records. The others become a run that begins at
+    /// `offset`.
     #[doc(hidden)]
     pub fn split(&mut self, first: i64, kept: u32, offset: i64) {
         if let Some(at) = self.index_of_unfinished(first) {
@@ -75,7 +76,8 @@ impl OffsetTracker {
         }
     }
 
-    /// Advances to `next` over offsets that need no handling: control records, aborted records and compaction gaps.
+    /// Advances to `next` over offsets that need no handling: control records, aborted records and compaction
+    /// gaps.
     pub fn pass(&mut self, next: i64) {
         self.reached = self.reached.max(next);
     }
@@ -113,7 +115,8 @@ impl OffsetTracker {
         if first <= self.acked() { None } else { self.offsets_up_to_end_of(first) }
     }
 
-    /// The offsets from the end of the previous run to the end of the unfinished one at `first`, which is not the front.
+    /// The offsets from the end of the previous run to the end of the unfinished one at `first`, which is not
+    /// the front.
     #[inline(never)]
     fn offsets_up_to_end_of(&self, first: i64) -> Option<Range<i64>> {
         let at = self.index_of_unfinished(first)?;

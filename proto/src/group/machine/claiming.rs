@@ -40,8 +40,8 @@ impl Machine {
         out.push(Effect::Claim { session, partition, thread });
     }
 
-    /// Moves a partition between this member's threads by updating its node in place. Deleting and recreating the node
-    /// would let another member in (rule 5).
+    /// Moves a partition between this member's threads by updating its node in place. Deleting and recreating
+    /// the node would let another member in (rule 5).
     fn rethread(&mut self, partition: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
         let unsettled = Holding::Unsettled { thread: thread.clone(), asked: Asked::Write };
@@ -49,8 +49,8 @@ impl Machine {
         out.push(Effect::Rethread { session, partition, thread });
     }
 
-    /// Starts a partition as soon as it is claimed, without waiting for the others (rule 1). Its offset is read only
-    /// now, so that the read sees the previous owner's final commit (rule 7).
+    /// Starts a partition as soon as it is claimed, without waiting for the others (rule 1). Its offset is
+    /// read only now, so that the read sees the previous owner's final commit (rule 7).
     fn start(&mut self, partition: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
         let generation = self.generation;
@@ -89,7 +89,8 @@ impl Machine {
                 self.held.insert(tp.clone(), Holding::Unsettled { thread, asked: Asked::Read });
                 out.push(Effect::ReadOwner { session, partition: tp });
             }
-            // Nothing waits for this create any longer. It may have left a node of ours (rule 3), so read the owner.
+            // Nothing waits for this create any longer. It may have left a node of ours (rule 3), so read the
+            // owner.
             (None, ClaimAnswer::Created | ClaimAnswer::Unknown(_)) if !self.held.contains_key(&tp) => {
                 let Some(session) = self.session else { return };
                 out.push(Effect::ReadOwner { session, partition: tp });
@@ -143,8 +144,9 @@ impl Machine {
         self.settle_when_claimed(now, out);
     }
 
-    /// Returns the thread that the node names, if the node belongs to our session. The session alone decides, because a
-    /// delayed write or an operator can change the data. Invalid data maps to a thread that no plan contains.
+    /// Returns the thread that the node names, if the node belongs to our session. The session alone decides,
+    /// because a delayed write or an operator can change the data. Invalid data maps to a thread that no plan
+    /// contains.
     pub(super) fn our_thread(&self, owner: &Owner) -> Option<ConsumerThreadId> {
         if Some(owner.session) != self.session {
             return None;
@@ -191,7 +193,8 @@ impl Machine {
                 _ => self.occupied(now, tp, owner, out),
             },
             _ if self.phase == Phase::Leaving => self.forget(now, &tp, out),
-            // The node does not exist. Back off, because whatever rejected the create (such as an ACL) may do so again.
+            // The node does not exist. Back off, because whatever rejected the create (such as an ACL) may do
+            // so again.
             Ok(None) => {
                 self.held.remove(&tp);
                 match self.phase {
@@ -206,8 +209,8 @@ impl Machine {
         }
     }
 
-    /// Checks that a held node is still ours, because Scala members delete nodes without checking the owner. If it is
-    /// not, delivery stops at once, without a commit (rule 4).
+    /// Checks that a held node is still ours, because Scala members delete nodes without checking the owner.
+    /// If it is not, delivery stops at once, without a commit (rule 4).
     fn check_ours(
         &mut self,
         now: u64,
@@ -279,8 +282,9 @@ impl Machine {
         }
     }
 
-    /// Continues the rebalance once no node is [`Holding::Unsettled`]. While reading, it acts on the snapshot. While
-    /// claiming, it becomes stable if all planned partitions are owned, or else sets a timer that bounds the wait.
+    /// Continues the rebalance once no node is [`Holding::Unsettled`]. While reading, it acts on the
+    /// snapshot. While claiming, it becomes stable if all planned partitions are owned, or else sets a timer
+    /// that bounds the wait.
     pub(super) fn settle_when_claimed(&mut self, now: u64, out: &mut Vec<Effect>) {
         if self.phase == Phase::Reading {
             return self.plan_when_settled(now, out);

@@ -30,8 +30,9 @@ struct Placement<'a> {
 }
 
 impl Machine {
-    /// Creates the machine of a member without owner nodes, which [`Input::GrantedIn`](super::Input::GrantedIn)
-    /// registers. It never emits [`Effect::Claim`], [`Effect::Rethread`] or [`Effect::ReadOwner`].
+    /// Creates the machine of a member without owner nodes, which
+    /// [`Input::GrantedIn`](super::Input::GrantedIn) registers. It never emits [`Effect::Claim`],
+    /// [`Effect::Rethread`] or [`Effect::ReadOwner`].
     #[doc(hidden)]
     pub fn for_grants(settings: Settings) -> Self {
         Self { has_owner_nodes: false, ..Self::new(settings) }
@@ -43,8 +44,8 @@ impl Machine {
         Self { co_partitioned: topics, ..self }
     }
 
-    /// Adopts the stopped claims of a restarted driver without owner nodes. A grant of `session` resumes or releases
-    /// them.
+    /// Adopts the stopped claims of a restarted driver without owner nodes. A grant of `session` resumes or
+    /// releases them.
     #[doc(hidden)]
     pub fn adopt_claims(&mut self, session: SessionNumber, generation: Generation, claims: Plan) {
         self.session = Some(session);
@@ -63,8 +64,8 @@ impl Machine {
         &self.plan
     }
 
-    /// Applies a grant. It revokes before the topics are read, because the group waits for the revocation and the read
-    /// may fail.
+    /// Applies a grant. It revokes before the topics are read, because the group waits for the revocation and
+    /// the read may fail.
     pub(super) fn granted(&mut self, now: u64, grant: Grant, out: &mut Vec<Effect>) {
         if self.phase == Phase::Leaving {
             return;
@@ -83,7 +84,8 @@ impl Machine {
         self.release_stopped(out);
     }
 
-    /// Applies a grant to a member without owner nodes. A grant of a new session first ends the old one's claims.
+    /// Applies a grant to a member without owner nodes. A grant of a new session first ends the old one's
+    /// claims.
     pub(super) fn granted_in(&mut self, now: u64, id: SessionNumber, grant: Grant, out: &mut Vec<Effect>) {
         if self.session.is_some_and(|old| old != id) {
             self.expired(out);
@@ -125,8 +127,8 @@ impl Machine {
         self.release_stopped(out);
     }
 
-    /// Emits [`Effect::Revoked`] once nothing outside the grant is held. A leaving member does not, because that would
-    /// let it rejoin the group before it leaves.
+    /// Emits [`Effect::Revoked`] once nothing outside the grant is held. A leaving member does not, because
+    /// that would let it rejoin the group before it leaves.
     pub(super) fn report_revoked(&mut self, out: &mut Vec<Effect>) {
         if let Some(grant) = &self.grant
             && self.owes_revoked
@@ -138,8 +140,8 @@ impl Machine {
         }
     }
 
-    /// Distributes a grant over the streams. A held partition keeps its stream, and a new one gets the least loaded.
-    /// A partition that the snapshot lacks waits for a later one.
+    /// Distributes a grant over the streams. A held partition keeps its stream, and a new one gets the least
+    /// loaded. A partition that the snapshot lacks waits for a later one.
     pub(super) fn distribute(&self, grant: &Grant, snapshot: &GroupSnapshot) -> Plan {
         let id = &self.settings.consumer_id;
         let Some(member) = snapshot.member(id) else { return Plan::new() };

@@ -16,13 +16,15 @@ pub struct Settings {
     pub strategy: Strategy,
     /// `rebalance.backoff.ms`.
     pub backoff: u64,
-    /// `rebalance.max.retries`: the number of backoffs after which an unfinished rebalance is reported as failing.
+    /// `rebalance.max.retries`: the number of backoffs after which an unfinished rebalance is reported as
+    /// failing.
     pub max_retries: u64,
     /// How long handlers may take to finish when a partition is revoked, in milliseconds (rule 6).
     pub drain: u64,
 }
 
-/// A ZooKeeper session id, as in a znode's `ephemeralOwner`. Without ZooKeeper, the number of an unbroken membership.
+/// A ZooKeeper session id, as in a znode's `ephemeralOwner`. Without ZooKeeper, the number of an unbroken
+/// membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionNumber(pub i64);
 
@@ -109,13 +111,13 @@ pub enum ClaimAnswer {
     Created,
     /// A node with this owner already exists.
     Held(Owner),
-    /// The response was lost or was an error. If a conflicting node disappears before it can be read, the driver
-    /// retries the create instead of returning this.
+    /// The response was lost or was an error. If a conflicting node disappears before it can be read, the
+    /// driver retries the create instead of returning this.
     Unknown(String),
 }
 
-/// An event for the machine. Each result carries the generation or session of its request. The driver must pass results
-/// for one node in the order in which ZooKeeper returned them.
+/// An event for the machine. Each result carries the generation or session of its request. The driver must
+/// pass results for one node in the order in which ZooKeeper returned them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Input {
@@ -143,7 +145,8 @@ pub enum Input {
         /// The snapshot, or why it could not be read.
         outcome: Result<GroupSnapshot, String>,
     },
-    /// The result of [`Effect::Stop`]: handlers have finished or been cut off, and the final commit has ended.
+    /// The result of [`Effect::Stop`]: handlers have finished or been cut off, and the final commit has
+    /// ended.
     Stopped {
         /// The generation of the request.
         generation: Generation,
@@ -202,7 +205,8 @@ pub enum Input {
         /// The cause of the loss.
         why: String,
     },
-    /// Like [`Granted`](Self::Granted), for a member without owner nodes. The first grant of a session registers it.
+    /// Like [`Granted`](Self::Granted), for a member without owner nodes. The first grant of a session
+    /// registers it.
     #[doc(hidden)]
     GrantedIn {
         /// The membership in which the grant was made.
@@ -216,7 +220,8 @@ pub enum Input {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Effect {
-    /// Create our `ids` node. A member without ZooKeeper joins the broker group instead, and reports only a failure.
+    /// Create our `ids` node. A member without ZooKeeper joins the broker group instead, and reports only a
+    /// failure.
     Register {
         /// The generation to return with the result.
         generation: Generation,
@@ -235,8 +240,9 @@ pub enum Effect {
         /// When handlers are cut off, in the driver's milliseconds.
         deadline: u64,
     },
-    /// Read the owner node and, if it belongs to this session, delete it by version. A node that is missing or belongs
-    /// to another session counts as released. Without owner nodes the partition is free already, and no result is due.
+    /// Read the owner node and, if it belongs to this session, delete it by version. A node that is missing
+    /// or belongs to another session counts as released. Without owner nodes the partition is free already,
+    /// and no result is due.
     Release {
         /// The only session in which the request may run.
         session: SessionNumber,
@@ -261,9 +267,9 @@ pub enum Effect {
         /// The node's new data.
         thread: ConsumerThreadId,
     },
-    /// Read and watch the owner node, even if it is missing. Read it again when the watch fires and after a reconnect.
-    /// A new connection must first send a heartbeat through the leader, or a lagging follower could hide a successful
-    /// write.
+    /// Read and watch the owner node, even if it is missing. Read it again when the watch fires and after a
+    /// reconnect. A new connection must first send a heartbeat through the leader, or a lagging follower
+    /// could hide a successful write.
     ReadOwner {
         /// The only session in which the request may run.
         session: SessionNumber,

@@ -8,12 +8,14 @@
 //!   └── (any phase)      │ └─ TimerRang, or a trigger ── BackingOff ◀── something failed
 //! ```
 //!
-//! [`Phase`] says what the member is waiting for, and [`Holding`] tracks each partition. The caller is the *driver*:
-//! the rebalance coordinator or the model checker. To stay deterministic, the machine takes the time as an argument and
-//! uses only ordered collections. The [parent module](super) defines the rules and invariants.
+//! [`Phase`] says what the member is waiting for, and [`Holding`] tracks each partition. The caller is the
+//! *driver*: the rebalance coordinator or the model checker. To stay deterministic, the machine takes the
+//! time as an argument and uses only ordered collections. The [parent module](super) defines the rules and
+//! invariants.
 //!
 //! In a broker group, the grant is both the plan and the lock. That machine has no owner nodes
-//! ([`Machine::for_grants`]), so it starts a granted partition without a claim and forgets a stopped one at once.
+//! ([`Machine::for_grants`]), so it starts a granted partition without a claim and forgets a stopped one at
+//! once.
 
 mod claiming;
 mod granted;
@@ -58,16 +60,17 @@ pub enum Phase {
 
 /// The state of an owner node that this session holds or may hold.
 ///
-/// It carries over between generations, because a create counts even if its response arrives in a later one (rule 3).
+/// It carries over between generations, because a create counts even if its response arrives in a later one
+/// (rule 3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Holding {
     /// Whether the node is ours is unknown.
     Unsettled { thread: ConsumerThreadId, asked: Asked },
-    /// The node is ours; delivery runs, or will as soon as the position is read. `since` is the generation of the
-    /// [`Effect::Start`], by which the failure of an earlier start is ignored.
+    /// The node is ours; delivery runs, or will as soon as the position is read. `since` is the generation of
+    /// the [`Effect::Start`], by which the failure of an earlier start is ignored.
     Running { thread: ConsumerThreadId, since: Generation },
-    /// The node is ours and delivery is being stopped. `asked` is the generation of the [`Effect::Stop`], by which
-    /// the result of an earlier stop is ignored.
+    /// The node is ours and delivery is being stopped. `asked` is the generation of the [`Effect::Stop`], by
+    /// which the result of an earlier stop is ignored.
     Stopping { thread: ConsumerThreadId, asked: Generation },
     /// The node is ours and nothing is delivered from it.
     Stopped { thread: ConsumerThreadId },
@@ -77,7 +80,8 @@ enum Holding {
 
 /// The request that will resolve a [`Holding::Unsettled`] node.
 ///
-/// A read that was sent before the write must not resolve it: it could find no node, although the write then creates one.
+/// A read that was sent before the write must not resolve it: it could find no node, although the write then
+/// creates one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Asked {
     /// A create or a move between threads is in flight.
@@ -88,8 +92,8 @@ enum Asked {
     Nothing,
 }
 
-/// How many consecutive snapshots may be discarded because of a newer trigger. Without a limit, members that join and
-/// leave faster than the group can be read would block all releases and claims.
+/// How many consecutive snapshots may be discarded because of a newer trigger. Without a limit, members that
+/// join and leave faster than the group can be read would block all releases and claims.
 const OVERTAKEN_MAX: u32 = 4;
 
 /// One member's side of the group protocol.
@@ -124,7 +128,8 @@ pub struct Machine {
     waiting: BTreeMap<TopicPartition, String>,
     /// Held nodes whose watch could not be set.
     unwatched: BTreeSet<TopicPartition>,
-    /// The ascending partitions of our topics at the last plan, by which `appeared` is found; `None` before the first plan.
+    /// The ascending partitions of our topics at the last plan, by which `appeared` is found; `None` before
+    /// the first plan.
     known: Option<BTreeMap<Arc<str>, Vec<i32>>>,
     /// Partitions that were added after the first plan.
     appeared: BTreeSet<TopicPartition>,
@@ -161,9 +166,9 @@ impl Machine {
         }
     }
 
-    /// Creates the machine of a restarted rebalance coordinator, which adopts those `nodes` that belong to `session`.
-    /// The driver must read and watch the nodes after all requests of the previous coordinator. Delivery resumes after
-    /// the next trigger ([`Reason::Restarted`]).
+    /// Creates the machine of a restarted rebalance coordinator, which adopts those `nodes` that belong to
+    /// `session`. The driver must read and watch the nodes after all requests of the previous coordinator.
+    /// Delivery resumes after the next trigger ([`Reason::Restarted`]).
     pub fn adopt(
         settings: Settings,
         session: SessionNumber,
@@ -225,7 +230,8 @@ impl Machine {
         self.held.keys()
     }
 
-    /// Applies an input and returns the effects to perform. `now` is the driver's monotonic time in milliseconds.
+    /// Applies an input and returns the effects to perform. `now` is the driver's monotonic time in
+    /// milliseconds.
     pub fn step(&mut self, now: u64, input: Input) -> Vec<Effect> {
         let mut out = Vec::new();
         let is_owner_read = matches!(input, Input::OwnerRead { .. });
@@ -275,8 +281,8 @@ impl Machine {
 
         self.report_revoked(&mut out);
 
-        // Each start of a partition is followed by a read of its owner node that has no effects. Checking every node after
-        // each of those would take quadratic time.
+        // Each start of a partition is followed by a read of its owner node that has no effects. Checking
+        // every node after each of those would take quadratic time.
         debug_assert!((is_owner_read && out.is_empty()) || self.is_sound(), "{self:?}");
         out
     }
@@ -315,8 +321,8 @@ impl Machine {
         }
     }
 
-    /// Forgets the session's nodes. It deletes and commits nothing, because others may own the partitions by now (INV-7).
-    /// Returns whether there was a session.
+    /// Forgets the session's nodes. It deletes and commits nothing, because others may own the partitions by
+    /// now (INV-7). Returns whether there was a session.
     fn lose_session(&mut self, out: &mut Vec<Effect>) -> bool {
         let partitions: BTreeSet<_> = mem::take(&mut self.held).into_keys().collect_tree();
         self.unwatched.clear();
@@ -333,17 +339,18 @@ impl Machine {
         self.session.take().is_some()
     }
 
-    /// Notes a change that calls for a rebalance. Any number of them lead to one more read of the group, which begins
-    /// after the last (INV-9).
+    /// Notes a change that calls for a rebalance. Any number of them lead to one more read of the group,
+    /// which begins after the last (INV-9).
     fn trigger(&mut self, now: u64, reason: Reason, out: &mut Vec<Effect>) {
         self.reasons.insert(reason);
         match self.phase {
-            // Never keep waiting on an old plan: members with different snapshots could wait for each other (rule 2).
+            // Never keep waiting on an old plan: members with different snapshots could wait for each other
+            // (rule 2).
             Phase::Stable | Phase::Claiming => self.read(now, out),
             // The change may have removed the cause of the failure.
             Phase::BackingOff if self.session.is_some() && reason != Reason::Failed => self.read(now, out),
-            // A second revocation must not queue behind the handlers of the first. The two waits would add up, and a
-            // Scala successor stops trying after its last attempt (rule 6).
+            // A second revocation must not queue behind the handlers of the first. The two waits would add
+            // up, and a Scala successor stops trying after its last attempt (rule 6).
             Phase::Revoking if self.is_stopping() => {
                 if self.is_overtaken() {
                     self.read_overtaken(now, out);
@@ -416,8 +423,8 @@ impl Machine {
         self.waiting.clear();
     }
 
-    /// Checks INV-11: in the stable phase every held node is planned, and every planned one is held and running. Also
-    /// checks that nothing is held without a session.
+    /// Checks INV-11: in the stable phase every held node is planned, and every planned one is held and
+    /// running. Also checks that nothing is held without a session.
     fn is_sound(&self) -> bool {
         let runs_as_planned = |(tp, holding): (&TopicPartition, &Holding)| match holding {
             Holding::Running { thread, .. } => self.plan.get(tp) == Some(thread),

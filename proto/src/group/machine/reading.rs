@@ -10,12 +10,13 @@ use crate::collections::CollectTree;
 use crate::zk::ConsumerThreadId;
 
 /// Only ZooKeeper can report zero brokers: a Metadata response without brokers counts as a failed read.
-const NO_BROKERS: &str = "no broker in /brokers/ids can be used: either none is registered (for a KRaft cluster, set \
-    bootstrap.servers) or none has a PLAINTEXT listener (see the warnings)";
+const NO_BROKERS: &str = "no broker in /brokers/ids can be used: either none is registered (for a KRaft \
+                          cluster, set bootstrap.servers) or none has a PLAINTEXT listener (see the \
+                          warnings)";
 
 impl Machine {
-    /// Begins a new generation, and reads the group. Claims that are still in flight are settled before the snapshot is
-    /// acted on, so that the plan accounts for every node that they create (rule 3).
+    /// Begins a new generation, and reads the group. Claims that are still in flight are settled before the
+    /// snapshot is acted on, so that the plan accounts for every node that they create (rule 3).
     pub(super) fn read(&mut self, now: u64, out: &mut Vec<Effect>) {
         self.next_generation();
         self.phase = Phase::Reading;
@@ -64,7 +65,8 @@ impl Machine {
         }
     }
 
-    /// Whether the outcome of any claim is unknown. Claims are answered in order, so the search begins at the end.
+    /// Whether the outcome of any claim is unknown. Claims are answered in order, so the search begins at the
+    /// end.
     pub(super) fn has_unsettled(&self) -> bool {
         self.held.values().rev().any(Holding::is_unsettled)
     }
@@ -141,8 +143,8 @@ impl Machine {
         out.push(Effect::Report(Progress::Planned { generation, kept, released, claimed, moved }));
     }
 
-    /// Handles a position that could not be read. The failure is ignored unless the partition still runs under the start
-    /// of the generation `started`.
+    /// Handles a position that could not be read. The failure is ignored unless the partition still runs
+    /// under the start of the generation `started`.
     pub(super) fn start_failed(
         &mut self,
         now: u64,
@@ -161,8 +163,8 @@ impl Machine {
         self.recover(now, format!("{partition}: {why}"), out);
     }
 
-    /// Schedules a new rebalance after a step failed for one partition. A running revocation finishes before the
-    /// backoff, because other members wait for it.
+    /// Schedules a new rebalance after a step failed for one partition. A running revocation finishes before
+    /// the backoff, because other members wait for it.
     pub(super) fn recover(&mut self, now: u64, why: String, out: &mut Vec<Effect>) {
         match self.phase {
             Phase::Stable | Phase::Claiming | Phase::Reading => self.back_off(now, why, out),

@@ -111,8 +111,9 @@ impl Machine {
         self.claim_when_revoked(now, out);
     }
 
-    /// Once all revoked partitions are released, claims the new ones, or reads the group again after a trigger. A member
-    /// that claimed before it released could deadlock with one that waits for its partitions (rule 2).
+    /// Once all revoked partitions are released, claims the new ones, or reads the group again after a
+    /// trigger. A member that claimed before it released could deadlock with one that waits for its
+    /// partitions (rule 2).
     pub(super) fn claim_when_revoked(&mut self, now: u64, out: &mut Vec<Effect>) {
         let busy = |holding: &Holding| matches!(holding, Holding::Stopping { .. } | Holding::Releasing);
         match self.phase {

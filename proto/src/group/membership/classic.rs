@@ -72,8 +72,8 @@ pub(super) struct Classic {
     must_rejoin: bool,
     /// `None` unless the member leads, or is a static member that may have inherited an assignment.
     watch: Option<Watch>,
-    /// Whether the member has been stable since it sent its last heartbeat. If not, the response may concern a rebalance
-    /// that the member has joined already.
+    /// Whether the member has been stable since it sent its last heartbeat. If not, the response may concern
+    /// a rebalance that the member has joined already.
     heartbeat_is_current: bool,
     /// When the last heartbeat or successful SyncGroup was sent.
     last_heartbeat: u64,
@@ -99,8 +99,9 @@ impl Classic {
         self.phase == Phase::Stable && !self.must_rejoin
     }
 
-    /// Whether the pending rebalance can still show that the member missed no generation. Until then the rebalance
-    /// timeout only pauses delivery: one slow member must not make all the others lose their partitions.
+    /// Whether the pending rebalance can still show that the member missed no generation. Until then the
+    /// rebalance timeout only pauses delivery: one slow member must not make all the others lose their
+    /// partitions.
     pub fn awaits_next_generation(&self, common: &Common) -> bool {
         match self.phase {
             Phase::Joining => common.tracks[Track::Main as usize].in_flight,
@@ -129,7 +130,8 @@ impl Classic {
         self.heartbeat(common);
     }
 
-    /// Reads the metadata of the watched topics at the time `due`, or the group's assignment if that is inherited.
+    /// Reads the metadata of the watched topics at the time `due`, or the group's assignment if that is
+    /// inherited.
     fn read_watched(&self, common: &mut Common, due: u64) {
         let Some(watch) = &self.watch else { return };
         if !common.may_send(Track::Main, due) {
@@ -159,8 +161,8 @@ impl Classic {
         common.send(Track::Heartbeat, Request::Heartbeat { member_id, generation: self.generation });
     }
 
-    /// Revokes what the JoinGroup will not report as owned, and sends it only when that is complete. The leader may give
-    /// an unreported partition to another member in this very rebalance (rule 13).
+    /// Revokes what the JoinGroup will not report as owned, and sends it only when that is complete. The
+    /// leader may give an unreported partition to another member in this very rebalance (rule 13).
     fn join(&mut self, common: &mut Common) {
         if self.phase == Phase::Joining && common.track(Track::Main).in_flight {
             return;
@@ -221,10 +223,12 @@ impl Classic {
         }
     }
 
-    /// Handles a JoinGroup response. A member that must watch topics reads them before it sends its SyncGroup.
+    /// Handles a JoinGroup response. A member that must watch topics reads them before it sends its
+    /// SyncGroup.
     fn joined(&mut self, common: &mut Common, round: Round) {
-        // A restarted static member causes no rebalance, although its subscription or its topics may have grown, or its
-        // predecessor may have owed one. Before Kafka 3.2, it does not even learn that it leads.
+        // A restarted static member causes no rebalance, although its subscription or its topics may have
+        // grown, or its predecessor may have owed one. Before Kafka 3.2, it does not even learn that it
+        // leads.
         let assigns = round.is_leader && !round.skip_assignment;
         let is_inherited = common.settings.instance_id.is_some() && common.session.is_none() && !assigns;
 
@@ -277,7 +281,8 @@ impl Classic {
         self.sync(common, assignments);
     }
 
-    /// Checks an inherited assignment, and rejoins if it leaves a partition of the watched topics to nobody (rule 17).
+    /// Checks an inherited assignment, and rejoins if it leaves a partition of the watched topics to nobody
+    /// (rule 17).
     fn described(&mut self, common: &mut Common, assigned: Option<Partitions>) {
         let Some(watch) = &mut self.watch else { return };
         watch.is_inherited = false;
@@ -333,7 +338,8 @@ impl Classic {
         if track == Track::Main && self.phase == Phase::Syncing {
             self.phase = Phase::Joining;
             if common.session.is_some() {
-                // The kept partitions need commits during the next rebalance, and the synced generation has ended.
+                // The kept partitions need commits during the next rebalance, and the synced generation has
+                // ended.
                 common.identify(self.generation);
             }
         }
@@ -367,7 +373,8 @@ impl Classic {
 
     /// Handles a refused commit. Returns whether it shows that the group has moved on without this member.
     pub fn commit_refused(&mut self, generation: i32, sent: u64, code: ErrorCode) -> bool {
-        // A rejoin can return the same generation, so the commit must also have been sent after the SyncGroup.
+        // A rejoin can return the same generation, so the commit must also have been sent after the
+        // SyncGroup.
         let is_current = self.phase == Phase::Stable
             && self.synced.is_some_and(|synced| synced.generation == generation && synced.at < sent);
 
@@ -375,8 +382,8 @@ impl Classic {
         is_current && code == ErrorCode::IllegalGeneration
     }
 
-    /// The request that leaves the group. A static member does not leave, so that its successor can take over without a
-    /// rebalance.
+    /// The request that leaves the group. A static member does not leave, so that its successor can take over
+    /// without a rebalance.
     pub fn leave(common: &Common) -> Option<Request> {
         if common.settings.instance_id.is_some() || common.member_id.is_empty() {
             return None;

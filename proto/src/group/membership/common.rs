@@ -45,7 +45,8 @@ pub(super) struct FailureStreak {
     /// When the first of them happened.
     since: u64,
     retry_at: u64,
-    /// The last failure that was urgent, or that happened after the streak had lasted long enough to be reported.
+    /// The last failure that was urgent, or that happened after the streak had lasted long enough to be
+    /// reported.
     pub reported: Option<String>,
 }
 
@@ -129,8 +130,8 @@ impl Common {
         time <= self.now
     }
 
-    /// Whether a request that is planned for `time` can be sent now. After a failure the backoff replaces `time`. If only
-    /// the time is missing, the machine asks for a tick.
+    /// Whether a request that is planned for `time` can be sent now. After a failure the backoff replaces
+    /// `time`. If only the time is missing, the machine asks for a tick.
     pub fn may_send(&mut self, track: Track, time: u64) -> bool {
         let track = self.track(track);
         let time = track.failures.as_ref().map_or(time, |streak| streak.retry_at);
@@ -163,8 +164,8 @@ impl Common {
         self.track(track).failures = None;
     }
 
-    /// Records a failure on a track, and delays its next request. A failure that `is_urgent` is reported at once, and any
-    /// other once the streak has lasted long enough.
+    /// Records a failure on a track, and delays its next request. A failure that `is_urgent` is reported at
+    /// once, and any other once the streak has lasted long enough.
     pub fn back_off(&mut self, track: Track, why: String, is_urgent: bool) {
         let now = self.now;
         let session_timeout = self.timeouts().session;
@@ -179,8 +180,8 @@ impl Common {
         }
     }
 
-    /// The time of the heartbeat after one sent at `last`. A change at `changed` is usually followed by another, of
-    /// which only a heartbeat can notify the member, so the intervals after it start short.
+    /// The time of the heartbeat after one sent at `last`. A change at `changed` is usually followed by
+    /// another, of which only a heartbeat can notify the member, so the intervals after it start short.
     pub fn next_heartbeat(&self, last: u64, interval: u64, changed: Option<u64>) -> u64 {
         let interval = interval.min(self.timeouts().session / 3).max(1);
         match changed {
@@ -189,8 +190,9 @@ impl Common {
         }
     }
 
-    /// Records that `coordinator` accepted the last request of `track` from this member, which renews the lease. The
-    /// first such response begins a session. `is_quiet` means that it showed no pending rebalance or revocation.
+    /// Records that `coordinator` accepted the last request of `track` from this member, which renews the
+    /// lease. The first such response begins a session. `is_quiet` means that it showed no pending rebalance
+    /// or revocation.
     pub fn renew_lease(&mut self, track: Track, coordinator: &Arc<str>, is_quiet: bool) {
         let sent = self.track(track).sent;
         self.succeeded(track);

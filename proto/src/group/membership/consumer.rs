@@ -1,7 +1,7 @@
 //! The consumer group protocol of KIP-848, in which heartbeats carry the subscription and the assignment.
 //!
-//! The coordinator may reassign a partition as soon as a heartbeat omits it from the owned partitions. A grant is
-//! therefore issued only between a successful heartbeat and the next one, which then reports it.
+//! The coordinator may reassign a partition as soon as a heartbeat omits it from the owned partitions. A
+//! grant is therefore issued only between a successful heartbeat and the next one, which then reports it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,8 +34,9 @@ pub(super) struct Consumer {
     granted: Option<PartitionIds>,
     /// What the member may hold: the grant, and the partitions that it is still revoking.
     owned: PartitionIds,
-    /// What the coordinator may regard as owned: the last reported partitions, and all that it has assigned since. While
-    /// this exceeds the assignment, the coordinator waits for a revocation, and its rebalance timeout may be running.
+    /// What the coordinator may regard as owned: the last reported partitions, and all that it has assigned
+    /// since. While this exceeds the assignment, the coordinator waits for a revocation, and its rebalance
+    /// timeout may be running.
     attributed: PartitionIds,
     /// The subscription that heartbeats have reported; `None` if the next one must include it.
     reported_topics: Option<Topics>,
@@ -107,7 +108,8 @@ impl Consumer {
         self.granted = Some(resolved().copied().collect_tree());
     }
 
-    /// Reads the names of unknown topic ids. If there are none, reads the session timeout again when that is due.
+    /// Reads the names of unknown topic ids. If there are none, reads the session timeout again when that is
+    /// due.
     fn look_up(&mut self, common: &mut Common) {
         let lacks_names = self.assigned.iter().any(|(topic, _)| !self.names.contains_key(topic));
         if lacks_names || self.looked_up.is_none() {
@@ -196,7 +198,8 @@ impl Consumer {
                 {
                     self.assigned = assignment;
                     self.assigned_at = common.now;
-                    // The coordinator waits for an acknowledgement even if it has only removed pending partitions.
+                    // The coordinator waits for an acknowledgement even if it has only removed pending
+                    // partitions.
                     self.reported_owned = None;
                 }
 

@@ -9,8 +9,8 @@ use super::{Classic, Effect, MembershipMachine, Mode, Proof, Protocol};
 const LEAVE_TIMEOUT: u64 = 2000;
 
 impl MembershipMachine {
-    /// Ends the session once the coordinator may have evicted the member (rule 15): after the session timeout without a
-    /// successful heartbeat, or after the rebalance timeout in a rebalance.
+    /// Ends the session once the coordinator may have evicted the member (rule 15): after the session timeout
+    /// without a successful heartbeat, or after the rebalance timeout in a rebalance.
     pub(super) fn expire(&mut self) {
         let common = &mut self.common;
         let Some(session) = &common.session else { return };
@@ -21,7 +21,8 @@ impl MembershipMachine {
 
         let awaits_next_generation =
             matches!(&self.protocol, Protocol::Classic(classic) if classic.awaits_next_generation(common));
-        // The rebalance timeout ends no session that has nothing to lose, or that may yet keep its partitions.
+        // The rebalance timeout ends no session that has nothing to lose, or that may yet keep its
+        // partitions.
         let is_excused = !common.may_hold_partitions() || awaits_next_generation;
 
         if common.is_due(session_expiry) {
@@ -67,8 +68,8 @@ impl MembershipMachine {
         }
     }
 
-    /// Joins again with the fallback assignors, if there are any. A member that is refused during a session has been
-    /// evicted, so it never takes partitions from a cooperative protocol into an eager one.
+    /// Joins again with the fallback assignors, if there are any. A member that is refused during a session
+    /// has been evicted, so it never takes partitions from a cooperative protocol into an eager one.
     pub(super) fn fall_back(&mut self, why: String) {
         if self.common.settings.fallback.is_empty() {
             return self.refuse(why);

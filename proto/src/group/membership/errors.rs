@@ -68,8 +68,8 @@ impl Settings {
             ErrorCode::InconsistentGroupProtocol if is_classic => {
                 let names: Vec<_> = self.assignors.iter().map(|assignor| assignor.protocol_name()).collect();
                 format!(
-                    "partition.assignment.strategy={} must include an assignor that all other members list, and \
-                     the group must accept group.protocol=classic",
+                    "partition.assignment.strategy={} must include an assignor that all other members list, \
+                     and the group must accept group.protocol=classic",
                     names.join(",")
                 )
             }

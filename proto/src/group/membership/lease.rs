@@ -1,7 +1,8 @@
-//! How long the group coordinator's responses prove that no other member has this member's partitions (rule 14).
+//! How long the group coordinator's responses prove that no other member has this member's partitions (rule
+//! 14).
 //!
-//! The lease ends at min(H + 2S/3, Q + 2R/3, W + 2S/3). S is the session timeout and R the rebalance timeout. H, Q and W
-//! are the times at which the latest request of each kind of [`Proof`] was sent.
+//! The lease ends at min(H + 2S/3, Q + 2R/3, W + 2S/3). S is the session timeout and R the rebalance timeout.
+//! H, Q and W are the times at which the latest request of each kind of [`Proof`] was sent.
 
 use std::sync::Arc;
 
@@ -35,7 +36,8 @@ struct AcceptedCommit {
     broker: Arc<str>,
 }
 
-/// The latest responses of one session that renew its lease. All times are those at which the requests were sent.
+/// The latest responses of one session that renew its lease. All times are those at which the requests were
+/// sent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Proofs {
     /// The broker that answered the last heartbeat.
@@ -44,12 +46,13 @@ pub(super) struct Proofs {
     heartbeat: u64,
     /// Q: see [`Proof::Quiet`].
     quiet: u64,
-    /// The part of `quiet` that still counts after a change of the coordinator: the time up to which an accepted commit
-    /// shows that the answering broker had not been replaced.
+    /// The part of `quiet` that still counts after a change of the coordinator: the time up to which an
+    /// accepted commit shows that the answering broker had not been replaced.
     confirmed_quiet: u64,
     /// The last accepted commit.
     write: Option<AcceptedCommit>,
-    /// Proofs that the lease does without: the write if automatic commits are off, and others in a mutation test.
+    /// Proofs that the lease does without: the write if automatic commits are off, and others in a mutation
+    /// test.
     waived: Vec<Proof>,
 }
 
@@ -63,8 +66,9 @@ impl Proofs {
         if *coordinator != self.coordinator {
             self.coordinator = Arc::clone(coordinator);
             if self.needs(Proof::Write) {
-                // The previous broker may have kept answering from memory after it was replaced, while a rebalance was
-                // already running at its successor. Only what a commit at that broker has confirmed still counts.
+                // The previous broker may have kept answering from memory after it was replaced, while a
+                // rebalance was already running at its successor. Only what a commit at that broker has
+                // confirmed still counts.
                 self.heartbeat = sent;
                 self.quiet = self.confirmed_quiet;
             }
@@ -90,8 +94,8 @@ impl Proofs {
         self.confirmed_quiet = self.confirmed_quiet.max(confirmed);
     }
 
-    /// When the last commit was sent, if the broker that answers the heartbeats accepted it. A commit at another broker
-    /// proves nothing about that one.
+    /// When the last commit was sent, if the broker that answers the heartbeats accepted it. A commit at
+    /// another broker proves nothing about that one.
     fn written(&self) -> Option<u64> {
         let write = self.write.as_ref()?;
         (write.broker == self.coordinator).then_some(write.sent)
@@ -101,8 +105,8 @@ impl Proofs {
         !self.waived.contains(&proof)
     }
 
-    /// The time at which `thirds` thirds of the proof's timeout have passed: 0 if the proof is missing, and `u64::MAX` if
-    /// it is waived.
+    /// The time at which `thirds` thirds of the proof's timeout have passed: 0 if the proof is missing, and
+    /// `u64::MAX` if it is waived.
     fn after(&self, proof: Proof, timeouts: Timeouts, thirds: u64) -> u64 {
         if !self.needs(proof) {
             return u64::MAX;

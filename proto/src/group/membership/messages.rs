@@ -34,7 +34,8 @@ pub struct Settings {
     pub needs_commits: bool,
 }
 
-/// A sequence of requests with at most one in flight. JoinGroup blocks its connection, so heartbeats have their own.
+/// A sequence of requests with at most one in flight. JoinGroup blocks its connection, so heartbeats have
+/// their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Track {
     Main,
@@ -155,8 +156,8 @@ pub enum Input {
     Holding(Partitions),
     /// The broker at the address `coordinator` responded to the request in flight on the track `lane`.
     Answered { lane: Track, coordinator: Arc<str>, response: Response },
-    /// The request in flight on the track `lane` got no usable response, but may have been executed. An urgent failure
-    /// needs an operator, and is reported without a delay.
+    /// The request in flight on the track `lane` got no usable response, but may have been executed. An
+    /// urgent failure needs an operator, and is reported without a delay.
     Failed { lane: Track, why: String, is_urgent: bool },
     /// A broker responded to a commit of the current session, which was sent at the time `sent`.
     Committed { coordinator: Arc<str>, generation: i32, sent: u64, error: ErrorCode },

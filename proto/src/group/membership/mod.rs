@@ -1,12 +1,12 @@
 //! Membership of a broker group: [`MembershipMachine::step`] takes an [`Input`] and returns
 //! [`Effect`]s.
 //!
-//! The machine decides which partitions the member may hold (a grant) and until when (the lease). The rebalance
-//! [`Machine`](super::Machine) stops and starts them. `classic` and `consumer` implement the two protocols; this file
-//! dispatches to them, and applies the table in `errors`.
+//! The machine decides which partitions the member may hold (a grant) and until when (the lease). The
+//! rebalance [`Machine`](super::Machine) stops and starts them. `classic` and `consumer` implement the two
+//! protocols; this file dispatches to them, and applies the table in `errors`.
 //!
-//! Each step first checks whether the session has expired, so a response that waited while the process was stopped
-//! cannot revive it. It then applies the input and sends whatever is due.
+//! Each step first checks whether the session has expired, so a response that waited while the process was
+//! stopped cannot revive it. It then applies the input and sends whatever is due.
 #![allow(missing_docs, reason = "internal to Troupe's crates; most fields are those of Kafka's messages")]
 
 mod classic;
@@ -51,8 +51,8 @@ enum Mode {
     Idle,
     /// It is in the group, or is trying to join it.
     Active,
-    /// It sends `request` until that is answered or the `deadline` passes. `then_join` means that it has subscribed
-    /// again meanwhile.
+    /// It sends `request` until that is answered or the `deadline` passes. `then_join` means that it has
+    /// subscribed again meanwhile.
     Leaving { request: Request, deadline: u64, then_join: bool },
     /// It was refused for this reason, and ignores subscriptions until it has left.
     Refused(String),
@@ -71,8 +71,8 @@ pub struct MembershipMachine {
 }
 
 impl MembershipMachine {
-    /// Creates an idle machine. Under KIP-848, `member_id` must be unique; a classic member passes an empty one. After
-    /// a restart, both pass their previous id, so that the group does not wait for it to expire.
+    /// Creates an idle machine. Under KIP-848, `member_id` must be unique; a classic member passes an empty
+    /// one. After a restart, both pass their previous id, so that the group does not wait for it to expire.
     pub fn new(settings: Settings, member_id: Arc<str>) -> Self {
         let protocol = match settings.protocol {
             GroupProtocol::Classic => Protocol::Classic(Classic::default()),
@@ -87,7 +87,8 @@ impl MembershipMachine {
         }
     }
 
-    /// Makes the machine divide each of these topics evenly among the members whenever it leads a classic group.
+    /// Makes the machine divide each of these topics evenly among the members whenever it leads a classic
+    /// group.
     pub fn spreading(mut self, topics: Topics) -> Self {
         self.common.spread_topics = topics;
         self
@@ -126,7 +127,8 @@ impl MembershipMachine {
         is_stable && self.common.session.as_ref().is_some_and(|session| session.is_revoked)
     }
 
-    /// The ids of the topics in the latest grant, or `None` in the classic protocol, which grants topics by name.
+    /// The ids of the topics in the latest grant, or `None` in the classic protocol, which grants topics by
+    /// name.
     pub fn granted_topics(&self) -> Option<BTreeSet<TopicId>> {
         match &self.protocol {
             Protocol::Classic(_) => None,
@@ -156,13 +158,15 @@ impl MembershipMachine {
         if let Mode::Refused(why) = &self.mode { Some(why) } else { None }
     }
 
-    /// Applies an input and returns the effects to perform. `now` must count the time of a suspended process too.
+    /// Applies an input and returns the effects to perform. `now` must count the time of a suspended process
+    /// too.
     pub fn step(&mut self, now: u64, input: Input) -> Vec<Effect> {
         self.common.now = self.common.now.max(now);
         self.expire();
         self.apply(input);
 
-        // The next tick is found anew: `expire` and `advance` note each of their deadlines that is not due yet.
+        // The next tick is found anew: `expire` and `advance` note each of their deadlines that is not due
+        // yet.
         self.common.wake_at = None;
         self.expire();
         self.advance();
@@ -275,8 +279,8 @@ impl MembershipMachine {
             _ if self.mode != Mode::Active => self.left(),
             Reaction::Report => self.retry(track, why, URGENT),
             Reaction::Refuse if code == ErrorCode::InconsistentGroupProtocol => self.fall_back(why),
-            // A coordinator stores a static member's new id only when the rebalance completes, so its successor may know
-            // the previous one. A true duplicate is refused the second time.
+            // A coordinator stores a static member's new id only when the rebalance completes, so its
+            // successor may know the previous one. A true duplicate is refused the second time.
             Reaction::Refuse
                 if code == ErrorCode::FencedInstanceId
                     && !in_session

@@ -1,10 +1,11 @@
 //! The decisions of `troupe groups move`: a group's stage, what blocks its move, and the next step.
 //!
-//! A move makes one write, which creates or deletes the marker, and the bridges do the rest. The plan depends only on
-//! what the servers store, so a command that was killed can simply run again.
+//! A move makes one write, which creates or deletes the marker, and the bridges do the rest. The plan depends
+//! only on what the servers store, so a command that was killed can simply run again.
 //!
-//! The *marker* is the znode that tells the bridges to follow the brokers. An *outsider* is a member of the broker group
-//! that is no bridge, and a *tagged* offset is one that a bridge has committed to Kafka. See [`bridge`].
+//! The *marker* is the znode that tells the bridges to follow the brokers. An *outsider* is a member of the
+//! broker group that is no bridge, and a *tagged* offset is one that a bridge has committed to Kafka. See
+//! [`bridge`].
 
 mod report;
 #[cfg(test)]
@@ -17,8 +18,9 @@ use crate::TopicPartition;
 use crate::collections::CollectTree;
 pub use report::{MoveBlocker, MovePlan, MoveStage, MoveStep, MoveTarget};
 
-/// What the servers store about a group. The fields must be read in the order of their declaration: for example, an
-/// outsider that left before the members were read has made its last commit before the offsets are read.
+/// What the servers store about a group. The fields must be read in the order of their declaration: for
+/// example, an outsider that left before the members were read has made its last commit before the offsets
+/// are read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Facts {
     /// Whether ZooKeeper has no node for the group.
@@ -89,8 +91,8 @@ impl Facts {
         }
     }
 
-    /// Decides the next step of a move. `force` turns the checks before the write into warnings, except that a group
-    /// never returns to ZooKeeper while it has outsiders.
+    /// Decides the next step of a move. `force` turns the checks before the write into warnings, except that
+    /// a group never returns to ZooKeeper while it has outsiders.
     pub fn plan(&self, to: MoveTarget, force: bool) -> MovePlan {
         let mut blockers = Vec::from_iter(self.other_zookeeper());
         let mut warnings = Vec::new();
@@ -110,7 +112,8 @@ impl Facts {
             }
             _ => {
                 blockers.extend(self.non_bridges().chain(self.outsiders()));
-                // Until all members are bridges, untagged offsets are expected and would only bury the members' names.
+                // Until all members are bridges, untagged offsets are expected and would only bury the
+                // members' names.
                 if blockers.is_empty() {
                     blockers.extend(self.untagged());
                 }
@@ -135,8 +138,8 @@ impl Facts {
         MovePlan { to, stage: self.stage(), step, registered: self.registered.len(), blockers, warnings }
     }
 
-    /// Blocks a move if bridges have used a group that this ZooKeeper lacks. Under a wrong chroot, a running group would
-    /// look like a stopped one.
+    /// Blocks a move if bridges have used a group that this ZooKeeper lacks. Under a wrong chroot, a running
+    /// group would look like a stopped one.
     fn other_zookeeper(&self) -> Option<MoveBlocker> {
         let has_bridges =
             self.offsets.values().any(Stored::is_tagged) || self.not_returned().next().is_some();
@@ -166,7 +169,8 @@ impl Facts {
         self.lagging().map(|id| MoveBlocker::NotJoined { member: id.to_owned() })
     }
 
-    /// The bridges that have a wrong acknowledgement or are in the broker group, and so do not follow ZooKeeper.
+    /// The bridges that have a wrong acknowledgement or are in the broker group, and so do not follow
+    /// ZooKeeper.
     fn not_returned(&self) -> impl Iterator<Item = MoveBlocker> {
         let joined = self.in_broker_group.values().filter_map(|client| bridge::consumer_id(client));
         let ids: BTreeSet<_> = self.lagging().chain(joined).collect_tree();

@@ -14,7 +14,8 @@ pub enum MoveTarget {
     ZooKeeper,
 }
 
-/// A group's place on the way between ZooKeeper and the brokers. `Display` gives the name with an explanation.
+/// A group's place on the way between ZooKeeper and the brokers. `Display` gives the name with an
+/// explanation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MoveStage {
@@ -195,7 +196,8 @@ impl fmt::Display for MoveBlocker {
                 let kafka = kafka.map_or("none".to_owned(), |offset| offset.to_string());
                 write!(
                     f,
-                    "{partition} has offset {zookeeper} in ZooKeeper and {kafka} in Kafka, and no bridge reads it"
+                    "{partition} has offset {zookeeper} in ZooKeeper and {kafka} in Kafka, and no bridge \
+                     reads it"
                 )
             }
         }
@@ -216,7 +218,8 @@ pub struct MovePlan {
     pub registered: usize,
     /// What the move waits for, the most important first.
     pub blockers: Vec<MoveBlocker>,
-    /// Findings that do not block the move: offsets of unsubscribed topics, and the checks that a forced move overrides.
+    /// Findings that do not block the move: offsets of unsubscribed topics, and the checks that a forced move
+    /// overrides.
     pub warnings: Vec<MoveBlocker>,
 }
 
@@ -228,27 +231,29 @@ impl MovePlan {
         match (self.blockers.first(), self.to) {
             (None, _) if self.step == MoveStep::Switch => "run this command with --execute",
             (None, Kafka) if self.stage == MoveStage::Kafka => {
-                "none; members can run with troupe.coordination=kafka, or as bridges before a move to ZooKeeper"
+                "none; members can run with troupe.coordination=kafka, or as bridges before a move to \
+                 ZooKeeper"
             }
             (None, Kafka) => {
-                "restart the bridges one by one with troupe.coordination=kafka, or replace them with clients that \
-                 list the cooperative-sticky assignor"
+                "restart the bridges one by one with troupe.coordination=kafka, or replace them with clients \
+                 that list the cooperative-sticky assignor"
             }
             (None, ZooKeeper) if self.stage == MoveStage::ZooKeeper && self.registered > 0 => "none",
             (None, ZooKeeper) => {
-                "restart the members one by one with troupe.coordination=zookeeper, offsets.storage=kafka and \
-                 dual.commit.enabled=true"
+                "restart the members one by one with troupe.coordination=zookeeper, offsets.storage=kafka \
+                 and dual.commit.enabled=true"
             }
             (Some(Blocker::OtherZooKeeper), _) => {
-                "check --zookeeper and its chroot; if ZooKeeper has lost a moved group, use --to kafka --force"
+                "check --zookeeper and its chroot; if ZooKeeper has lost a moved group, use --to kafka \
+                 --force"
             }
             (Some(Blocker::Outsider { .. }), Kafka) => {
-                "stop these members, because they may read the same partitions as the members in ZooKeeper; if \
-                 ZooKeeper has lost a moved group, use --force instead"
+                "stop these members, because they may read the same partitions as the members in ZooKeeper; \
+                 if ZooKeeper has lost a moved group, use --force instead"
             }
             (Some(Blocker::Outsider { .. }), ZooKeeper) if self.step == MoveStep::Wait => {
-                "stop these members; or move the group --to kafka first (with --force if bridges are running), and \
-                 then restart them as bridges"
+                "stop these members; or move the group --to kafka first (with --force if bridges are \
+                 running), and then restart them as bridges"
             }
             (Some(Blocker::NotBridge { .. } | Blocker::Outsider { .. }), _) => {
                 "restart these members one by one with troupe.coordination=bridge, or stop them"
@@ -260,10 +265,12 @@ impl MovePlan {
                 "wait, and start only bridges meanwhile; a killed bridge remains for its session.timeout.ms"
             }
             (Some(Blocker::NotCommitted { .. }), _) => {
-                "wait until bridges have claimed these partitions; if this lasts, check the health of their owners"
+                "wait until bridges have claimed these partitions; if this lasts, check the health of their \
+                 owners"
             }
             (Some(Blocker::OffsetsDiffer { .. }), Kafka) => {
-                "run `troupe offsets copy --from zookeeper --to kafka`, or use --force to keep the offsets in Kafka"
+                "run `troupe offsets copy --from zookeeper --to kafka`, or use --force to keep the offsets \
+                 in Kafka"
             }
             (Some(Blocker::OffsetsDiffer { .. }), ZooKeeper) => {
                 "run `troupe offsets copy --from kafka --to zookeeper --allow-lower`"

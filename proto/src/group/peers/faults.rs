@@ -42,7 +42,8 @@ pub struct PeerFault {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Problem {
-    /// The member owns nothing, and nobody reads its partitions. A Scala member does this after its last attempt.
+    /// The member owns nothing, and nobody reads its partitions. A Scala member does this after its last
+    /// attempt.
     GaveUp,
     /// The member has claimed only some of its partitions, and nobody reads the rest.
     Unclaimed,
@@ -164,7 +165,8 @@ impl CauseFinder<'_> {
         }
     }
 
-    /// Returns the only strategy that explains all partitions that `member` owns, if that is not our strategy.
+    /// Returns the only strategy that explains all partitions that `member` owns, if that is not our
+    /// strategy.
     fn other_strategy(&self, member: &str) -> Option<Strategy> {
         let known = |topic| self.snapshot.partitions.contains_key(topic);
         if !self.snapshot.subscribed_topics().iter().all(known) {
@@ -200,15 +202,21 @@ impl fmt::Display for PeerFault {
         match problem {
             Problem::GaveUp => write!(
                 f,
-                "member {member} owns nothing although it is assigned {partitions}, which nobody reads; it has stopped rebalancing, as a Scala consumer does after rebalance.max.retries; restart it, and if this recurs, compare partition.assignment.strategy, troupe.roundrobin.peers and the versions of all members"
+                "member {member} owns nothing although it is assigned {partitions}, which nobody reads; it \
+                 has stopped rebalancing, as a Scala consumer does after rebalance.max.retries; restart it, \
+                 and if this recurs, compare partition.assignment.strategy, troupe.roundrobin.peers and the \
+                 versions of all members"
             )?,
             Problem::Unclaimed => write!(
                 f,
-                "member {member} is assigned but does not own {partitions}, which nobody reads; it computes a different assignment or its claims fail; see its log"
+                "member {member} is assigned but does not own {partitions}, which nobody reads; it computes \
+                 a different assignment or its claims fail; see its log"
             )?,
             Problem::Holds { planned: Some(planned) } => write!(
                 f,
-                "member {member} owns {partitions}, assigned to member {planned}; the members compute different assignments; compare partition.assignment.strategy, troupe.roundrobin.peers and the versions of all members"
+                "member {member} owns {partitions}, assigned to member {planned}; the members compute \
+                 different assignments; compare partition.assignment.strategy, troupe.roundrobin.peers and \
+                 the versions of all members"
             )?,
             Problem::Holds { planned: None } => {
                 write!(f, "member {member} owns {partitions}, assigned to no member")?;
@@ -226,19 +234,29 @@ impl fmt::Display for Likely {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::RefusesUnequalSubscriptions => {
-                "a Scala consumer before 0.10.2 refuses roundrobin if subscriptions or stream counts differ between topics: give all members the same subscription, or use range"
+                "a Scala consumer before 0.10.2 refuses roundrobin if subscriptions or stream counts differ \
+                 between topics: give all members the same subscription, or use range"
             }
-            Self::PlansBy(Strategy::Range) => "it uses range: set the same partition.assignment.strategy on all members",
+            Self::PlansBy(Strategy::Range) => {
+                "it uses range: set the same partition.assignment.strategy on \
+                                               all members"
+            }
             Self::PlansBy(Strategy::RoundRobinBefore1) => {
-                "it uses the roundrobin of Kafka before 1.0: set troupe.roundrobin.peers=before-1.0 if all Scala members are older than 1.0"
+                "it uses the roundrobin of Kafka before 1.0: set troupe.roundrobin.peers=before-1.0 if all \
+                 Scala members are older than 1.0"
             }
             Self::PlansBy(Strategy::RoundRobin) => {
-                "it uses the roundrobin of Kafka 1.0: set troupe.roundrobin.peers=1.0 if all Scala members are 1.0 or later"
+                "it uses the roundrobin of Kafka 1.0: set troupe.roundrobin.peers=1.0 if all Scala members \
+                 are 1.0 or later"
             }
             Self::TakesInTransactionState => {
-                "a Scala consumer before 0.11 does not treat that topic as internal: set troupe.internal.topics.peers=before-0.11, or exclude the topic from its filter"
+                "a Scala consumer before 0.11 does not treat that topic as internal: set \
+                 troupe.internal.topics.peers=before-0.11, or exclude the topic from its filter"
             }
-            Self::NotRegistered => "it has no readable registration: its owner node is left over or was created manually, or its registration is corrupt",
+            Self::NotRegistered => {
+                "it has no readable registration: its owner node is left over or was \
+                                    created manually, or its registration is corrupt"
+            }
         })
     }
 }

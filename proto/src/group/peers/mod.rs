@@ -1,13 +1,15 @@
 //! Detects other members that do not follow the assignment.
 //!
-//! After its last failed attempt, a Scala member stays registered, so nobody reads its partitions. A member with
-//! another strategy owns partitions that are assigned to others. Neither has to cause a conflict or fire a watch here.
-//! [`PeerCheck`] therefore compares the owner nodes with the assignment once the snapshot has been unchanged for
-//! `rebalance.max.retries` x `rebalance.backoff.ms`, plus the peers' [metadata delay](PeerCheck::learning_late). A
-//! rebalance that changes nothing does not restart that time, because topic filters cause many of those.
+//! After its last failed attempt, a Scala member stays registered, so nobody reads its partitions. A member
+//! with another strategy owns partitions that are assigned to others. Neither has to cause a conflict or fire
+//! a watch here. [`PeerCheck`] therefore compares the owner nodes with the assignment once the snapshot has
+//! been unchanged for `rebalance.max.retries` x `rebalance.backoff.ms`, plus the peers'
+//! [metadata delay](PeerCheck::learning_late). A rebalance that changes nothing does not restart that time,
+//! because topic filters cause many of those.
 //!
-//! A healthy group is checked once after each change. Mismatches are rechecked every `rebalance.backoff.ms`, and
-//! reported when seen twice. Like the [`Machine`](super::Machine), the check has no clock and does no I/O.
+//! A healthy group is checked once after each change. Mismatches are rechecked every `rebalance.backoff.ms`,
+//! and reported when seen twice. Like the [`Machine`](super::Machine), the check has no clock and does no
+//! I/O.
 
 mod faults;
 
@@ -42,8 +44,8 @@ pub struct PeerCheck {
     late: u64,
     /// The group as it was last read.
     snapshot: GroupSnapshot,
-    /// The whole group's assignment for `snapshot`. It is computed at its first use, so that it does not delay the
-    /// rebalance, and clones share it.
+    /// The whole group's assignment for `snapshot`. It is computed at its first use, so that it does not
+    /// delay the rebalance, and clones share it.
     plan: Arc<OnceLock<Arc<Plan>>>,
     /// When the next check is due.
     due: Option<u64>,
@@ -72,8 +74,8 @@ impl PeerCheck {
         }
     }
 
-    /// Allows other members `late` more milliseconds (default 0) to notice a change. A member that polls for topics
-    /// lags by up to `metadata.max.age.ms`, and must not be reported for that.
+    /// Allows other members `late` more milliseconds (default 0) to notice a change. A member that polls for
+    /// topics lags by up to `metadata.max.age.ms`, and must not be reported for that.
     #[must_use]
     pub fn learning_late(self, late: u64) -> Self {
         Self { late, ..self }
@@ -94,7 +96,8 @@ impl PeerCheck {
         self.due
     }
 
-    /// Takes a new snapshot. A change restarts the waiting time and clears the faults of members that have left.
+    /// Takes a new snapshot. A change restarts the waiting time and clears the faults of members that have
+    /// left.
     pub fn group_read(&mut self, now: u64, snapshot: &GroupSnapshot) {
         let check_at = now + self.late + self.settings.max_retries * self.settings.backoff;
         if self.snapshot == *snapshot {
@@ -138,7 +141,8 @@ impl PeerCheck {
         self.snapshot.members.iter().any(|member| member.topics.contains_key(topic))
     }
 
-    /// Takes the result of the [`look`](Self::look) at `asked`. Returns whether [`faults`](Self::faults) changed.
+    /// Takes the result of the [`look`](Self::look) at `asked`. Returns whether [`faults`](Self::faults)
+    /// changed.
     pub fn owners_read<E>(&mut self, now: u64, asked: u64, outcome: Result<Owners, E>) -> bool {
         if self.asked != Some(asked) {
             // The group has changed since the request.
@@ -183,8 +187,8 @@ impl PeerCheck {
         found
     }
 
-    /// The mismatched partitions, plus all others assigned to the members involved. The latter show whether a member
-    /// owns nothing, and which strategy it uses.
+    /// The mismatched partitions, plus all others assigned to the members involved. The latter show whether a
+    /// member owns nothing, and which strategy it uses.
     fn partitions_to_recheck(&self) -> BTreeSet<TopicPartition> {
         let involved = |mismatch: &Mismatch| [mismatch.planned.clone(), mismatch.owner.clone()];
         let members: BTreeSet<String> = self.suspected.values().flat_map(involved).flatten().collect_tree();

@@ -1,10 +1,11 @@
-//! Rows of a reset in a file, as `kafka-consumer-groups --reset-offsets --export` prints and `--from-file` reads them:
-//! `topic,partition,offset` (0.11 on), or `group,topic,partition,offset` (2.2 on, for several groups).
+//! Rows of a reset in a file, as `kafka-consumer-groups --reset-offsets --export` prints and `--from-file`
+//! reads them: `topic,partition,offset` (0.11 on), or `group,topic,partition,offset` (2.2 on, for several
+//! groups).
 //!
 //! From 2.2, Kafka quotes long or unusual names. This module reads quotes, and writes them where needed.
 //!
-//! The reader also takes the file as a spreadsheet saves it: with other separators, a title, empty rows and columns, or
-//! a header row, which then decides the order of the columns.
+//! The reader also takes the file as a spreadsheet saves it: with other separators, a title, empty rows and
+//! columns, or a header row, which then decides the order of the columns.
 
 use std::fmt;
 
@@ -46,7 +47,8 @@ fn quoted(name: &str) -> String {
 /// Parses a file, ignoring empty lines. Returns the rows sorted and without duplicates.
 ///
 /// # Errors
-/// The first lines that are invalid, differ from the first row in their columns, or contradict an earlier line.
+/// The first lines that are invalid, differ from the first row in their columns, or contradict an earlier
+/// line.
 pub fn parse(text: &str) -> Result<Vec<ResetRow>, LineErrors> {
     read(text).map(|file| file.rows)
 }
@@ -80,8 +82,8 @@ pub fn read(text: &str) -> Result<OffsetRows<ResetRow>, LineErrors> {
     offset_lines::read(text, parse, may_be_title, |(group, key), offset| ResetRow { group, key, offset })
 }
 
-/// Whether a line can be skipped as a title. A line with a number in a field may be a damaged row instead, and one with
-/// three fields a header in an unknown order.
+/// Whether a line can be skipped as a title. A line with a number in a field may be a damaged row instead,
+/// and one with three fields a header in an unknown order.
 fn may_be_title(line: &str) -> bool {
     let is_number = |text: &str| whole_number(text).is_some();
     let has_few_fields = fields_by_commonest_separator(line)
@@ -191,7 +193,8 @@ fn row(fields: &[String], header: Option<Columns>) -> Result<ResetRow, String> {
     Ok(ResetRow { group: group.map(str::to_owned), key: TopicPartition::new(topic, number), offset })
 }
 
-/// An integer, also as `12.0` or `1.2E+01`. Not `1.000`, which may be a thousand, nor `1.23E+11`, which has lost digits.
+/// An integer, also as `12.0` or `1.2E+01`. Not `1.000`, which may be a thousand, nor `1.23E+11`, which has
+/// lost digits.
 fn whole_number(text: &str) -> Option<i64> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -212,7 +215,8 @@ fn fields_by_commonest_separator(line: &str) -> Result<Vec<String>, String> {
     fields(line, separator.unwrap_or(','))
 }
 
-/// The fields of one line, without the quotes and the blanks around them, and without empty fields at the end.
+/// The fields of one line, without the quotes and the blanks around them, and without empty fields at the
+/// end.
 fn fields(line: &str, separator: char) -> Result<Vec<String>, String> {
     let is_blank = |c: char| c.is_whitespace() && c != separator;
     let mut fields = Vec::new();

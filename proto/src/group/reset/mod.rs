@@ -1,8 +1,8 @@
 //! Computes the new offsets of a manual reset.
 //!
-//! [`ResetTarget::plan`] gives the same results as `kafka-consumer-groups --reset-offsets` (0.11 to 4.x), and returns a
-//! [`Mark`] where that tool logs a warning. [`Stores`] selects the stores to write, and [`file`](mod@file) is the
-//! format of `--export` and `--from-file`.
+//! [`ResetTarget::plan`] gives the same results as `kafka-consumer-groups --reset-offsets` (0.11 to 4.x), and
+//! returns a [`Mark`] where that tool logs a warning. [`Stores`] selects the stores to write, and
+//! [`file`](mod@file) is the format of `--export` and `--from-file`.
 
 pub mod file;
 #[cfg(test)]
@@ -74,8 +74,8 @@ pub enum Unplanned {
 }
 
 impl ResetTarget {
-    /// Computes a partition's new offset. Only [`Time`](Self::Time) uses `at_time`, the offset of the first record at
-    /// or after that time.
+    /// Computes a partition's new offset. Only [`Time`](Self::Time) uses `at_time`, the offset of the first
+    /// record at or after that time.
     ///
     /// # Errors
     /// Returns [`Unplanned`] for a shift without a committed offset.

@@ -1,7 +1,8 @@
 //! Where a claim starts, in every coordination and offset store (rule 21).
 //!
-//! [`decide`] sees only what is stored and what the topic is now, so a fresh process decides as a running one does.
-//! An offset without a [`Stamp`] or a leader epoch, as other clients and earlier releases store it, is used as it is.
+//! [`decide`] sees only what is stored and what the topic is now, so a fresh process decides as a running one
+//! does. An offset without a [`Stamp`] or a leader epoch, as other clients and earlier releases store it, is
+//! used as it is.
 
 mod stamp;
 
@@ -82,7 +83,8 @@ pub enum Origin {
     Recreated,
     /// The partition is younger than the group's offsets: `troupe.new.partitions.reset` applies.
     Added,
-    /// The group has read before, but has no offset here: `auto.offset.reset` applies, and a skip is a warning.
+    /// The group has read before, but has no offset here: `auto.offset.reset` applies, and a skip is a
+    /// warning.
     Missing,
     /// Nothing shows that the group has read before: `auto.offset.reset` applies.
     NewGroup,
@@ -95,11 +97,11 @@ pub struct Start {
     pub origin: Origin,
     /// The stored offset that counts. Under [`Origin::Recreated`] it must be replaced before any fetch.
     pub offset: Option<i64>,
-    /// A leader epoch, and the offset up to which a newer leader must confirm it before the first fetch (KIP-320). That
-    /// offset is Kafka's, so it is below `offset` if ZooKeeper is ahead.
+    /// A leader epoch, and the offset up to which a newer leader must confirm it before the first fetch
+    /// (KIP-320). That offset is Kafka's, so it is below `offset` if ZooKeeper is ahead.
     pub epoch: Option<(i32, i64)>,
-    /// Whether a log that has not reached `epoch` suggests a copy from another cluster, and not a recreation: another
-    /// client has stored the offset, or its stamp names the current topic.
+    /// Whether a log that has not reached `epoch` suggests a copy from another cluster, and not a recreation:
+    /// another client has stored the offset, or its stamp names the current topic.
     pub may_be_copied: bool,
     /// The stamp of the claim's commits.
     pub stamp: Stamp,
@@ -161,11 +163,11 @@ pub fn decide(evidence: &Evidence) -> Start {
     Start { origin, offset, epoch, may_be_copied, stamp }
 }
 
-/// Whether ZooKeeper's offset shows that the offsets in both stores belong to a deleted topic. This decides where no
-/// stamp does.
+/// Whether ZooKeeper's offset shows that the offsets in both stores belong to a deleted topic. This decides
+/// where no stamp does.
 ///
-/// Dual commit writes ZooKeeper first. So Kafka's offset is as outdated as ZooKeeper's if it is a bridge's or the same.
-/// Any other is attributed to the current topic, because brokers drop a deleted topic's offsets.
+/// Dual commit writes ZooKeeper first. So Kafka's offset is as outdated as ZooKeeper's if it is a bridge's or
+/// the same. Any other is attributed to the current topic, because brokers drop a deleted topic's offsets.
 fn shows_recreation(node: InZookeeper, in_kafka: &InKafka, is_tagged: bool) -> bool {
     node.predates_topic && (is_tagged || in_kafka.offset.is_none_or(|offset| offset == node.offset))
 }
@@ -173,8 +175,8 @@ fn shows_recreation(node: InZookeeper, in_kafka: &InKafka, is_tagged: bool) -> b
 /// The lowest partition count with which the group is known to have read the topic, if there is any evidence.
 /// `own_stamp` is the stamp of the partition itself.
 ///
-/// If a stamp says 2, then partitions 2 and above were added while the group was reading. A stamp of a deleted topic
-/// counts as 0, because every partition of its successor is new.
+/// If a stamp says 2, then partitions 2 and above were added while the group was reading. A stamp of a
+/// deleted topic counts as 0, because every partition of its successor is new.
 fn first_partition_count(evidence: &Evidence, own_stamp: Option<Stamp>) -> Option<i32> {
     let Evidence { partition, survey, now, .. } = evidence;
 

@@ -18,18 +18,21 @@ pub enum TopicIdentity {
     Node(i64),
 }
 
-/// Says which topic an offset belongs to, and which of its partitions were added while the group was reading it.
+/// Says which topic an offset belongs to, and which of its partitions were added while the group was reading
+/// it.
 ///
-/// The text is `troupe:partitions=2,id=<32 hex digits>,cluster=<8 hex digits>`. `node=<zxid>` may replace `id`. Only
-/// `partitions` is required, and unknown keys are ignored.
+/// The text is `troupe:partitions=2,id=<32 hex digits>,cluster=<8 hex digits>`. `node=<zxid>` may replace
+/// `id`. Only `partitions` is required, and unknown keys are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stamp {
-    /// The topic's partition count when the group began to read it, or 0 if it was created or recreated since. Each owner
-    /// passes the number on. The current count would erase the evidence before an added partition has an offset.
+    /// The topic's partition count when the group began to read it, or 0 if it was created or recreated
+    /// since. Each owner passes the number on. The current count would erase the evidence before an added
+    /// partition has an offset.
     pub partitions: i32,
     /// `None` if the brokers report no topic ids.
     pub topic: Option<TopicIdentity>,
-    /// The CRC-32C of the cluster id. Mirrors copy an offset's metadata to clusters where the topic has another id.
+    /// The CRC-32C of the cluster id. Mirrors copy an offset's metadata to clusters where the topic has
+    /// another id.
     pub cluster: Option<u32>,
 }
 
@@ -63,8 +66,8 @@ impl Stamp {
         Some(Self { partitions: partitions?, ..stamp })
     }
 
-    /// The text of the stamp for a claim with durable state, whose commit includes the seal with this number. It ends with
-    /// `,state=<seal>`, unless the number is 0.
+    /// The text of the stamp for a claim with durable state, whose commit includes the seal with this number.
+    /// It ends with `,state=<seal>`, unless the number is 0.
     #[doc(hidden)]
     pub fn with_seal(&self, seal: u64) -> String {
         if seal == 0 { self.to_string() } else { format!("{self},{SEAL_FIELD}{seal}") }
@@ -76,8 +79,8 @@ impl Stamp {
         field_in(text, SEAL_FIELD).unwrap_or(0)
     }
 
-    /// The text of the stamp for an offset before which the inputs from `output_end` on have had no output. It ends with
-    /// `,emitted=<output_end>`.
+    /// The text of the stamp for an offset before which the inputs from `output_end` on have had no output.
+    /// It ends with `,emitted=<output_end>`.
     #[doc(hidden)]
     pub fn with_output_end(&self, output_end: i64) -> String {
         format!("{self},{OUTPUT_END_FIELD}{output_end}")
@@ -98,7 +101,8 @@ impl Stamp {
     pub fn is_of_other_topic(&self, now: &Self) -> Option<bool> {
         match self.topic.zip(now.topic)? {
             (TopicIdentity::Id(then), TopicIdentity::Id(now)) => Some(then != now),
-            // A lower transaction than before means that the nodes were copied to a new ZooKeeper, which proves nothing.
+            // A lower transaction than before means that the nodes were copied to a new ZooKeeper, which
+            // proves nothing.
             (TopicIdentity::Node(then), TopicIdentity::Node(now)) if then <= now => Some(then < now),
             _ => None,
         }

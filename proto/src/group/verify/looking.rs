@@ -16,21 +16,23 @@ pub struct Looking {
     offsets: Duration,
     /// The first complete view, or the latest view until there is one.
     first: Option<GroupView>,
-    /// Partitions that have been caught up or advancing in some view. Records that arrive later must not make them
-    /// count as stuck, because their commit may not be due yet.
+    /// Partitions that have been caught up or advancing in some view. Records that arrive later must not make
+    /// them count as stuck, because their commit may not be due yet.
     read: BTreeSet<(String, i32)>,
     /// Since when every verdict has had a problem that no commit can resolve, or has been incomplete.
     wrong_since: Option<Duration>,
 }
 
 impl Looking {
-    /// Creates a verification. `structure` limits how long members and owners may be continuously wrong. `offsets`
-    /// limits the time until every lagging offset has advanced, and should exceed `auto.commit.interval.ms`.
+    /// Creates a verification. `structure` limits how long members and owners may be continuously wrong.
+    /// `offsets` limits the time until every lagging offset has advanced, and should exceed
+    /// `auto.commit.interval.ms`.
     pub fn new(structure: Duration, offsets: Duration) -> Self {
         Self { structure, offsets, first: None, read: BTreeSet::new(), wrong_since: None }
     }
 
-    /// Returns the verdict on `view` and the time left for the group to recover, or `None` if the verdict is final.
+    /// Returns the verdict on `view` and the time left for the group to recover, or `None` if the verdict is
+    /// final.
     pub fn judge(&mut self, view: &GroupView, now: Duration) -> (Verdict, Option<Duration>) {
         if self.first.as_ref().is_none_or(|first| !first.errors.is_empty()) {
             self.first = Some(view.clone());

@@ -1,8 +1,9 @@
-//! Verifies that every partition is owned by a registered member with a live session, and that its offset advances.
-//! This extends Kafka's `VerifyConsumerRebalance`, which only checks that each owner is a registered thread.
+//! Verifies that every partition is owned by a registered member with a live session, and that its offset
+//! advances. This extends Kafka's `VerifyConsumerRebalance`, which only checks that each owner is a
+//! registered thread.
 //!
-//! A partition has one owner node, and an ephemeral node proves that its session is alive. In a group that has moved to
-//! the brokers, the group coordinator's assignment counts for members that are not registered.
+//! A partition has one owner node, and an ephemeral node proves that its session is alive. In a group that
+//! has moved to the brokers, the group coordinator's assignment counts for members that are not registered.
 
 mod looking;
 mod reason;
@@ -39,7 +40,8 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Adds a problem for each member of the broker group that reads beside a group which has not been switched.
+    /// Adds a problem for each member of the broker group that reads beside a group which has not been
+    /// switched.
     #[doc(hidden)]
     pub fn add_outsiders(&mut self, group: &str, blockers: &[MoveBlocker]) {
         for outsider in blockers.iter().filter(|blocker| matches!(blocker, MoveBlocker::Outsider { .. })) {
@@ -69,8 +71,9 @@ struct ComparedViews<'a> {
 
 /// Verifies a group from two views taken some time apart. For a group without lag, they may be the same view.
 ///
-/// Ownership and sessions are checked in `later`. An offset passes if it is at the log end or has advanced since
-/// `earlier`. Either store counts, because the members' store is unknown and an unused one may contain anything.
+/// Ownership and sessions are checked in `later`. An offset passes if it is at the log end or has advanced
+/// since `earlier`. Either store counts, because the members' store is unknown and an unused one may contain
+/// anything.
 pub fn verify(earlier: &GroupView, later: &GroupView) -> Verdict {
     let before = earlier.partitions.iter().map(|shown| ((shown.topic.as_str(), shown.partition), shown));
     let views =
@@ -261,7 +264,8 @@ fn streams_for(member: &GroupMember, topic: &str) -> Option<u32> {
         _ => return None,
     };
 
-    // The member may have `exclude.internal.topics=false`, so an internal topic is not kept out of its filter.
+    // The member may have `exclude.internal.topics=false`, so an internal topic is not kept out of its
+    // filter.
     let kept_out: &[&str] = if INTERNAL_TOPICS.contains(&topic) { &[] } else { INTERNAL_TOPICS };
     let expanded = Member::expand(member.id.as_str(), &filtered, &[topic.to_owned()], kept_out).ok()?;
     Some(expanded.topics.get(topic).copied().unwrap_or(0))

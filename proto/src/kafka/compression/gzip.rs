@@ -1,4 +1,5 @@
-//! gzip, by zlib-rs directly: selecting it through flate2 would switch the backend of the application's own flate2.
+//! gzip, by zlib-rs directly: selecting it through flate2 would switch the backend of the application's own
+//! flate2.
 
 use super::output::Output;
 use super::{Compression, CompressionError};

@@ -1,4 +1,5 @@
-//! Decompression of record batches into bounded, reused buffers, and compression of the records that Troupe writes.
+//! Decompression of record batches into bounded, reused buffers, and compression of the records that Troupe
+//! writes.
 //!
 //! Each codec is a default crate feature of the same name. A batch with a disabled codec causes an error.
 
@@ -26,7 +27,8 @@ pub const DEFAULT_LIMIT: usize = 64 << 20;
 /// The bits of the attributes of a batch or message that hold the number of its codec.
 pub(crate) const CODEC_MASK: i16 = 0x07;
 
-/// Compresses `input` as Kafka's Java client reads it. Returns `None` without a codec, or if its feature is disabled.
+/// Compresses `input` as Kafka's Java client reads it. Returns `None` without a codec, or if its feature is
+/// disabled.
 #[doc(hidden)]
 #[allow(unused_variables, reason = "without codecs there is nothing to run")]
 pub fn compress(codec: Compression, input: &[u8]) -> Option<Vec<u8>> {
@@ -145,8 +147,8 @@ pub enum Lz4Header {
 
 /// Decompresses batches, reusing buffers and codec state.
 ///
-/// An output buffer is reused once all its slices are dropped. One buffer is enough if each batch and its records are
-/// dropped before the next is decoded.
+/// An output buffer is reused once all its slices are dropped. One buffer is enough if each batch and its
+/// records are dropped before the next is decoded.
 #[derive(Debug)]
 pub struct Decompressor {
     limit: usize,
@@ -162,8 +164,8 @@ impl Default for Decompressor {
 }
 
 impl Decompressor {
-    /// Creates a decompressor that limits each batch to `limit` bytes (at most 2 GiB). Growing a buffer copies it, so
-    /// peak memory can approach twice the limit.
+    /// Creates a decompressor that limits each batch to `limit` bytes (at most 2 GiB). Growing a buffer
+    /// copies it, so peak memory can approach twice the limit.
     pub fn new(limit: usize) -> Self {
         Self {
             limit: limit.min(i32::MAX as usize),

@@ -43,7 +43,8 @@ impl Pool {
         self.kept.remove(index)
     }
 
-    /// Pools the buffer at its full initialised length, to avoid zeroing it again, and returns the filled part.
+    /// Pools the buffer at its full initialised length, to avoid zeroing it again, and returns the filled
+    /// part.
     pub(super) fn keep(&mut self, output: Output) -> Bytes {
         let filled = output.filled;
         let whole = output.buffer.freeze();

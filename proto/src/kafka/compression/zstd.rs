@@ -9,8 +9,8 @@ const TOO_SMALL: usize = (ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall as usize).
 
 /// A lazily created, reused decoder, which takes about 100 KiB outside Rust's allocator.
 ///
-/// Decoding in one call uses the output as the window. A streaming decoder would allocate the window that the frame
-/// declares, which can exceed 128 MiB regardless of the content.
+/// Decoding in one call uses the output as the window. A streaming decoder would allocate the window that the
+/// frame declares, which can exceed 128 MiB regardless of the content.
 #[derive(Default)]
 pub(super) struct State {
     decoder: Option<DCtx<'static>>,

@@ -1,5 +1,5 @@
-//! Fetch 13, which identifies topics by their ids. A position in a deleted topic then cannot be used to read a new topic
-//! of the same name.
+//! Fetch 13, which identifies topics by their ids. A position in a deleted topic then cannot be used to read
+//! a new topic of the same name.
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ pub struct TopicIds {
 }
 
 impl TopicIds {
-    /// Collects the ids of some topics, which may repeat. Returns `None` if they must be fetched by name instead, because
-    /// one of them has no id, or two different ones.
+    /// Collects the ids of some topics, which may repeat. Returns `None` if they must be fetched by name
+    /// instead, because one of them has no id, or two different ones.
     pub fn of<'a>(topics: impl IntoIterator<Item = (&'a Arc<str>, Option<TopicId>)>) -> Option<Self> {
         let mut ids = Self::default();
         for (name, id) in topics {
@@ -54,7 +54,8 @@ impl TopicIds {
     }
 }
 
-/// A fetch that sends the ids of its topics. Only `FetchDecoder::by_id` can read the response, which has no names.
+/// A fetch that sends the ids of its topics. Only `FetchDecoder::by_id` can read the response, which has no
+/// names.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct FetchByIdRequest<'a> {

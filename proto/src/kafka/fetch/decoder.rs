@@ -6,12 +6,12 @@ use crate::kafka::metadata::TopicId;
 use crate::kafka::wire::{NULL_LENGTH, Reader, WireError, WireProblem, varint};
 use std::sync::Arc;
 
-/// Decodes a Fetch response while it arrives, so that each record set can be read from the socket straight into a
-/// buffer of its partition, and no buffer of the whole response's size is needed.
+/// Decodes a Fetch response while it arrives, so that each record set can be read from the socket straight
+/// into a buffer of its partition, and no buffer of the whole response's size is needed.
 ///
 /// Call [`Self::next`] with all unconsumed bytes, then discard the bytes that it consumed. After
-/// [`FetchPart::Partition`], take `records_size` bytes from the stream before the next call; some of them may already
-/// be in your buffer.
+/// [`FetchPart::Partition`], take `records_size` bytes from the stream before the next call; some of them may
+/// already be in your buffer.
 #[derive(Debug, Clone)]
 pub struct FetchDecoder {
     version: i16,
@@ -70,7 +70,8 @@ impl FetchDecoder {
         Ok(Self { version, position: 0, left: body_size, expects: Expects::Head, ids: None })
     }
 
-    /// Like [`Self::new`], for the response to a `FetchByIdRequest`. `ids` must have all topics of its fetch session.
+    /// Like [`Self::new`], for the response to a `FetchByIdRequest`. `ids` must have all topics of its fetch
+    /// session.
     #[doc(hidden)]
     pub fn by_id(ids: Arc<TopicIds>, body_size: usize) -> Self {
         Self { version: BY_ID_VERSION, position: 0, left: body_size, expects: Expects::Head, ids: Some(ids) }

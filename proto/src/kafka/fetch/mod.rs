@@ -9,8 +9,8 @@
 //! | 9, 10, 11 | leader epoch; zstd; rack and preferred read replica |
 //! | 13 | topic ids instead of names (KIP-516), in the flexible encoding of version 12; see `FetchByIdRequest` |
 //!
-//! Below version 10, a broker returns error 76 for topics *configured* for zstd. Batches that a producer compressed
-//! with zstd are returned from version 4 (observed on 2.8.2).
+//! Below version 10, a broker returns error 76 for topics *configured* for zstd. Batches that a producer
+//! compressed with zstd are returned from version 4 (observed on 2.8.2).
 
 mod by_id;
 mod decoder;

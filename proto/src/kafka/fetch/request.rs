@@ -21,8 +21,8 @@ pub struct FetchRequest {
     pub min_bytes: i32,
     /// Bytes that the response should not exceed; sent from version 3.
     pub max_bytes: i32,
-    /// From version 4: read only up to the last stable offset. The response still contains aborted batches, and lists
-    /// their transactions.
+    /// From version 4: read only up to the last stable offset. The response still contains aborted batches,
+    /// and lists their transactions.
     pub read_committed: bool,
     /// From version 7: the session, or 0.
     pub session_id: i32,

@@ -62,7 +62,8 @@ pub struct FetchedPartition {
     pub aborted: Vec<AbortedTransaction>,
     /// From version 11: the replica to read from instead.
     pub preferred_read_replica: Option<i32>,
-    /// A slice of the response with zero or more batches, the last possibly truncated. See [`crate::kafka::records`].
+    /// A slice of the response with zero or more batches, the last possibly truncated. See
+    /// [`crate::kafka::records`].
     pub records: Bytes,
 }
 

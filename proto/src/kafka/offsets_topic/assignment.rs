@@ -16,10 +16,11 @@ pub struct ConsumerAssignment {
 }
 
 impl ConsumerAssignment {
-    /// Reads [`GroupMember::assignment`](super::GroupMember::assignment) of a group whose protocol type is `consumer`.
+    /// Reads [`GroupMember::assignment`](super::GroupMember::assignment) of a group whose protocol type is
+    /// `consumer`.
     ///
-    /// Empty input is an empty assignment: the leader omitted the member. Versions above 3 only append fields, which
-    /// are ignored, as in Kafka's consumers.
+    /// Empty input is an empty assignment: the leader omitted the member. Versions above 3 only append
+    /// fields, which are ignored, as in Kafka's consumers.
     ///
     /// # Errors
     /// [`WireError`] names the field that cannot be read; groups of other protocol types have other formats.

@@ -16,8 +16,8 @@
 //! ```
 //!
 //! # Decoding rules
-//! - Decoding never fails: unknown or corrupt records are returned with their bytes, because an upgraded broker may
-//!   write new versions while a reader is running.
+//! - Decoding never fails: unknown or corrupt records are returned with their bytes, because an upgraded
+//!   broker may write new versions while a reader is running.
 //! - The key version identifies the record type. Key versions 3 and later (Kafka 4.0: KIP-848, share and
 //!   streams groups) are [`OffsetsRecord::Unknown`].
 //! - Bytes after the last known field are ignored, as in Kafka's readers.
@@ -125,7 +125,8 @@ impl<T> RecordValue<T> {
     }
 }
 
-/// Decodes a record's key and value. Unknown or malformed data is returned as raw bytes; see [`OffsetsRecord`].
+/// Decodes a record's key and value. Unknown or malformed data is returned as raw bytes; see
+/// [`OffsetsRecord`].
 pub fn decode(key: Option<&[u8]>, value: Option<Bytes>) -> OffsetsRecord {
     read_record(key, value.clone()).unwrap_or_else(|error| OffsetsRecord::Damaged {
         key: key.map(Bytes::copy_from_slice),
@@ -176,8 +177,8 @@ fn read_value<T>(
 
 /// The partition of the offsets topic that stores a group's records. Its leader is the group coordinator.
 ///
-/// `partitions` is the topic's actual partition count; `offsets.topic.num.partitions` (default 50) applies only at
-/// creation. Like Kafka since 0.8.2, this takes the [`java_index`] of the name's [`java_hash`].
+/// `partitions` is the topic's actual partition count; `offsets.topic.num.partitions` (default 50) applies
+/// only at creation. Like Kafka since 0.8.2, this takes the [`java_index`] of the name's [`java_hash`].
 pub fn partition_for_group(group: &str, partitions: NonZeroU32) -> i32 {
     // The index is at most `i32::MAX`, so the cast is lossless.
     java_index(java_hash(group), partitions) as i32

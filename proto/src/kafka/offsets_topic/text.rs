@@ -1,11 +1,11 @@
 //! Reproduces the output of Kafka's console consumer formatters for the offsets topic.
 //!
-//! - The output changed between releases. Class names specific to 0.9 and 0.10 select those releases' format. Otherwise
-//!   the value's version selects the format: that of Kafka 0.9 to 2.0 for offsets of versions 0 and 1, that
-//!   of Kafka 2.1 for later offsets, and that of Kafka 3.9 for groups from version 3.
+//! - The output changed between releases. Class names specific to 0.9 and 0.10 select those releases' format.
+//!   Otherwise the value's version selects the format: that of Kafka 0.9 to 2.0 for offsets of versions 0 and
+//!   1, that of Kafka 2.1 for later offsets, and that of Kafka 3.9 for groups from version 3.
 //! - Java prints members in hash map order; Troupe keeps the record's order.
-//! - A formatter ignores other record types. For an unreadable record of its own type it prints `UNKNOWN` or `DAMAGED`,
-//!   where Java's formatters fail.
+//! - A formatter ignores other record types. For an unreadable record of its own type it prints `UNKNOWN` or
+//!   `DAMAGED`, where Java's formatters fail.
 
 use super::{CommittedOffset, GroupMember, GroupMetadata, OffsetsRecord, RecordValue};
 use crate::TopicPartition;
@@ -35,7 +35,8 @@ pub enum OffsetsFormatter {
 }
 
 impl OffsetsFormatter {
-    /// Looks up a formatter by the Java class name given to `--formatter`. Returns `None` if it is unsupported.
+    /// Looks up a formatter by the Java class name given to `--formatter`. Returns `None` if it is
+    /// unsupported.
     pub fn of_class(name: &str) -> Option<Self> {
         // A shell keeps the backslash of `\$` inside single quotes.
         let name = name.trim().replace("\\$", "$");

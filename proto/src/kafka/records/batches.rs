@@ -39,15 +39,17 @@ pub struct RecordBatches {
 }
 
 impl RecordBatches {
-    /// Reads `records` from offset `from`. A broker returns whole batches, so the set may start before that offset.
+    /// Reads `records` from offset `from`. A broker returns whole batches, so the set may start before that
+    /// offset.
     pub fn new(records: Bytes, from: i64, options: DecodeOptions) -> Self {
         Self { records, at: 0, from, options, ended: false, partial: None }
     }
 
     /// Decodes the next batch. After the end or an error, always returns `None`.
     ///
-    /// Batches entirely before the requested offset are skipped without verification or decompression. Control batches
-    /// are still returned, because a [`super::TransactionFilter`] must see where transactions end.
+    /// Batches entirely before the requested offset are skipped without verification or decompression.
+    /// Control batches are still returned, because a [`super::TransactionFilter`] must see where transactions
+    /// end.
     pub fn next_batch(
         &mut self,
         decompressor: &mut Decompressor,

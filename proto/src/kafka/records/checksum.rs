@@ -4,8 +4,8 @@ use super::TimestampType;
 use super::layout::LOG_APPEND;
 use crate::kafka::wire::NULL_LENGTH;
 
-/// The CRC-32 of a record encoded as an uncompressed message of magic 0, or of magic 1 if it has a timestamp. Kafka's
-/// `ChecksumMessageFormatter` prints this value for any stored format. Headers are not included.
+/// The CRC-32 of a record encoded as an uncompressed message of magic 0, or of magic 1 if it has a timestamp.
+/// Kafka's `ChecksumMessageFormatter` prints this value for any stored format. Headers are not included.
 ///
 /// `timestamp` is -1 if the producer set none, and is ignored with [`TimestampType::None`].
 pub fn message_checksum(

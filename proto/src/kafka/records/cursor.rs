@@ -144,9 +144,9 @@ impl RecordCursor {
         }
     }
 
-    /// The fast path of [`Self::next`], for a well-formed record of magic 2 that is not skipped, and whose lengths and
-    /// deltas are below 2^20. In any other case, and for a last record of under 13 bytes, it returns `None` without
-    /// advancing; call [`Self::next`] then.
+    /// The fast path of [`Self::next`], for a well-formed record of magic 2 that is not skipped, and whose
+    /// lengths and deltas are below 2^20. In any other case, and for a last record of under 13 bytes, it
+    /// returns `None` without advancing; call [`Self::next`] then.
     ///
     /// Because the result has no error case, the record stays in registers until the caller stores it.
     #[inline(always)]

@@ -1,6 +1,7 @@
 use crate::kafka::compression::CompressionError;
 
-/// An unreadable entry in a record set. Earlier records have been returned; the caller adds the topic and partition.
+/// An unreadable entry in a record set. Earlier records have been returned; the caller adds the topic and
+/// partition.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("records from offset {offset}: {problem}; to skip them, set the position to {resume_at}")]
 #[non_exhaustive]

@@ -1,8 +1,8 @@
 //! Messages of magic 0 and 1.
 //!
-//! A wrapper is a message whose value is a compressed inner set; its own offset is that of its *last* inner message.
-//! Inner offsets are absolute in magic 0. In magic 1 they are relative and must be resolved from the last message,
-//! because compaction may have removed any of them.
+//! A wrapper is a message whose value is a compressed inner set; its own offset is that of its *last* inner
+//! message. Inner offsets are absolute in magic 0. In magic 1 they are relative and must be resolved from the
+//! last message, because compaction may have removed any of them.
 //!
 //! A *run* is a sequence of uncompressed messages with the same magic and timestamp type. It is returned as
 //! one [`RecordBatch`].
@@ -118,8 +118,8 @@ fn timestamp_type(magic: i8, attributes: i16) -> TimestampType {
     }
 }
 
-/// The leading run of uncompressed messages with the same magic and timestamp type; `None` if `set` starts with a
-/// wrapper.
+/// The leading run of uncompressed messages with the same magic and timestamp type; `None` if `set` starts
+/// with a wrapper.
 pub(super) fn uncompressed_run(
     set: &Bytes,
     first: &Entry,

@@ -1,9 +1,9 @@
 //! Record sets: what a Fetch response holds per partition.
 //!
-//! A record set is a sequence of entries: *batches* (magic 2) or *messages* (magic 0 and 1). A message is either
-//! uncompressed or a *wrapper* around a compressed inner set. [`extent`] finds the next fetch offset without decoding,
-//! [`RecordBatches`] verifies and decompresses one entry at a time, and [`RecordCursor`] decodes an entry's records
-//! lazily, without allocating.
+//! A record set is a sequence of entries: *batches* (magic 2) or *messages* (magic 0 and 1). A message is
+//! either uncompressed or a *wrapper* around a compressed inner set. [`extent`] finds the next fetch offset
+//! without decoding, [`RecordBatches`] verifies and decompresses one entry at a time, and [`RecordCursor`]
+//! decodes an entry's records lazily, without allocating.
 //!
 //! ```
 //! # use kafka_troupe_proto::kafka::compression::Decompressor;

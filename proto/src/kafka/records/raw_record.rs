@@ -19,7 +19,8 @@ impl Range32 {
         Some(Self { start, end: NonZeroU32::new(end)? })
     }
 
-    /// Returns the bytes of `payload` in the range. Panics if `payload` is too short, as another batch's may be.
+    /// Returns the bytes of `payload` in the range. Panics if `payload` is too short, as another batch's may
+    /// be.
     #[inline]
     pub fn of(self, payload: &[u8]) -> &[u8] {
         &payload[self.start as usize..self.end.get() as usize]
@@ -50,7 +51,8 @@ impl Range32 {
 pub struct RawRecord {
     /// The record's offset in the partition.
     pub offset: i64,
-    /// The timestamp in milliseconds since 1970, or -1 if the format has none. The batch has the timestamp type.
+    /// The timestamp in milliseconds since 1970, or -1 if the format has none. The batch has the timestamp
+    /// type.
     pub timestamp: i64,
     /// The key's range; `None` for a null key, which differs from an empty one.
     pub key: Option<Range32>,
@@ -80,7 +82,8 @@ impl RawRecord {
         (self.key.map_or(0, Range32::len) + self.value.map_or(0, Range32::len)) as u64
     }
 
-    /// Returns the part of `payload` that holds this record, and the record with its ranges relative to that part.
+    /// Returns the part of `payload` that holds this record, and the record with its ranges relative to that
+    /// part.
     pub fn cut_from(self, payload: &[u8]) -> (Self, &[u8]) {
         let mut records = [self];
         let part = Self::cut_all(&mut records, payload);

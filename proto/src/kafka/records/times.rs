@@ -15,14 +15,16 @@ const AGE_PER_RESOLUTION: u64 = 50;
 /// The most marks of a partition, which take 16 KiB. Beyond that, neighbouring marks are merged.
 const MOST_MARKS: usize = 1_024;
 
-/// The timestamps of one partition's unacknowledged batches, from their headers. All times are epoch milliseconds.
+/// The timestamps of one partition's unacknowledged batches, from their headers. All times are epoch
+/// milliseconds.
 ///
 /// A *mark* gives a run of offsets the timestamp of its first batch. The marks `(10, t)` and `(25, u)` say
 /// that the offsets before 10 were written at about `t`, and 10 to 24 at about `u`.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct RecordTimes {
-    /// Runs of offsets in ascending order, each as its end and its timestamp, which is negative if there is none.
+    /// Runs of offsets in ascending order, each as its end and its timestamp, which is negative if there is
+    /// none.
     marks: VecDeque<(i64, i64)>,
     /// An offset that is known to exist but is not fetched, and its estimated timestamp.
     unfetched: Option<(i64, i64)>,
@@ -75,7 +77,8 @@ impl RecordTimes {
         }
     }
 
-    /// Merges marks at the resolution of their present age, or at a coarser one, until a quarter of them are gone.
+    /// Merges marks at the resolution of their present age, or at a coarser one, until a quarter of them are
+    /// gone.
     fn thin_out(&mut self, now: i64) {
         let mut marks = Vec::from(std::mem::take(&mut self.marks));
         let mut coarseness = 1_u64;
@@ -96,9 +99,9 @@ impl RecordTimes {
         self.marks = marks.into();
     }
 
-    /// The age of the record at `acked` in a log that ends at `end`; `None` if the records have no timestamps. A record
-    /// that was written after the last fetch has no known timestamp, so its age counts from the first call
-    /// for it.
+    /// The age of the record at `acked` in a log that ends at `end`; `None` if the records have no
+    /// timestamps. A record that was written after the last fetch has no known timestamp, so its age counts
+    /// from the first call for it.
     pub fn age(&mut self, acked: i64, end: i64, now: i64) -> Option<u64> {
         let time = match self.marks.iter().find(|(mark_end, _)| *mark_end > acked) {
             Some((_, time)) => *time,
@@ -158,8 +161,8 @@ pub struct LaterBatch {
     pub timestamp: i64,
 }
 
-/// Finds the first batch that ends after the offset `from` and may have been written after `time`. That includes each batch
-/// or message without a timestamp.
+/// Finds the first batch that ends after the offset `from` and may have been written after `time`. That
+/// includes each batch or message without a timestamp.
 #[doc(hidden)]
 pub fn first_later(records: &[u8], from: i64, time: i64) -> Option<LaterBatch> {
     let mut position = 0;

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 /// Filters out the batches of aborted transactions, for `isolation.level=read_committed`.
 ///
-/// Create one filter per record set, and pass it every batch from [`super::RecordBatches`] in order. After a corrupt
-/// entry, fetch again instead of continuing in the same set: the entry may have been a marker.
+/// Create one filter per record set, and pass it every batch from [`super::RecordBatches`] in order. After a
+/// corrupt entry, fetch again instead of continuing in the same set: the entry may have been a marker.
 ///
-/// The broker lists aborted transactions from the fetch offset, so the filter must also see abort markers before the
-/// read position. Otherwise it would drop the producer's later committed records.
+/// The broker lists aborted transactions from the fetch offset, so the filter must also see abort markers
+/// before the read position. Otherwise it would drop the producer's later committed records.
 #[derive(Debug, Clone, Default)]
 pub struct TransactionFilter {
     /// The aborted transactions that have not begun. The next to begin is at the end.

@@ -185,16 +185,16 @@ impl BatchHeader {
     }
 }
 
-/// Encodes uncompressed messages of magic 0 or 1 (for brokers before 0.11), with offsets from 0. Magic 0 has no
-/// timestamps, and neither format has headers. Fails above 2 GiB.
+/// Encodes uncompressed messages of magic 0 or 1 (for brokers before 0.11), with offsets from 0. Magic 0 has
+/// no timestamps, and neither format has headers. Fails above 2 GiB.
 pub fn write_messages(magic: i8, records: &[NewRecord<'_>]) -> Result<Bytes, WireError> {
     message_set(magic, Compression::None, records)
 }
 
 /// One record as a producer sends it, in the format of `magic` (0, 1 or 2). Errors above 2 GiB.
 ///
-/// With `compress` the result uses gzip, which every broker and client supports, if that makes it smaller and the crate
-/// feature `gzip` is enabled.
+/// With `compress` the result uses gzip, which every broker and client supports, if that makes it smaller and
+/// the crate feature `gzip` is enabled.
 pub fn write_record(magic: i8, record: &NewRecord<'_>, compress: bool) -> Result<Bytes, WireError> {
     let codec = if compress { Compression::Gzip } else { Compression::None };
     if magic < 2 {

@@ -200,8 +200,9 @@ impl<B: AsRef<[u8]>> Reader<B> {
         self.variable_length(what, varint::varlong)
     }
 
-    /// Ends the message. Unread bytes are an error, because they indicate a different layout. Responses are not
-    /// checked in this way: some compatible brokers and proxies append bytes, which the Java client ignores.
+    /// Ends the message. Unread bytes are an error, because they indicate a different layout. Responses are
+    /// not checked in this way: some compatible brokers and proxies append bytes, which the Java client
+    /// ignores.
     pub fn finish(self, what: &'static str) -> Read<()> {
         match self.remaining() {
             0 => Ok(()),
@@ -209,7 +210,8 @@ impl<B: AsRef<[u8]>> Reader<B> {
         }
     }
 
-    /// Reads a compact length (stored plus one, 0 for null) in a flexible message, and otherwise calls `fixed`.
+    /// Reads a compact length (stored plus one, 0 for null) in a flexible message, and otherwise calls
+    /// `fixed`.
     fn length(&mut self, what: &'static str, fixed: impl Fn(&mut Self) -> Read<i64>) -> Read<i64> {
         if self.flexible { Ok(self.unsigned_varint(what)? as i64 - 1) } else { fixed(self) }
     }

@@ -11,7 +11,8 @@ const COMPACT_NULL: u8 = 0;
 /// [`Writer::finish`] reports any value too long for its length field, so encoders need no error handling.
 /// Each method that writes a length takes `what`, the field's name for that error.
 ///
-/// Lengths and counts of strings and arrays are of fixed size, or varints after [`Self::begin_flexible`] (KIP-482).
+/// Lengths and counts of strings and arrays are of fixed size, or varints after [`Self::begin_flexible`]
+/// (KIP-482).
 #[derive(Debug, Default)]
 pub struct Writer {
     out: BytesMut,

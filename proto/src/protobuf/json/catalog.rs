@@ -137,8 +137,8 @@ impl Catalog {
         self.descend(ROOT, full_name).or_else(|| BUILT_IN.descend(ROOT, full_name))
     }
 
-    /// Looks for a name in the scope of a field, and then in the scopes around it. A name that starts with a dot is a full
-    /// name. A type that the field's file has not imported is the last resort.
+    /// Looks for a name in the scope of a field, and then in the scopes around it. A name that starts with a
+    /// dot is a full name. A type that the field's file has not imported is the last resort.
     fn resolve(&self, field: &Field, name: &str) -> Option<Found<'_>> {
         if let Some(full_name) = name.strip_prefix('.') {
             return self.descend(ROOT, full_name);

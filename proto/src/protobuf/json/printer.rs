@@ -11,7 +11,8 @@ use super::scalar::{self, WRONG_WIRE_TYPE, quoted};
 use super::wire::{Occurrence, Wire};
 use crate::input::excerpt;
 
-/// The deepest nesting of messages, including those inside an `Any`. An unoptimized build needs up to 8 MiB of stack for it.
+/// The deepest nesting of messages, including those inside an `Any`. An unoptimized build needs up to 8 MiB
+/// of stack for it.
 pub const MAX_LEVELS: usize = 1000;
 /// The longest JSON. A few bytes of a message can repeat a long name.
 const MAX_JSON_BYTES: usize = 512 << 20;
@@ -44,7 +45,8 @@ impl Catalog {
     /// An `Any` of an unknown type becomes `{"@type":"URL","@base64":"DATA"}`.
     ///
     /// # Errors
-    /// Returns the reason if the bytes do not fit the type, use a type that no file defines, or are past a limit.
+    /// Returns the reason if the bytes do not fit the type, use a type that no file defines, or are past a
+    /// limit.
     pub fn json(&self, full_name: &str, encoded: &[u8]) -> Result<String, String> {
         let name = excerpt(full_name, MAX_QUOTED_BYTES);
         let Some(FieldType::Message(message_type)) = self.find(full_name).map(FieldType::of) else {
@@ -248,7 +250,8 @@ impl<'c> Printer<'c> {
         Ok(())
     }
 
-    /// Prints one value. If it has several occurrences, those of a message are merged, and otherwise the last one applies.
+    /// Prints one value. If it has several occurrences, those of a message are merged, and otherwise the last
+    /// one applies.
     fn value(&mut self, value_type: FieldType<'c>, occurrences: &[Wire<'_>]) -> Printed {
         let last = occurrences.last().copied().unwrap_or(Wire::zero(value_type.wire_type()));
 
@@ -343,7 +346,8 @@ impl<'c> MessageType<'c> {
 
         self.found.type_of(field, type_name).map(FieldType::of).ok_or_else(|| {
             format!(
-                "no file defines its type {}; decode with a descriptor set that has all imports, as in protobuf:FILE#MESSAGE",
+                "no file defines its type {}; decode with a descriptor set that has all imports, as in \
+                 protobuf:FILE#MESSAGE",
                 excerpt(type_name, MAX_QUOTED_BYTES)
             )
         })
@@ -374,12 +378,13 @@ impl<'c> MessageType<'c> {
         Ok(values)
     }
 
-    /// JSON leaves out a field that the schema lacks. That would mislead if the schema has it in a skipped statement.
+    /// JSON leaves out a field that the schema lacks. That would mislead if the schema has it in a skipped
+    /// statement.
     fn check_unknown(self, number: u32) -> Result<(), String> {
         let Some(skipped) = &self.message.skipped else { return Ok(()) };
         Err(format!(
-            "the number {number} is of no field, and the schema has a flaw at {skipped}; decode with a descriptor set, as in \
-             protobuf:FILE#MESSAGE"
+            "the number {number} is of no field, and the schema has a flaw at {skipped}; decode with a \
+             descriptor set, as in protobuf:FILE#MESSAGE"
         ))
     }
 }

@@ -20,7 +20,8 @@ pub(super) struct Occurrence<'m> {
     pub(super) value: Wire<'m>,
 }
 
-/// The deepest nesting of groups. A group has no length, so each level is scanned once for each group around it.
+/// The deepest nesting of groups. A group has no length, so each level is scanned once for each group around
+/// it.
 const MAX_GROUP_LEVELS: usize = 100;
 
 const CUT_OFF: &str = "a value is cut off";

@@ -160,8 +160,8 @@ fn not_json(data: &[u8], why: &serde_json::Error) -> String {
     }
 }
 
-/// Reads the endpoint of version 1. Later versions keep these fields for old readers, with a null host if there is no
-/// PLAINTEXT listener.
+/// Reads the endpoint of version 1. Later versions keep these fields for old readers, with a null host if
+/// there is no PLAINTEXT listener.
 fn host_and_port(node: &serde_json::Map<String, Value>) -> Result<BrokerEndpoint, String> {
     let host = match node.get("host") {
         Some(Value::String(host)) => Some(host.clone()).filter(|host| !host.is_empty()),

@@ -13,8 +13,8 @@ pub const DEFAULT_PORT: u16 = 2181;
 
 /// The servers of an ensemble, and the chroot below which Kafka keeps its nodes.
 ///
-/// The parser accepts spaces, a trailing slash, a lone `/`, empty entries and the same chroot after each host.
-/// Ambiguous input is an error. `Display` writes the canonical form.
+/// The parser accepts spaces, a trailing slash, a lone `/`, empty entries and the same chroot after each
+/// host. Ambiguous input is an error. `Display` writes the canonical form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectString {
     hosts: Vec<ServerAddress>,
@@ -36,7 +36,8 @@ pub enum ConnectStringError {
     Port(String, String),
     /// A chroot that ZooKeeper would refuse.
     #[error(
-        "{0:?} is not a valid chroot: path segments must not be empty, `.` or `..`, or contain control characters"
+        "{0:?} is not a valid chroot: path segments must not be empty, `.` or `..`, or contain control \
+         characters"
     )]
     Chroot(String),
     /// The chroots differ, or follow only some of the hosts.

@@ -1,9 +1,9 @@
 //! Registrations of members: `/consumers/<group>/ids/<consumer>`, which every member of the group reads.
 //!
-//! The encoding matches the Scala consumer of 0.8.2 to 0.11 byte for byte, because a member cannot rebalance while any
-//! registration is unreadable to it. Kafka 1.0.1 and later escape a filter twice, which breaks filters with a
-//! backslash. Troupe escapes a filter once. When it reads a filter that was escaped twice, it keeps the extra
-//! backslashes, as the Scala members do.
+//! The encoding matches the Scala consumer of 0.8.2 to 0.11 byte for byte, because a member cannot rebalance
+//! while any registration is unreadable to it. Kafka 1.0.1 and later escape a filter twice, which breaks
+//! filters with a backslash. Troupe escapes a filter once. When it reads a filter that was escaped twice, it
+//! keeps the extra backslashes, as the Scala members do.
 
 mod read;
 
@@ -92,7 +92,8 @@ pub struct Registration {
 /// A registration that no consumer can read. Scala members cannot rebalance until the node is removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "registration ids/{member} cannot be read: {reason}; Scala members cannot rebalance until that node is removed"
+    "registration ids/{member} cannot be read: {reason}; Scala members cannot rebalance until that node is \
+     removed"
 )]
 #[non_exhaustive]
 pub struct RegistrationError {
@@ -130,8 +131,8 @@ impl Registration {
 
     /// Parses the registration of `member`, accepting exactly what the most lenient Scala consumer accepts.
     ///
-    /// See [`unreadable_before_1_0`] for data that only older consumers reject. A valid Java filter that this crate
-    /// does not support is accepted here, and fails in [`Subscription::topic_filter`].
+    /// See [`unreadable_before_1_0`] for data that only older consumers reject. A valid Java filter that this
+    /// crate does not support is accepted here, and fails in [`Subscription::topic_filter`].
     pub fn parse(member: &str, data: &[u8]) -> Result<Self, RegistrationError> {
         read::registration(data).map_err(|reason| RegistrationError { member: member.to_owned(), reason })
     }

@@ -40,8 +40,8 @@ fn topics_in_written_order(record: &Map<String, Value>, data: &[u8]) -> Result<V
     topics.into_iter().map(|(name, count)| Ok((name.clone(), streams(name, count)?))).collect()
 }
 
-/// Returns the reason if Scala consumers before 1.0 reject a registration that later ones and [`Registration::parse`]
-/// accept.
+/// Returns the reason if Scala consumers before 1.0 reject a registration that later ones and
+/// [`Registration::parse`] accept.
 ///
 /// Consumers before 1.0 parse every JSON number, in any field, as a 32-bit integer.
 pub fn unreadable_before_1_0(data: &[u8]) -> Option<String> {
@@ -52,8 +52,8 @@ pub fn unreadable_before_1_0(data: &[u8]) -> Option<String> {
     })
 }
 
-/// The order of the topics in a registration, which `Value` keeps only with serde_json's `preserve_order`. Enabling
-/// that feature would change the application's own JSON.
+/// The order of the topics in a registration, which `Value` keeps only with serde_json's `preserve_order`.
+/// Enabling that feature would change the application's own JSON.
 #[derive(Deserialize)]
 struct Written {
     subscription: KeyOrder,
@@ -123,7 +123,8 @@ fn streams(name: &str, count: &Value) -> Result<u32, String> {
     }
 }
 
-/// An unknown pattern or a missing filter means a static subscription. Only the first of several filters applies.
+/// An unknown pattern or a missing filter means a static subscription. Only the first of several filters
+/// applies.
 fn subscription(pattern: &str, topics: Vec<(String, u32)>) -> Subscription {
     match (pattern, topics.first().cloned()) {
         ("white_list", Some((filter, streams))) => Subscription::WhiteList { filter, streams },

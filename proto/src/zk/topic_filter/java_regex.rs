@@ -1,7 +1,7 @@
 //! Translates a regular expression of `java.util.regex` into one of the `regex` crate with the same meaning.
 //!
-//! The two share most syntax but differ in semantics (`\w`, `.`, `a++`, `[a--b]`, `(?i)`). Each construct is therefore
-//! parsed and rewritten, and unrecognised constructs are rejected.
+//! The two share most syntax but differ in semantics (`\w`, `.`, `a++`, `[a--b]`, `(?i)`). Each construct is
+//! therefore parsed and rewritten, and unrecognised constructs are rejected.
 
 use std::iter::Peekable;
 use std::str::Chars;

@@ -1,18 +1,19 @@
 //! Topic filters: the whitelists and blacklists of wildcard subscriptions, as Java regular expressions.
 //!
-//! Every member evaluates every member's filter, and all must get the same topics. A filter therefore either behaves
-//! exactly as in `java.util.regex` or is rejected.
+//! Every member evaluates every member's filter, and all must get the same topics. A filter therefore either
+//! behaves exactly as in `java.util.regex` or is rejected.
 
 mod java_regex;
 
 use regex::Regex;
 use thiserror::Error;
 
-/// Kafka's internal topics, which `exclude.internal.topics` (default true) excludes from wildcard subscriptions.
+/// Kafka's internal topics, which `exclude.internal.topics` (default true) excludes from wildcard
+/// subscriptions.
 pub const INTERNAL_TOPICS: &[&str] = &["__consumer_offsets", TRANSACTION_STATE];
 
-/// The internal topics of Scala consumers before 0.11, for which `.*` also matches the transaction state topic. See
-/// `troupe.internal.topics.peers`.
+/// The internal topics of Scala consumers before 0.11, for which `.*` also matches the transaction state
+/// topic. See `troupe.internal.topics.peers`.
 pub const INTERNAL_BEFORE_0_11: &[&str] = &["__consumer_offsets"];
 
 /// The topic that stores transaction state, since Kafka 0.11.
@@ -46,7 +47,8 @@ pub enum TopicFilterError {
     },
     /// The filter may be valid in Java, but this crate cannot evaluate it with the same result.
     #[error(
-        "topic filter {pattern:?} uses {construct}, which this consumer does not support; rewrite the filter without it"
+        "topic filter {pattern:?} uses {construct}, which this consumer does not support; rewrite the filter \
+         without it"
     )]
     Unsupported {
         /// The filter, normalised.
@@ -57,8 +59,8 @@ pub enum TopicFilterError {
 }
 
 impl TopicFilter {
-    /// Allows the topics whose whole name matches `filter`. Commas mean `|`, and spaces and surrounding quotes
-    /// are removed.
+    /// Allows the topics whose whole name matches `filter`. Commas mean `|`, and spaces and surrounding
+    /// quotes are removed.
     pub fn white_list(filter: &str) -> Result<Self, TopicFilterError> {
         Self::new(Kind::WhiteList, filter)
     }
@@ -75,8 +77,8 @@ impl TopicFilter {
         Ok(Self { kind, pattern, regex })
     }
 
-    /// Whether the filter selects `topic`. Always `false` for `kept_out`, the internal topics that the *evaluating*
-    /// member excludes (`ConsumerConfig::kept_out_topics`).
+    /// Whether the filter selects `topic`. Always `false` for `kept_out`, the internal topics that the
+    /// *evaluating* member excludes (`ConsumerConfig::kept_out_topics`).
     pub fn allows(&self, topic: &str, kept_out: &[&str]) -> bool {
         let wanted = self.regex.is_match(topic) == (self.kind == Kind::WhiteList);
         wanted && !kept_out.contains(&topic)
@@ -93,8 +95,8 @@ impl TopicFilter {
     }
 }
 
-/// Normalises a filter as the old consumer does: trims it, replaces `,` with `|`, and removes spaces and surrounding
-/// quotes.
+/// Normalises a filter as the old consumer does: trims it, replaces `,` with `|`, and removes spaces and
+/// surrounding quotes.
 ///
 /// As a result, a filter cannot match a comma, and `{1,3}` is an error.
 pub fn normalise(filter: &str) -> String {

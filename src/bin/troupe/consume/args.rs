@@ -27,7 +27,12 @@ pub struct Args {
     #[command(flatten)]
     pub simple: SimpleArgs,
     /// The number of streams that share the partitions
-    #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    #[arg(
+        long,
+        default_value_t = 1,
+        value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..=1_000)
+    )]
     pub threads: u32,
     /// Start at the oldest record (auto.offset.reset=smallest). A broker group resumes at its offsets;
     /// a ZooKeeper group that has offsets requires --delete-consumer-offsets
@@ -48,14 +53,14 @@ pub struct Args {
     /// Report and skip a record that cannot be read or decoded, instead of exiting with an error
     #[arg(long, alias = "skip-on-error")]
     pub skip_message_on_error: bool,
-    /// The record format: default, logging, no-op, checksum, json (same as --output json), hex, or a Kafka formatter
-    /// class
+    /// The record format: default, logging, no-op, checksum, json (same as --output json), hex, or a Kafka
+    /// formatter class
     #[arg(long, value_name = "NAME")]
     pub formatter: Option<String>,
-    /// A formatter property: print.key, print.value, print.timestamp, print.headers, print.partition, print.offset,
-    /// print.schema.ids (true or false), key.separator, line.separator, headers.separator, schema.id.separator,
-    /// null.literal, protobuf.index.counting (java, go or normalizing-java), protobuf.optional.indexes. Other
-    /// keys are passed to the consumer. May be repeated
+    /// A formatter property: print.key, print.value, print.timestamp, print.headers, print.partition,
+    /// print.offset, print.schema.ids (true or false), key.separator, line.separator, headers.separator,
+    /// schema.id.separator, null.literal, protobuf.index.counting (java, go or normalizing-java),
+    /// protobuf.optional.indexes. Other keys are passed to the consumer. May be repeated
     #[arg(long, alias = "formatter-property", value_name = "KEY=VALUE", value_parser = key_value)]
     pub property: Vec<(String, String)>,
     /// A file of formatter properties; --property overrides it
@@ -63,7 +68,8 @@ pub struct Args {
     pub formatter_config: Option<PathBuf>,
     /// How to decode keys: utf8, json, hex, base64, long, integer, short, double, float, boolean, uuid,
     /// protobuf:FILE#MESSAGE (FILE is a descriptor set), or a Kafka deserializer class. With --property
-    /// schema.registry.url=URL also avro, protobuf, or registry, which takes the format of each record's schema
+    /// schema.registry.url=URL also avro, protobuf, or registry, which takes the format of each record's
+    /// schema
     #[arg(long, alias = "key-deserializer", value_name = "NAME")]
     pub key_decoder: Option<String>,
     /// How to decode values; see --key-decoder
@@ -84,8 +90,8 @@ pub struct Topics {
     /// The topic to consume
     #[arg(long)]
     pub topic: Option<String>,
-    /// Consume the topics whose whole name matches one of these comma-separated Java regular expressions. A group also
-    /// picks up topics that are created later
+    /// Consume the topics whose whole name matches one of these comma-separated Java regular expressions. A
+    /// group also picks up topics that are created later
     #[arg(long, value_name = "REGEX", aliases = ["include", "allow-list"])]
     pub whitelist: Option<String>,
     /// Consume the topics whose whole name does not match
@@ -107,7 +113,8 @@ impl Args {
 }
 
 impl Topics {
-    /// The filter, or `None` for a single topic. As in Kafka's tool, `--topic` may be a whitelist such as `a,b`.
+    /// The filter, or `None` for a single topic. As in Kafka's tool, `--topic` may be a whitelist such as
+    /// `a,b`.
     pub fn filter(&self) -> Result<Option<TopicFilter>, TopicFilterError> {
         match (&self.topic, &self.whitelist, &self.blacklist) {
             (Some(topic), ..) if is_name(topic) => Ok(None),
@@ -136,10 +143,15 @@ fn is_name(topic: &str) -> bool {
 #[derive(clap::Args)]
 pub struct SimpleArgs {
     /// Read only this partition of --topic, without a group
-    #[arg(long, value_name = "N", requires = "topic", conflicts_with_all = ["group", "delete_consumer_offsets"])]
+    #[arg(
+        long,
+        value_name = "N",
+        requires = "topic",
+        conflicts_with_all = ["group", "delete_consumer_offsets"]
+    )]
     pub partition: Option<i32>,
-    /// Where to start in the partition: earliest (-2, the default), latest (-1), latest-N for the last N records, or an
-    /// offset
+    /// Where to start in the partition: earliest (-2, the default), latest (-1), latest-N for the last N
+    /// records, or an offset
     #[arg(long, value_name = "OFFSET", requires = "partition", allow_hyphen_values = true)]
     #[arg(conflicts_with = "from_beginning", value_parser = start_at)]
     pub offset: Option<StartAt>,

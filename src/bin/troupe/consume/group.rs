@@ -32,8 +32,8 @@ pub fn temporary_name() -> String {
     format!("console-consumer-{}", random % 100_000)
 }
 
-/// Checks that brokers are registered and that stored offsets do not conflict with the flags. A temporary group is
-/// renamed if its name is taken, because the existing group would be deleted on exit.
+/// Checks that brokers are registered and that stored offsets do not conflict with the flags. A temporary
+/// group is renamed if its name is taken, because the existing group would be deleted on exit.
 pub async fn prepare(
     config: &mut ConsumerConfig,
     is_temporary: bool,
@@ -89,8 +89,8 @@ async fn prepare_in_zookeeper(
     } else if args.from_beginning && has_offsets(admin, config).await? {
         let group = &config.group_id;
         return Ok(Readiness::Refused(format!(
-            "Found previous offset information for this group {group}. Please use --delete-consumer-offsets to delete \
-             previous offsets metadata"
+            "Found previous offset information for this group {group}. Please use --delete-consumer-offsets \
+             to delete previous offsets metadata"
         )));
     }
 
@@ -138,7 +138,8 @@ async fn delete_nodes(admin: &ZooKeeperAdmin, group: &str) -> Result<(), AdminEr
     }
 }
 
-/// Deletes a temporary group. Retries, because a member whose shutdown timed out may still be registered or commit.
+/// Deletes a temporary group. Retries, because a member whose shutdown timed out may still be registered or
+/// commit.
 pub async fn remove(config: &ConsumerConfig) {
     let begun = Instant::now();
 

@@ -1,5 +1,5 @@
-//! A group's offsets in Kafka (`offsets.storage=kafka`). Kafka's console consumer checked and deleted only those in
-//! ZooKeeper, so the ones in Kafka stayed in effect.
+//! A group's offsets in Kafka (`offsets.storage=kafka`). Kafka's console consumer checked and deleted only
+//! those in ZooKeeper, so the ones in Kafka stayed in effect.
 
 use std::time::Duration;
 
@@ -85,8 +85,8 @@ fn advice(config: &ConsumerConfig, error: &AdminError) -> Failure {
     };
 
     Failure::work(format!(
-        "{error}. Nothing was deleted, because the group's offsets in Kafka would still apply. To start over, run \
-         troupe groups reset {group} --all-topics --to-earliest --execute; then \
-         consume without --delete-consumer-offsets and --from-beginning"
+        "{error}. Nothing was deleted, because the group's offsets in Kafka would still apply. To start \
+         over, run troupe groups reset {group} --all-topics --to-earliest --execute; then consume without \
+         --delete-consumer-offsets and --from-beginning"
     ))
 }

@@ -42,9 +42,9 @@ pub async fn run(
     let mut config = settings.config(named_group.or(temporary_group.as_deref()))?;
     if config.coordination == Coordination::Share {
         return Err(Failure::usage(
-            "this command does not join share groups: each exit would use up a delivery of the records that it had \
-             locked but not printed, until the brokers drop them. To read the topic and leave the group's records \
-             alone, omit --group and set --consumer-property troupe.coordination=none",
+            "this command does not join share groups: each exit would use up a delivery of the records that \
+             it had locked but not printed, until the brokers drop them. To read the topic and leave the \
+             group's records alone, omit --group and set --consumer-property troupe.coordination=none",
         ));
     }
     let filter = args.topics.filter().map_err(Failure::usage)?;
@@ -73,7 +73,9 @@ pub async fn run(
     if is_temporary {
         tokio::select! {
             () = group::remove(&config) => {}
-            () = signals.next() => say!("interrupted: the temporary group {} may still exist", config.group_id),
+            () = signals.next() => {
+                say!("interrupted: the temporary group {} may still exist", config.group_id);
+            }
         }
     }
     outcome
@@ -82,8 +84,9 @@ pub async fn run(
 /// Warns that the member joins a group which `--group` did not ask for, and which may be an application's.
 fn warn_about_group_of_properties(config: &ConsumerConfig, settings: &Settings) {
     say!(
-        "warning: joining group {}, which the properties name. This takes partitions from its members, and moves its \
-         offsets past the printed records. To only read, add --consumer-property troupe.coordination=none",
+        "warning: joining group {}, which the properties name. This takes partitions from its members, and \
+         moves its offsets past the printed records. To only read, add --consumer-property \
+         troupe.coordination=none",
         shown(&config.group_id)
     );
 
@@ -130,7 +133,8 @@ async fn consume(
     outcome
 }
 
-/// Leaves the group, and reports what did not finish within `troupe.shutdown.timeout.ms` or before another signal.
+/// Leaves the group, and reports what did not finish within `troupe.shutdown.timeout.ms` or before another
+/// signal.
 async fn leave(system: &ConsumerHandle, signals: &mut ShutdownSignals) {
     tokio::select! {
         left = system.shutdown_within(system.config().shutdown_timeout) => {
@@ -197,7 +201,8 @@ impl Source for Membership {
 
         if self.system.config().offsets_storage == OffsetsStorage::Kafka {
             return Some(format!(
-                "stop the group and run troupe groups reset with --topic {topic}:{partition} --to-offset {resume_at}"
+                "stop the group and run troupe groups reset with --topic {topic}:{partition} --to-offset \
+                 {resume_at}"
             ));
         }
 

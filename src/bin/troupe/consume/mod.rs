@@ -61,7 +61,8 @@ fn mode(args: &Args, settings: &Settings) -> Result<Mode, Failure> {
     let needs_group = args.group.is_some() || args.delete_consumer_offsets;
     if settings.has_no_coordination() && needs_group {
         return Err(Failure::usage(
-            "troupe.coordination=none has no group; remove it, or remove --group and --delete-consumer-offsets",
+            "troupe.coordination=none has no group; remove it, or remove --group and \
+             --delete-consumer-offsets",
         ));
     }
 

@@ -39,8 +39,8 @@ pub trait Source {
     /// A way to skip the unreadable record other than `--skip-message-on-error`.
     fn advice(&self, unread: &ConsumeError) -> Option<String>;
 
-    /// Called when no record arrived in time. Names the partitions that could not be read, so that the timeout is not
-    /// mistaken for the end of the topic.
+    /// Called when no record arrived in time. Names the partitions that could not be read, so that the
+    /// timeout is not mistaken for the end of the topic.
     async fn timed_out(&mut self);
 
     /// Acknowledges the delivered records, but the last one only if it is finished.
@@ -103,9 +103,9 @@ impl Printing {
         self
     }
 
-    /// Prints until a limit, the end of the source or a signal, and acknowledges exactly the printed records. Printing
-    /// runs on its own thread. If stdout is blocked at a signal, that thread is abandoned and the source is not
-    /// returned.
+    /// Prints until a limit, the end of the source or a signal, and acknowledges exactly the printed records.
+    /// Printing runs on its own thread. If stdout is blocked at a signal, that thread is abandoned and the
+    /// source is not returned.
     pub async fn print<S: Source + Send + 'static>(
         self,
         mut source: S,

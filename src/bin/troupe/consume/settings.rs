@@ -98,8 +98,8 @@ impl Settings {
             None => self.0.push((RESET.to_owned(), "smallest".to_owned())),
             Some(other) => {
                 return Err(Failure::usage(format!(
-                    "Can't simultaneously specify --from-beginning and 'auto.offset.reset={other}', please remove one \
-                     option"
+                    "Can't simultaneously specify --from-beginning and 'auto.offset.reset={other}', please \
+                     remove one option"
                 )));
             }
         }
@@ -147,8 +147,8 @@ impl Settings {
         if groups.len() > 1 {
             let groups: Vec<_> = groups.iter().map(|group| format!("'{group}'")).collect();
             return Err(Failure::usage(format!(
-                "The group ids provided in different places (directly using '--group', via '--consumer-property', or \
-                 via '--consumer.config') do not match. Detected group ids: {}",
+                "The group ids provided in different places (directly using '--group', via \
+                 '--consumer-property', or via '--consumer.config') do not match. Detected group ids: {}",
                 groups.join(", ")
             )));
         }
@@ -169,13 +169,14 @@ impl Settings {
         let Parsed { mut config, report, .. } = builder.build_with_report().map_err(Failure::usage)?;
         print_warnings(&report);
 
-        // An application's file may set enable.auto.offset.store=false, but this tool relies on each pull to acknowledge
-        // the record that it has just printed.
+        // An application's file may set enable.auto.offset.store=false, but this tool relies on each pull to
+        // acknowledge the record that it has just printed.
         config.auto_offset_store = true;
         Ok(config)
     }
 
-    /// Like [`config_without_group`](Self::config_without_group), but ignores the servers and prints no warnings.
+    /// Like [`config_without_group`](Self::config_without_group), but ignores the servers and prints no
+    /// warnings.
     pub fn config_without_servers(&self) -> Result<ConsumerConfig, Failure> {
         let is_ignored = |key: &str| OF_SERVERS.contains(&key) || OF_GROUPS.contains(&key);
         Ok(self.parse_without(is_ignored)?.config)

@@ -1,5 +1,5 @@
-//! Consumes without a group: one partition, like Kafka's simple consumer shell, or whole topics if neither ZooKeeper
-//! nor `--group` is given.
+//! Consumes without a group: one partition, like Kafka's simple consumer shell, or whole topics if neither
+//! ZooKeeper nor `--group` is given.
 
 use std::io;
 use std::sync::Arc;
@@ -185,8 +185,8 @@ async fn all_partitions(
     if partitions.is_empty() {
         return Err(Failure::work(match &args.topics.topic {
             Some(topic) => format!("the topic {topic} does not exist"),
-            None => "no topic matches; with --bootstrap-server alone, topics created later are not read, unless you add \
-                     --consumer-property troupe.coordination=none"
+            None => "no topic matches; with --bootstrap-server alone, topics created later are not read, \
+                     unless you add --consumer-property troupe.coordination=none"
                 .to_owned(),
         }));
     }
@@ -290,8 +290,8 @@ fn failure(error: &PartitionReadError) -> Failure {
     match error {
         PartitionReadError::OutOfRange { partition, offset, log_start, log_end, .. } => {
             Failure::work(format!(
-                "{partition} has no offset {offset}: its log goes from {log_start} to {log_end}; set --offset to \
-                 earliest, latest, or an offset in that range"
+                "{partition} has no offset {offset}: its log goes from {log_start} to {log_end}; set \
+                 --offset to earliest, latest, or an offset in that range"
             ))
         }
         error => Failure::work(error),

@@ -1,8 +1,8 @@
 //! How far one partition has been redriven, and its form as a committed offset.
 //!
-//! The offset is that of the first unfinished record. The metadata is `CHECKSUM`, or `CHECKSUM END GAP...` if later
-//! records are finished. The running sums of the gaps are the offsets of the unfinished records before `END`.
-//! For example, offset 2 with `fe 8 2 3` means that all records before 8 are finished, except 2 and 5.
+//! The offset is that of the first unfinished record. The metadata is `CHECKSUM`, or `CHECKSUM END GAP...` if
+//! later records are finished. The running sums of the gaps are the offsets of the unfinished records before
+//! `END`. For example, offset 2 with `fe 8 2 3` means that all records before 8 are finished, except 2 and 5.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ use kafka_troupe::Record;
 pub struct Checkpoint {
     /// The offset after the last finished record.
     pub end: i64,
-    /// The checksum of that record, or empty if it is unknown. It reveals a log that was truncated or recreated and
-    /// has grown again.
+    /// The checksum of that record, or empty if it is unknown. It reveals a log that was truncated or
+    /// recreated and has grown again.
     checksum: String,
     /// The offsets of the letters before `end` whose writes failed. They are never more than one window of
     /// `redrive`, which stops after a window with a failure.

@@ -131,8 +131,8 @@ impl Checkpoints {
     /// The failure for a log that no longer has the records that were redriven up to `offset`.
     fn log_replaced(&self, key: &TopicPartition, offset: i64) -> Failure {
         Failure::No(format!(
-            "{key} was truncated or recreated after it was redriven up to offset {offset}. To redrive all its \
-             letters, first run {}",
+            "{key} was truncated or recreated after it was redriven up to offset {offset}. To redrive all \
+             its letters, first run {}",
             self.reset_command(key, "--to-earliest")
         ))
     }

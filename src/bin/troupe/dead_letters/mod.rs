@@ -30,13 +30,13 @@ use crate::reading::partitions;
 pub enum Command {
     /// Print the letters of a dead-letter topic
     ///
-    /// Reads Troupe's envelopes, Spring Kafka's headers, and the letters that brokers write for a share group, up to the
-    /// current end of the topic.
+    /// Reads Troupe's envelopes, Spring Kafka's headers, and the letters that brokers write for a share
+    /// group, up to the current end of the topic.
     List(list::Args),
     /// Write a group's letters to a topic that the group consumes
     ///
-    /// Without --execute, only shows the plan. Progress is committed as the group troupe-redrive.GROUP, so the next
-    /// run continues where this one ended. The letters stay in the dead-letter topic.
+    /// Without --execute, only shows the plan. Progress is committed as the group troupe-redrive.GROUP, so
+    /// the next run continues where this one ended. The letters stay in the dead-letter topic.
     Redrive(redrive::Args),
 }
 

@@ -32,7 +32,8 @@ pub fn is_letter(record: &Record) -> bool {
     record.headers().all(|header| header.key.starts_with(PREFIX.as_bytes())) && read(record).is_some()
 }
 
-/// Whether the record is a broker's letter that has only the position of its record. Redriving it would write an empty one.
+/// Whether the record is a broker's letter that has only the position of its record. Redriving it would write
+/// an empty one.
 pub fn lacks_record(record: &Record) -> bool {
     record.key().is_none() && record.value().is_none() && is_letter(record)
 }

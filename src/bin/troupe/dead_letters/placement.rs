@@ -69,16 +69,17 @@ impl Placement {
     pub fn check(&self, topic: &str) -> Result<(), Failure> {
         if let Some(gone) = self.missing {
             return Err(Failure::No(format!(
-                "a letter came from partition {gone} of {topic}, which does not exist: add it, or use another --to"
+                "a letter came from partition {gone} of {topic}, which does not exist: add it, or use \
+                 another --to"
             )));
         }
 
         say!("warning: every group that consumes {topic} receives the redriven records");
         if self.partitioner.is_none() && self.moved_by_murmur2 > 0 {
             say!(
-                "warning: letters return to their original partitions, but {topic} may have grown. To follow the \
-                 keys, add `--partitioner murmur2_random` for producers on Java or Troupe (moves {} of the letters), \
-                 or `--partitioner consistent_random` for librdkafka (moves {})",
+                "warning: letters return to their original partitions, but {topic} may have grown. To follow \
+                 the keys, add `--partitioner murmur2_random` for producers on Java or Troupe (moves {} of \
+                 the letters), or `--partitioner consistent_random` for librdkafka (moves {})",
                 self.moved_by_murmur2,
                 self.moved_by_crc32
             );

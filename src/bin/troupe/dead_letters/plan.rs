@@ -172,8 +172,8 @@ impl Plan {
             // Old brokers and ACLs can hide the setting, which must not prevent a redrive.
             if admin.is_compacted(to).await.unwrap_or(false) {
                 say!(
-                    "warning: {} is compacted, so each redriven record replaces any newer value of its key, for all its \
-                     readers; to keep those values, redrive --to a topic that is not compacted",
+                    "warning: {} is compacted, so each redriven record replaces any newer value of its key, \
+                     for all its readers; to keep those values, redrive --to a topic that is not compacted",
                     shown(to)
                 );
             }
@@ -192,14 +192,16 @@ impl Plan {
         }
         if let Some(first) = &self.first_uncopied {
             say!(
-                "warning: letters without a copy of their record are left out; the first is about {}, which `troupe \
-                 consume` can print. For later letters, set errors.deadletterqueue.copy.record.enable=true on the group",
+                "warning: letters without a copy of their record are left out; the first is about {}, which \
+                 `troupe consume` can print. For later letters, set \
+                 errors.deadletterqueue.copy.record.enable=true on the group",
                 shown(first)
             );
         }
         if self.has_broker_letters {
             say!(
-                "warning: the brokers keep no headers in their letters, so those records return without headers"
+                "warning: the brokers keep no headers in their letters, so those records return without \
+                 headers"
             );
         }
     }

@@ -33,15 +33,15 @@ pub struct Args {
     /// Redrive the letters of this group, and those that name no group
     #[arg(long, value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
     pub group: String,
-    /// Where to write (default: the group's first retry topic). Writing to the source topic repeats the records for
-    /// every group that consumes it
+    /// Where to write (default: the group's first retry topic). Writing to the source topic repeats the
+    /// records for every group that consumes it
     #[arg(long, value_name = "TOPIC", value_parser = NonEmptyStringValueParser::new())]
     pub to: Option<String>,
     /// Return each letter to the topic that it came from, where every group receives it again
     #[arg(long, conflicts_with = "to")]
     to_source: bool,
-    /// In a source topic, choose the partition by the key: murmur2_random (as in Java and Troupe) or consistent_random
-    /// (as in librdkafka). Default: the original partition
+    /// In a source topic, choose the partition by the key: murmur2_random (as in Java and Troupe) or
+    /// consistent_random (as in librdkafka). Default: the original partition
     #[arg(long, value_name = "NAME", value_parser = placement::partitioner)]
     pub partitioner: Option<Partitioner>,
     /// Write to --to even if that mixes the records of several topics, or it is another group's retry topic
@@ -69,8 +69,9 @@ impl Args {
         let source = self.to_source.then_some(stored.letter.topic.as_str());
         let Some(to) = self.to.as_deref().or(source).or(stored.retry_topic.as_deref()) else {
             return Err(Failure::usage(format!(
-                "the letter at {} names no retry topic: add `--to-source` to return each letter to its own topic \
-                 (this one to {}), where every group receives it again, or name another topic with --to",
+                "the letter at {} names no retry topic: add `--to-source` to return each letter to its own \
+                 topic (this one to {}), where every group receives it again, or name another topic with \
+                 --to",
                 place(record),
                 stored.letter.topic
             )));

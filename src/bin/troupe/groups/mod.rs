@@ -33,13 +33,13 @@ pub enum Command {
     List(list::Args),
     /// Show the owner, offset and lag of each partition of a group
     ///
-    /// --zookeeper looks in ZooKeeper, and --bootstrap-server in Kafka. With both, a group that exists in both is shown
-    /// twice, unless it is moving or has moved. Exits with 1 if a group does not exist.
+    /// --zookeeper looks in ZooKeeper, and --bootstrap-server in Kafka. With both, a group that exists in
+    /// both is shown twice, unless it is moving or has moved. Exits with 1 if a group does not exist.
     Describe(describe::Args),
     /// Delete groups that have no members
     ///
-    /// --zookeeper deletes from ZooKeeper, and --bootstrap-server from Kafka. You can give both. Exits with 1 if a
-    /// group has members or does not exist.
+    /// --zookeeper deletes from ZooKeeper, and --bootstrap-server from Kafka. You can give both. Exits with 1
+    /// if a group has members or does not exist.
     Delete(delete::Args),
     /// Reset the offsets of a stopped group; a dry run unless --execute is given
     Reset(reset::Args),
@@ -49,8 +49,8 @@ pub enum Command {
     Move(moving::Args),
     /// Show a live view of a group
     ///
-    /// --zookeeper looks in ZooKeeper, and --bootstrap-server in Kafka. With both, the group in ZooKeeper takes
-    /// precedence. Without a terminal, or with --output json, each refresh is printed.
+    /// --zookeeper looks in ZooKeeper, and --bootstrap-server in Kafka. With both, the group in ZooKeeper
+    /// takes precedence. Without a terminal, or with --output json, each refresh is printed.
     Watch(watch::Args),
 }
 

@@ -47,7 +47,8 @@ pub struct Args {
     /// Only show the state of the move (this is the default)
     #[arg(long)]
     dry_run: bool,
-    /// Switch even if checks fail, which can repeat or skip records; meant for a moved group that ZooKeeper has lost
+    /// Switch even if checks fail, which can repeat or skip records; meant for a moved group that ZooKeeper
+    /// has lost
     #[arg(long)]
     force: bool,
     /// How long --execute waits for the members, in milliseconds

@@ -67,7 +67,8 @@ async fn set(args: &Args, zookeeper: &ZooKeeperAdmin, output: Output) -> Outcome
         say!("dry run: --execute changes the cluster id of group {group:?} from {from} to {to}");
     }
     say!(
-        "offsets are not translated: if the logs differ, run `troupe groups reset` before you start the members"
+        "offsets are not translated: if the logs differ, run `troupe groups reset` before you start the \
+         members"
     );
     finish(printed, Ok(Answer::Yes))
 }

@@ -103,7 +103,8 @@ impl Snapshot {
         non_empty(&self.kafka.as_ref()?.state)
     }
 
-    /// Whether this is a share group. Its partitions have no owner, and their committed offset is the start offset.
+    /// Whether this is a share group. Its partitions have no owner, and their committed offset is the start
+    /// offset.
     pub fn is_share(&self) -> bool {
         self.kafka.as_ref().is_some_and(is_share)
     }

@@ -164,7 +164,8 @@ async fn read_group(zookeeper: &ZooKeeperAdmin, group: &str) -> Result<GroupRead
     }
 }
 
-/// Writes and syncs `FILE.partial`, and renames it if the export is complete. Returns the path that has the text.
+/// Writes and syncs `FILE.partial`, and renames it if the export is complete. Returns the path that has the
+/// text.
 fn write(path: &Path, text: &str, is_complete: bool) -> io::Result<PathBuf> {
     // A symlink is preserved: its target is replaced.
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());

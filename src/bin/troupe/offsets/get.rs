@@ -26,9 +26,14 @@ pub struct Args {
     /// The partitions, such as 0,1 (default: all)
     #[arg(long, value_name = "P,P", value_delimiter = ',')]
     pub partitions: Vec<i32>,
-    /// A comma-separated list of TOPIC, TOPIC:3, TOPIC:2-5 (excluding 5), TOPIC:2- or TOPIC:-5. TOPIC is a regular
-    /// expression; if empty, it matches all topics
-    #[arg(long, value_name = "TOPIC:P,..", value_delimiter = ',', conflicts_with_all = ["topic", "partitions"])]
+    /// A comma-separated list of TOPIC, TOPIC:3, TOPIC:2-5 (excluding 5), TOPIC:2- or TOPIC:-5. TOPIC is a
+    /// regular expression; if empty, it matches all topics
+    #[arg(
+        long,
+        value_name = "TOPIC:P,..",
+        value_delimiter = ',',
+        conflicts_with_all = ["topic", "partitions"]
+    )]
     pub topic_partitions: Vec<PartitionPattern>,
     /// latest (-1), earliest (-2), milliseconds since 1970, or a time such as 2026-11-30T12:00:00Z
     #[arg(long, default_value = "latest", allow_hyphen_values = true, value_parser = parse_time)]
@@ -49,7 +54,8 @@ const UNSUPPORTED_TIMES: &[&str] =
 fn parse_time(given: &str) -> Result<i64, String> {
     if UNSUPPORTED_TIMES.contains(&given) {
         return Err(format!(
-            "{given} is not supported; use latest (-1), earliest (-2) or a time, or Kafka's own kafka-get-offsets.sh"
+            "{given} is not supported; use latest (-1), earliest (-2) or a time, or Kafka's own \
+             kafka-get-offsets.sh"
         ));
     }
 

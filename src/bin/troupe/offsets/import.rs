@@ -37,7 +37,8 @@ pub struct Args {
     /// Only show the changes, and warn of unknown partitions and of offsets outside their logs
     #[arg(long)]
     pub dry_run: bool,
-    /// Import even if a group has members, and overwrite concurrent commits; the members may overwrite the result
+    /// Import even if a group has members, and overwrite concurrent commits; the members may overwrite the
+    /// result
     #[arg(long)]
     pub force: bool,
 }
@@ -49,8 +50,8 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     imported.await?.report(output, args.dry_run)
 }
 
-/// Warns of each offset from which a consumer could not resume. Only a dry run does this, so that an import does not
-/// depend on the brokers.
+/// Warns of each offset from which a consumer could not resume. Only a dry run does this, so that an import
+/// does not depend on the brokers.
 async fn check_logs(
     servers: &Servers,
     zookeeper: &ZooKeeperAdmin,
@@ -188,7 +189,8 @@ fn planned_row(line: &OffsetLine, nodes: &Nodes) -> OffsetRow {
     row
 }
 
-/// Pipelines the writes, and starts none after a failure. Adds a note to each row whose offset was not set, and returns the first failure.
+/// Pipelines the writes, and starts none after a failure. Adds a note to each row whose offset was not set,
+/// and returns the first failure.
 async fn write(
     zookeeper: &ZooKeeperAdmin,
     force: bool,

@@ -19,9 +19,9 @@ pub enum Command {
     Import(import::Args),
     /// Show the earliest or latest offset of each partition, or the offset at a time
     ///
-    /// Prints topic:partition:offset, like kafka.tools.GetOffsetShell. The offset is empty if the partition has no
-    /// record at or after that time, as in Kafka 2.x (3.x omits the line). Brokers before 0.10.1 return the start of
-    /// the newest segment that was last written before that time.
+    /// Prints topic:partition:offset, like kafka.tools.GetOffsetShell. The offset is empty if the partition
+    /// has no record at or after that time, as in Kafka 2.x (3.x omits the line). Brokers before 0.10.1
+    /// return the start of the newest segment that was last written before that time.
     Get(get::Args),
     /// Print the records of `__consumer_offsets`
     Dump(dump::Args),
@@ -31,10 +31,10 @@ pub enum Command {
     ///
     /// Offsets are never lowered (see --allow-lower), and topics that do not exist are skipped.
     ///
-    /// The group must be stopped, unless its members are in ZooKeeper and commit to both stores (offsets.storage=kafka,
-    /// dual.commit.enabled=true). In that case only unowned partitions that are missing from the destination are set.
-    /// Run this before the last step of a migration to Kafka. With --dry-run, each row without a note is an offset that
-    /// still has to be copied.
+    /// The group must be stopped, unless its members are in ZooKeeper and commit to both stores
+    /// (offsets.storage=kafka, dual.commit.enabled=true). In that case only unowned partitions that are
+    /// missing from the destination are set. Run this before the last step of a migration to Kafka. With
+    /// --dry-run, each row without a note is an offset that still has to be copied.
     Copy(copy::Args),
 }
 

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use kafka_troupe::TopicFilter;
 
-/// `TOPIC:PARTITIONS`: a regular expression for whole topic names, and `3`, `2-5` (excluding 5), `2-` or `-5`. An empty
-/// part matches everything.
+/// `TOPIC:PARTITIONS`: a regular expression for whole topic names, and `3`, `2-5` (excluding 5), `2-` or
+/// `-5`. An empty part matches everything.
 #[derive(Clone, Debug)]
 pub struct PartitionPattern {
     /// `None` matches all topics.
@@ -56,7 +56,8 @@ fn parse_partition(text: &str) -> Result<i32, String> {
     match text.parse() {
         Ok(partition) if has_only_digits => Ok(partition),
         _ => Err(format!(
-            "invalid partition {text:?}: expected TOPIC, TOPIC:3, TOPIC:2-5 (excluding 5), TOPIC:2- or TOPIC:-5"
+            "invalid partition {text:?}: expected TOPIC, TOPIC:3, TOPIC:2-5 (excluding 5), TOPIC:2- or \
+             TOPIC:-5"
         )),
     }
 }

@@ -10,7 +10,8 @@
 //! | `... kafka.tools.UpdateOffsetsInZK earliest consumer.properties t` | `troupe groups reset --to-earliest --topic t ...` |
 //! | `--new-consumer` and other obsolete flags | Removed, with a note |
 //!
-//! Unknown flags are left for clap to report. Unsupported options of Kafka's tools are refused with an alternative.
+//! Unknown flags are left for clap to report. Unsupported options of Kafka's tools are refused with an
+//! alternative.
 
 mod table;
 #[cfg(test)]
@@ -68,8 +69,8 @@ pub fn rewrite(given: &[OsString], cli: &clap::Command) -> Result<Rewritten, Fai
     Ok(Rewritten { line: words, notes, format })
 }
 
-/// The Kafka tool selected by the program's name or the first argument (after an optional `kafka-run-class.sh`), and
-/// the remaining arguments.
+/// The Kafka tool selected by the program's name or the first argument (after an optional
+/// `kafka-run-class.sh`), and the remaining arguments.
 fn selected_tool(given: &[OsString]) -> (Option<&'static OldTool>, &[OsString]) {
     let Some((program, arguments)) = given.split_first() else { return (None, given) };
     if let Some(tool) = tool_named(program) {
@@ -229,7 +230,8 @@ fn require_flags(words: &[OsString], action: &str, flags: &[&str]) -> Result<(),
 
     match flags.iter().find(|flag| !has_value(flag)) {
         Some(missing) => Err(Failure::usage(format!(
-            "--{action} requires --{missing}: it deletes a group's offsets for one topic; use --delete for a whole group"
+            "--{action} requires --{missing}: it deletes a group's offsets for one topic; use --delete for a \
+             whole group"
         ))),
         None => Ok(()),
     }

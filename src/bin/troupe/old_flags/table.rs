@@ -167,7 +167,8 @@ pub const REFUSED: &[Refusal] = &[
         command: &["offsets", "get"],
         flag: "offsets",
         applies: |numbers| numbers.iter().any(|number| number.parse().is_ok_and(|number: i64| number > 1)),
-        why: "--offsets must be 1, because current brokers return one offset; run the command once for each --time",
+        why: "--offsets must be 1, because current brokers return one offset; run the command once for each \
+              --time",
     },
 ];
 

@@ -1,7 +1,7 @@
 //! Writes notes and logs to stderr, or buffers them while a full-screen view is drawn.
 //!
-//! A dedicated thread does the writing, so that a blocked stderr (`2>&1 | less`) cannot keep the program from handling
-//! a signal or leaving its group.
+//! A dedicated thread does the writing, so that a blocked stderr (`2>&1 | less`) cannot keep the program from
+//! handling a signal or leaving its group.
 
 use std::collections::VecDeque;
 use std::fmt::Arguments;
@@ -195,7 +195,8 @@ pub fn say(text: Arguments) {
     let _ = Diagnostics.write_all(lines.as_bytes());
 }
 
-/// A writer to stderr that never fails: after stderr is closed (`2>&1 | head`), the member must still leave its group.
+/// A writer to stderr that never fails: after stderr is closed (`2>&1 | head`), the member must still leave
+/// its group.
 #[derive(Clone, Copy, Debug)]
 pub struct Diagnostics;
 

@@ -23,7 +23,8 @@ impl Progress {
         Self::drawn(ProgressDrawTarget::stderr(), label, total)
     }
 
-    /// A bar for work that prints results while it runs. Hidden if stdout is a terminal, where the two would mix.
+    /// A bar for work that prints results while it runs. Hidden if stdout is a terminal, where the two would
+    /// mix.
     pub fn beside_results(label: &'static str, total: Option<u64>) -> Self {
         let would_mix = io::stdout().is_terminal();
         let target = if would_mix { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };

@@ -14,7 +14,9 @@ use crate::input_file;
 pub struct Args {
     /// The Kafka brokers: host:port,host:port
     #[arg(long, alias = "broker-list", value_name = "HOSTS")]
-    #[arg(required_unless_present_any = ["command_config", "producer_config", "producer_property", "zookeeper"])]
+    #[arg(
+        required_unless_present_any = ["command_config", "producer_config", "producer_property", "zookeeper"]
+    )]
     bootstrap_server: Option<String>,
     /// Use the brokers that are registered in this ZooKeeper, instead of --bootstrap-server
     #[arg(long, value_name = "HOSTS/CHROOT")]
@@ -25,9 +27,9 @@ pub struct Args {
     /// Write to this partition (default: the key decides)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
-    /// How to read a line: parse.key, parse.headers, ignore.error (true or false), key.separator, headers.delimiter
-    /// (default: a tab), headers.separator (a comma), headers.key.separator (a colon), null.marker, line.separator.
-    /// May be repeated
+    /// How to read a line: parse.key, parse.headers, ignore.error (true or false), key.separator,
+    /// headers.delimiter (default: a tab), headers.separator (a comma), headers.key.separator (a colon),
+    /// null.marker, line.separator. May be repeated
     #[arg(long, alias = "reader-property", value_name = "KEY=VALUE", value_parser = key_value)]
     property: Vec<(String, String)>,
     /// A file of such properties; --property overrides it

@@ -105,8 +105,8 @@ impl Lines {
             }
             if rest.len() > self.limit {
                 return Err(format!(
-                    "the line is longer than {} bytes; check the input's line endings, or raise max.request.size \
-                     with --producer-property, and the topic's max.message.bytes",
+                    "the line is longer than {} bytes; check the input's line endings, or raise \
+                     max.request.size with --producer-property, and the topic's max.message.bytes",
                     self.limit
                 ));
             }

@@ -72,8 +72,8 @@ async fn check_target(args: &Args, config: &ConsumerConfig) -> Result<(), Failur
     let mut topics = admin.topics_including([topic]).await?;
     let Some(known) = topics.remove(topic.as_str()) else {
         return Err(Failure::No(format!(
-            "topic {topic} does not exist: check the name, or run `troupe topics create --topic {topic}` with the \
-             same connection flags"
+            "topic {topic} does not exist: check the name, or run `troupe topics create --topic {topic}` \
+             with the same connection flags"
         )));
     };
 

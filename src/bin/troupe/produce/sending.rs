@@ -15,8 +15,8 @@ use crate::exit::Failure;
 use crate::output::progress::Progress;
 use crate::shutdown_signals::ShutdownSignals;
 
-/// How many lines may await their results. The window starts at one line and grows with each that is stored, so that
-/// little is in flight when a topic rejects the whole input. The producer limits the bytes.
+/// How many lines may await their results. The window starts at one line and grows with each that is stored,
+/// so that little is in flight when a topic rejects the whole input. The producer limits the bytes.
 const MAX_WINDOW: u64 = 20_000;
 
 /// How long the lines in flight may still take after a failure. The wait is limited because each further

@@ -21,7 +21,8 @@ impl Read for Terminal {
         // Otherwise the shell would run the rest of a paste as commands.
         discard_input();
         Err(io::Error::other(format!(
-            "the terminal cuts a line at {LONGEST_LINE} bytes; put the input in a file, and add `< FILE` to the command"
+            "the terminal cuts a line at {LONGEST_LINE} bytes; put the input in a file, and add `< FILE` to \
+             the command"
         )))
     }
 }

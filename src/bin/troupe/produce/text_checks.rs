@@ -56,7 +56,8 @@ impl WideEncoding {
         })
     }
 
-    /// Whether `sample` is valid in this encoding, and has no control characters. It may end within a character.
+    /// Whether `sample` is valid in this encoding, and has no control characters. It may end within a
+    /// character.
     fn is_text(self, sample: &[u8]) -> bool {
         if !sample.len().is_multiple_of(self.width) {
             return false;
@@ -84,8 +85,8 @@ pub fn check_first_line(line: &[u8], has_ending: bool) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a line is UTF-16 by its characters alone: ASCII, or the letters of an alphabet from Latin to Arabic. After a
-/// byte order mark, it suffices that most are ASCII.
+/// Whether a line is UTF-16 by its characters alone: ASCII, or the letters of an alphabet from Latin to
+/// Arabic. After a byte order mark, it suffices that most are ASCII.
 fn is_utf16(line: &[u8]) -> bool {
     // This is a tab, a CR or a printable character.
     let is_ascii = |unit: u32| matches!(unit, 0x09 | 0x0d | 0x20..0x7f);

@@ -70,7 +70,8 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    /// Records a sample, unless the group has ended, and fills in the fields of `group` that depend on history.
+    /// Records a sample, unless the group has ended, and fills in the fields of `group` that depend on
+    /// history.
     pub(super) fn note(&mut self, group: &mut Group, problems: Problems) {
         self.note_changes(group);
         if group.ended.is_none() {
@@ -221,8 +222,9 @@ impl Memory {
         times.zip(lags).map(|(at, lag)| LagSample { at, lag }).filter(|sample| sample.lag != UNKNOWN)
     }
 
-    /// The growth of the lag per second. Compares the means of the two halves of the last minute to smooth out noise.
-    /// Samples from before `owned_since` are ignored, because they may have been measured from commits.
+    /// The growth of the lag per second. Compares the means of the two halves of the last minute to smooth
+    /// out noise. Samples from before `owned_since` are ignored, because they may have been measured from
+    /// commits.
     fn trend(&self, partition: &(String, i32), owned_since: i64) -> Option<f64> {
         let now = *self.times.back()?;
         let start = owned_since.max(now - TREND_MS);

@@ -16,7 +16,8 @@ pub(in super::super) struct Entry {
     pub(super) stream: usize,
     /// Whether the broker is a follower, whose log may lag behind the leader's.
     pub(super) follows: bool,
-    /// The sort key for requests. Brokers fill a response in order, so a partition that got records moves to the back.
+    /// The sort key for requests. Brokers fill a response in order, so a partition that got records moves to
+    /// the back.
     pub(super) order: u64,
     /// The id of the topic to which `next` belongs. It is the first id that the claim has, and never changes.
     pub(super) topic_id: Option<TopicId>,
@@ -29,13 +30,15 @@ pub(in super::super) struct Entry {
     pub(super) raised: Option<i32>,
     /// The entry's part in the request in flight.
     pub(super) request: RequestState,
-    /// For a quiet partition, the leader epoch that the broker's session has. `None` while the partition is active.
+    /// For a quiet partition, the leader epoch that the broker's session has. `None` while the partition is
+    /// active.
     pub(super) quiet_epoch: Option<i32>,
-    /// Set when the partition is left out of a request although its own queue is empty. The value is the stream's
-    /// [`openings`](crate::data::registry::Credit::openings) at that time, which change when a full stream frees bytes.
+    /// Set when the partition is left out of a request although its own queue is empty. The value is the
+    /// stream's [`openings`](crate::data::registry::Credit::openings) at that time, which change when a full
+    /// stream frees bytes.
     pub(super) denied_at: Option<usize>,
-    /// The value of `Rotation::record_sets` by which the partition should have got records. Until then, its wait behind
-    /// other partitions is no stall (`waiting.rs`).
+    /// The value of `Rotation::record_sets` by which the partition should have got records. Until then, its
+    /// wait behind other partitions is no stall (`waiting.rs`).
     pub(super) due_by: Option<u64>,
     /// Whether the partition was added since the rotation last noted which partitions wait.
     pub(super) is_new: bool,
@@ -82,7 +85,8 @@ impl Entry {
         }
     }
 
-    /// Takes over an id that the claim has got since the partition was added without one. Returns whether it did.
+    /// Takes over an id that the claim has got since the partition was added without one. Returns whether it
+    /// did.
     pub(super) fn adopt_topic_id(&mut self) -> bool {
         if self.topic_id.is_some() {
             return false;
@@ -92,8 +96,8 @@ impl Entry {
         self.topic_id.is_some()
     }
 
-    /// Whether fetched records would be used. They would be discarded if the partition is closed or halted or its
-    /// stream has ended; a restart fetches from the stream's position again.
+    /// Whether fetched records would be used. They would be discarded if the partition is closed or halted or
+    /// its stream has ended; a restart fetches from the stream's position again.
     pub(super) fn is_deliverable(&self) -> bool {
         let gate = &self.assigned.partition.gate;
         !gate.is_closed() && !gate.is_halted() && self.assigned.stream.connected()
@@ -101,8 +105,9 @@ impl Entry {
 
     /// Whether the partition's queue and its stream can take another fetch.
     ///
-    /// A partition with an empty queue also has room if bytes became free since it was left out, even if they are in use
-    /// again. Otherwise the fetcher of a nearer broker could take them first each time, and starve this partition.
+    /// A partition with an empty queue also has room if bytes became free since it was left out, even if they
+    /// are in use again. Otherwise the fetcher of a nearer broker could take them first each time, and starve
+    /// this partition.
     pub(super) fn has_room(&self, settings: &FetchSettings) -> bool {
         let OwnedPartition { credit, queue, .. } = &*self.assigned.partition;
         let chunks_per_fetch = self.size.div_ceil(settings.chunk_bytes());
@@ -168,7 +173,8 @@ impl Entry {
         let delay = claim.credit.delay.unwrap_or_default();
         claim.log.note_times(whole_batches, fetch_offset, claim.positions.acked(), delay);
 
-        // A partial batch at the end stays in memory with the chunk, so it is cut off only after it has been charged.
+        // A partial batch at the end stays in memory with the chunk, so it is cut off only after it has been
+        // charged.
         let mut chunk = FetchedChunk::new(claim, fetch_offset, next_offset, fetched.records, fetched.aborted);
         chunk.records.truncate(bytes);
 

@@ -1,20 +1,22 @@
 //! Adapts the fetch size of one stream to the broker's distance. No I/O.
 //!
-//! A fetcher has one request in flight, so its rate is at most one response per round trip. While a partition's queue
-//! runs empty although the broker has records, and the round trip is a noticeable part of each fetch, the next response
-//! may be 2 to 16 times as large as the last. It shrinks again when the stream falls behind, the backlog ends,
-//! the network's bandwidth is the limit, or the broker applies a quota.
+//! A fetcher has one request in flight, so its rate is at most one response per round trip. While a
+//! partition's queue runs empty although the broker has records, and the round trip is a noticeable part of
+//! each fetch, the next response may be 2 to 16 times as large as the last. It shrinks again when the stream
+//! falls behind, the backlog ends, the network's bandwidth is the limit, or the broker applies a quota.
 
 use std::time::Duration;
 
-/// How long fetches must succeed after a throttled one before they grow again. A broker refuses a response that would
-/// exceed the quota, and mutes the connection for longer the larger that response was, which wastes the quota.
+/// How long fetches must succeed after a throttled one before they grow again. A broker refuses a response
+/// that would exceed the quota, and mutes the connection for longer the larger that response was, which
+/// wastes the quota.
 const THROTTLE_COOLDOWN: Duration = Duration::from_secs(2);
 
 /// A response that takes longer than this to arrive delays the broker's other partitions noticeably.
 const LONG_TRANSFER: Duration = Duration::from_secs(1);
 
-/// From this round trip on, a second connection is worth opening before fetches have reached their largest size.
+/// From this round trip on, a second connection is worth opening before fetches have reached their largest
+/// size.
 const DISTANT: Duration = Duration::from_millis(5);
 
 /// How a whole response arrived.
@@ -35,7 +37,8 @@ pub(super) struct Observed {
     pub(super) was_half_full: bool,
     /// The stream had nothing queued when the response began.
     pub(super) was_empty: bool,
-    /// A partition with known lag had nothing queued when its records came, or the stream has kept pace with them.
+    /// A partition with known lag had nothing queued when its records came, or the stream has kept pace with
+    /// them.
     pub(super) was_starved: bool,
     /// A partition that got records still has lag.
     pub(super) has_backlog: bool,
@@ -54,14 +57,16 @@ pub(super) struct Growth {
     pub(super) last: Observed,
     /// Whether the last response was a reason to grow.
     pub(super) is_too_small: bool,
-    /// Whether the stream ran empty while it waited for a distant broker, and the network has bandwidth to spare.
+    /// Whether the stream ran empty while it waited for a distant broker, and the network has bandwidth to
+    /// spare.
     pub(super) wants_second_connection: bool,
     /// What remains of [`THROTTLE_COOLDOWN`].
     throttle_cooldown: Duration,
 }
 
 impl Growth {
-    /// Adapts the size to the response that has just ended. It stays between `min_bytes` and `max_bytes`, or is 0.
+    /// Adapts the size to the response that has just ended. It stays between `min_bytes` and `max_bytes`, or
+    /// is 0.
     pub(super) fn adapt(&mut self, timing: Timing, min_bytes: usize, max_bytes: usize) {
         let Observed { was_half_full, was_empty, was_starved, has_backlog, has_overflowed, bytes } =
             self.last;
@@ -88,7 +93,8 @@ impl Growth {
             self.bytes / 2
         } else if wants_more && round_trip > transfer / 8 {
             self.is_too_small = true;
-            // Aim at a transfer of eight round trips, unless the handler was still busy with other partitions.
+            // Aim at a transfer of eight round trips, unless the handler was still busy with other
+            // partitions.
             let ideal_factor = (round_trip.div_duration_f64(transfer) * 8.0) as usize;
             grown(if was_empty { ideal_factor.clamp(2, 16) } else { 2 })
         } else if wants_second_connection {

@@ -1,8 +1,9 @@
 //! Moves partitions between the two connections of a fetcher.
 //!
-//! A connection has one request in flight, so it receives nothing for a round trip after each response. With a distant
-//! broker, the streams can run empty in that time. A second connection has its own request in flight, so its records can
-//! arrive meanwhile. It takes half of the partitions with lag, and returns them as they catch up.
+//! A connection has one request in flight, so it receives nothing for a round trip after each response. With
+//! a distant broker, the streams can run empty in that time. A second connection has its own request in
+//! flight, so its records can arrive meanwhile. It takes half of the partitions with lag, and returns them as
+//! they catch up.
 //!
 //! The connection that gives up a partition must have no request in flight.
 
@@ -13,10 +14,11 @@ use super::{Rotation, Stream};
 use crate::actors::broker_fetcher::FetchSettings;
 
 impl Rotation {
-    /// Moves half of the partitions with lag to `other`, for the streams that one connection cannot keep busy.
+    /// Moves half of the partitions with lag to `other`, for the streams that one connection cannot keep
+    /// busy.
     ///
-    /// Such a stream ran empty during the round trip to a distant broker, or it needs larger responses although those
-    /// have reached `troupe.fetch.adaptive.max.bytes`.
+    /// Such a stream ran empty during the round trip to a distant broker, or it needs larger responses
+    /// although those have reached `troupe.fetch.adaptive.max.bytes`.
     pub(in super::super) fn split_backlog(&mut self, other: &mut Self, settings: &FetchSettings) {
         let wanting_more = self.streams.iter().filter(|stream| stream.growth.is_too_small);
         let grown_bytes = wanting_more.map(|stream| stream.growth.bytes).fold(0, usize::saturating_add);
@@ -37,7 +39,8 @@ impl Rotation {
         self.hand_over(half, other);
     }
 
-    /// Moves the partitions to `other` that have no lag, or whose stream is back at the configured fetch size.
+    /// Moves the partitions to `other` that have no lag, or whose stream is back at the configured fetch
+    /// size.
     pub(in super::super) fn return_caught_up(&mut self, other: &mut Self) {
         let is_done = |entry: &&Entry| self.streams[entry.stream].growth.bytes == 0 || !entry.is_behind();
         let done = self.entries.values().filter(is_done).map(key).collect();

@@ -1,11 +1,13 @@
 //! Plans fetch requests and applies their responses. No I/O.
 //!
-//! A partition is *quiet* while it has no lag, has nothing queued and is in the broker's fetch session. Planning visits
-//! only the other, *active* partitions, so its cost follows the traffic and not the number of partitions. A quiet
-//! partition becomes active when a response lists it, or when a periodic review finds it changed.
+//! A partition is *quiet* while it has no lag, has nothing queued and is in the broker's fetch session.
+//! Planning visits only the other, *active* partitions, so its cost follows the traffic and not the number of
+//! partitions. A quiet partition becomes active when a response lists it, or when a periodic review finds it
+//! changed.
 //!
-//! Before Fetch 3, a response has no total limit, so a request may list only some partitions. All of those then move to
-//! the back of the rotation, even if they got no records; otherwise idle partitions would starve the rest.
+//! Before Fetch 3, a response has no total limit, so a request may list only some partitions. All of those
+//! then move to the back of the rotation, even if they got no records; otherwise idle partitions would starve
+//! the rest.
 
 mod entry;
 mod growth;
@@ -31,20 +33,24 @@ use entry::{Entry, RequestState};
 use growth::Growth;
 pub(super) use growth::Timing;
 
-/// The fetch wait while a partition is omitted for a full queue, so that idle partitions do not delay it once it has
-/// room. The wait doubles while the same queues stay full, or they would cause 100 empty fetches per second.
+/// The fetch wait while a partition is omitted for a full queue, so that idle partitions do not delay it once
+/// it has room. The wait doubles while the same queues stay full, or they would cause 100 empty fetches per
+/// second.
 const SHORT_WAIT: Duration = Duration::from_millis(10);
 
-/// The time that each partition adds to the interval between reviews, which keeps their cost per second constant.
+/// The time that each partition adds to the interval between reviews, which keeps their cost per second
+/// constant.
 const REVIEW_PER_PARTITION: Duration = Duration::from_micros(200);
 /// The longest interval between reviews. The log ends of quiet partitions are confirmed as often.
 const LONGEST_REVIEW: Duration = Duration::from_secs(1);
 
-/// The partitions of one fetch connection. They rotate: one that gets records moves to the back of the next request.
+/// The partitions of one fetch connection. They rotate: one that gets records moves to the back of the next
+/// request.
 #[derive(Default)]
 pub(super) struct Rotation {
     entries: OrderedMap<TopicPartition, Entry>,
-    /// Whether the partitions or their topic ids have changed since [`take_has_changed`](Self::take_has_changed).
+    /// Whether the partitions or their topic ids have changed since
+    /// [`take_has_changed`](Self::take_has_changed).
     has_changed: bool,
     /// The partitions that are not quiet, and those removed since the last request.
     active: BTreeSet<TopicPartition>,
@@ -71,7 +77,8 @@ struct Stream {
     credit: Arc<Credit>,
     /// The number of the stream's entries that have a `quiet_epoch`.
     quiet: usize,
-    /// The most bytes to request for one partition, as of the last plan. A change makes the quiet partitions active.
+    /// The most bytes to request for one partition, as of the last plan. A change makes the quiet partitions
+    /// active.
     partition_limit: usize,
     growth: Growth,
 }
@@ -258,8 +265,9 @@ impl Rotation {
         }
     }
 
-    /// Activates the quiet partitions that must be requested differently. A change of the session or of a whole stream
-    /// is found at once; a change of one partition, such as a pause or its first topic id, at the next review.
+    /// Activates the quiet partitions that must be requested differently. A change of the session or of a
+    /// whole stream is found at once; a change of one partition, such as a pause or its first topic id, at
+    /// the next review.
     fn review(&mut self, support: Support) {
         let mut changed = Vec::with_capacity(self.streams.len());
         for stream in &mut self.streams {
@@ -336,7 +344,8 @@ impl Rotation {
         self.review(support);
         let ActivePartitions { ready, left_out, full, streams: counts } = self.sort_active(settings);
 
-        // The request serves a stream with a ready partition, and one whose quiet partitions the session fetches.
+        // The request serves a stream with a ready partition, and one whose quiet partitions the session
+        // fetches.
         let streams = || self.streams.iter().zip(&counts);
         let requested_streams =
             || streams().filter(|(stream, counts)| stream.quiet + counts.ready > 0).map(|(stream, _)| stream);
@@ -390,8 +399,8 @@ impl Rotation {
 
     /// Marks the `ready` partitions as requested; before Fetch 3, only those that fit in `room` bytes.
     ///
-    /// `growing` has the counts of each stream if this request may exceed the configured sizes. The partitions with lag
-    /// then divide their stream's grown size.
+    /// `growing` has the counts of each stream if this request may exceed the configured sizes. The
+    /// partitions with lag then divide their stream's grown size.
     fn ask_for(
         &mut self,
         ready: Vec<ReadyPartition>,

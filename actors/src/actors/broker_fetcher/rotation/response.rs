@@ -53,11 +53,13 @@ impl Rotation {
         entries.map(|entry| Arc::clone(&entry.assigned.partition.credit)).collect()
     }
 
-    /// Discards this part's records for full streams, and the rest of their record sets. They are requested again.
+    /// Discards this part's records for full streams, and the rest of their record sets. They are requested
+    /// again.
     pub(in super::super) fn discard_overflow(&mut self, part: &Part) {
         for (key, fetched) in part {
             if let Some(entry) = self.entries.get_mut(key).filter(|entry| overflows(entry, fetched)) {
-                // Later parts of this record set must be ignored too, or the stream would miss the discarded offsets.
+                // Later parts of this record set must be ignored too, or the stream would miss the discarded
+                // offsets.
                 entry.request = RequestState::None;
                 self.streams[entry.stream].growth.last.has_overflowed = true;
                 self.activate(key);
@@ -87,8 +89,8 @@ impl Rotation {
         let max_bytes = usize::try_from(settings.adaptive_max_bytes).unwrap_or_default();
 
         for Stream { credit, growth, .. } in &mut self.streams {
-            // No lag is known before the first response. But a stream that was empty, and has less than half of the
-            // response queued by its end, has kept pace with it.
+            // No lag is known before the first response. But a stream that was empty, and has less than half
+            // of the response queued by its end, has kept pace with it.
             let (_, queued_bytes) = credit.used();
             growth.last.was_starved |= growth.last.was_empty && queued_bytes < growth.last.bytes / 2;
 
@@ -96,8 +98,8 @@ impl Rotation {
         }
     }
 
-    /// Confirms the log ends of the partitions that the last response omitted because nothing has changed. Quiet
-    /// partitions are confirmed once per review.
+    /// Confirms the log ends of the partitions that the last response omitted because nothing has changed.
+    /// Quiet partitions are confirmed once per review.
     pub(in super::super) fn confirm_omitted(&mut self) {
         let now = Instant::now();
         let confirm = |entry: &Entry| {
@@ -148,7 +150,8 @@ impl Rotation {
                 }
             }
             PartitionResult::Records { next_offset, bytes, leader_epoch } => {
-                // This lag is what earlier responses have shown, so it is read before the new log end is noted.
+                // This lag is what earlier responses have shown, so it is read before the new log end is
+                // noted.
                 let observed = &mut self.streams[entry.stream].growth.last;
                 observed.was_starved |= is_first && claim.queue.is_idle() && entry.is_behind();
                 observed.bytes += bytes;
@@ -162,7 +165,8 @@ impl Rotation {
                 outcome.chunks.push(chunk);
                 observed.has_backlog |= entry.is_behind();
             }
-            // Whole batches came before this one, so the broker has merely cut the record set inside its last batch.
+            // Whole batches came before this one, so the broker has merely cut the record set inside its last
+            // batch.
             PartitionResult::Oversize { .. } if !is_first => {}
             PartitionResult::Oversize { size, next_offset } => {
                 if let Some(raised) = raised(entry.max_bytes(), size, settings) {
@@ -200,7 +204,8 @@ fn overflows(entry: &Entry, fetched: &FetchedPartition) -> bool {
     is_wanted && entry.assigned.partition.credit.free_bytes() == 0
 }
 
-/// Returns the next fetch size after `asked` bytes did not hold a batch of `size`, or `None` if no allowed size helps.
+/// Returns the next fetch size after `asked` bytes did not hold a batch of `size`, or `None` if no allowed
+/// size helps.
 pub(super) fn raised(asked: i32, size: Option<usize>, settings: &FetchSettings) -> Option<i32> {
     let limit = settings.partition_max_bytes_limit;
     let wanted = match size {

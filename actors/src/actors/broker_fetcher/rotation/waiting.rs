@@ -16,11 +16,11 @@ const VISIT_INTERVAL: Duration = Duration::from_secs(1);
 const SLOW_RESPONSE: Duration = Duration::from_millis(250);
 
 impl Rotation {
-    /// Called when records have arrived. If the response is slow, counts them as progress for the partitions with lag
-    /// that wait behind them, so that those are not reported as stalled.
+    /// Called when records have arrived. If the response is slow, counts them as progress for the partitions
+    /// with lag that wait behind them, so that those are not reported as stalled.
     ///
-    /// With 10 partitions with lag, that lasts for 20 record sets, or two rotations. A partition that has got nothing
-    /// by then is being passed over.
+    /// With 10 partitions with lag, that lasts for 20 record sets, or two rotations. A partition that has got
+    /// nothing by then is being passed over.
     pub(super) fn note_waiting(&mut self) {
         let now = Instant::now();
         let is_slow = self.response_began.is_some_and(|at| now >= at + SLOW_RESPONSE);
@@ -39,8 +39,8 @@ impl Rotation {
                 entry.due_by = Some(self.record_sets + 2 * behind);
             }
 
-            // A new entry gets no progress yet. Otherwise a partition that keeps failing and being added again would get
-            // a new deadline each time, and would never be reported as stalled.
+            // A new entry gets no progress yet. Otherwise a partition that keeps failing and being added
+            // again would get a new deadline each time, and would never be reported as stalled.
             let is_new = std::mem::take(&mut entry.is_new);
             if !is_new && entry.due_by.is_some_and(|due_by| self.record_sets <= due_by) {
                 // This counts as progress: records that were ahead of this partition's have arrived.

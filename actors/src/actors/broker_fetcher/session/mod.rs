@@ -1,5 +1,5 @@
-//! Fetch sessions (KIP-227, from Fetch 7). Mirrors the broker's session state, so that a request lists only the
-//! partitions that changed. No I/O.
+//! Fetch sessions (KIP-227, from Fetch 7). Mirrors the broker's session state, so that a request lists only
+//! the partitions that changed. No I/O.
 //!
 //! ```text
 //!       full fetch, epoch 0          response with an id
@@ -8,12 +8,13 @@
 //!  '----------------------------+-----------------------------'  a session error, id 0, or a new connection
 //! ```
 //!
-//! A broker fetches *every* partition of the session, listed or not. A paused or full partition must therefore be
-//! removed (forgotten) and added again later. Every request is a full fetch before Fetch 7, or if the broker's session
-//! cache is full. A request for a new session carries the old id, so that the broker can evict the old one.
+//! A broker fetches *every* partition of the session, listed or not. A paused or full partition must
+//! therefore be removed (forgotten) and added again later. Every request is a full fetch before Fetch 7, or
+//! if the broker's session cache is full. A request for a new session carries the old id, so that the broker
+//! can evict the old one.
 //!
-//! A session identifies all its topics either by name or, from Fetch 13, by id. It is replaced when that choice changes,
-//! and when a topic gets another id.
+//! A session identifies all its topics either by name or, from Fetch 13, by id. It is replaced when that
+//! choice changes, and when a topic gets another id.
 
 use std::sync::Arc;
 
@@ -69,18 +70,20 @@ impl FetchSession {
         self.renew = true;
     }
 
-    /// Renews the session if it has `partition`: the broker would not resend an unchanged log end for a new claim.
+    /// Renews the session if it has `partition`: the broker would not resend an unchanged log end for a new
+    /// claim.
     pub(super) fn renew_if_knows(&mut self, partition: &TopicPartition) {
         self.renew |= self.known.contains_key(partition);
     }
 
-    /// Sets the ids of the topics that are to be fetched; `None` fetches them by name. Renews the session if it cannot
-    /// continue with those.
+    /// Sets the ids of the topics that are to be fetched; `None` fetches them by name. Renews the session if
+    /// it cannot continue with those.
     pub(super) fn set_topic_ids(&mut self, wanted: Option<TopicIds>) {
         let continued = match (&self.topic_ids, &wanted) {
             (None, None) => return,
             (Some(current), Some(wanted)) => {
-                // A topic that is no longer wanted needs its id until a request has removed it from the session.
+                // A topic that is no longer wanted needs its id until a request has removed it from the
+                // session.
                 let in_session = self.known.keys().map(|key| (&key.topic, current.id_of(&key.topic)));
                 TopicIds::of(wanted.iter().map(|(name, id)| (name, Some(id))).chain(in_session))
             }
@@ -96,13 +99,14 @@ impl FetchSession {
         self.topic_ids.clone()
     }
 
-    /// Whether the next request continues the session, and so needs only the partitions that may have changed.
+    /// Whether the next request continues the session, and so needs only the partitions that may have
+    /// changed.
     pub(super) fn is_open(&self) -> bool {
         self.epoch != NEW_SESSION_EPOCH && !self.renew
     }
 
-    /// Builds the request fields that fetch the `wanted` partitions in the given order, and not those in `left_out`.
-    /// An open session also goes on fetching its other partitions.
+    /// Builds the request fields that fetch the `wanted` partitions in the given order, and not those in
+    /// `left_out`. An open session also goes on fetching its other partitions.
     pub(super) fn ask(
         &mut self,
         wanted: &[(TopicPartition, FetchPartition)],

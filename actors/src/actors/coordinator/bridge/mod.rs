@@ -1,5 +1,6 @@
-//! The back end of a member with `troupe.coordination=bridge`. It takes owner nodes through the ZooKeeper back end, and
-//! while the marker exists it also follows the group coordinator's grants. The [`Bridge`] decides which plan applies.
+//! The back end of a member with `troupe.coordination=bridge`. It takes owner nodes through the ZooKeeper
+//! back end, and while the marker exists it also follows the group coordinator's grants. The [`Bridge`]
+//! decides which plan applies.
 
 mod node;
 mod outsiders;
@@ -29,7 +30,8 @@ pub(super) struct BridgeGroup {
     bridge: Bridge,
     /// The path of this member's node under `bridges`.
     node_path: String,
-    /// Whether the last read of the group found [`Mode::Blocked`]: an outsider is, or may be, in the broker group.
+    /// Whether the last read of the group found [`Mode::Blocked`]: an outsider is, or may be, in the broker
+    /// group.
     is_blocked: bool,
     /// Why the ZooKeeper plan is not safe: an [outsider](outsiders) may read the same partitions.
     failing: Option<String>,
@@ -45,8 +47,8 @@ impl Backend for BridgeGroup {
 
         Self::after(self.zookeeper.find_nodes(core), ctx, |this, core, found, ctx| {
             if found.is_none() {
-                // The ZooKeeper session may have ended unnoticed. Until the next one begins, this member cannot read
-                // the partitions of a grant, and would only keep them from the others.
+                // The ZooKeeper session may have ended unnoticed. Until the next one begins, this member
+                // cannot read the partitions of a grant, and would only keep them from the others.
                 core.parts.group_session.do_send(Leave);
             }
             this.zookeeper.adopt(core, found, ctx);
@@ -157,7 +159,8 @@ impl BridgeGroup {
                 Action::RequireLease(session) => {
                     let assigned_by = if session.is_some() { "kafka" } else { "zookeeper" };
                     tracing::info!(assigned_by, "the bridge follows the group's assignment");
-                    // With a session, the ZooKeeper lease is live only while the brokers' lease is. `None` lifts that.
+                    // With a session, the ZooKeeper lease is live only while the brokers' lease is. `None`
+                    // lifts that.
                     core.parts.membership.bridge_lease.limit(&core.parts.lease, session.map(SessionEpoch));
                 }
                 Action::Acknowledge(marker) => self.acknowledge(core, marker, ctx),
@@ -170,7 +173,8 @@ impl BridgeGroup {
         }
     }
 
-    /// Reads the group and its [`Mode`], which tells whether the marker exists, and passes both to the bridge.
+    /// Reads the group and its [`Mode`], which tells whether the marker exists, and passes both to the
+    /// bridge.
     fn read_mode(&mut self, core: &Core, generation: Generation, ctx: &mut Ctx) {
         let read_group = self.zookeeper.read(core);
         let parts = Arc::clone(&core.parts);
@@ -181,8 +185,8 @@ impl BridgeGroup {
             let mode = match marker {
                 Some(marker) => Mode::Marked(marker),
                 None if follows_zookeeper => Mode::Unmarked,
-                // Owner nodes do not exclude a member of the broker group that is not a bridge. So the bridge looks for
-                // one before it begins to follow ZooKeeper's plan (rule 19).
+                // Owner nodes do not exclude a member of the broker group that is not a bridge. So the bridge
+                // looks for one before it begins to follow ZooKeeper's plan (rule 19).
                 None => outsiders::mode(parts, group.brokers.clone()).await,
             };
             Ok((group, mode))
@@ -233,8 +237,8 @@ impl BridgeGroup {
         }
     }
 
-    /// Commits all claims as a member of the broker group, until that succeeds. This opens the brokers' lease before
-    /// delivery needs it.
+    /// Commits all claims as a member of the broker group, until that succeeds. This opens the brokers' lease
+    /// before delivery needs it.
     fn commit_as_member(&mut self, core: &Core, session: u64, ctx: &mut Ctx) {
         let parts = Arc::clone(&core.parts);
         let io = async move {
@@ -242,8 +246,8 @@ impl BridgeGroup {
             let backoff = parts.config.rebalance_backoff;
 
             parts.committer.do_send(ProveMembership);
-            // This rewrites the positions that Kafka lacks, or holds without the bridge's tag. The committer reports its
-            // own failures.
+            // This rewrites the positions that Kafka lacks, or holds without the bridge's tag. The committer
+            // reports its own failures.
             while !matches!(parts.committer.send(TagOffsets).await, Ok(Ok(()))) {
                 sleep(backoff).await;
             }
@@ -251,8 +255,8 @@ impl BridgeGroup {
             // This is created before the check, so that a renewal right after the check is not missed.
             let renewed = lease.renewed();
             if !lease.is_live_in(SessionEpoch(session)) {
-                // Claims without a stored offset cannot open the lease, so the wait is bounded. It is safe to require
-                // the lease before it is open.
+                // Claims without a stored offset cannot open the lease, so the wait is bounded. It is safe to
+                // require the lease before it is open.
                 let _ = timeout(backoff, renewed).await;
             }
         };
@@ -263,7 +267,8 @@ impl BridgeGroup {
         replace_task(&mut self.committing, Some(task), ctx);
     }
 
-    /// Writes the acknowledgement of `marker` to this bridge's node, instead of any that is still being written.
+    /// Writes the acknowledgement of `marker` to this bridge's node, instead of any that is still being
+    /// written.
     fn acknowledge(&mut self, core: &Core, marker: Option<Marker>, ctx: &mut Ctx) {
         let Some(session) = core.machine.session() else { return };
 

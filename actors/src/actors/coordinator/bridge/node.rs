@@ -1,5 +1,5 @@
-//! The ephemeral node that identifies a member as a bridge and holds its acknowledgement: the marker, if any, under
-//! which the member follows the brokers' grants.
+//! The ephemeral node that identifies a member as a bridge and holds its acknowledgement: the marker, if any,
+//! under which the member follows the brokers' grants.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ pub(super) struct BridgeNode {
     version: i32,
 }
 
-/// Creates the node unless it exists, and returns its contents. The member must register first, because the registration
-/// waits for the end of an earlier session with the same `consumer.id`.
+/// Creates the node unless it exists, and returns its contents. The member must register first, because the
+/// registration waits for the end of an earlier session with the same `consumer.id`.
 pub(super) async fn create(
     znodes: &Znodes,
     path: &str,

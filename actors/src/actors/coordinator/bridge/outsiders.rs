@@ -1,5 +1,5 @@
-//! Looks for outsiders: members of the broker group that are not bridges. They ignore owner nodes, so they may read a
-//! partition that ZooKeeper's plan gives to a bridge.
+//! Looks for outsiders: members of the broker group that are not bridges. They ignore owner nodes, so they
+//! may read a partition that ZooKeeper's plan gives to a bridge.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,8 +51,8 @@ impl BridgeGroup {
         !self.bridge.is_granted() && core.machine.running().next().is_some()
     }
 
-    /// Checks periodically while an outsider would be a second reader, or while one keeps this bridge from following
-    /// ZooKeeper's plan.
+    /// Checks periodically while an outsider would be a second reader, or while one keeps this bridge from
+    /// following ZooKeeper's plan.
     pub(super) fn watch_outsiders(core: &Core, ctx: &mut Ctx) {
         let period = core.parts.config.session_timeout.map_or(DEFAULT_PERIOD, |timeout| timeout / 3);
 

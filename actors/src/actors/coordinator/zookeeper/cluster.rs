@@ -1,8 +1,8 @@
-//! Keeps a member on its group's Kafka cluster. It is checked before the member registers and at every read of the
-//! group; from then on every new broker connection checks the id itself.
+//! Keeps a member on its group's Kafka cluster. It is checked before the member registers and at every read
+//! of the group; from then on every new broker connection checks the id itself.
 //!
-//! Only members with `bootstrap.servers` record the id. For the others, Kafka's `/cluster/id` beside the group is the
-//! record, and the group's nodes stay exactly those of the Scala consumer.
+//! Only members with `bootstrap.servers` record the id. For the others, Kafka's `/cluster/id` beside the
+//! group is the record, and the group's nodes stay exactly those of the Scala consumer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ use crate::services::topic_metadata::read;
 /// Longest wait for log ends, which only a group without a cluster id needs.
 const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Fails if the brokers belong to another cluster, and writes nothing. Returns the cluster id if it should be recorded.
+/// Fails if the brokers belong to another cluster, and writes nothing. Returns the cluster id if it should be
+/// recorded.
 ///
 /// The check considers the subscribed topics and `extra_topics`.
 pub(super) async fn verify(
@@ -43,7 +44,8 @@ pub(super) async fn verify(
         };
     };
 
-    // The id is set even if these brokers are refused below, so that the metadata poll looks for other brokers.
+    // The id is set even if these brokers are refused below, so that the metadata poll looks for other
+    // brokers.
     expect_cluster(parts, group.recorded.as_ref());
 
     let names = reader.names(&parts.config).await?;
@@ -56,7 +58,8 @@ pub(super) async fn verify(
     let kafka = KafkaAdmin::with(parts.client.clone()).with_timeout(LOG_ENDS_TIMEOUT).asking_once();
     let mut refusal = group.refusal(snapshot, &topics, &kafka).await;
 
-    // Without two cluster ids to compare, the id of any other topic that the group has read can still confirm the brokers.
+    // Without two cluster ids to compare, the id of any other topic that the group has read can still confirm
+    // the brokers.
     let lacks_cluster_id = group.recorded.is_none() || snapshot.cluster_id.is_none();
     if matches!(refusal, Ok(Some(_))) && lacks_cluster_id {
         let recorded = nodes.children(&nodes.paths.topics()).await.map_err(|error| error.to_string())?;

@@ -1,11 +1,12 @@
 //! Reads the nodes under `ids`.
 //!
-//! Every member needs every registration at each rebalance, which would cost 10,000 reads in a group of 100. So a member
-//! of a large group keeps what it has read. A name does not identify a registration (rule 11), and the member uses a kept
-//! node only if ZooKeeper shows that it has been neither replaced nor changed:
+//! Every member needs every registration at each rebalance, which would cost 10,000 reads in a group of 100.
+//! So a member of a large group keeps what it has read. A name does not identify a registration (rule 11),
+//! and the member uses a kept node only if ZooKeeper shows that it has been neither replaced nor changed:
 //!
-//! - The parent counts how many children were created and deleted. If that count has grown by one and the listing has
-//!   one new name, no node was replaced. A member that returns under its old name makes it grow by two, without a new name.
+//! - The parent counts how many children were created and deleted. If that count has grown by one and the
+//!   listing has one new name, no node was replaced. A member that returns under its old name makes it grow
+//!   by two, without a new name.
 //! - One multi checks the versions of all kept nodes, because a change of data is not counted by the parent.
 
 use std::collections::BTreeSet;
@@ -21,7 +22,8 @@ use crate::clients::zookeeper::ZkError;
 use crate::clients::zookeeper::port::Stat;
 use crate::data::lease::SessionEpoch;
 
-/// The smallest group whose nodes are kept. In a smaller one, the proof would cost about as much as reading them.
+/// The smallest group whose nodes are kept. In a smaller one, the proof would cost about as much as reading
+/// them.
 const MIN_NODES_TO_KEEP: usize = 8;
 
 /// A node under `ids`, which is either a registration or the marker.
@@ -45,8 +47,8 @@ struct Listing {
 }
 
 impl Listing {
-    /// Whether the names that have come and gone account for all children that were created and deleted since. `parent`
-    /// must have been read after `names`.
+    /// Whether the names that have come and gone account for all children that were created and deleted
+    /// since. `parent` must have been read after `names`.
     fn has_no_replaced_node(&self, names: &BTreeSet<String>, parent: &Stat) -> bool {
         let changes = parent.cversion.wrapping_sub(self.parent.cversion);
         let changed_names = self.names.symmetric_difference(names).count();
@@ -73,7 +75,8 @@ impl IdReader {
         let kept = match self.unchanged_nodes(znodes, session, &names, &parent).await? {
             Some(kept) => kept,
             None => {
-                // The next read compares both with its own, so the names must not be older than the parent's count.
+                // The next read compares both with its own, so the names must not be older than the parent's
+                // count.
                 names = list(znodes, WATCH).await?;
                 IdNodes::new()
             }
@@ -84,7 +87,8 @@ impl IdReader {
         Ok(nodes)
     }
 
-    /// Returns the nodes of the last read that are still among `names`, or `None` if any of them may have changed.
+    /// Returns the nodes of the last read that are still among `names`, or `None` if any of them may have
+    /// changed.
     async fn unchanged_nodes(
         &self,
         znodes: &Znodes,
@@ -121,7 +125,8 @@ async fn list(znodes: &Znodes, watch: bool) -> Result<BTreeSet<String>, ZkError>
     Ok(names.into_iter().collect_tree())
 }
 
-/// Adds those of `names` that `nodes` lacks. Skips nodes that were deleted after the listing; the watch reports them.
+/// Adds those of `names` that `nodes` lacks. Skips nodes that were deleted after the listing; the watch
+/// reports them.
 async fn read_missing(
     znodes: &Znodes,
     names: &BTreeSet<String>,

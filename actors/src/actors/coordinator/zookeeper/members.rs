@@ -1,5 +1,5 @@
-//! Registers this member, and reads the group: members from ZooKeeper, each read and watched in one operation; topics
-//! and brokers from their source.
+//! Registers this member, and reads the group: members from ZooKeeper, each read and watched in one
+//! operation; topics and brokers from their source.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,8 +40,8 @@ struct RegisteredMember {
 }
 
 impl ZooKeeperGroup {
-    /// Creates this member's node under `ids`, unless a check shows that it could not read its partitions. `complete` runs
-    /// afterwards, before the machine learns of the registration.
+    /// Creates this member's node under `ids`, unless a check shows that it could not read its partitions.
+    /// `complete` runs afterwards, before the machine learns of the registration.
     pub fn register(
         &self,
         core: &Core,
@@ -66,8 +66,8 @@ impl ZooKeeperGroup {
                 cluster::verify(&parts, &reader, &no_extra_topics).await?;
             }
 
-            // With a filter in the group that it cannot evaluate, this member cannot compute the assignment. If it
-            // registered anyway, the others would leave it partitions that it never claims.
+            // With a filter in the group that it cannot evaluate, this member cannot compute the assignment.
+            // If it registered anyway, the others would leave it partitions that it never claims.
             let nodes = id_nodes::read_once(&znodes).await.map_err(|error| error.to_string())?;
             let registrations = parse_nodes(&znodes, nodes, marker_policy)?;
             for member in registrations.members {
@@ -96,8 +96,8 @@ impl ZooKeeperGroup {
         });
     }
 
-    /// Reads the group, and its marker if it has moved to the brokers. Errors are retriable and name the node or the
-    /// brokers.
+    /// Reads the group, and its marker if it has moved to the brokers. Errors are retriable and name the node
+    /// or the brokers.
     pub fn read(&mut self, core: &Core) -> impl Future<Output = Result<ZooKeeperRead, String>> + use<> {
         // Forget the locks that no operation holds or waits for.
         self.node_locks.retain(|_, node_lock| Arc::strong_count(node_lock) > 1);
@@ -157,8 +157,8 @@ fn parse_nodes(
     let marker = nodes.remove(MARKER).map(|node| Marker(node.stat.czxid));
     if marker.is_some() && marker_policy == MarkerPolicy::Refuse {
         return Err(format!(
-            "the group has moved to the brokers ({} exists): set troupe.coordination=bridge, or move the group back \
-             with `troupe groups move --to zookeeper`",
+            "the group has moved to the brokers ({} exists): set troupe.coordination=bridge, or move the \
+             group back with `troupe groups move --to zookeeper`",
             marker_path(&znodes.paths)
         ));
     }
@@ -167,8 +167,8 @@ fn parse_nodes(
     Ok(Registrations { members: members.collect(), marker })
 }
 
-/// Skips an invalid registration with a warning, so that the assignment is computed without that member (rule 11). Such
-/// a node stops every Scala member.
+/// Skips an invalid registration with a warning, so that the assignment is computed without that member (rule
+/// 11). Such a node stops every Scala member.
 fn parse_registration(znodes: &Znodes, name: &str, data: &[u8]) -> Option<RegisteredMember> {
     match Registration::parse(name, data) {
         Ok(registration) => {
@@ -182,17 +182,19 @@ fn parse_registration(znodes: &Znodes, name: &str, data: &[u8]) -> Option<Regist
     }
 }
 
-/// The error for a filter that Java's regex engine supports and ours does not. Such a member cannot be skipped like an
-/// invalid registration: it is active, and a plan without it would take its partitions. No plan is made, so owned
-/// partitions keep running and nothing is claimed.
+/// The error for a filter that Java's regex engine supports and ours does not. Such a member cannot be
+/// skipped like an invalid registration: it is active, and a plan without it would take its partitions. No
+/// plan is made, so owned partitions keep running and nothing is claimed.
 fn unsupported_filter(znodes: &Znodes, id: &str, error: &TopicFilterError) -> String {
     let path = znodes.paths.id(id);
     format!(
-        "cannot compute the assignment while {path} is in the group, because its topic filter is unsupported: {error}"
+        "cannot compute the assignment while {path} is in the group, because its topic filter is \
+         unsupported: {error}"
     )
 }
 
-/// The topics whose partitions the assignment needs: this member's own under range, and all members' under round-robin.
+/// The topics whose partitions the assignment needs: this member's own under range, and all members' under
+/// round-robin.
 fn wanted_topics(members: &[Member], own: Member, config: &ConsumerConfig) -> BTreeSet<Arc<str>> {
     if config.partition_assignment_strategy == AssignmentStrategy::Range {
         return own.topics.into_keys().collect_tree();

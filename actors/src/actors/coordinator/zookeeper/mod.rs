@@ -1,5 +1,5 @@
-//! The back end of a group that ZooKeeper coordinates. The member registers under `ids`, computes the assignment from
-//! all registrations, and locks each of its partitions with an owner node.
+//! The back end of a group that ZooKeeper coordinates. The member registers under `ids`, computes the
+//! assignment from all registrations, and locks each of its partitions with an owner node.
 
 mod cluster;
 mod id_nodes;
@@ -47,8 +47,8 @@ pub(super) struct ZooKeeperGroup {
     last_connected: Option<SessionEpoch>,
     /// Serializes the operations on each owner node.
     node_locks: OrderedMap<TopicPartition, Arc<Mutex<()>>>,
-    /// Set while the machine handles a conflicting claim for this partition. That claim has read and watched the node,
-    /// so the resulting `ReadOwner` is skipped.
+    /// Set while the machine handles a conflicting claim for this partition. That claim has read and watched
+    /// the node, so the resulting `ReadOwner` is skipped.
     just_watched: Option<TopicPartition>,
     ids: id_nodes::IdReader,
     surveys: survey::Surveys,
@@ -123,7 +123,8 @@ impl ZooKeeperGroup {
                 self.start(core, start, BridgeGrant::Absent, ctx);
             }
             Effect::Report(Progress::Planned { .. }) => {
-                // A release removes its node's watch. Those of nodes that were lost, or only waited for, end here.
+                // A release removes its node's watch. Those of nodes that were lost, or only waited for, end
+                // here.
                 let machine = &core.machine;
                 let partitions = Vec::from_iter(machine.held().chain(machine.plan().keys()));
                 self.znodes.retain_owner_watches(&partitions);

@@ -16,8 +16,8 @@ use crate::actors::zk_session::WATCH;
 use crate::base::mailbox::Address;
 
 impl ZooKeeperGroup {
-    /// Runs `operation` under the lock of the partition's node. The lock makes results reach the machine in ZooKeeper's
-    /// order: a read that preceded a create must not be reported after it.
+    /// Runs `operation` under the lock of the partition's node. The lock makes results reach the machine in
+    /// ZooKeeper's order: a read that preceded a create must not be reported after it.
     pub(super) fn on_owner_node(
         &mut self,
         core: &mut Core,

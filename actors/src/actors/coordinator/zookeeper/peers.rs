@@ -1,14 +1,15 @@
 //! Reads owner nodes for [`PeerCheck`] and logs members that do not follow the assignment.
 //!
-//! A Scala member that has exhausted its rebalance retries stays registered and owns nothing, so it causes no conflict
-//! and fires no watch. Only comparing owner nodes with the plan reveals it, after a grace period. That period restarts
-//! when the group changes, not at each rebalance: members with filters also rebalance for irrelevant topics.
+//! A Scala member that has exhausted its rebalance retries stays registered and owns nothing, so it causes no
+//! conflict and fires no watch. Only comparing owner nodes with the plan reveals it, after a grace period.
+//! That period restarts when the group changes, not at each rebalance: members with filters also rebalance
+//! for irrelevant topics.
 //!
-//! If every member read every owner node, each change would cost members x partitions requests. So a member lists the
-//! nodes, and reads the first and the last of each other member's planned partitions, its *share*.
-//! It reads all if a node is missing, unplanned or wrongly owned, or if it lacks a partition itself. A foreign node in the
-//! middle of a share is thus reported only by the Troupe member that waits for it. A Scala member in that position releases
-//! its whole share, which all members notice.
+//! If every member read every owner node, each change would cost members x partitions requests. So a member
+//! lists the nodes, and reads the first and the last of each other member's planned partitions, its *share*.
+//! It reads all if a node is missing, unplanned or wrongly owned, or if it lacks a partition itself. A
+//! foreign node in the middle of a share is thus reported only by the Troupe member that waits for it. A
+//! Scala member in that position releases its whole share, which all members notice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,8 +32,9 @@ use crate::clients::zookeeper::ZkError;
 /// The limit on concurrent reads. It is low because the check is not urgent.
 const MAX_CONCURRENT_READS: usize = 4;
 
-/// Creates a check that has not seen the group. ZooKeeper notifies all members of a topic change at once, but members
-/// that poll can plan differently for `metadata.max.age.ms`. They are waited for like any owner, and not reported.
+/// Creates a check that has not seen the group. ZooKeeper notifies all members of a topic change at once, but
+/// members that poll can plan differently for `metadata.max.age.ms`. They are waited for like any owner, and
+/// not reported.
 pub(super) fn new_check(parts: &CoordinatorParts) -> PeerCheck {
     let config = &parts.config;
     let metadata_delay = if config.bootstrap_servers.is_empty() {

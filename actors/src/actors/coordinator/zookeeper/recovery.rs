@@ -31,7 +31,8 @@ impl ZooKeeperGroup {
         async move {
             let generation = Arc::clone(&parts).stop_inherited().await;
 
-            // This never gives up, because a node that is missed would block its next owner until our session ends.
+            // This never gives up, because a node that is missed would block its next owner until our session
+            // ends.
             loop {
                 match recover_session(&parts, &znodes, generation).await {
                     Ok(found) => return found,
@@ -42,8 +43,8 @@ impl ZooKeeperGroup {
         }
     }
 
-    /// Takes over what [`find_nodes`](Self::find_nodes) has found, and only then subscribes to the session. Otherwise an
-    /// event could start a rebalance before all our nodes are known.
+    /// Takes over what [`find_nodes`](Self::find_nodes) has found, and only then subscribes to the session.
+    /// Otherwise an event could start a rebalance before all our nodes are known.
     pub fn adopt(&mut self, core: &mut Core, found: Option<Recovered>, ctx: &mut Ctx) {
         core.recovering = false;
         if let Some(found) = found {

@@ -18,8 +18,8 @@ impl ZooKeeperGroup {
                 if previous == Some(session) { Some(Input::Reconnected) } else { Some(Input::SessionStarted) }
             }
             SessionEvent::Expired { .. } => {
-                // The next session would restore these watches, and the server keeps a watch until it fires. The
-                // rebalance in that session sets those that are still needed.
+                // The next session would restore these watches, and the server keeps a watch until it fires.
+                // The rebalance in that session sets those that are still needed.
                 self.znodes.retain_owner_watches(&[]);
                 self.znodes.retain_topic_watches(&[]);
 
@@ -70,8 +70,8 @@ impl Handler<SessionEvent> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, event: SessionEvent, ctx: &mut Self::Context) {
-        // The nodes in which the group records its cluster and its topic ids also make it rebalance. They change no
-        // partition, so their events are not counted.
+        // The nodes in which the group records its cluster and its topic ids also make it rebalance. They
+        // change no partition, so their events are not counted.
         let is_group_node = match &event {
             SessionEvent::DataChanged { path } | SessionEvent::Deleted { path } => {
                 path.starts_with(paths::CONSUMERS)

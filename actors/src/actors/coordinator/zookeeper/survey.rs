@@ -1,4 +1,5 @@
-//! Adds the evidence in the group's znodes to the [survey](crate::actors::coordinator::survey) of a starting partition.
+//! Adds the evidence in the group's znodes to the [survey](crate::actors::coordinator::survey) of a starting
+//! partition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,8 +19,8 @@ use crate::actors::zk_session::NO_WATCH;
 use crate::clients::zookeeper::ZkError;
 use crate::services::admin::KafkaAdmin;
 
-/// How long a member that stores offsets in ZooKeeper waits to learn whether Kafka has some, so that it can report what
-/// it skips. A later answer still causes its warning.
+/// How long a member that stores offsets in ZooKeeper waits to learn whether Kafka has some, so that it can
+/// report what it skips. A later answer still causes its warning.
 const KAFKA_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The reads of the group's znodes that starting partitions share.
@@ -37,15 +38,16 @@ pub(super) struct Surveys {
 struct GroupTopicNodes {
     /// The ZooKeeper transaction of the group's first claim, which created `owners/<topic>`.
     first_claim: Option<i64>,
-    /// The ZooKeeper transaction of the group's first offset, which created `offsets/<topic>`. `None` without offsets.
+    /// The ZooKeeper transaction of the group's first offset, which created `offsets/<topic>`. `None` without
+    /// offsets.
     first_offset: Option<i64>,
     /// The stamp in the data of `owners/<topic>`. `None` without offsets.
     stamp: Option<Stamp>,
 }
 
 impl ZooKeeperGroup {
-    /// Starts a claimed partition. The survey reads znodes only if the partition has no offset, except that a topic's node
-    /// gets its stamp at the first claim.
+    /// Starts a claimed partition. The survey reads znodes only if the partition has no offset, except that a
+    /// topic's node gets its stamp at the first claim.
     pub fn start(&mut self, core: &mut Core, start: PartitionStart, grant: BridgeGrant, ctx: &mut Ctx) {
         let parts = Arc::clone(&core.parts);
         let config = Arc::clone(&parts.config);
@@ -79,7 +81,8 @@ impl ZooKeeperGroup {
             let nodes = nodes.await?;
             survey.stamps.extend(nodes.stamp);
 
-            // A claim from before the topic was recorded shows that the group has read a deleted topic of this name.
+            // A claim from before the topic was recorded shows that the group has read a deleted topic of
+            // this name.
             let has_read_deleted_topic = nodes.first_claim.is_some_and(|claimed| Some(claimed) < topic_since);
             survey.has_history |= config.auto_commit_enable && has_read_deleted_topic;
 
@@ -108,8 +111,8 @@ async fn has_offsets(parts: Arc<CoordinatorParts>, znodes: Znodes) -> Result<boo
     Ok(matches!(timeout(KAFKA_CHECK_TIMEOUT, check).await, Ok(Ok(true))))
 }
 
-/// Warns if Kafka has offsets for a group that has none in ZooKeeper. A failure is no reason to delay the start,
-/// because such a group needs neither a group coordinator nor an ACL on the group.
+/// Warns if Kafka has offsets for a group that has none in ZooKeeper. A failure is no reason to delay the
+/// start, because such a group needs neither a group coordinator nor an ACL on the group.
 async fn has_offsets_in_kafka(group: String, kafka: KafkaAdmin) -> bool {
     let partitions = match kafka.committed(&group, None).await {
         Ok(committed) => committed.len(),
@@ -125,16 +128,16 @@ async fn has_offsets_in_kafka(group: String, kafka: KafkaAdmin) -> bool {
             partitions,
             "the group has offsets in Kafka and none in ZooKeeper, but this member uses ZooKeeper because \
              zookeeper.connect is set, so auto.offset.reset applies. To resume in the broker group, set \
-             troupe.coordination=kafka or remove zookeeper.connect. To resume in ZooKeeper, stop the members and run \
-             `troupe offsets copy --from kafka --to zookeeper --allow-lower`"
+             troupe.coordination=kafka or remove zookeeper.connect. To resume in ZooKeeper, stop the members \
+             and run `troupe offsets copy --from kafka --to zookeeper --allow-lower`"
         );
     }
 
     partitions > 0
 }
 
-/// Reads the group's nodes for a topic. With a `new_stamp`, also writes that, unless the topic has a stamp that belongs to
-/// existing offsets.
+/// Reads the group's nodes for a topic. With a `new_stamp`, also writes that, unless the topic has a stamp
+/// that belongs to existing offsets.
 async fn read_topic_nodes(
     znodes: Znodes,
     topic: Arc<str>,
@@ -164,8 +167,8 @@ async fn read_topic_nodes(
 
 /// The ZooKeeper transaction that created a partition.
 ///
-/// The controller creates the partition's node soon after the topic's node has listed it. Until then, the last change of
-/// the topic's node stands in for it.
+/// The controller creates the partition's node soon after the topic's node has listed it. Until then, the
+/// last change of the topic's node stands in for it.
 async fn creation_zxid(znodes: &Znodes, partition: &TopicPartition) -> Result<i64, String> {
     let stat = async |path: &str| znodes.stat(path).await.map_err(|error| error.to_string());
     let topic_path = paths::topic(&partition.topic);

@@ -35,7 +35,8 @@ pub(in crate::actors::coordinator) enum IdRecord {
 }
 
 impl Znodes {
-    /// Reads and watches a topic's node. An invalid node yields no partitions, so that other topics are not affected.
+    /// Reads and watches a topic's node. An invalid node yields no partitions, so that other topics are not
+    /// affected.
     pub async fn topic(&self, name: &Arc<str>, previous: Option<&Topic>) -> Result<Topic, String> {
         let (data, stat) = match self.data(&paths::topic(name), WATCH).await {
             Ok(node) => node,
@@ -50,7 +51,8 @@ impl Znodes {
             Err(error) => return Err(error.to_string()),
         };
 
-        // Parsing a large topic takes longer than computing its assignment, so an unchanged node is not parsed again.
+        // Parsing a large topic takes longer than computing its assignment, so an unchanged node is not
+        // parsed again.
         let partitions = match previous {
             Some(previous) if !previous.partitions.is_empty() && *previous.node == *data => {
                 previous.partitions.clone()
@@ -92,7 +94,8 @@ impl Znodes {
         Ok(brokers)
     }
 
-    /// Records the topic's id in the group's node. The incarnation is the transaction since which that id is current.
+    /// Records the topic's id in the group's node. The incarnation is the transaction since which that id is
+    /// current.
     ///
     /// The node is watched, so all members learn of a recreation from the first that notices it.
     pub async fn record_topic_id(&self, reported: &ReportedId<'_>) -> Result<IdRecord, String> {
@@ -122,7 +125,8 @@ impl Znodes {
             };
 
             match written {
-                // Whether this write or another member's was first, the next iteration reads and watches the node.
+                // Whether this write or another member's was first, the next iteration reads and watches the
+                // node.
                 Ok(()) | Err(ZkError::BadVersion(_) | ZkError::NodeExists(_) | ZkError::NoNode(_)) => {}
                 Err(error) => return Err(error.to_string()),
             }
@@ -133,9 +137,9 @@ impl Znodes {
 
     /// Makes a confirmed id the current one in a node that has the `known` ids.
     ///
-    /// That invalidates all offsets so far. But suppose that the node's only change was false, because a member with stale
-    /// metadata has superseded the true id. Unless an offset was written since, all offsets belong to the true id. The node is
-    /// then created anew, which invalidates none.
+    /// That invalidates all offsets so far. But suppose that the node's only change was false, because a
+    /// member with stale metadata has superseded the true id. Unless an offset was written since, all offsets
+    /// belong to the true id. The node is then created anew, which invalidates none.
     async fn supersede_topic_id(
         &self,
         reported: &ReportedId<'_>,

@@ -150,7 +150,8 @@ impl Znodes {
         }
     }
 
-    /// Moves our owner node to another of our threads with a versioned write, so the partition always has an owner.
+    /// Moves our owner node to another of our threads with a versioned write, so the partition always has an
+    /// owner.
     pub async fn rethread(
         &self,
         session: SessionNumber,

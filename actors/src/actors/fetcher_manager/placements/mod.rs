@@ -10,14 +10,15 @@
 //!                                                              seek or until its topic is recreated
 //! ```
 //!
-//! A leader can redirect a partition to a replica in the client's rack (KIP-392). The partition is then *Following* for
-//! [`FOLLOWS_FOR`], and becomes leaderless earlier if a fetch fails or the replica falls out of sync.
+//! A leader can redirect a partition to a replica in the client's rack (KIP-392). The partition is then
+//! *Following* for [`FOLLOWS_FOR`], and becomes leaderless earlier if a fetch fails or the replica falls out
+//! of sync.
 //!
-//! A leader election also puts a position in [`Doubt`] (KIP-320): the new leader may lack records that were already
-//! read, and hold different ones at the same offsets.
+//! A leader election also puts a position in [`Doubt`] (KIP-320): the new leader may lack records that were
+//! already read, and hold different ones at the same offsets.
 //!
-//! When a topic is recreated, its partitions become leaderless from any state. A resolving partition finishes first and
-//! is then resolved again, because the result may refer to the deleted topic.
+//! When a topic is recreated, its partitions become leaderless from any state. A resolving partition finishes
+//! first and is then resolved again, because the result may refer to the deleted topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,8 +39,8 @@ use crate::data::registry::OwnedPartition;
 /// How long a follower is used before the leader is asked again for the preferred replica.
 pub(super) const FOLLOWS_FOR: Duration = Duration::from_secs(300);
 
-/// How long a partition stays with its leader after a follower has failed. The leader may keep naming a follower that
-/// it can reach but this client cannot.
+/// How long a partition stays with its leader after a follower has failed. The leader may keep naming a
+/// follower that it can reach but this client cannot.
 pub(super) const REPLICA_BACKOFF: Duration = Duration::from_secs(30);
 
 /// All partitions that the manager has been asked to fetch.
@@ -94,13 +95,15 @@ pub(super) enum FailureReport {
 }
 
 impl Placements {
-    /// Adds a claim, replacing any earlier one. Returns the broker from which the earlier claim was being fetched.
+    /// Adds a claim, replacing any earlier one. Returns the broker from which the earlier claim was being
+    /// fetched.
     pub(super) fn start(&mut self, assigned: Assigned, now: Instant) -> Option<i32> {
         let key = assigned.partition.topic_partition.clone();
         if let Some(placed) = self.current(&assigned.partition)
             && matches!(placed.place, Place::Resolving { .. })
         {
-            // The claim is not resolved twice: storing a second position could skip records delivered since the first.
+            // The claim is not resolved twice: storing a second position could skip records delivered since
+            // the first.
             placed.assigned = assigned;
             return None;
         }
@@ -184,7 +187,8 @@ impl Placements {
         self.0.values().filter_map(due).min()
     }
 
-    /// Places the due partitions of the topics that were looked up. Those without a leader wait until `retry_at`.
+    /// Places the due partitions of the topics that were looked up. Those without a leader wait until
+    /// `retry_at`.
     pub(super) fn leaders_found(
         &mut self,
         topics: &BTreeSet<Arc<str>>,
@@ -212,11 +216,11 @@ impl Placements {
         work
     }
 
-    /// Compares the topic ids of the due claims with those of a lookup. Returns the claims' ids of the topics that
-    /// have another id there.
+    /// Compares the topic ids of the due claims with those of a lookup. Returns the claims' ids of the topics
+    /// that have another id there.
     ///
-    /// A claim whose topic has no id there is fetched by name from now on. Brokers can lose the ids for a time, while
-    /// `inter.broker.protocol.version` is being raised to 2.8, and would then refuse every fetch.
+    /// A claim whose topic has no id there is fetched by name from now on. Brokers can lose the ids for a
+    /// time, while `inter.broker.protocol.version` is being raised to 2.8, and would then refuse every fetch.
     pub(super) fn check_topic_ids(&self, leaders: &Leaders, now: Instant) -> OrderedMap<Arc<str>, TopicId> {
         let mut disputed = OrderedMap::new();
         for (key, placed) in self.0.iter() {
@@ -308,7 +312,8 @@ impl Placements {
         if is_repeated { FailureReport::Repeated } else { FailureReport::New }
     }
 
-    /// Stops a claim for which the policy forbids a new position. Returns `false` instead if that result is outdated.
+    /// Stops a claim for which the policy forbids a new position. Returns `false` instead if that result is
+    /// outdated.
     ///
     /// The claim is not retried: a truncated log that grows past its offset would look valid.
     pub(super) fn forbidden(
@@ -333,8 +338,8 @@ impl Placements {
         true
     }
 
-    /// Records that a claim's position is resolved, and returns the assignment for the fetcher. Returns `None` if the
-    /// result is stale or the topic was recreated meanwhile.
+    /// Records that a claim's position is resolved, and returns the assignment for the fetcher. Returns
+    /// `None` if the result is stale or the topic was recreated meanwhile.
     pub(super) fn resolved(
         &mut self,
         broker: i32,
@@ -362,8 +367,8 @@ impl Placements {
         self.0.get(partition)?.leader_only_until
     }
 
-    /// Applies a redirect to `replica`, and returns the assignment for its fetcher. A redirect from a follower, or soon
-    /// after a follower has failed, triggers a leader lookup instead.
+    /// Applies a redirect to `replica`, and returns the assignment for its fetcher. A redirect from a
+    /// follower, or soon after a follower has failed, triggers a leader lookup instead.
     pub(super) fn moved(
         &mut self,
         leader: i32,
@@ -386,8 +391,8 @@ impl Placements {
         Some(Moved { assigned: placed.assigned.clone(), is_new })
     }
 
-    /// Makes following partitions leaderless if their time is up or their broker is no longer known. Returns them with
-    /// the brokers from which they were being fetched.
+    /// Makes following partitions leaderless if their time is up or their broker is no longer known. Returns
+    /// them with the brokers from which they were being fetched.
     pub(super) fn back_to_leaders(&mut self, is_known: impl Fn(i32) -> bool, now: Instant) -> Vec<FetchedAt> {
         let mut back = Vec::new();
         for (key, placed) in self.0.iter_mut() {
@@ -404,8 +409,8 @@ impl Placements {
         back
     }
 
-    /// Makes partitions leaderless whose follower is out of sync: it answers without errors, but gets no new records.
-    /// Returns them with that follower.
+    /// Makes partitions leaderless whose follower is out of sync: it answers without errors, but gets no new
+    /// records. Returns them with that follower.
     pub(super) fn leave_followers(
         &mut self,
         is_out_of_sync: impl Fn(&TopicPartition, i32) -> bool,
@@ -424,7 +429,8 @@ impl Placements {
         left
     }
 
-    /// Schedules a lookup at `retry_at` for the partitions that are fetched from `broker` and match `selects`.
+    /// Schedules a lookup at `retry_at` for the partitions that are fetched from `broker` and match
+    /// `selects`.
     pub(super) fn fetcher_gone(
         &mut self,
         broker: i32,

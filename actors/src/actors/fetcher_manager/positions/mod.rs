@@ -1,5 +1,5 @@
-//! Validates and resets positions. A reset gets its offset from the leader, and the committer stores that offset before
-//! fetching starts.
+//! Validates and resets positions. A reset gets its offset from the leader, and the committer stores that
+//! offset before fetching starts.
 
 mod storing;
 
@@ -34,7 +34,8 @@ const VANISHED: &str =
     "the stored offset has vanished: resuming at the last committed offset that this member knows";
 const RETURNED: &str =
     "an earlier id of the topic has returned: continuing where this member was in that topic";
-const BEFORE_STORED: &str = "retention has deleted the committed offset, but not the application's stored one: starting at the beginning";
+const BEFORE_STORED: &str = "retention has deleted the committed offset, but not the application's stored \
+                             one: starting at the beginning";
 
 /// A target that ends a replay. A replay is moved no further than to the first record that is not finished.
 const END_OF_REPLAY: i64 = i64::MAX;
@@ -101,7 +102,8 @@ struct Classified {
 struct Answers {
     /// Where the last fetched epoch ends, for the logs that may have been truncated.
     epochs: EpochEnds,
-    /// The offsets for the reset policies' timestamps, and the log starts from which skipped offsets are counted.
+    /// The offsets for the reset policies' timestamps, and the log starts from which skipped offsets are
+    /// counted.
     ends: Ends,
     /// The starts of the logs that have a candidate.
     log_starts: Listed,
@@ -170,8 +172,8 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> Classified {
             _ if is_return => (NO_OFFSET, returned.map(|offset| Resume { offset, may_be_recreated: false })),
             (Doubt::TopicRecreated, _) => (NO_OFFSET, None),
             (_, Some(Recalled::Read { reached, resume, .. })) => (reached, resume),
-            // The old position is kept if the leader has it after all. But a reset that may already be stored is
-            // completed, even if the log has grown since.
+            // The old position is kept if the leader has it after all. But a reset that may already be stored
+            // is completed, even if the log has grown since.
             (Doubt::OutOfRange, _) if claim.commits.unanswered_reset(old).is_none() => {
                 (old, Some(Resume { offset: old, may_be_recreated: false }))
             }
@@ -198,8 +200,9 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> Classified {
     classified
 }
 
-/// Returns the outcome for a claim at position `old` that must wait or may not be reset, or `None` if its query can be
-/// sent. `awaits_last_owner` means that the partition gets no position yet, because that member may rejoin.
+/// Returns the outcome for a claim at position `old` that must wait or may not be reset, or `None` if its
+/// query can be sent. `awaits_last_owner` means that the partition gets no position yet, because that member
+/// may rejoin.
 fn refusal(
     query: &PositionQuery,
     old: i64,
@@ -208,7 +211,8 @@ fn refusal(
     let claim = &query.in_doubt.claim;
     let retry = |why: String| Some(Err(ResolveError::retry(why)));
 
-    // A reset that was postponed for the rebalance listener waits while that may still choose another position.
+    // A reset that was postponed for the rebalance listener waits while that may still choose another
+    // position.
     if claim.start.postponed_reset(old).is_some()
         && let Some(why) = claim.start.why_reset_waits(old)
     {
@@ -248,8 +252,8 @@ fn refusal(
 
 /// Returns why a reset must wait, if it must.
 ///
-/// The new position is stored at once. If records 7 and 8 are fetched but not yet handled, and a reset stores 100, a
-/// crash would skip both.
+/// The new position is stored at once. If records 7 and 8 are fetched but not yet handled, and a reset stores
+/// 100, a crash would skip both.
 fn unhandled(claim: &OwnedPartition) -> Option<String> {
     // The text must be constant, because each new reason is logged.
     let why = "the offset reset waits until every fetched record is handled";
@@ -340,10 +344,11 @@ fn conclude(query: &PositionQuery, answers: &Answers) -> Result<PositionOutcome,
     choose_position(query, answers, old, candidate)
 }
 
-/// The beginning of the log, if the claim has started before the application's stored offset, and only `old` is deleted.
+/// The beginning of the log, if the claim has started before the application's stored offset, and only `old`
+/// is deleted.
 ///
-/// The committed offset is 100, the store has 500, and the log begins at 300. `auto.offset.reset` would skip records from
-/// 500 on, which the application has never seen.
+/// The committed offset is 100, the store has 500, and the log begins at 300. `auto.offset.reset` would skip
+/// records from 500 on, which the application has never seen.
 fn start_before_stored_offset(query: &PositionQuery, answers: &Answers, old: i64) -> Option<NewPosition> {
     let claim = &query.in_doubt.claim;
     let stored = claim.start.unused_offset()?;
@@ -361,7 +366,8 @@ fn start_before_stored_offset(query: &PositionQuery, answers: &Answers, old: i64
     })
 }
 
-/// Chooses the position that replaces `old`: a `candidate` that the leader's log contains, or the policy's offset.
+/// Chooses the position that replaces `old`: a `candidate` that the leader's log contains, or the policy's
+/// offset.
 fn choose_position(
     query: &PositionQuery,
     answers: &Answers,
@@ -376,8 +382,9 @@ fn choose_position(
         None => None,
     };
 
-    // Records that have arrived while the partition's actor or the listener was loading are not skipped. If the log
-    // ended at 100 when the reset was postponed, and ends at 120 by now, the policy `largest` starts at 100.
+    // Records that have arrived while the partition's actor or the listener was loading are not skipped. If
+    // the log ended at 100 when the reset was postponed, and ends at 120 by now, the policy `largest` starts
+    // at 100.
     let postponed_for_actor = if old == NO_OFFSET { claim.actor.postponed_reset() } else { None };
     let postponed = claim.start.postponed_reset(old).or(postponed_for_actor);
     let by_policy = listed.map(|now| postponed.map_or(now, |then| then.min(now)));
@@ -444,7 +451,8 @@ fn shorten_replay(claim: &OwnedPartition, old: i64, start: i64) -> Result<Positi
     Ok(PositionOutcome::Good)
 }
 
-/// The candidate, if the leader's log contains it. Followers and former leaders report valid offsets as out of range.
+/// The candidate, if the leader's log contains it. Followers and former leaders report valid offsets as out
+/// of range.
 fn valid_candidate(query: &PositionQuery, answers: &Answers) -> Result<Option<Resume>, ResolveError> {
     let Some(candidate) = query.candidate else { return Ok(None) };
 
@@ -460,7 +468,8 @@ fn valid_candidate(query: &PositionQuery, answers: &Answers) -> Result<Option<Re
     Ok((start..=end).contains(&candidate.offset).then_some(candidate))
 }
 
-/// Resumes at the truncation point under every policy but `none`, so that no record of the new leader is skipped.
+/// Resumes at the truncation point under every policy but `none`, so that no record of the new leader is
+/// skipped.
 fn truncated(
     claim: &OwnedPartition,
     rule: ResetRule,
@@ -516,16 +525,16 @@ fn listed_offset(
 /// The error message for a reset by time in a topic whose records have no timestamps.
 fn no_timestamps(topic: &str, rule: ResetRule) -> String {
     format!(
-        "topic {topic} has a message format before 0.10, which lacks the timestamps for this reset ({rule}); set \
-         the property to smallest or largest, or the topic's message.format.version to 0.10.0 or later"
+        "topic {topic} has a message format before 0.10, which lacks the timestamps for this reset ({rule}); \
+         set the property to smallest or largest, or the topic's message.format.version to 0.10.0 or later"
     )
 }
 
 /// How many offsets a new position skips, counted from the old position.
 ///
-/// They are counted from the log's start `begin` if there was no old position, or if it lies beyond the new one. The log
-/// has then lost the records that were read, so any record in it may be unread: a reset from 99 to 10 in a log that
-/// begins at 4 skips 6.
+/// They are counted from the log's start `begin` if there was no old position, or if it lies beyond the new
+/// one. The log has then lost the records that were read, so any record in it may be unread: a reset from 99
+/// to 10 in a log that begins at 4 skips 6.
 fn skipped(old: i64, begin: Option<i64>, new: i64) -> Option<i64> {
     let from = if (0..=new).contains(&old) { old } else { begin? };
     Some((new - from).max(0))

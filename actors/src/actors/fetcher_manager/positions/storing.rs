@@ -76,9 +76,17 @@ pub(super) async fn persist(
     // The first position in a group that had read nothing is no skip.
     let skips = lost.is_none() && skipped != Some(0) && (was_read || claim.has_history);
 
-    // A skip is reported before it is stored: the next owner could not report it if this claim ended in between.
+    // A skip is reported before it is stored: the next owner could not report it if this claim ended in
+    // between.
     if skips && let Some(unreported) = claim.problems.note_skip(new, skipped.unwrap_or(0)) {
-        tracing::warn!(partition = %key, old, new, skipped = skipped.and(Some(unreported)), why, "position reset");
+        tracing::warn!(
+            partition = %key,
+            old,
+            new,
+            skipped = skipped.and(Some(unreported)),
+            why,
+            "position reset"
+        );
     }
 
     report_reset(key, new, why);
@@ -100,7 +108,11 @@ pub(super) async fn persist(
         }
         Some(lost) => tracing::warn!(partition = %key, old, new = stored, lost, why, "position reset"),
         None if stored != new => {
-            tracing::warn!(partition = %key, stored, "an offset that was stored meanwhile replaces the reset");
+            tracing::warn!(
+                partition = %key,
+                stored,
+                "an offset that was stored meanwhile replaces the reset"
+            );
         }
         // This was logged above.
         None if skips => {}

@@ -25,7 +25,8 @@ use crate::data::lease::BootInstant;
 impl Task {
     pub(super) async fn commit_due(&mut self) {
         let due = self.commits.take_due();
-        // Once the connection is lost, the remaining requests share that attempt instead of each taking a timeout.
+        // Once the connection is lost, the remaining requests share that attempt instead of each taking a
+        // timeout.
         let mut connection_failure: Option<FailedAttempt> = None;
 
         for jobs in requests::split(&self.settings.group, due) {
@@ -57,8 +58,9 @@ impl Task {
 
             if self.sends_stamps && answered.as_ref().is_ok_and(Outcomes::has_too_much_metadata) {
                 tracing::warn!(
-                    "the broker's offset.metadata.max.bytes leaves no room for the stamp of an offset; commits go \
-                     without it, so the next owner cannot detect an added partition or a recreated topic"
+                    "the broker's offset.metadata.max.bytes leaves no room for the stamp of an offset; \
+                     commits go without it, so the next owner cannot detect an added partition or a \
+                     recreated topic"
                 );
                 self.sends_stamps = false;
                 for job in jobs {
@@ -90,7 +92,8 @@ impl Task {
             if may_be_stored && let Some(transaction) = &job.detail.transaction {
                 transaction.is_in_doubt.store(true, Relaxed);
 
-                // The transaction must be aborted, or the unanswered request could arrive during the next one.
+                // The transaction must be aborted, or the unanswered request could arrive during the next
+                // one.
                 if is_unanswered {
                     failure.retry = Retry::Never;
                 }
@@ -104,7 +107,8 @@ impl Task {
         Role::of(self.member.as_ref())
     }
 
-    /// Sends one request, and reports the response to the group session if the request carried a member identity.
+    /// Sends one request, and reports the response to the group session if the request carried a member
+    /// identity.
     async fn send_commit(&mut self, jobs: &[CommitJob], role: &Role) -> Result<Outcomes<()>, FailedAttempt> {
         for job in jobs {
             job.detail.note_sending();
@@ -155,8 +159,8 @@ impl Task {
         limit.min(drain_left.max(MIN_CONNECT_TIMEOUT))
     }
 
-    /// Waits for the response while the claims allow commits, including extensions of the lease. Stopping earlier would
-    /// let a release proceed while the broker may still execute the request.
+    /// Waits for the response while the claims allow commits, including extensions of the lease. Stopping
+    /// earlier would let a release proceed while the broker may still execute the request.
     async fn ask_while_allowed<R: Request>(
         &mut self,
         request: &R,
@@ -207,14 +211,16 @@ fn prepare_all(jobs: Vec<CommitJob>, role: &Role) -> Vec<CommitJob> {
     prepared
 }
 
-/// Turns a failed attempt into the result of its job. Two kinds of failure are retried only for a reset or a seek.
+/// Turns a failed attempt into the result of its job. Two kinds of failure are retried only for a reset or a
+/// seek.
 fn result_of_failure(commit: &Commit, failure: FailedAttempt) -> Result<WriteOutcome, FailedAttempt> {
     if commit.repositions() {
         return Err(failure);
     }
 
     match failure.retry {
-        // ZooKeeper has a bridge's offset. Readers take the larger one, so only lowering it needs both stores.
+        // ZooKeeper has a bridge's offset. Readers take the larger one, so only lowering it needs both
+        // stores.
         Retry::GroupIsActive => Ok(WriteOutcome::Skipped),
         // If the topic is recreated, a retry would store the old topic's offset for the new one.
         Retry::UnknownTopic => Err(FailedAttempt { retry: Retry::Never, ..failure }),

@@ -1,4 +1,5 @@
-//! The channel's attempts at the group coordinator: a borrowed connection for each, and the backoff between them.
+//! The channel's attempts at the group coordinator: a borrowed connection for each, and the backoff between
+//! them.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -25,8 +26,8 @@ pub(super) struct GroupCoordinator {
     broker: Option<BrokerAddress>,
     /// Held from [`Self::open`] to [`Self::release`].
     connection: Option<Connection>,
-    /// Whether the previous attempt connected to a coordinator and did not [leave](Self::leave) it. Only then is a lost
-    /// connection retried at once, so that a second such failure in a row backs off.
+    /// Whether the previous attempt connected to a coordinator and did not [leave](Self::leave) it. Only then
+    /// is a lost connection retried at once, so that a second such failure in a row backs off.
     had_coordinator: bool,
     /// The last coordinator that was connected, for messages.
     last_connected: Option<String>,
@@ -79,7 +80,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Begins an attempt at the broker `required`, or else at the group coordinator that the member knows or finds.
+    /// Begins an attempt at the broker `required`, or else at the group coordinator that the member knows or
+    /// finds.
     pub(super) async fn open(
         &mut self,
         required: Option<BrokerAddress>,
@@ -101,7 +103,12 @@ impl GroupCoordinator {
 
         let address = Some(connection.address().to_owned());
         if self.last_connected != address {
-            tracing::info!(group = %self.group, coordinator = connection.address(), old = ?self.last_connected, "connected to the group coordinator that stores the offsets");
+            tracing::info!(
+                group = %self.group,
+                coordinator = connection.address(),
+                old = ?self.last_connected,
+                "connected to the group coordinator that stores the offsets"
+            );
         }
 
         self.last_connected.clone_from(&address);
@@ -114,7 +121,11 @@ impl GroupCoordinator {
         let deserves_warning = *retry != Retry::AtOnce
             && self.client.cluster.is_new_cause("coordinator", why, RETRY_QUIET_PERIOD);
         if deserves_warning {
-            tracing::warn!(group = %self.group, why, "cannot reach the group coordinator that stores the offsets");
+            tracing::warn!(
+                group = %self.group,
+                why,
+                "cannot reach the group coordinator that stores the offsets"
+            );
         }
         self.leave(*retry);
     }

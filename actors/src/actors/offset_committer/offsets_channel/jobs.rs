@@ -23,8 +23,8 @@ const MIN_LEASE: Duration = Duration::from_millis(100);
 /// How long a commit waits for a new member identity, even past a drain deadline.
 const MIN_REBALANCE_WAIT: Duration = Duration::from_secs(1);
 
-/// How long a read waits for an open transaction: a transaction timeout of 10 s, the coordinator's sweep of 10 s, and a
-/// margin.
+/// How long a read waits for an open transaction: a transaction timeout of 10 s, the coordinator's sweep of
+/// 10 s, and a margin.
 const UNSTABLE_WAIT: Duration = Duration::from_secs(25);
 
 /// The shortest delay before a read that has met an open transaction is repeated.
@@ -50,10 +50,11 @@ pub(in crate::actors::offset_committer) struct Commit {
     pub(crate) offset: i64,
     pub(in crate::actors::offset_committer) purpose: Purpose,
     pub(super) transaction: Option<Arc<InTransaction>>,
-    /// The incarnation of the topic that `offset` belongs to. If the topic is recreated while the commit is queued, an
-    /// offset of 500 would skip the first 500 records of the new log.
+    /// The incarnation of the topic that `offset` belongs to. If the topic is recreated while the commit is
+    /// queued, an offset of 500 would skip the first 500 records of the new log.
     incarnation: u64,
-    /// For a refresh of the offset that Kafka holds: what was read, so that its metadata and leader epoch stay the same.
+    /// For a refresh of the offset that Kafka holds: what was read, so that its metadata and leader epoch
+    /// stay the same.
     pub(super) unchanged: Option<InKafka>,
     /// Identifies the topic in the metadata of the commit. Set before each attempt.
     pub(super) stamp: Option<Stamp>,
@@ -122,16 +123,16 @@ impl Commit {
         Ok(InKafka { offset, epoch: self.epoch(), metadata })
     }
 
-    /// Returns an error if the commit must not be sent, and chooses the offset of a proof. Called before every attempt,
-    /// because the partition can be lost or its topic recreated between retries.
+    /// Returns an error if the commit must not be sent, and chooses the offset of a proof. Called before
+    /// every attempt, because the partition can be lost or its topic recreated between retries.
     pub(super) fn prepare(&mut self, role: &Role) -> Result<(), CommitError> {
         let claim = &self.claim;
         if role.time_left(claim) < MIN_LEASE {
             return Err(CommitError::Fenced(claim.topic_partition.clone()));
         }
 
-        // The stamp is read before the checks. In the other order, the topic could be recreated in between, and an
-        // offset of the deleted topic would get the stamp of its successor.
+        // The stamp is read before the checks. In the other order, the topic could be recreated in between,
+        // and an offset of the deleted topic would get the stamp of its successor.
         self.stamp = claim.evidence.stamp();
         self.seal = claim.seal_to_commit();
 
@@ -155,20 +156,23 @@ impl Commit {
     }
 }
 
-/// The offset that a proof of the membership can send for `claim` right now, or `None` if the claim is unsuitable.
+/// The offset that a proof of the membership can send for `claim` right now, or `None` if the claim is
+/// unsuitable.
 ///
-/// A proof is a commit whose purpose is to renew the lease. It bypasses the commit lock, so it must not change where the
-/// next owner starts.
+/// A proof is a commit whose purpose is to renew the lease. It bypasses the commit lock, so it must not
+/// change where the next owner starts.
 pub(in crate::actors::offset_committer) fn proof_offset(claim: &OwnedPartition) -> Option<i64> {
     let commits = &claim.commits;
 
-    // A seek closes the gate before it writes. Repeating 90 could otherwise overwrite the 10 that it has just stored.
+    // A seek closes the gate before it writes. Repeating 90 could otherwise overwrite the 10 that it has just
+    // stored.
     if claim.gate.is_closed() || commits.is_zookeeper_overruled() || !claim.evidence.is_granted() {
         return None;
     }
 
-    // A reset proves the membership itself, so its claim is left alone. But a reset may first wait for the application,
-    // or for the queued records to be delivered. Both need the lease, so the proofs must go on until then.
+    // A reset proves the membership itself, so its claim is left alone. But a reset may first wait for the
+    // application, or for the queued records to be delivered. Both need the lease, so the proofs must go on
+    // until then.
     let is_outdated = commits.incarnation.is_outdated();
     let waits_for_application = claim.is_starting() || claim.awaits_start_offset();
     let is_resetting = (is_outdated && !waits_for_application)
@@ -190,7 +194,8 @@ pub(in crate::actors::offset_committer) fn proof_offset(claim: &OwnedPartition) 
     (stored >= 0).then_some(stored)
 }
 
-/// A pending read or commit for one partition. `D` is what its request needs besides the partition, and `T` its result.
+/// A pending read or commit for one partition. `D` is what its request needs besides the partition, and `T`
+/// its result.
 pub(super) struct Job<D, T> {
     pub(super) partition: TopicPartition,
     pub(super) detail: D,
@@ -199,7 +204,8 @@ pub(super) struct Job<D, T> {
     failures: u32,
     /// The earliest time of the next attempt.
     due: Instant,
-    /// Set while the job waits for a rebalance, a join or the end of an open transaction: when that wait began.
+    /// Set while the job waits for a rebalance, a join or the end of an open transaction: when that wait
+    /// began.
     refused_since: Option<Instant>,
     last_error: String,
 }
@@ -220,19 +226,19 @@ pub(super) enum Retry {
     Refused,
     /// Retry after the backoff, up to the retry limit.
     Later,
-    /// The broker closed a working connection, as it does with idle ones. This attempt is not counted, or it could use
-    /// up a final commit's only attempt.
+    /// The broker closed a working connection, as it does with idle ones. This attempt is not counted, or it
+    /// could use up a final commit's only attempt.
     AtOnce,
-    /// A rebalance overtook a member's commit. It is retried as soon as the member identity changes, and otherwise
-    /// after each backoff. These attempts are not counted; they end after the given time or at a drain deadline,
-    /// because the rejoin may itself be waiting for this commit.
+    /// A rebalance overtook a member's commit. It is retried as soon as the member identity changes, and
+    /// otherwise after each backoff. These attempts are not counted; they end after the given time or at a
+    /// drain deadline, because the rejoin may itself be waiting for this commit.
     Rebalanced(Duration),
     /// A bridge is outside the broker group, which has members. Like `Later`, but joining ends the backoff.
     GroupIsActive,
     /// The group coordinator does not know the topic. Like `Later`, but only for reads, resets and seeks.
     UnknownTopic,
-    /// An open transaction has an offset for the partition. The read is repeated soon, and for as long as a crashed
-    /// member's transaction can last with default settings; these attempts are not counted.
+    /// An open transaction has an offset for the partition. The read is repeated soon, and for as long as a
+    /// crashed member's transaction can last with default settings; these attempts are not counted.
     Unstable,
 }
 
@@ -255,7 +261,8 @@ pub(super) struct RetryPolicy {
     pub(super) drain_deadline: Option<Instant>,
 }
 
-/// A job passes through several lists, and a commit has one for each partition. So the lists hold only pointers.
+/// A job passes through several lists, and a commit has one for each partition. So the lists hold only
+/// pointers.
 type Boxed<D, T> = Box<Job<D, T>>;
 
 /// Reads an offset.
@@ -314,7 +321,8 @@ impl<D, T> Queue<D, T> {
         self.0.iter().map(|job| job.due).min()
     }
 
-    /// Takes the jobs for the next request, at most one per partition. Drops jobs whose caller has stopped waiting.
+    /// Takes the jobs for the next request, at most one per partition. Drops jobs whose caller has stopped
+    /// waiting.
     pub(super) fn take_due(&mut self) -> Vec<Boxed<D, T>> {
         let now = Instant::now();
         self.0.retain(|job| !job.reply.is_closed());
@@ -337,7 +345,8 @@ impl<D, T> Queue<D, T> {
         }
     }
 
-    /// Fails the jobs whose next retry is due after `until`, unless a new member identity may come before that.
+    /// Fails the jobs whose next retry is due after `until`, unless a new member identity may come before
+    /// that.
     pub(super) fn abandon_after(&mut self, until: Instant) {
         self.resume_by(until);
 

@@ -1,26 +1,29 @@
 //! # The offsets channel: the requests to the group coordinator, for offsets in Kafka
 //!
-//! Batches per-partition reads and commits, so that starting a thousand partitions takes few requests. One request is
-//! in flight at a time.
+//! Batches per-partition reads and commits, so that starting a thousand partitions takes few requests. One
+//! request is in flight at a time.
 //!
-//! - The cluster client finds the group coordinator, and keeps it until a request fails or it reports that it is no
-//!   longer the coordinator. A member of a broker group reads only from its session's broker.
-//! - Failures are retried, except permanent ones: a missing ACL, an eviction or, in a ZooKeeper group, active consumers
-//!   of Kafka's own group protocol with the same `group.id`. An error is never treated as "no offset".
+//! - The cluster client finds the group coordinator, and keeps it until a request fails or it reports that it
+//!   is no longer the coordinator. A member of a broker group reads only from its session's broker.
+//! - Failures are retried, except permanent ones: a missing ACL, an eviction or, in a ZooKeeper group, active
+//!   consumers of Kafka's own group protocol with the same `group.id`. An error is never treated as "no
+//!   offset".
 //! - A commit for an unknown topic is not retried, because a recreated topic would accept it.
-//! - Each attempt carries the member id and generation of that moment. A commit that a rebalance overtook is retried as
-//!   soon as they change, for up to the session timeout, without using up attempts.
-//! - A broker may execute an abandoned commit late, so that an old 40 overwrites a newer 90. Our next commit corrects
-//!   that. After a release it would rewind the next owner instead, unless its generation fences it. So commits are sent
-//!   and awaited only while their claims [allow it](super::member), and a release waits for them. A timeout resets the
-//!   connection, so that the kernel does not deliver the request when the network recovers.
-//! - While partitions are being revoked ([`OffsetsChannel::add_drain_deadline`]), all commit retries end at the
-//!   drain deadline. A commit in flight is awaited, but a read is cancelled.
+//! - Each attempt carries the member id and generation of that moment. A commit that a rebalance overtook is
+//!   retried as soon as they change, for up to the session timeout, without using up attempts.
+//! - A broker may execute an abandoned commit late, so that an old 40 overwrites a newer 90. Our next commit
+//!   corrects that. After a release it would rewind the next owner instead, unless its generation fences it.
+//!   So commits are sent and awaited only while their claims [allow it](super::member), and a release waits
+//!   for them. A timeout resets the connection, so that the kernel does not deliver the request when the
+//!   network recovers.
+//! - While partitions are being revoked ([`OffsetsChannel::add_drain_deadline`]), all commit retries end at
+//!   the drain deadline. A commit in flight is awaited, but a read is cancelled.
 //!
 //! ## Delays when the group coordinator is unavailable
-//! An *attempt* connects and awaits the response, each for up to `offsets.channel.socket.timeout.ms` (10 s), and for a
-//! commit no longer than the lease. *All attempts* are 1 + `offsets.commit.max.retries` (6 in total), separated by
-//! `offsets.channel.backoff.ms` (1 s). The final error names the group, partition, coordinator, reason and remedy.
+//! An *attempt* connects and awaits the response, each for up to `offsets.channel.socket.timeout.ms` (10 s),
+//! and for a commit no longer than the lease. *All attempts* are 1 + `offsets.commit.max.retries` (6 in
+//! total), separated by `offsets.channel.backoff.ms` (1 s). The final error names the group, partition,
+//! coordinator, reason and remedy.
 //!
 //! | operation | longest wait |
 //! |---|---|
@@ -79,7 +82,8 @@ pub struct ChannelSettings {
 }
 
 impl ChannelSettings {
-    /// Reads the settings from `config`. Returns `None` with `offsets.storage=zookeeper`, and without a group.
+    /// Reads the settings from `config`. Returns `None` with `offsets.storage=zookeeper`, and without a
+    /// group.
     pub fn of(config: &ConsumerConfig) -> Option<Self> {
         (config.has_group() && config.offsets_storage == OffsetsStorage::Kafka).then(|| Self {
             group: config.group_id.as_str().into(),
@@ -163,8 +167,8 @@ impl OffsetsChannel {
         replied.await.unwrap_or(Err(CommitError::NotRunning))
     }
 
-    /// Queues the commit of an offset at once. The write counts as skipped if the group refuses a bridge's commit for which
-    /// ZooKeeper suffices.
+    /// Queues the commit of an offset at once. The write counts as skipped if the group refuses a bridge's
+    /// commit for which ZooKeeper suffices.
     pub(super) fn commit(
         &self,
         commit: Commit,
@@ -175,7 +179,8 @@ impl OffsetsChannel {
         replied.unwrap_or_else(|_| Err(CommitError::NotRunning))
     }
 
-    /// Limits commit retries to `until` while the guard is held, because other members are waiting for partitions.
+    /// Limits commit retries to `until` while the guard is held, because other members are waiting for
+    /// partitions.
     pub(super) fn add_drain_deadline(&self, until: Instant) -> DrainDeadlineGuard {
         self.send(Command::AddDrainDeadline(until));
         DrainDeadlineGuard { channel: self.clone(), until }

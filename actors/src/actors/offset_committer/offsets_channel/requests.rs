@@ -16,8 +16,8 @@ use super::jobs::{CommitJob, FailedAttempt, Job, ReadJob, Retry};
 use crate::actors::offset_committer::member::Role;
 use crate::clients::brokers::{Acl, hint};
 
-/// The most that one commit adds to the offsets topic. The broker writes a request as one batch, which must fit
-/// `message.max.bytes` (1 MB by default).
+/// The most that one commit adds to the offsets topic. The broker writes a request as one batch, which must
+/// fit `message.max.bytes` (1 MB by default).
 const MAX_COMMIT_BYTES: usize = 256 << 10;
 /// An upper bound for an offset's record in any format, without the names of its group and topic.
 const RECORD_BYTES: usize = 100 + Stamp::MAX_LEN;
@@ -40,8 +40,8 @@ pub(super) struct Outcomes<T> {
 impl<T> Outcomes<T> {
     /// Whether the group coordinator must be looked up again.
     pub(super) fn coordinator_is_lost(&self) -> bool {
-        // A former coordinator that is cut off from its cluster times out waiting for replicas. A member that stayed
-        // with it would lose its lease.
+        // A former coordinator that is cut off from its cluster times out waiting for replicas. A member that
+        // stayed with it would lose its lease.
         let has_member_identity = matches!(self.on_rebalance, Retry::Rebalanced(_));
         let means_lost = |error: &ErrorCode| {
             error.disposition() == Disposition::Reconnect
@@ -52,8 +52,8 @@ impl<T> Outcomes<T> {
         errors.chain([&self.error]).any(means_lost)
     }
 
-    /// What a commit's response says about the membership: no error if any offset was accepted, or else an error about
-    /// the member in preference to one about a topic.
+    /// What a commit's response says about the membership: no error if any offset was accepted, or else an
+    /// error about the member in preference to one about a topic.
     pub(super) fn membership_error(&self) -> Option<ErrorCode> {
         let errors = self
             .by_partition
@@ -117,8 +117,8 @@ impl<T> Outcomes<T> {
     }
 }
 
-/// Divides commits among requests of at most [`MAX_COMMIT_BYTES`]. The commits of a request belong to the same
-/// transaction, or to none.
+/// Divides commits among requests of at most [`MAX_COMMIT_BYTES`]. The commits of a request belong to the
+/// same transaction, or to none.
 pub(super) fn split(group: &str, jobs: Vec<CommitJob>) -> Vec<Vec<CommitJob>> {
     let transaction_of = |job: &CommitJob| job.detail.transaction.as_ref().map(Arc::as_ptr);
     let mut requests = Vec::<Vec<CommitJob>>::new();

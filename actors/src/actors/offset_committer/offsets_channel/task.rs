@@ -1,7 +1,7 @@
 //! The channel's task: queues commands and sends the due jobs, one request at a time.
 //!
-//! A *drain deadline* is the time at which a revocation stops retrying commits, because other members are waiting for
-//! its partitions. Revocations can overlap, and the earliest deadline applies.
+//! A *drain deadline* is the time at which a revocation stops retrying commits, because other members are
+//! waiting for its partitions. Revocations can overlap, and the earliest deadline applies.
 
 use std::future::pending;
 use std::ops::ControlFlow;
@@ -30,7 +30,8 @@ use crate::data::membership::MemberIdentity;
 /// The minimum time to connect, even past a drain deadline.
 pub(super) const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The first version of OffsetFetch of Kafka 2.1, which keeps the offsets of a group that has members (KIP-211).
+/// The first version of OffsetFetch of Kafka 2.1, which keeps the offsets of a group that has members
+/// (KIP-211).
 const KEEPS_OFFSETS_VERSION: i16 = 5;
 
 /// The changes of the member identity; `None` in a ZooKeeper group.
@@ -46,9 +47,11 @@ pub(super) struct Task {
     pub(super) member: Option<GroupMember>,
     pub(super) identities: Identities,
     pub(super) last_accepted: Arc<Mutex<Option<AcceptedCommit>>>,
-    /// Whether a read has shown that the offsets do not expire while the group has members. The handles share this.
+    /// Whether a read has shown that the offsets do not expire while the group has members. The handles share
+    /// this.
     keeps_offsets: Arc<AtomicBool>,
-    /// Whether commits carry a stamp: not those of a bridge, and none after the broker has refused one as too large.
+    /// Whether commits carry a stamp: not those of a bridge, and none after the broker has refused one as too
+    /// large.
     pub(super) sends_stamps: bool,
     pub(super) coordinator: GroupCoordinator,
     reads: Queue<(), InKafka>,
@@ -84,8 +87,8 @@ impl Task {
 
     /// Runs until all handles are dropped.
     pub(super) async fn run(mut self) {
-        // Reads and commits share one backoff, and either kind can cause it at every attempt. So reads go first after a
-        // commit has caused one, or failing commits would starve them.
+        // Reads and commits share one backoff, and either kind can cause it at every attempt. So reads go
+        // first after a commit has caused one, or failing commits would starve them.
         let mut reads_first = false;
 
         while self.receive().await.is_continue() {
@@ -107,8 +110,8 @@ impl Task {
         }
     }
 
-    /// Waits for a new member identity, new brokers, a command or a due job, then applies all pending commands.
-    /// Breaks if no handle is left.
+    /// Waits for a new member identity, new brokers, a command or a due job, then applies all pending
+    /// commands. Breaks if no handle is left.
     async fn receive(&mut self) -> ControlFlow<()> {
         let next_due = self.commits.next_due().into_iter().chain(self.reads.next_due()).min();
         let next_attempt = next_due.map(|due| due.max(self.backoff_until()));
@@ -170,8 +173,8 @@ impl Task {
             return;
         }
 
-        // The read asks for stable offsets. The previous owner may have sent 50 in a transaction that is still open,
-        // and starting at the older 40 would repeat its output if it commits.
+        // The read asks for stable offsets. The previous owner may have sent 50 in a transaction that is
+        // still open, and starting at the older 40 would repeat its output if it commits.
         let request = StableOffsetFetchRequest(requests::fetch(Arc::clone(&self.settings.group), &due));
         let answered = self.ask_until_drain_deadline(&request).await;
 
@@ -189,8 +192,8 @@ impl Task {
         self.reads.settle(due, policy, |job| result_of(&job.partition));
     }
 
-    /// Connects and sends a read. A drain deadline cancels it, because a read can be repeated and must not delay a
-    /// release.
+    /// Connects and sends a read. A drain deadline cancels it, because a read can be repeated and must not
+    /// delay a release.
     async fn ask_until_drain_deadline<R: Request>(
         &mut self,
         request: &R,
@@ -223,7 +226,9 @@ impl Task {
                     Some(command) = inbox.recv() => {
                         match &command {
                             Command::AddDrainDeadline(until) => deadlines.push(*until),
-                            Command::RemoveDrainDeadline(until) => deadlines.retain(|deadline| deadline != until),
+                            Command::RemoveDrainDeadline(until) => {
+                                deadlines.retain(|deadline| deadline != until);
+                            }
                             _ => {}
                         }
                         deferred.push(command);
@@ -259,7 +264,8 @@ impl Task {
             self.coordinator.leave(Retry::Later);
         }
         if answered.as_ref().is_ok_and(requests::Outcomes::is_refused) {
-            // Back off even after a permanent error, because the caller for each partition retries immediately.
+            // Back off even after a permanent error, because the caller for each partition retries
+            // immediately.
             self.coordinator.back_off();
         }
 
@@ -286,7 +292,8 @@ impl Task {
 
 /// Begins the attempt of a read. `member` is set while the committer belongs to a broker group.
 ///
-/// An isolated former coordinator serves stale offsets, so a member asks only the broker that assigns its partitions.
+/// An isolated former coordinator serves stale offsets, so a member asks only the broker that assigns its
+/// partitions.
 async fn open_for_read(
     coordinator: &mut GroupCoordinator,
     member: Option<&GroupMember>,

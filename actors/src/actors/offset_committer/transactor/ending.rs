@@ -1,14 +1,17 @@
 //! EndTxn, and the *early request* that follows it: the next transaction's AddPartitionsToTxn.
 //!
-//! No output can be sent from the last Produce of one transaction until the next one has its partitions. If output is
-//! waiting, the busy partitions are therefore added before EndTxn has its response, which saves a round trip.
+//! No output can be sent from the last Produce of one transaction until the next one has its partitions. If
+//! output is waiting, the busy partitions are therefore added before EndTxn has its response, which saves a
+//! round trip.
 //!
-//! - Both requests use one connection, so the coordinator executes them in order. If EndTxn has succeeded, the early
-//!   request belongs to the next transaction.
-//! - Otherwise the early request counts as unanswered, and the next transaction gets a new epoch. It may have added
-//!   partitions to the old transaction, which has them already. It may also have opened an empty transaction after a
-//!   commit whose response was lost. A repeated EndTxn commits that one, and so still reports the right outcome.
-//! - The coordinator refuses the early request while it writes the markers, so that is sent after a short [`Delay`].
+//! - Both requests use one connection, so the coordinator executes them in order. If EndTxn has succeeded,
+//!   the early request belongs to the next transaction.
+//! - Otherwise the early request counts as unanswered, and the next transaction gets a new epoch. It may have
+//!   added partitions to the old transaction, which has them already. It may also have opened an empty
+//!   transaction after a commit whose response was lost. A repeated EndTxn commits that one, and so still
+//!   reports the right outcome.
+//! - The coordinator refuses the early request while it writes the markers, so that is sent after a short
+//!   [`Delay`].
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,20 +3,22 @@
 //! A task in the committer's context, which performs the steps of
 //! [`Transaction`](kafka_troupe_proto::producer::transaction::Transaction) one at a time.
 //!
-//! - The writer adds each claim's output to the open transaction as fast as the brokers store it. The transactor then
-//!   *seals* the transaction: it makes a last cut of all claims, and commits the positions of those cuts. It does so at
-//!   every interval, for every request, and for a dead letter or retry that later records wait for.
-//! - Every write of an offset is such a request: commits, resets, seeks and the commits that renew the lease. Suppose that
-//!   a transaction has sent offset 50, and a plain commit repeats 40 before the commit marker arrives. The broker would
-//!   keep 40, although the output up to 50 is committed.
-//! - A claim whose last cut [did not commit](OwnedPartition::has_uncommitted_cut) is [rewound](Rewind). If 40 is committed
-//!   and the cut at 50 is aborted, the output of records 40 to 49 is gone, so they are delivered again. This also catches
-//!   a copy of a claim that was made while the original's transaction was undecided.
-//! - With durable state, a cut takes only whole seals of that state, and the offset's stamp names the last of them. Timers move
-//!   no offset, so a cut may have output at an unchanged position.
-//! - With a backlog, the next transaction's AddPartitionsToTxn follows EndTxn without waiting for its response (`ending.rs`).
-//! - A transaction that holds the cut of a lost or released claim is aborted. The generation would not fence it, because
-//!   the member may have rejoined.
+//! - The writer adds each claim's output to the open transaction as fast as the brokers store it. The
+//!   transactor then *seals* the transaction: it makes a last cut of all claims, and commits the positions of
+//!   those cuts. It does so at every interval, for every request, and for a dead letter or retry that later
+//!   records wait for.
+//! - Every write of an offset is such a request: commits, resets, seeks and the commits that renew the lease.
+//!   Suppose that a transaction has sent offset 50, and a plain commit repeats 40 before the commit marker
+//!   arrives. The broker would keep 40, although the output up to 50 is committed.
+//! - A claim whose last cut [did not commit](OwnedPartition::has_uncommitted_cut) is [rewound](Rewind). If 40
+//!   is committed and the cut at 50 is aborted, the output of records 40 to 49 is gone, so they are delivered
+//!   again. This also catches a copy of a claim that was made while the original's transaction was undecided.
+//! - With durable state, a cut takes only whole seals of that state, and the offset's stamp names the last of
+//!   them. Timers move no offset, so a cut may have output at an unchanged position.
+//! - With a backlog, the next transaction's AddPartitionsToTxn follows EndTxn without waiting for its
+//!   response (`ending.rs`).
+//! - A transaction that holds the cut of a lost or released claim is aborted. The generation would not fence
+//!   it, because the member may have rejoined.
 
 mod ending;
 mod offsets;
@@ -101,7 +103,8 @@ impl TransactorHandle {
 }
 
 impl CommitTransport for TransactorHandle {
-    /// Writes an offset in the next transaction. An ordinary commit writes the claim's last cut instead of its own offset.
+    /// Writes an offset in the next transaction. An ordinary commit writes the claim's last cut instead of
+    /// its own offset.
     async fn send(&self, commit: Commit) -> Result<WriteOutcome, CommitError> {
         let partition = commit.claim.topic_partition.clone();
         let (reply, replied) = oneshot::channel();
@@ -136,8 +139,8 @@ pub(super) struct Transactor {
     /// The aborts since the last commit.
     aborts: u32,
     log: FailureLog,
-    /// When the open transaction is sealed. The interval counts from the end of the last transaction, so that slow
-    /// responses of distant brokers do not shorten the time for output.
+    /// When the open transaction is sealed. The interval counts from the end of the last transaction, so that
+    /// slow responses of distant brokers do not shorten the time for output.
     seal_at: Instant,
     /// The first AddPartitionsToTxn of the open transaction, if it has followed the last EndTxn.
     early_request: Option<EarlyRequest>,
@@ -205,8 +208,8 @@ impl Transactor {
                     failures = 0;
                     shared.with(|writer, open| self.advance(step, writer, open));
 
-                    // `next_step` looks for aborted claims only when the interval has passed. Each outcome restarts the
-                    // interval, so frequent commits would postpone that for ever.
+                    // `next_step` looks for aborted claims only when the interval has passed. Each outcome
+                    // restarts the interval, so frequent commits would postpone that for ever.
                     if matches!(step, Step::Fence | Step::Resolve | Step::End) {
                         self.rewind_aborted_claims();
                     }
@@ -305,8 +308,8 @@ impl Transactor {
         Some(format!("it has lasted {:?} (transaction.timeout.ms){cause}", self.setup.timeout))
     }
 
-    /// Applies the success of a step. The writer's state stays locked throughout, because the writer may add to the
-    /// transaction as soon as it is open again.
+    /// Applies the success of a step. The writer's state stays locked throughout, because the writer may add
+    /// to the transaction as soon as it is open again.
     fn advance(&mut self, step: Step, writer: &mut WriterState, open: &mut OpenTransaction) {
         let _ = open.machine.answered(step, Ok(()));
 
@@ -332,7 +335,8 @@ impl Transactor {
             Step::End => {
                 self.conclude(writer, open, TransactionOutcome::Committed);
 
-                // An early request opens a transaction, which must end even if it gets no output. A new epoch does that too.
+                // An early request opens a transaction, which must end even if it gets no output. A new epoch
+                // does that too.
                 if !open.machine.is_open() {
                     self.early_request = None;
                 }
@@ -359,8 +363,8 @@ impl Transactor {
                 claim.positions.with(Outbox::aborted);
             }
 
-            // A transaction in doubt may have committed. It keeps its claims, so that they are not rewound until that
-            // is known.
+            // A transaction in doubt may have committed. It keeps its claims, so that they are not rewound
+            // until that is known.
             if !open.machine.is_in_doubt() {
                 open.claims.clear();
             }

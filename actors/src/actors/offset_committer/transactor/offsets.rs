@@ -29,8 +29,8 @@ pub(super) enum TransactionOutcome {
 /// The offset of one partition in a sealed transaction.
 pub(super) struct PendingOffset {
     pub(super) commit: Commit,
-    /// The transaction has a cut of the partition, and must not commit without this offset. Otherwise the output up to
-    /// the cut would be committed, and the next owner would produce it again.
+    /// The transaction has a cut of the partition, and must not commit without this offset. Otherwise the
+    /// output up to the cut would be committed, and the next owner would produce it again.
     is_required: bool,
     /// Why the group coordinator has not accepted the offset.
     refusal: Option<CommitError>,
@@ -151,7 +151,8 @@ impl Transactor {
         for (pending, result) in self.offsets.iter_mut().zip(results) {
             pending.refusal = result.err();
 
-            // The transaction can commit without an optional offset, unless a failed attempt may have stored that.
+            // The transaction can commit without an optional offset, unless a failed attempt may have stored
+            // that.
             if let Some(error) = &pending.refusal
                 && (pending.is_required || transaction.is_in_doubt())
             {
@@ -161,10 +162,11 @@ impl Transactor {
         Ok(())
     }
 
-    /// Finds out whether a transaction in doubt has committed, by reading the offsets that it would have changed.
+    /// Finds out whether a transaction in doubt has committed, by reading the offsets that it would have
+    /// changed.
     ///
-    /// If Kafka held 40, the transaction sent 50, and Kafka holds 50, then it has committed. The offset of a released
-    /// partition proves nothing, because its next owner may have committed 50 too.
+    /// If Kafka held 40, the transaction sent 50, and Kafka holds 50, then it has committed. The offset of a
+    /// released partition proves nothing, because its next owner may have committed 50 too.
     pub(super) async fn resolve(&mut self) -> Result<(), StepError> {
         let reads = self.offsets.iter_mut().map(async |PendingOffset { commit, is_confirmed, .. }| {
             let commits = &commit.claim.commits;
@@ -261,8 +263,8 @@ fn offsets_to_commit(open: &OpenTransaction, requests: Vec<CommitRequest>) -> Ve
         .collect_tree();
 
     for CommitRequest { mut commit, reply } in requests {
-        // Only the last cut matches the output in the transaction. If a commit asks for 60 and the cut is at 50, the
-        // output of records 50 to 59 is not included yet.
+        // Only the last cut matches the output in the transaction. If a commit asks for 60 and the cut is at
+        // 50, the output of records 50 to 59 is not included yet.
         if commit.purpose == Purpose::Commit {
             commit.offset = commit.claim.last_cut();
         }
@@ -271,7 +273,8 @@ fn offsets_to_commit(open: &OpenTransaction, requests: Vec<CommitRequest>) -> Ve
         let pending = offsets.entry(partition).or_insert_with(|| PendingOffset::optional(commit.clone()));
         pending.is_requested |= commit.purpose == Purpose::Commit;
 
-        // A seek or a reset replaces any other offset, and any offset replaces one that merely renews the lease.
+        // A seek or a reset replaces any other offset, and any offset replaces one that merely renews the
+        // lease.
         if commit.repositions() || pending.commit.purpose == Purpose::Proof {
             pending.commit = commit;
         }

@@ -1,4 +1,5 @@
-//! What the open transaction holds. The writer adds output to it at the [`Pace`] of the brokers, and the transactor ends it.
+//! What the open transaction holds. The writer adds output to it at the [`Pace`] of the brokers, and the
+//! transactor ends it.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -21,18 +22,20 @@ use crate::services::writer::{
 
 /// Once this many bytes are added, the producer's queues are looked at again.
 const MAX_STEP_BYTES: usize = 1 << 20;
-/// The writer sends after adding this much, which is a full request. Otherwise the brokers would be idle at the start of
-/// each transaction, while it copies all the output that has waited.
+/// The writer sends after adding this much, which is a full request. Otherwise the brokers would be idle at
+/// the start of each transaction, while it copies all the output that has waited.
 const MAX_COLLECTED_BYTES: usize = 4 << 20;
 /// The fewest bytes that a claim may add at a time, if there is room for them.
 const MIN_CLAIM_BYTES: usize = 4 << 10;
-/// A transaction with less indivisible output has timed out because of an outage, and not because of its size.
+/// A transaction with less indivisible output has timed out because of an outage, and not because of its
+/// size.
 const SMALL_OVERRUN_BYTES: usize = 64 << 10;
-/// A partition that has stored this much in one transaction is expected in the next. A wrong guess costs a marker.
+/// A partition that has stored this much in one transaction is expected in the next. A wrong guess costs a
+/// marker.
 const BUSY_PARTITION_BYTES: usize = 32 << 10;
 
-/// The open transaction, as the source of a transactional writer. It survives the restarts of the writer and of the
-/// committer.
+/// The open transaction, as the source of a transactional writer. It survives the restarts of the writer and
+/// of the committer.
 pub(crate) struct Transacting {
     /// The transactional id.
     pub(super) id: Arc<str>,
@@ -74,7 +77,8 @@ pub(super) struct OpenTransaction {
     pub(super) began: Option<Instant>,
     /// Why the writer cannot store the transaction's output.
     pub(super) failure: Option<String>,
-    /// The transaction has a letter that later records wait for, so it commits before its interval has passed.
+    /// The transaction has a letter that later records wait for, so it commits before its interval has
+    /// passed.
     pub(super) is_awaited: bool,
     collector: Arc<Collector>,
     pace: Pace,
@@ -156,8 +160,8 @@ pub(super) fn unstored_bytes(writer: &WriterState) -> usize {
 impl OpenTransaction {
     /// Adds as much output of these claims as the pace allows, up to about `max_bytes`.
     ///
-    /// The claims are served in rotation, beginning after the one that was served last, so that a partition with much
-    /// output cannot starve the others.
+    /// The claims are served in rotation, beginning after the one that was served last, so that a partition
+    /// with much output cannot starve the others.
     pub(super) fn fill(
         &mut self,
         writer: &mut WriterState,
@@ -211,8 +215,8 @@ impl OpenTransaction {
         self.pace.room(writer.now(), unstored_bytes(writer), writer.producer.depth())
     }
 
-    /// Adds a claim's progress with about `limit` bytes of output, and returns their size. Returns `None` if the claim
-    /// must wait for a later transaction.
+    /// Adds a claim's progress with about `limit` bytes of output, and returns their size. Returns `None` if
+    /// the claim must wait for a later transaction.
     pub(super) fn cut(
         &mut self,
         writer: &mut WriterState,
@@ -221,8 +225,9 @@ impl OpenTransaction {
     ) -> Option<usize> {
         let partition = &claim.topic_partition;
 
-        // A cut must continue from the committed position, or from the same claim's cut in this transaction. If 40 is
-        // committed and the cut at 50 was aborted, committing a cut at 60 would lose the output of records 40 to 49.
+        // A cut must continue from the committed position, or from the same claim's cut in this transaction.
+        // If 40 is committed and the cut at 50 was aborted, committing a cut at 60 would lose the output of
+        // records 40 to 49.
         let continues = match self.claims.get(partition) {
             Some(included) => Arc::ptr_eq(included, claim),
             None => !claim.has_uncommitted_cut(),
@@ -262,9 +267,9 @@ impl OpenTransaction {
 
     /// Makes later transactions smaller, if this one has timed out with unstored output.
     ///
-    /// Indivisible output that is too large would abort every transaction. If it comes from a batch or a window, the
-    /// stream is made to form smaller ones. Otherwise it is reported as a failure of its input, provided that working
-    /// brokers have stored less than its size in the whole time.
+    /// Indivisible output that is too large would abort every transaction. If it comes from a batch or a
+    /// window, the stream is made to form smaller ones. Otherwise it is reported as a failure of its input,
+    /// provided that working brokers have stored less than its size in the whole time.
     pub(super) fn timed_out(&mut self, writer: &WriterState, timeout: Duration) {
         let unstored_topic = writer.producer.by_topic().find_map(|(topic, mut batches)| {
             let has_batches = batches.next().is_some();
@@ -283,7 +288,12 @@ impl OpenTransaction {
         let is_lowered = claim.credit.unit_limit.lower(inputs, bytes, self.stored_bytes);
         if is_lowered {
             let records = claim.credit.unit_limit.records();
-            tracing::warn!(%partition, records, "the output of a batch or a window has outlasted transaction.timeout.ms; the stream forms smaller ones");
+            tracing::warn!(
+                %partition,
+                records,
+                "the output of a batch or a window has outlasted transaction.timeout.ms; the stream forms \
+                 smaller ones"
+            );
         } else if (1..bytes).contains(&self.stored_bytes) {
             // The brokers work, because they have stored something, but less than this output alone.
             claim.output_failed(number, topic, &OutputProblem::exceeds_transaction(bytes, timeout));
@@ -312,8 +322,8 @@ impl OpenTransaction {
     }
 }
 
-/// A transaction needs all its records or else is aborted, so it drops none when a claim ends. Only a discarded total is
-/// left out.
+/// A transaction needs all its records or else is aborted, so it drops none when a claim ends. Only a
+/// discarded total is left out.
 impl Source for Transacting {
     fn collect(&self, writer: &mut WriterState) -> Option<Duration> {
         let ignore_ended = drop;

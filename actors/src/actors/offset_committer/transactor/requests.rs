@@ -24,8 +24,8 @@ const ABORT_BACKOFF_MS: u64 = 10;
 
 /// Why a step did not succeed.
 pub(super) enum StepError {
-    /// The step has to wait, which is normal: the coordinator is still ending the previous transaction, or a static
-    /// member has not rejoined yet.
+    /// The step has to wait, which is normal: the coordinator is still ending the previous transaction, or a
+    /// static member has not rejoined yet.
     Busy,
     /// A failure and its description. The machine decides between a retry and an abort.
     Setback(Setback, String),
@@ -101,7 +101,8 @@ impl Transactor {
         Ok(())
     }
 
-    /// Fails for good if the first broker that responds is too old for transactional commits with a generation.
+    /// Fails for good if the first broker that responds is too old for transactional commits with a
+    /// generation.
     async fn check_broker_version(&self) -> Result<(), StepError> {
         let client = &self.setup.client;
         let check = |connection: Connection| async move {
@@ -177,7 +178,8 @@ impl Transactor {
         Err(retriable(format!("{}: {why}", place_of(api, &broker))))
     }
 
-    /// Interprets what has become of a request that was sent. The broker may execute it even if no response arrives.
+    /// Interprets what has become of a request that was sent. The broker may execute it even if no response
+    /// arrives.
     pub(super) fn check_response<T>(
         &self,
         api: ApiKey,
@@ -243,14 +245,15 @@ impl Transactor {
         match error {
             ErrorCode::ConcurrentTransactions => StepError::Busy,
             ErrorCode::TransactionalIdAuthorizationFailed => StepError::Fatal(format!(
-                "{why}; grant Write on the transactional id {id}, or on its prefix, to this client's principal"
+                "{why}; grant Write on the transactional id {id}, or on its prefix, to this client's \
+                 principal"
             )),
             ErrorCode::InvalidTransactionTimeout
             | ErrorCode::InvalidRequest
             | ErrorCode::UnsupportedVersion => StepError::Fatal(why),
             ErrorCode::CoordinatorNotAvailable => retriable(format!(
-                "{place} failed: no transaction coordinator is available; if this lasts, check that the cluster has \
-                 enough brokers for the replicas of __transaction_state"
+                "{place} failed: no transaction coordinator is available; if this lasts, check that the \
+                 cluster has enough brokers for the replicas of __transaction_state"
             )),
             _ if error.ends_transaction() || error.disposition() == Disposition::Fatal => {
                 StepError::Setback(Setback::Abortable, why)

@@ -1,14 +1,16 @@
 //! The acquired records of a subscription, from which all its streams take their work.
 //!
-//! A *place* is the capacity for one handler call: 4 streams with 8 concurrent calls each have 32 places. A *probe* is a
-//! fetch of a single record, which shows whether a partition's next record is near its delivery limit.
+//! A *place* is the capacity for one handler call: 4 streams with 8 concurrent calls each have 32 places. A
+//! *probe* is a fetch of a single record, which shows whether a partition's next record is near its delivery
+//! limit.
 //!
-//! A partition is *held back* while it is stopped, or has as many [stalled records](StalledRecord) as the handlers have
-//! places. It is then neither fetched nor delivered, and its records leave their room to the other partitions. A pause
-//! only ends the fetches, because a record that stays locked would block its partition for the whole group.
+//! A partition is *held back* while it is stopped, or has as many [stalled records](StalledRecord) as the
+//! handlers have places. It is then neither fetched nor delivered, and its records leave their room to the
+//! other partitions. A pause only ends the fetches, because a record that stays locked would block its
+//! partition for the whole group.
 //!
-//! A quick subscription holds many records in advance. If they wait for too long, it *returns* most of them to the
-//! brokers. Its [`Demand`] decides how many, and `returns.rs` how fast.
+//! A quick subscription holds many records in advance. If they wait for too long, it *returns* most of them
+//! to the brokers. Its [`Demand`] decides how many, and `returns.rs` how fast.
 //!
 //! Records near their delivery limit wait apart from the others, in the [`Isolation`].
 
@@ -130,7 +132,8 @@ impl Backlog {
         self.state().demand.is_limited()
     }
 
-    /// Reserves room for a fetch, until [`withdraw`](Self::withdraw). Otherwise the fetcher gets [`RoomFreed`] later.
+    /// Reserves room for a fetch, until [`withdraw`](Self::withdraw). Otherwise the fetcher gets
+    /// [`RoomFreed`] later.
     pub(super) fn reserve(&self, broker: i32) -> Option<Portion> {
         let mut state = self.state();
         if state.is_draining {
@@ -174,7 +177,8 @@ impl Backlog {
             state.demand.set_back();
         }
 
-        // A record near its delivery limit suggests a crash of a member, which may have held records of any partition.
+        // A record near its delivery limit suggests a crash of a member, which may have held records of any
+        // partition.
         if runs.iter().any(|run| run.lock.risk > Risk::Low) {
             for partition in state.partitions.values_mut() {
                 partition.is_probed = false;
@@ -209,7 +213,8 @@ impl Backlog {
         state.wake_next();
     }
 
-    /// Ends the waits whose time is over, and returns records that have waited for too long. The fetchers call this at each tick.
+    /// Ends the waits whose time is over, and returns records that have waited for too long. The fetchers
+    /// call this at each tick.
     pub(super) fn review(&self) {
         let slices = Vec::from_iter(self.state().slices.iter().filter_map(Weak::upgrade));
         for slice in slices {
@@ -266,9 +271,11 @@ impl Backlog {
         }
     }
 
-    /// Stops the partition of unreadable records. Returns `false` if an operator has already given up their batch.
+    /// Stops the partition of unreadable records. Returns `false` if an operator has already given up their
+    /// batch.
     ///
-    /// A batch with the offsets 0 to 99 can take several fetches. One skip covers all of them, also the later ones.
+    /// A batch with the offsets 0 to 99 can take several fetches. One skip covers all of them, also the later
+    /// ones.
     pub(super) fn add_unreadable(&self, unreadable: StalledRecord) -> bool {
         let mut state = self.state();
         if state.partition(&unreadable.lock.partition).skipped_batch == Some(unreadable.next()) {
@@ -298,7 +305,8 @@ impl Backlog {
 
 /// What the streams do.
 impl Backlog {
-    /// Takes a retry, or new records for the free places or for a millisecond. Otherwise `waker` is woken later.
+    /// Takes a retry, or new records for the free places or for a millisecond. Otherwise `waker` is woken
+    /// later.
     pub(super) fn take(&self, stream: u32, free_places: usize, waker: &Waker) -> Option<Work> {
         let mut state = self.state();
         if std::mem::take(&mut state.has_no_place) {
@@ -460,7 +468,8 @@ impl Backlog {
 
 /// What the application and its operators do.
 impl Backlog {
-    /// Begins a pause for this reason, or ends it if there is none. Returns whether the partition was paused before.
+    /// Begins a pause for this reason, or ends it if there is none. Returns whether the partition was paused
+    /// before.
     pub(crate) fn set_pause(&self, key: &TopicPartition, why: Option<&str>) -> bool {
         let mut state = self.state();
         let pause = &mut state.partition(key).pause;

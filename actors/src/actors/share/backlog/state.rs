@@ -20,7 +20,8 @@ use crate::base::occupancy::Stay;
 use crate::data::record::locked::Lock;
 use crate::data::registry::{Halt, TopicRegistry};
 
-/// A count of held records that leaves no room for a fetch, and to which the reserved records can still be added.
+/// A count of held records that leaves no room for a fetch, and to which the reserved records can still be
+/// added.
 const NO_ROOM: usize = usize::MAX / 2;
 
 /// The handlers have room for the records of a fetcher that has asked in vain.
@@ -135,7 +136,8 @@ impl State {
 
     /// The records that have a call or will soon get one.
     ///
-    /// Isolated records that wait behind a hung one are not among them, so that they leave the places to ordinary records.
+    /// Isolated records that wait behind a hung one are not among them, so that they leave the places to
+    /// ordinary records.
     fn moving_records(&self) -> usize {
         let moving = self.partitions.values().filter(|partition| !partition.is_held_back);
         let unfinished: usize =
@@ -150,8 +152,8 @@ impl State {
         self.isolation.forbids_fetches(|key| self.delivers(key), now())
     }
 
-    /// Lets other subscriptions probe, unless this one still needs the permit. Their fetchers ask again at their next
-    /// tick.
+    /// Lets other subscriptions probe, unless this one still needs the permit. Their fetchers ask again at
+    /// their next tick.
     pub(super) fn release_probe_permit(&self) {
         if !self.is_isolating() && !self.demand.is_probe_in_flight() {
             self.probe_permit.release();
@@ -243,7 +245,8 @@ impl State {
         Some(job)
     }
 
-    /// Takes one record for each free place, or as many as a stream finishes in a millisecond if that is more.
+    /// Takes one record for each free place, or as many as a stream finishes in a millisecond if that is
+    /// more.
     fn take_new(&mut self, free_places: usize) -> Option<RecordRun> {
         let index = self.runs.find(|lock| self.delivers(&lock.partition))?;
         self.isolation.others_began();
@@ -252,14 +255,16 @@ impl State {
         self.runs.take(index, most)
     }
 
-    /// Ends the streak if a record has waited for too long, and then takes the records that are to be returned.
+    /// Ends the streak if a record has waited for too long, and then takes the records that are to be
+    /// returned.
     ///
     /// Those are the first in the queue, because the lowest offsets block the locks of their partition.
     pub(super) fn take_returns(&mut self, registry: &TopicRegistry, now: Duration) -> Vec<RecordRun> {
         let mut returns = Vec::new();
         let Some(tolerated_wait) = self.demand.tolerated_wait() else { return returns };
 
-        // A shutdown ends each pause and stop, and would otherwise have to release all these records at its deadline.
+        // A shutdown ends each pause and stop, and would otherwise have to release all these records at its
+        // deadline.
         let is_halted = |key: &TopicPartition| {
             let has_own_halt =
                 |partition: &PartitionState| partition.is_held_back || partition.pause.is_some();

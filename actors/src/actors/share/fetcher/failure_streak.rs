@@ -23,8 +23,8 @@ impl FailureStreak {
         self.count = self.count.saturating_add(1);
         self.retry_at = now() + backoff(first_backoff, self.count, LONGEST_BACKOFF);
 
-        // A single failure is not reported. If the handlers have no room, no request would end the problem for a long
-        // time.
+        // A single failure is not reported. If the handlers have no room, no request would end the problem
+        // for a long time.
         if self.count > 1 {
             member.set_problem(subject, Some(why));
         }

@@ -1,11 +1,12 @@
 //! Moves a share session to a new connection, instead of logging in again with an OAuth token.
 //!
-//! The next token may name another principal. The broker would then close the connection and release its locks, so that
-//! running jobs would be delivered again. But locks belong to the member: if it first opens a session on another
-//! connection, that session replaces the old one, and the old connection closes without an effect.
+//! The next token may name another principal. The broker would then close the connection and release its
+//! locks, so that running jobs would be delivered again. But locks belong to the member: if it first opens a
+//! session on another connection, that session replaces the old one, and the old connection closes without an
+//! effect.
 //!
-//! The new session has no partitions until its first fetch. After a crash before that fetch, the locks end only by their
-//! timeout.
+//! The new session has no partitions until its first fetch. After a crash before that fetch, the locks end
+//! only by their timeout.
 
 use kafka_troupe_proto::kafka::share_fetch::{Acknowledgements, ShareFetchRequest, ShareSession};
 

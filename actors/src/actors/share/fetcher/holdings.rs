@@ -22,8 +22,8 @@ use crate::base::supervise::Inbox;
 use crate::data::record::locked::{Finished, Lock, Memory};
 use crate::data::record::{ConsumeError, ReadOptions, why_unreadable};
 
-/// The locks of one fetcher. Dropping this ends them, so that no further call begins under one, unless it is a last
-/// delivery.
+/// The locks of one fetcher. Dropping this ends them, so that no further call begins under one, unless it is
+/// a last delivery.
 pub(super) struct HeldLocks {
     pub(super) machine: Locks,
     pub(super) gaps: Gaps,
@@ -114,7 +114,12 @@ impl HeldLocks {
         let offsets = format_offsets(&[offsets]);
         if lock.is_last {
             let kept_in = self.brokers_dead_letter_topic();
-            tracing::error!(%partition, offsets, kept_in, "records were released on their last delivery, so the broker gives them up");
+            tracing::error!(
+                %partition,
+                offsets,
+                kept_in,
+                "records were released on their last delivery, so the broker gives them up"
+            );
         } else {
             let message = "unfinished records were released, which uses up a delivery";
             log_failure!(self.member.log, warn, message, "", %partition, offsets, lock.delivery);
@@ -138,10 +143,27 @@ impl HeldLocks {
 
         if lock.is_last && !unfinished.is_empty() {
             let kept_in = self.brokers_dead_letter_topic();
-            tracing::error!(%partition, offsets, kept_in, why, "a lock was lost on its last delivery, so the broker may give up its records; this member keeps working on them until it ends");
+            tracing::error!(
+                %partition,
+                offsets,
+                kept_in,
+                why,
+                "a lock was lost on its last delivery, so the broker may give up its records; this member \
+                 keeps working on them until it ends"
+            );
         } else if records > 0 {
             let message = "a lock was lost, which repeats its records and can use up a delivery";
-            log_failure!(self.member.log, warn, message, &why, %partition, records, unfinished = offsets, lock.delivery, why);
+            log_failure!(
+                self.member.log,
+                warn,
+                message,
+                &why,
+                %partition,
+                records,
+                unfinished = offsets,
+                lock.delivery,
+                why
+            );
         }
     }
 
@@ -226,11 +248,19 @@ impl HeldLocks {
         if lock.is_last {
             let offsets = format_offsets(&[offsets]);
             let kept_in = self.brokers_dead_letter_topic();
-            tracing::warn!(%partition, offsets, lock.delivery, kept_in, "records are on their last delivery; the broker gives them up unless this member finishes them");
+            tracing::warn!(
+                %partition,
+                offsets,
+                lock.delivery,
+                kept_in,
+                "records are on their last delivery; the broker gives them up unless this member finishes \
+                 them"
+            );
         }
     }
 
-    /// Stops the partition of unreadable offsets. Their lock is kept, because each further fetch would use up a delivery.
+    /// Stops the partition of unreadable offsets. Their lock is kept, because each further fetch would use up
+    /// a delivery.
     fn unreadable(&mut self, lock: &Arc<Lock>, offsets: Range<i64>, error: &RecordsError) {
         let partition = &lock.partition;
         let next = error.resume_at.max(offsets.end);

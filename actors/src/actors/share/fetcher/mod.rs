@@ -1,21 +1,22 @@
 //! # ShareFetcher: the share session of one subscription with one broker
 //!
 //! - *Mailbox*: requests [`Assign`], [`Close`]; events [`Finished`], [`RoomFreed`].
-//! - *State*: the connection with its session, the assigned partitions (`partitions.rs`), and the locks and known gaps
-//!   (`holdings.rs`).
+//! - *State*: the connection with its session, the assigned partitions (`partitions.rs`), and the locks and
+//!   known gaps (`holdings.rs`).
 //! - *Supervision*: the `ShareSession` starts another after a panic. The locks end with the connection.
-//! - *Talks to*: its broker, and the backlog, from which it reserves room before each fetch. It also tells the backlog
-//!   what its probes have found, and which results the broker has confirmed. At each tick it lets the backlog end its timed
-//!   waits and return records, which works even while a handler blocks its thread.
+//! - *Talks to*: its broker, and the backlog, from which it reserves room before each fetch. It also tells
+//!   the backlog what its probes have found, and which results the broker has confirmed. At each tick it lets
+//!   the backlog end its timed waits and return records, which works even while a handler blocks its thread.
 //!
 //! # Rules
 //! * One request is in flight. A renewal goes first, and acknowledgements go with a fetch if one is due.
-//! * A fetch adds each partition that it names to the session, so it carries acknowledgements only for wanted partitions.
-//! * A broker begins a fetch at the partition whose index is the epoch modulo their number. If the step between two
-//!   fetches shared a factor with that number, a backlog could starve some partitions, so a further request then adds
-//!   an epoch.
-//! * A broker releases a session's locks when its connection closes. The connection is therefore never pooled. It logs in
-//!   again in place, or passes its session to a new one (`handover.rs`).
+//! * A fetch adds each partition that it names to the session, so it carries acknowledgements only for wanted
+//!   partitions.
+//! * A broker begins a fetch at the partition whose index is the epoch modulo their number. If the step
+//!   between two fetches shared a factor with that number, a backlog could starve some partitions, so a
+//!   further request then adds an epoch.
+//! * A broker releases a session's locks when its connection closes. The connection is therefore never
+//!   pooled. It logs in again in place, or passes its session to a new one (`handover.rs`).
 
 mod failure_streak;
 #[cfg(feature = "sasl")]
@@ -55,7 +56,8 @@ use partitions::{FetchPlan, NamedPartitions, Partitions, Purpose};
 
 /// How often an idle fetcher checks its connection, its renewals, its backoffs and the waits in the backlog.
 const TICK: Duration = Duration::from_millis(100);
-/// How long acknowledgements wait for others or for a fetch. Each request costs the broker a replicated write.
+/// How long acknowledgements wait for others or for a fetch. Each request costs the broker a replicated
+/// write.
 const LINGER: Duration = Duration::from_millis(20);
 /// How long a fetch that crosses a gap may wait for its partition.
 const GAP_FETCH_WAIT: Duration = Duration::from_millis(5);
@@ -97,9 +99,9 @@ impl SessionConnection {
 
     /// Whether a fetch of this many partitions could starve some of them, if it took the next epoch.
     ///
-    /// Suppose that there are 4 partitions, and that one acknowledgement lies between any two fetches. The fetches then
-    /// have the epochs 2, 4, 6 and so on, and the broker always begins at partition 2 or 0. While those two have enough
-    /// records, the partitions 1 and 3 deliver none.
+    /// Suppose that there are 4 partitions, and that one acknowledgement lies between any two fetches. The
+    /// fetches then have the epochs 2, 4, 6 and so on, and the broker always begins at partition 2 or 0.
+    /// While those two have enough records, the partitions 1 and 3 deliver none.
     fn is_unfair_epoch(&self, partitions: usize) -> bool {
         let step = self.session.epoch.abs_diff(self.fetch_epoch) as usize;
         let is_common_factor = |factor| step.is_multiple_of(factor) && partitions.is_multiple_of(factor);
@@ -156,8 +158,8 @@ impl ShareFetcher {
         let member = Arc::clone(member);
 
         Address::start(arbiter, meter, move |ctx| {
-            // Each instance numbers its locks from 0, so each has its own slot. Otherwise a late result for lock 3 of a
-            // previous instance would acknowledge offsets under lock 3 of this one.
+            // Each instance numbers its locks from 0, so each has its own slot. Otherwise a late result for
+            // lock 3 of a previous instance would acknowledge offsets under lock 3 of this one.
             let slot = Slot::default();
             slot.put(Address::of(ctx));
 
@@ -215,7 +217,8 @@ impl ShareFetcher {
             Request::Acknowledge(_) | Request::Renew(_) => 0,
         };
 
-        // While this fetcher cannot fetch, it must not keep the others waiting behind it in the queue for room.
+        // While this fetcher cannot fetch, it must not keep the others waiting behind it in the queue for
+        // room.
         if !matches!(request, Request::Fetch(..)) {
             self.member.backlog.withdraw(self.id);
         }
@@ -298,11 +301,13 @@ impl ShareFetcher {
             partitions: NamedPartitions::new(),
         }));
 
-        // The problem ends here and not with the first response, because handlers without room cause no fetch.
+        // The problem ends here and not with the first response, because handlers without room cause no
+        // fetch.
         self.member.set_problem(Subject::Connection(self.id), None);
     }
 
-    /// Chooses the request that is due: a renewal, the end of the session, a fetch or an acknowledgement, in that order.
+    /// Chooses the request that is due: a renewal, the end of the session, a fetch or an acknowledgement, in
+    /// that order.
     fn next_request(
         &mut self,
         open: &mut SessionConnection,
@@ -328,8 +333,8 @@ impl ShareFetcher {
             return None;
         }
 
-        // A throttling broker reads no request for a while. A lock's deadline counts from when its fetch is sent, so a
-        // fetch that is sent during that time would get shorter locks.
+        // A throttling broker reads no request for a while. A lock's deadline counts from when its fetch is
+        // sent, so a fetch that is sent during that time would get shorter locks.
         let is_throttled = now < self.throttle.next_fetch() || !open.connection.deaf_for().is_zero();
         let plan =
             if is_throttled { FetchPlan::default() } else { self.partitions.plan(&self.locks.gaps, now) };
@@ -384,8 +389,8 @@ impl ShareFetcher {
 
         let mut wait = portion.wait;
         if self.locks.machine.has_unfinished() {
-            // Acknowledgements queue behind the fetch, which may itself be waiting for them at the partition's limit of
-            // locks.
+            // Acknowledgements queue behind the fetch, which may itself be waiting for them at the
+            // partition's limit of locks.
             let short_wait = (now.saturating_sub(self.acquired_at) / 2).max(LINGER / 2);
             wait = wait.min(short_wait);
         }
@@ -420,8 +425,8 @@ impl ShareFetcher {
 
     /// The size of a fetch of this many partitions.
     ///
-    /// It stays near that of the last response, because a broker reads the header of each batch within this size, however
-    /// few records it then locks.
+    /// It stays near that of the last response, because a broker reads the header of each batch within this
+    /// size, however few records it then locks.
     fn max_bytes(&self, partitions: usize, now: Duration) -> u32 {
         let config = &self.member.parts.config;
         let per_partition = 2 * self.largest_partition_bytes + SPARE_BYTES;
@@ -479,7 +484,8 @@ impl ShareFetcher {
         self.open = Some(open);
     }
 
-    /// Applies the results of a request's acknowledgements or renewals, and reports whether the broker stores the former.
+    /// Applies the results of a request's acknowledgements or renewals, and reports whether the broker stores
+    /// the former.
     fn apply_acknowledgements(
         &mut self,
         request: &Request,
@@ -501,7 +507,8 @@ impl ShareFetcher {
         if self.locks.machine.is_empty() {
             self.member.set_problem(Subject::Acknowledgements(self.id), None);
         } else if !results.is_empty() && !matches!(request, Request::Renew(_)) {
-            // A refusal is a lasting problem only while acknowledgements remain to be sent, also after a backoff.
+            // A refusal is a lasting problem only while acknowledgements remain to be sent, also after a
+            // backoff.
             let after_all_backoffs = Duration::MAX;
             let all_partitions = |_: &PartitionId| true;
             let has_unsent = self.locks.machine.has_acknowledgements(after_all_backoffs, all_partitions);
@@ -522,9 +529,10 @@ impl ShareFetcher {
         if !has_suggested {
             tracing::info!(
                 group = config.group_id,
-                "the handlers are quick, but the member takes few records at a time, so that slow jobs spread over the \
-                 group; it takes more only if it can return them, which needs a delivery limit that it can read and that \
-                 is 5 or more; if all jobs are quick, set troupe.share.max.records=100000 for a higher rate"
+                "the handlers are quick, but the member takes few records at a time, so that slow jobs \
+                 spread over the group; it takes more only if it can return them, which needs a delivery \
+                 limit that it can read and that is 5 or more; if all jobs are quick, set \
+                 troupe.share.max.records=100000 for a higher rate"
             );
         }
     }
@@ -548,16 +556,18 @@ impl ShareFetcher {
         let is_withheld = response.throttle_ms > 0 && bytes == 0;
         self.throttle.fetched(bytes, is_withheld, now);
         if is_withheld {
-            let message = "a quota has throttled a share fetch, which uses up a delivery of the records that the broker has \
-                           withheld; the member slows down; raise this client's consumer_byte_rate or request_percentage";
+            let message = "a quota has throttled a share fetch, which uses up a delivery of the records that \
+                           the broker has withheld; the member slows down; raise this client's \
+                           consumer_byte_rate or request_percentage";
             log_failure!(self.member.log, warn, message, "", broker = self.id, response.throttle_ms);
 
             // The withheld records are under locks that the member has lost without knowing them.
             self.member.backlog.set_back();
         }
 
-        // An exact fetch locks just the records that it asks for, but can bring a whole batch for one of them. And each
-        // call in flight could keep a response of its own. Copies keep less memory alive in both cases.
+        // An exact fetch locks just the records that it asks for, but can bring a whole batch for one of
+        // them. And each call in flight could keep a response of its own. Copies keep less memory alive in
+        // both cases.
         let memory =
             if request.is_exact || self.member.window > 1 { Memory::Copied } else { Memory::InPlace };
         let mut runs = Vec::new();

@@ -1,10 +1,11 @@
 //! Chooses the partitions that a fetch names.
 //!
-//! A partition is left out while it is paused, held back by the backlog, or in the backoff after a failed fetch.
+//! A partition is left out while it is paused, held back by the backlog, or in the backoff after a failed
+//! fetch.
 //!
-//! One limit of records covers all partitions of a fetch. A fetch with a special [`Purpose`] therefore names only the
-//! partitions that need it. Suppose that partition 0 has a gap of 800 offsets. A fetch of 801 records that also named
-//! partition 1 could get 801 jobs from there.
+//! One limit of records covers all partitions of a fetch. A fetch with a special [`Purpose`] therefore names
+//! only the partitions that need it. Suppose that partition 0 has a gap of 800 offsets. A fetch of 801
+//! records that also named partition 1 could get 801 jobs from there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -113,8 +114,8 @@ impl Partitions {
         plan.partitions.iter().map(|id| (*id, self.assigned[id].clone())).collect()
     }
 
-    /// Notes which of the `probed` partitions need no further probe: the one that has delivered a record of low risk, or
-    /// all that have nothing to deliver.
+    /// Notes which of the `probed` partitions need no further probe: the one that has delivered a record of
+    /// low risk, or all that have nothing to deliver.
     pub(super) fn note_probe(&self, probed: &NamedPartitions, response: &ShareResponse) {
         let delivered = response.partitions.iter().find_map(|partition| {
             let (_, delivery) = partition.acquired.first()?;

@@ -34,8 +34,8 @@ pub(super) struct AbsentRange {
 
 /// Why acquired offsets yield no record.
 ///
-/// Only a gap is acknowledged as empty. If a response ends within the batch of the offsets 2 and 3, calling those a gap
-/// would finish two records that no handler has had.
+/// Only a gap is acknowledged as empty. If a response ends within the batch of the offsets 2 and 3, calling
+/// those a gap would finish two records that no handler has had.
 #[derive(Clone)]
 pub(super) enum Absence {
     /// The log has a transaction marker there, or compaction has removed the record.
@@ -61,7 +61,8 @@ pub(super) struct Unpacked {
     run_bytes: u64,
 }
 
-/// Divides the acquired offsets into runs of records and absent ranges. `acquired` must be in ascending order.
+/// Divides the acquired offsets into runs of records and absent ranges. `acquired` must be in ascending
+/// order.
 pub(super) fn unpack(
     records: &Bytes,
     mut acquired: Vec<LockedRange>,

@@ -34,7 +34,8 @@ pub(super) async fn before_joining(member: &Member) -> Result<(), MembershipFail
     let read_metadata = |mut connection: Connection| async move {
         match connection.version_of::<ShareFetchRequest>() {
             Ok(_) => connection.metadata(Some(topics)).await.map(Some),
-            // The port of a controller has no share fetch either, but it also lacks Metadata, and so gives an error.
+            // The port of a controller has no share fetch either, but it also lacks Metadata, and so gives an
+            // error.
             Err(_) => connection.version_of::<MetadataRequest>().map(|_| None),
         }
     };
@@ -42,8 +43,8 @@ pub(super) async fn before_joining(member: &Member) -> Result<(), MembershipFail
         Ok((_, Some(metadata))) => metadata,
         Ok((broker, None)) => {
             return Err(MembershipFailure::lasting(format!(
-                "the broker at {} is too old for troupe.coordination=share, which must renew locks; upgrade the brokers to \
-                 Kafka 4.2 or later, or set troupe.coordination=kafka",
+                "the broker at {} is too old for troupe.coordination=share, which must renew locks; upgrade \
+                 the brokers to Kafka 4.2 or later, or set troupe.coordination=kafka",
                 broker.address()
             )));
         }
@@ -109,7 +110,8 @@ async fn describe_broker(
     result
 }
 
-/// Reads the group's settings, and warns of new ways to lose records. Returns how the settings contradict the member's.
+/// Reads the group's settings, and warns of new ways to lose records. Returns how the settings contradict the
+/// member's.
 pub(super) async fn read_settings(member: &Member) -> Result<Option<String>, MembershipFailure> {
     let client = &member.parts.client;
     let config = &member.parts.config;

@@ -1,11 +1,11 @@
 //! Keeps the lag of a member's partitions, and reports one that delivers nothing although it has lag.
 //!
-//! A broker does not count aborted records as finished until some member acknowledges a record. If they fill all the
-//! partition's locks, it delivers no record that could be acknowledged. Under `read_uncommitted`, only another member can
-//! block a partition, and that member reports it.
+//! A broker does not count aborted records as finished until some member acknowledges a record. If they fill
+//! all the partition's locks, it delivers no record that could be acknowledged. Under `read_uncommitted`,
+//! only another member can block a partition, and that member reports it.
 //!
-//! The brokers report no lag at all before a partition's first acknowledgement, so the member then derives it from the
-//! log.
+//! The brokers report no lag at all before a partition's first acknowledgement, so the member then derives it
+//! from the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -80,7 +80,8 @@ impl LagWatch {
         for (key, end) in self.admin.log_positions(&unstarted, LATEST).await {
             let Ok(Some(end)) = end else { continue };
 
-            // A group that does not start at the beginning must still finish what has arrived since the first look.
+            // A group that does not start at the beginning must still finish what has arrived since the first
+            // look.
             let first_end = *self.first_ends.entry(key.clone()).or_insert(end);
             let start = log_starts.get(&key).and_then(|start| start.clone().ok()?).unwrap_or(first_end);
 

@@ -1,14 +1,16 @@
 //! # ShareSession: keeps one subscription in its share group
 //!
 //! - *Mailbox*: requests [`Describe`], [`Leave`].
-//! - *State*: the earlier observations of the lag (`lag.rs`), which begin anew after a restart. The [`Member`] has the
-//!   epoch, the assignment and the fetchers.
-//! - *Supervision*: restarted by the `ConsumerSystem` after a panic, which ends no lock. Starts and restarts the fetchers
-//!   (`placement.rs`).
-//! - *Talks to*: the group coordinator (heartbeats and lag), any broker (leaders, and the settings in `checks.rs`), the
-//!   leaders (log ends, while no lag is reported), the fetchers, and the backlog, whose wait for a hung call it ends.
+//! - *State*: the earlier observations of the lag (`lag.rs`), which begin anew after a restart. The
+//!   [`Member`] has the epoch, the assignment and the fetchers.
+//! - *Supervision*: restarted by the `ConsumerSystem` after a panic, which ends no lock. Starts and restarts
+//!   the fetchers (`placement.rs`).
+//! - *Talks to*: the group coordinator (heartbeats and lag), any broker (leaders, and the settings in
+//!   `checks.rs`), the leaders (log ends, while no lag is reported), the fetchers, and the backlog, whose
+//!   wait for a hung call it ends.
 //!
-//! Membership fences nothing, so a member that cannot reach its coordinator keeps reading its last assignment.
+//! Membership fences nothing, so a member that cannot reach its coordinator keeps reading its last
+//! assignment.
 
 mod checks;
 mod lag;
@@ -42,7 +44,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 #[rtype(result = "()")]
 pub(crate) struct Describe;
 
-/// Ends the heartbeats and leaves the group. The reply is `false` if the coordinator may still list the member.
+/// Ends the heartbeats and leaves the group. The reply is `false` if the coordinator may still list the
+/// member.
 #[derive(Message)]
 #[rtype(result = "bool")]
 pub(crate) struct Leave;
@@ -197,7 +200,8 @@ fn apply_heartbeat(member: &Member, response: ConsumerGroupHeartbeatResponse) ->
     interval.max(FIRST_PAUSE)
 }
 
-/// Sends one heartbeat. The response has an error only if the coordinator does not know the member at this epoch.
+/// Sends one heartbeat. The response has an error only if the coordinator does not know the member at this
+/// epoch.
 async fn heartbeat(member: &Member, epoch: i32) -> Result<ConsumerGroupHeartbeatResponse, MembershipFailure> {
     let client = &member.parts.client;
     let config = &member.parts.config;
@@ -247,13 +251,18 @@ fn refused(member: &Member, refusal: Refusal) -> MembershipFailure {
 
     let why = match refusal.error {
         ErrorCode::UnsupportedVersion => format!(
-            "share groups are turned off in this cluster; run kafka-features.sh --bootstrap-server {} upgrade --feature \
-             share.version=1",
+            "share groups are turned off in this cluster; run kafka-features.sh --bootstrap-server {} \
+             upgrade --feature share.version=1",
             member.parts.config.bootstrap_servers
         ),
-        ErrorCode::GroupIdNotFound => format!("{group} is not a share group; choose another group.id, or delete that group"),
+        ErrorCode::GroupIdNotFound => format!(
+            "{group} is not a share group; choose another group.id, or \
+                                               delete that group"
+        ),
         ErrorCode::GroupMaxSizeReached => {
-            "the share group is full, and each subscription counts as a member; raise group.share.max.size on the brokers".to_owned()
+            "the share group is full, and each subscription counts as a member; raise group.share.max.size \
+             on the brokers"
+                .to_owned()
         }
         ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed => {
             let topics = Vec::from_iter(member.parts.topics.clone()).join(", ");

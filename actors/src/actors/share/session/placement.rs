@@ -46,7 +46,8 @@ pub(super) async fn keep_placed(member: &Arc<Member>) {
     }
 }
 
-/// Sends each fetcher the partitions that its broker leads. The error describes a partition that has no fetcher.
+/// Sends each fetcher the partitions that its broker leads. The error describes a partition that has no
+/// fetcher.
 fn place(member: &Arc<Member>, leaders: &Leaders) -> Result<(), String> {
     let topics = &member.parts.topics;
     let assignment = member.state().assignment.clone();
@@ -101,7 +102,8 @@ fn mark_assigned(member: &Member, assigned: &BTreeSet<TopicPartition>) {
     }
 }
 
-/// Starts the missing fetchers, and sends each its partitions. One whose broker leads none gets an empty assignment.
+/// Starts the missing fetchers, and sends each its partitions. One whose broker leads none gets an empty
+/// assignment.
 fn assign_fetchers(member: &Arc<Member>, mut by_broker: BTreeMap<i32, Assign>) {
     let outlets = by_broker.keys().map(|id| (*id, ensure_fetcher(member, *id).outlet())).collect();
     member.backlog.set_fetchers(outlets);

@@ -1,7 +1,8 @@
 //! What follows a call that has output or has failed: writes, backoffs, dead letters and stops.
 //!
-//! The record keeps its lock throughout. It is never released for a retry, because each release uses up a delivery: with
-//! the default limit of five, the broker would drop a record after its fifth failure, whatever the failure policy says.
+//! The record keeps its lock throughout. It is never released for a retry, because each release uses up a
+//! delivery: with the default limit of five, the broker would drop a record after its fifth failure, whatever
+//! the failure policy says.
 //!
 //! | Acknowledgement | When |
 //! |---|---|
@@ -75,9 +76,9 @@ enum Interruption {
 
 /// A record between two calls, or after its last.
 ///
-/// Dropping this is the only way out: it finishes the record if `ack` is set, and otherwise returns it to the backlog. A
-/// task that is cancelled therefore cannot leave a record that nobody works on, while the fetcher keeps renewing its
-/// lock.
+/// Dropping this is the only way out: it finishes the record if `ack` is set, and otherwise returns it to the
+/// backlog. A task that is cancelled therefore cannot leave a record that nobody works on, while the fetcher
+/// keeps renewing its lock.
 pub(super) struct FollowUp {
     stream: Arc<Stream>,
     runtime: Handle,
@@ -97,7 +98,8 @@ pub(super) struct FollowUp {
 /// If offset 7 stops its partition, the backlog therefore knows that before the driver could begin offset 8.
 impl FollowUp {
     pub(super) fn new(handler: &HandlerInstance, job: Job) -> Self {
-        // A call that was cancelled may have emitted records. They are dropped here, since the call has not succeeded.
+        // A call that was cancelled may have emitted records. They are dropped here, since the call has not
+        // succeeded.
         job.locked().end_call(job.record.offset());
 
         Self {
@@ -113,8 +115,8 @@ impl FollowUp {
 
     /// Writes the output of a successful call, and accepts the record once all of it is stored.
     ///
-    /// If offset 7 were accepted first and the process then crashed, its output would be lost, because no member would
-    /// get offset 7 again.
+    /// If offset 7 were accepted first and the process then crashed, its output would be lost, because no
+    /// member would get offset 7 again.
     pub(super) fn succeeded(mut self, staged: Vec<Staged>) {
         let mut writes = Vec::with_capacity(staged.len());
         for record in staged {
@@ -132,8 +134,8 @@ impl FollowUp {
     /// Continues after a failed call. `error` is absent if the record has ended its handler.
     #[cold]
     pub(super) fn failed(mut self, error: Option<&HandlerError>) {
-        // Suppose that the lock of offset 7 has expired, and another member handles the record successfully. This member
-        // must not write a dead letter for it, or stop the partition.
+        // Suppose that the lock of offset 7 has expired, and another member handles the record successfully.
+        // This member must not write a dead letter for it, or stop the partition.
         if self.is_abandoned() {
             return self.continue_with(Step::Finish(Ack::Release));
         }
@@ -192,7 +194,8 @@ impl FollowUp {
         }
     }
 
-    /// Reports a call that has ended with its handler for no known cause, and returns its record to the backlog.
+    /// Reports a call that has ended with its handler for no known cause, and returns its record to the
+    /// backlog.
     ///
     /// No policy applies, unless the record ends the handler again while it runs alone.
     pub(super) fn interrupted(mut self) {
@@ -215,8 +218,8 @@ impl FollowUp {
         self.continue_with(step);
     }
 
-    /// Skips the record, or sends its letter to `letter_topic`. Stops the partition instead, if that would exceed the
-    /// policy's give-up limit.
+    /// Skips the record, or sends its letter to `letter_topic`. Stops the partition instead, if that would
+    /// exceed the policy's give-up limit.
     fn give_up(&mut self, letter_topic: Option<Arc<str>>) -> Step {
         let partition = &self.job.locked().lock.partition;
         let give_up_counts = &self.stream.member.parts.registry.give_up_counts;
@@ -237,7 +240,8 @@ impl FollowUp {
         Step::Finish(Ack::Reject)
     }
 
-    /// Applies `FailurePolicy::rejected_output` to a failed write. Returns `None` if the write must be repeated.
+    /// Applies `FailurePolicy::rejected_output` to a failed write. Returns `None` if the write must be
+    /// repeated.
     fn write_failed(&mut self, record: Unstored<'_>, problem: &OutputProblem, why: String) -> Option<Step> {
         let letter_topic = match self.stream.handling.on_failure.remedy(record, problem) {
             Remedy::SkipInput => None,
@@ -258,19 +262,29 @@ impl FollowUp {
         let attempts = 0;
         self.report_stop(ACTOR_ENDED.to_owned(), attempts, Stop::ActorEnded);
 
-        // The replacement may have overtaken this record: the call fails, `ActorReplaced` finds no stop to lift, and only
-        // then is the stop reported. Without a second look, the record would wait for an actor that it already has.
+        // The replacement may have overtaken this record: the call fails, `ActorReplaced` finds no stop to
+        // lift, and only then is the stop reported. Without a second look, the record would wait for an actor
+        // that it already has.
         self.stream.continue_with_new_actor();
         Step::Wait(FOREVER)
     }
 
-    /// Logs and reports a stop. The record is delivered again after `until_retry`, or when the stop is lifted.
+    /// Logs and reports a stop. The record is delivered again after `until_retry`, or when the stop is
+    /// lifted.
     fn stop(&mut self, stop: Stop, until_retry: Duration) -> Step {
         let handling = &self.stream.handling;
         let partition = &self.job.locked().lock.partition;
         let advice = Advice { group: &handling.group, partition, offsets: self.job.offsets() };
         let effect = "the record stays locked, which soon blocks its partition for the whole share group";
-        log_failure!(handling.log, error, PARTITION_STOPPED, &self.why, failure = %self.failure(), effect, %advice);
+        log_failure!(
+            handling.log,
+            error,
+            PARTITION_STOPPED,
+            &self.why,
+            failure = %self.failure(),
+            effect,
+            %advice
+        );
 
         match stop {
             Stop::Partition => report_verdict(|| self.judged(Verdict::StopPartition)),
@@ -310,8 +324,8 @@ impl FollowUp {
 
     /// Whether the record's lock is lost and it is left to its next delivery, or an operator has given it up.
     ///
-    /// Such a record is finished with a release. That cannot undo an operator's skip, because the first acknowledgement
-    /// of an offset is the one that counts.
+    /// Such a record is finished with a release. That cannot undo an operator's skip, because the first
+    /// acknowledgement of an offset is the one that counts.
     fn is_abandoned(&self) -> bool {
         !self.job.locked().lock.is_open() || self.backlog().state_of(&self.job) == JobState::GivenUp
     }
@@ -396,8 +410,8 @@ impl FollowUp {
         let mut event = Box::pin(event);
 
         loop {
-            // This comes before the checks. Otherwise an operator's retry between the checks and the wait would go
-            // unnoticed, and a stopped record would wait forever.
+            // This comes before the checks. Otherwise an operator's retry between the checks and the wait
+            // would go unnoticed, and a stopped record would wait forever.
             let changed = member.backlog.changed.notified();
 
             if self.is_abandoned() {
@@ -412,8 +426,8 @@ impl FollowUp {
                     Some(history) if matches!(self.stop, Some(Stop::ActorEnded)) => {
                         history.marks.add_transient(history.failures);
                     }
-                    // The record gets all its retries anew. If it has stopped after 4 failures, its fifth counts as
-                    // the first.
+                    // The record gets all its retries anew. If it has stopped after 4 failures, its fifth
+                    // counts as the first.
                     Some(history) => history.marks.excuse(history.failures),
                     None => {}
                 }
@@ -444,8 +458,9 @@ impl FollowUp {
 
     /// Waits until each output is stored, and repeats failed writes unless the policy gives up the record.
     async fn store_output(&mut self, writes: Vec<OutputWrite>) -> Result<Step, Interruption> {
-        // All writes began together. Suppose that an outage has failed 100 of them: once the first is stored, the outage
-        // has usually passed, so the first repeat of each of the other 99 needs no pause of its own.
+        // All writes began together. Suppose that an outage has failed 100 of them: once the first is stored,
+        // the outage has usually passed, so the first repeat of each of the other 99 needs no pause of its
+        // own.
         let mut repeats_at_once = false;
 
         for OutputWrite { mut write, output } in writes {
@@ -494,8 +509,8 @@ impl FollowUp {
         }
     }
 
-    /// Writes the record's dead letter until it is stored. Only then is the record accepted, so that a crash in between
-    /// repeats the record instead of losing it.
+    /// Writes the record's dead letter until it is stored. Only then is the record accepted, so that a crash
+    /// in between repeats the record instead of losing it.
     async fn write_letter(&mut self, topic: &Arc<str>) -> Result<Step, Interruption> {
         while let Err(error) = self.stream.write_letter(topic, &self.job.record, self.passed_over()).await {
             let why = format!("{}; {error}", self.why);
@@ -547,7 +562,17 @@ impl Stream {
         let letter = self.letters.encode(&route, record, why, *attempts)?;
         self.letters.write_encoded(letter).await?;
 
-        log_failure!(self.handling.log, warn, "dead letter written", why, %partition, offset, attempts, why, %topic);
+        log_failure!(
+            self.handling.log,
+            warn,
+            "dead letter written",
+            why,
+            %partition,
+            offset,
+            attempts,
+            why,
+            %topic
+        );
         self.count_dead_letter(failure);
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! What other threads can see of a handler's calls, even while it blocks its thread.
 //!
-//! A call can be stuck in two ways. One that awaits something is found by the driver's reviews. One that blocks the
-//! thread also blocks the driver, so the reader of the status finds it from the time for which the driver has been
-//! busy.
+//! A call can be stuck in two ways. One that awaits something is found by the driver's reviews. One that
+//! blocks the thread also blocks the driver, so the reader of the status finds it from the time for which the
+//! driver has been busy.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -87,13 +87,14 @@ impl Calls {
                 offset = call.record.offset(),
                 ?limit,
                 why = "troupe.handler.stuck.ms",
-                "handler is stuck on a record, whose lock can block the partition for the whole group; set a timeout on the subscription"
+                "handler is stuck on a record, whose lock can block the partition for the whole group; set a \
+                 timeout on the subscription"
             );
         }
     }
 
-    /// Whether a stream with this many places can begin no call, because the [stuck](Self::stuck) ones have all its places or
-    /// block its thread.
+    /// Whether a stream with this many places can begin no call, because the [stuck](Self::stuck) ones have
+    /// all its places or block its thread.
     pub(crate) fn are_all_stuck(&self, places: usize, limit: Duration) -> bool {
         let stuck = self.stuck(limit);
         stuck.len() >= places || stuck.iter().any(|call| call.record.is_none())
@@ -107,7 +108,8 @@ impl Calls {
             stuck.push(unanswered(&call.lock, call.record.offset(), Some(call.record.clone()), call.began));
         }
 
-        // A call can block at any of its polls, so the time counts from the driver's poll if that began after the call.
+        // A call can block at any of its polls, so the time counts from the driver's poll if that began after
+        // the call.
         let busy_since = self.busy_since.load(Relaxed);
         let began = self.began.load(Relaxed);
         let is_blocked = stuck.is_empty()

@@ -1,7 +1,8 @@
 //! Takes records from the backlog and calls the handler, on the handler's thread.
 //!
-//! The driver works in *time slices*. Within one, it keeps the records that it has taken and the results that it has
-//! collected in a [`Slice`], so that a quick record needs neither the backlog's lock nor a message to its fetcher.
+//! The driver works in *time slices*. Within one, it keeps the records that it has taken and the results that
+//! it has collected in a [`Slice`], so that a quick record needs neither the backlog's lock nor a message to
+//! its fetcher.
 
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
@@ -37,7 +38,8 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Driver {
     /// The calls that have begun and not answered yet.
     pending: Pending<Job>,
-    /// The record whose call is being made. If the driver is dropped with one, that call has ended the handler.
+    /// The record whose call is being made. If the driver is dropped with one, that call has ended the
+    /// handler.
     current: Option<Job>,
     buffer: JobBuffer,
     review_timer: Option<Pin<Box<Sleep>>>,
@@ -106,8 +108,8 @@ impl JobBuffer {
                 let record = slice.next_record().expect("no run of the backlog is empty");
                 Taken::Job(Job { record, history: None })
             }
-            // An operator has skipped the record while it was queued. That acknowledgement came first and stands, so
-            // this release only ends the backlog's count of the record.
+            // An operator has skipped the record while it was queued. That acknowledgement came first and
+            // stands, so this release only ends the backlog's count of the record.
             Work::Again(job) if self.backlog().state_of(&job) == JobState::GivenUp => {
                 self.backlog().finish_job(&job, Ack::Release);
                 Taken::GivenUp
@@ -121,8 +123,8 @@ impl JobBuffer {
 
     /// Ends the call with the record in `slot`, and empties that.
     ///
-    /// A record that has succeeded without output is not moved, because a copy of freshly written memory stalls the
-    /// processor.
+    /// A record that has succeeded without output is not moved, because a copy of freshly written memory
+    /// stalls the processor.
     #[inline(always)]
     fn answered(&mut self, slot: &mut Option<Job>, result: HandlerResult) {
         let Some(job) = slot else { return };
@@ -140,8 +142,8 @@ impl JobBuffer {
             Err(error) => {
                 FollowUp::new(&self.handler, job).failed(Some(&error));
 
-                // If offset 7 has stopped its partition, the offsets 8 to 99 of the same run must not begin. Only the
-                // backlog knows of stops, so they return there.
+                // If offset 7 has stopped its partition, the offsets 8 to 99 of the same run must not begin.
+                // Only the backlog knows of stops, so they return there.
                 self.flush();
             }
         }
@@ -168,8 +170,8 @@ impl JobBuffer {
 
     /// Prepares for a wait for calls or for work.
     ///
-    /// While taken records remain, a brief wait does not end the time slice. Otherwise each call would wake the fetcher's
-    /// thread.
+    /// While taken records remain, a brief wait does not end the time slice. Otherwise each call would wake
+    /// the fetcher's thread.
     fn rest(&mut self, task: &mut Task<'_>) {
         let has_more = lock(&self.slice).has_records();
         if !has_more {
@@ -211,8 +213,9 @@ impl Driver {
         self.current = self.buffer.next_job(free_places, waker);
         let Some(job) = &self.current else { return has_polled };
 
-        // Suppose that the process was frozen for a minute with offset 7 in its buffer. The lock has expired, and another
-        // member may have the record, so no call begins. The deadline shows that without any message from the fetcher.
+        // Suppose that the process was frozen for a minute with offset 7 in its buffer. The lock has expired,
+        // and another member may have the record, so no call begins. The deadline shows that without any
+        // message from the fetcher.
         let now = self.pending.timer.now();
         if !job.locked().lock.is_open_at(now) {
             self.buffer.finish(job, Ack::Release);
@@ -223,7 +226,8 @@ impl Driver {
         self.buffer.handler.stream.calls.begin(job.record.offset(), now);
         match callee.call_with(&job.record, self.pending.begin_in_place()) {
             Ok(answer) => {
-                // A call that has answered at once yields its result. Any other moves from `current` to `pending`.
+                // A call that has answered at once yields its result. Any other moves from `current` to
+                // `pending`.
                 if let Some(result) = self.pending.continue_in_place(&mut self.current, answer, callee) {
                     self.pending.timer.end_at_once();
                     self.buffer.answered(&mut self.current, result);
@@ -254,8 +258,8 @@ impl Driver {
                 return false;
             }
 
-            // Nothing polls the driver while the handler is in `ctx.wait` or is stopping, so no timer could flush the
-            // buffer then.
+            // Nothing polls the driver while the handler is in `ctx.wait` or is stopping, so no timer could
+            // flush the buffer then.
             if self.pending.is_held_up(callee) || self.pending.timer.now() >= self.buffer.slice_ends {
                 self.buffer.flush();
                 break;
@@ -268,7 +272,8 @@ impl Driver {
         true
     }
 
-    /// Looks for stuck calls once in each [`REVIEW_INTERVAL`]. The timer ends with the first review that finds no call.
+    /// Looks for stuck calls once in each [`REVIEW_INTERVAL`]. The timer ends with the first review that
+    /// finds no call.
     fn review_calls(&mut self, task: &mut Task<'_>) {
         while self.review_timer.is_some() || self.pending.calls() > 0 {
             let timer = self.review_timer.get_or_insert_with(|| Box::pin(sleep(REVIEW_INTERVAL)));
@@ -310,7 +315,8 @@ impl RecordDriver for Driver {
             self.buffer.rest(task);
             self.pending.rest();
         } else if self.buffer.slice_ends == NO_SLICE {
-            // Between time slices the runtime serves its timers and sockets, which a plain wake-up would postpone.
+            // Between time slices the runtime serves its timers and sockets, which a plain wake-up would
+            // postpone.
             let _ = pin!(tokio::task::yield_now()).poll(task);
         } else {
             task.waker().wake_by_ref();
@@ -322,7 +328,8 @@ impl RecordDriver for Driver {
         }
         self.pending.timer.interrupt();
 
-        // A call in `ctx.wait` cannot be reviewed. The driver stays busy, so that the call counts as one that blocks.
+        // A call in `ctx.wait` cannot be reviewed. The driver stays busy, so that the call counts as one that
+        // blocks.
         if !callee.is_waiting() {
             self.buffer.handler.stream.calls.set_busy(NOT_BUSY, self.pending.calls());
         }
@@ -359,9 +366,9 @@ impl RecordDriver for Driver {
 
 /// Decides on the records whose calls end with the handler.
 ///
-/// Suppose that the offsets 7, 8 and 9 are running, and the call with 8 panics. Only 8 meets the failure policy, and the
-/// other two return to the backlog without a failure. If no call is known as the cause, all three are reported as suspects,
-/// because the policy could otherwise skip a good record.
+/// Suppose that the offsets 7, 8 and 9 are running, and the call with 8 panics. Only 8 meets the failure
+/// policy, and the other two return to the backlog without a failure. If no call is known as the cause, all
+/// three are reported as suspects, because the policy could otherwise skip a good record.
 impl Drop for Driver {
     fn drop(&mut self) {
         let current = self.current.take().map(|job| Cancelled { records: job, blame: Blame::Cause });

@@ -1,13 +1,13 @@
 //! # ShareStream: supervises the handler of one thread
 //!
-//! A driver on the handler's thread takes records from the backlog, and calls the handler (`driver.rs`). A record that
-//! has output or has failed continues as a task, which outlives the handler (`aftermath.rs`).
+//! A driver on the handler's thread takes records from the backlog, and calls the handler (`driver.rs`). A
+//! record that has output or has failed continues as a task, which outlives the handler (`aftermath.rs`).
 //!
 //! - *Mailbox*: events `HandlerGone`, `ActorReplaced`.
-//! - *State*: the handler's restart budget. The status is in the shared [`Stream`], because the handler can block this
-//!   thread.
-//! - *Supervision*: restarts its handler, and is restarted by the `ConsumerSystem`. Either way, the records of the
-//!   cancelled calls return to the backlog under their locks.
+//! - *State*: the handler's restart budget. The status is in the shared [`Stream`], because the handler can
+//!   block this thread.
+//! - *Supervision*: restarts its handler, and is restarted by the `ConsumerSystem`. Either way, the records
+//!   of the cancelled calls return to the backlog under their locks.
 //! - *Talks to*: the backlog, the fetchers (`Finished`) and the writer.
 
 mod aftermath;

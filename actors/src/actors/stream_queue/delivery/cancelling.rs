@@ -1,7 +1,8 @@
 //! Cancels a call that runs partly on another thread, without blocking the stream.
 //!
-//! A call of `on_runtime` is a task of another runtime. While that task blocks, as in `block_in_place`, its future cannot be
-//! dropped. The retry of its record must wait for that, but the stream's other calls must continue.
+//! A call of `on_runtime` is a task of another runtime. While that task blocks, as in `block_in_place`, its
+//! future cannot be dropped. The retry of its record must wait for that, but the stream's other calls must
+//! continue.
 
 use std::cell::RefCell;
 
@@ -23,8 +24,8 @@ pub(super) fn cancel<T>(call: T) -> Vec<Remainder> {
     })
 }
 
-/// Leaves the wait for a remainder to the driver that is cancelling its call. Returns `false` if no driver does that, so
-/// that the destructor must block instead.
+/// Leaves the wait for a remainder to the driver that is cancelling its call. Returns `false` if no driver
+/// does that, so that the destructor must block instead.
 pub(crate) fn leave_to_driver(remainder: Remainder) -> bool {
     REMAINDERS.try_with(|remainders| remainders.borrow_mut().push(remainder)).is_ok()
 }

@@ -1,5 +1,5 @@
-//! Triggers a commit after a number of acknowledged records, counted over all streams of a member. Skipped and
-//! dead-lettered records count too, or a crash could repeat a long run of dead letters.
+//! Triggers a commit after a number of acknowledged records, counted over all streams of a member. Skipped
+//! and dead-lettered records count too, or a crash could repeat a long run of dead letters.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::*};
@@ -8,8 +8,8 @@ use actix::Message;
 
 use crate::base::supervise::Inbox;
 
-/// The most records that a stream counts locally. Updating the shared counter for each record would cost more than
-/// parsing the record.
+/// The most records that a stream counts locally. Updating the shared counter for each record would cost more
+/// than parsing the record.
 const MAX_UNREPORTED: u64 = 64;
 
 /// Notifies the `ConsumerSystem` that the record count is reached. Not sent again until that commit finishes.
@@ -17,8 +17,8 @@ const MAX_UNREPORTED: u64 = 64;
 #[rtype(result = "()")]
 pub(crate) struct CommitDue;
 
-/// The counter behind [`Builder::commit_after`](crate::consumer_system::Builder::commit_after): the records that a
-/// member has acknowledged since the last commit that this counter triggered.
+/// The counter behind [`Builder::commit_after`](crate::consumer_system::Builder::commit_after): the records
+/// that a member has acknowledged since the last commit that this counter triggered.
 pub struct CommitAfter {
     records: u32,
     acknowledged: AtomicU64,

@@ -1,7 +1,7 @@
 //! Starts a subscription's handlers with the driver of its mode.
 //!
-//! A [`Host`] is the application's closure, or its factory of actors. A handler is *cancellable* if dropping the future
-//! of a call ends that call, which a timeout requires.
+//! A [`Host`] is the application's closure, or its factory of actors. A handler is *cancellable* if dropping
+//! the future of a call ends that call, which a timeout requires.
 
 use std::any::TypeId;
 use std::fmt;
@@ -35,7 +35,8 @@ use crate::data::record::{Gathered, HandlerError, HandlerResult, Record};
 #[cfg(feature = "state")]
 use crate::services::state::{State, StateSetup, Timer};
 
-/// Starts instances of a subscription's handler, each with its driver. Hides the types of the handler and its decoder.
+/// Starts instances of a subscription's handler, each with its driver. Hides the types of the handler and its
+/// decoder.
 #[derive(Clone)]
 pub struct HandlerFactory {
     launch: Arc<Launch>,
@@ -141,7 +142,8 @@ impl HandlerFactory {
         Self::with_loader(Arc::new(load_actor), handling, is_cancellable)
     }
 
-    /// The part of [`per_partition`](Self::per_partition) that is not generic. Each instance loads in its own task.
+    /// The part of [`per_partition`](Self::per_partition) that is not generic. Each instance loads in its own
+    /// task.
     fn with_loader(load: Arc<SharedLoad>, handling: Handling, is_cancellable: bool) -> Self {
         let launch = move |parts| {
             let load = Arc::clone(&load);
@@ -151,7 +153,8 @@ impl HandlerFactory {
         Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
-    /// For one actor per partition, which the application's `load` creates from the partition's durable state.
+    /// For one actor per partition, which the application's `load` creates from the partition's durable
+    /// state.
     #[cfg(feature = "state")]
     pub(crate) fn with_state<D: Decoder, H, E: Into<HandlerError>>(
         decoder: D,
@@ -176,13 +179,15 @@ impl HandlerFactory {
         Self { launch, handling: Arc::new(handling) }
     }
 
-    /// A factory for one stream of a member with this configuration, whose handlers count their calls in `meter`.
+    /// A factory for one stream of a member with this configuration, whose handlers count their calls in
+    /// `meter`.
     pub(crate) fn for_stream(&self, config: &ConsumerConfig, meter: &Meter) -> Self {
         let handling = self.handling.for_stream(config, meter);
         Self { handling: Arc::new(handling), ..self.clone() }
     }
 
-    /// A factory for the streams of one of the subscription's retry topics. `stage` is that topic's number, from 1.
+    /// A factory for the streams of one of the subscription's retry topics. `stage` is that topic's number,
+    /// from 1.
     pub(crate) fn at_stage(&self, stage: usize) -> Self {
         let handling = Handling { stage, ..(*self.handling).clone() };
         Self { handling: Arc::new(handling), ..self.clone() }

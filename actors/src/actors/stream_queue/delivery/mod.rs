@@ -1,5 +1,5 @@
-//! Passes records to the application. Each [`Mode`](super::Mode) has a driver, which runs on its handler's thread
-//! and reaches the handler through [`handler`].
+//! Passes records to the application. Each [`Mode`](super::Mode) has a driver, which runs on its handler's
+//! thread and reaches the handler through [`handler`].
 //!
 //! | Driver | Serves | Reads with |
 //! |---|---|---|
@@ -11,8 +11,9 @@
 //! | `concurrent` | Several records in flight | `in_flight`, as copies |
 //! | `gathering` | Gathered batches | `in_flight`, as copies |
 //!
-//! In these modules, a *letter* is the copy of a failed record that goes to a dead-letter or retry topic. A driver *rests*
-//! at the end of a poll, when it leaves the gates of the partitions that have no record with the handler.
+//! In these modules, a *letter* is the copy of a failed record that goes to a dead-letter or retry topic. A
+//! driver *rests* at the end of a poll, when it leaves the gates of the partitions that have no record with
+//! the handler.
 
 pub(super) mod cancelling;
 pub(super) mod commit_after;

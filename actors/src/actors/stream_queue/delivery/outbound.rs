@@ -1,8 +1,9 @@
 //! Starts calls on another thread in batches.
 //!
-//! Waking a thread costs as much as dozens of quick calls. A thread that receives its calls one by one finishes each before
-//! the next arrives, and falls asleep again. So a driver with several calls in flight collects those of one poll, and
-//! starts them together when that poll ends. Their results then arrive together too.
+//! Waking a thread costs as much as dozens of quick calls. A thread that receives its calls one by one
+//! finishes each before the next arrives, and falls asleep again. So a driver with several calls in flight
+//! collects those of one poll, and starts them together when that poll ends. Their results then arrive
+//! together too.
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -82,8 +83,8 @@ pub(super) fn expect_call(waker: &Waker) {
 
 /// Starts a call at its destination: at the end of the driver's poll, or at once if no driver polls `task`.
 ///
-/// Only the driver's own waker shows that it will regain control. A handler may also run the call under `block_on`, which
-/// would wait forever for a batch.
+/// Only the driver's own waker shows that it will regain control. A handler may also run the call under
+/// `block_on`, which would wait forever for a batch.
 pub(crate) fn start<D: Destination>(destination: &Arc<D>, call: D::Call, task: &Task<'_>) {
     let is_polled_by_driver = IS_BATCHING.get() && EXPECTED_WAKER.get() == task.waker().data();
     if !is_polled_by_driver {
@@ -104,8 +105,8 @@ pub(crate) fn start<D: Destination>(destination: &Arc<D>, call: D::Call, task: &
 }
 
 impl OpenBatch {
-    /// Adds a call, or returns it if it needs another batch. A batch ends with its tick of the coarse clock, so that a slow
-    /// decoder does not keep many calls waiting.
+    /// Adds a call, or returns it if it needs another batch. A batch ends with its tick of the coarse clock,
+    /// so that a slow decoder does not keep many calls waiting.
     fn add<D: Destination>(&mut self, destination: &Arc<D>, call: D::Call, now: Tick) -> Option<D::Call> {
         let calls: &mut dyn Any = &mut *self.calls;
 
@@ -128,7 +129,8 @@ fn start_open_batch() {
     calls.start();
 }
 
-/// When a batch has started. A call's timeout counts from then, because the wait before is not the handler's fault.
+/// When a batch has started. A call's timeout counts from then, because the wait before is not the handler's
+/// fault.
 #[derive(Clone, Default)]
 pub(super) struct StartTime(Rc<OnceCell<Instant>>);
 

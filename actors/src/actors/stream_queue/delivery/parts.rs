@@ -12,7 +12,8 @@ use crate::data::record::ReadOptions;
 use crate::data::registry::{Credit, OwnedPartition, TopicRegistry};
 use crate::services::dead_letters::DeadLetters;
 
-/// The buffers that the actors of a stream use in turn, so that their memory does not grow with the partitions.
+/// The buffers that the actors of a stream use in turn, so that their memory does not grow with the
+/// partitions.
 pub(crate) type SharedDecompressor = Arc<Mutex<Option<Decompressor>>>;
 
 /// The inputs of the driver for one handler instance.
@@ -39,7 +40,8 @@ pub(crate) struct DriverParts {
 }
 
 impl DriverParts {
-    /// The parts of another driver of the same handler instance. It inherits no failures, and has no tally of its own.
+    /// The parts of another driver of the same handler instance. It inherits no failures, and has no tally of
+    /// its own.
     pub(super) fn for_sibling(&self) -> Self {
         Self {
             queue: self.queue.clone(),

@@ -18,9 +18,9 @@ impl fmt::Display for Advice<'_> {
         let Self { group, partition: TopicPartition { topic, partition, .. }, offsets } = self;
 
         f.write_str(
-            "Retry, Skip or Dead-letter the record in the dashboard, if it has actions (Dashboard::with_actions), or \
-             post retry, skip or dead-letter: \
-             curl -X POST -H \"Authorization: Bearer $ACTION_TOKEN\" \"$DASHBOARD/actions/skip?",
+            "Retry, Skip or Dead-letter the record in the dashboard, if it has actions \
+             (Dashboard::with_actions), or post retry, skip or dead-letter: curl -X POST -H \"Authorization: \
+             Bearer $ACTION_TOKEN\" \"$DASHBOARD/actions/skip?",
         )?;
 
         if !group.is_empty() {

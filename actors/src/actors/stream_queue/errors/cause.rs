@@ -34,8 +34,8 @@ impl<'a> Cause<'a> {
 #[error("the handler timed out after {0:?}")]
 pub(crate) struct TimedOut(pub(crate) Duration);
 
-/// The result of a call that has not begun, or that has ended with its actor through no known fault of its record. It
-/// counts as no attempt, and the record is delivered again.
+/// The result of a call that has not begun, or that has ended with its actor through no known fault of its
+/// record. It counts as no attempt, and the record is delivered again.
 #[derive(Debug, thiserror::Error)]
 #[error("the call is postponed, and its record is not at fault")]
 pub(crate) struct Postponed;

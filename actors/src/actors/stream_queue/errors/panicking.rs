@@ -1,7 +1,7 @@
 //! Carries the message of a handler's panic into the reports of its failure.
 //!
-//! A closure's panic becomes the error of its call. An actor's panic ends the actor and drops its driver, which then asks
-//! [`Ending::current`] why.
+//! A closure's panic becomes the error of its call. An actor's panic ends the actor and drops its driver,
+//! which then asks [`Ending::current`] why.
 
 use std::any::Any;
 use std::pin::Pin;
@@ -65,7 +65,8 @@ impl Ending {
         }
     }
 
-    /// Whether another stream's call has ended the handler. That stream then reports the end, and slows its repeats.
+    /// Whether another stream's call has ended the handler. That stream then reports the end, and slows its
+    /// repeats.
     pub(crate) fn is_of_other_stream(&self) -> bool {
         matches!(self, Self::InOtherStream { .. })
     }

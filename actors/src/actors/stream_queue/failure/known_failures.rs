@@ -20,16 +20,18 @@ pub(crate) struct FailedWith {
     pub(crate) claim: Arc<OwnedPartition>,
     /// The partition's count of resets when the record was read.
     pub(crate) resets: u64,
-    /// The leader epoch of the record before `next`, which shows whether a truncation has replaced the records.
+    /// The leader epoch of the record before `next`, which shows whether a truncation has replaced the
+    /// records.
     ///
-    /// `resets` does not always show that, because a truncation needs no reset if the stream has rewound to before it.
+    /// `resets` does not always show that, because a truncation needs no reset if the stream has rewound to
+    /// before it.
     pub(crate) epoch: Option<i32>,
     /// The offset of the first record.
     pub(crate) offset: i64,
     /// The end of the range that every attempt included.
     ///
-    /// If one attempt had the offsets 0 to 4 and the next had 0 to 9, this is 5. The policy must not skip 5 to 9, which
-    /// had fewer attempts.
+    /// If one attempt had the offsets 0 to 4 and the next had 0 to 9, this is 5. The policy must not skip 5
+    /// to 9, which had fewer attempts.
     pub(crate) next: i64,
     /// The number of records.
     pub(crate) records: u32,
@@ -41,7 +43,8 @@ pub(crate) struct FailedWith {
     pub(crate) ended_handler: bool,
     /// How the last attempt ended the handler.
     pub(crate) ending: Ending,
-    /// The last failure, once the policy has seen it. A handler restart must change neither its reason nor its time.
+    /// The last failure, once the policy has seen it. A handler restart must change neither its reason nor
+    /// its time.
     pub(crate) last: Option<LastFailure>,
     /// The wait for the next attempt, if the record was one of several in flight.
     pub(crate) backoff: Option<Backoff>,
@@ -104,7 +107,8 @@ impl FailedWith {
         self.ended_handler && self.last.is_none() && self.ending.panic().is_none()
     }
 
-    /// Lets the last attempt use up no retry, because the actor has ended outside its call, for the reason `why`.
+    /// Lets the last attempt use up no retry, because the actor has ended outside its call, for the reason
+    /// `why`.
     pub(crate) fn interrupted(mut self, why: &str) -> Self {
         self.marks.add_transient(self.failures);
 
@@ -137,12 +141,13 @@ impl fmt::Display for FailedWith {
     }
 }
 
-/// Failures that survive handler restarts, so that the policy also applies to a record that always ends its handler.
+/// Failures that survive handler restarts, so that the policy also applies to a record that always ends its
+/// handler.
 #[derive(Clone, Default)]
 pub(crate) struct KnownFailures(BTreeMap<RecordKey, FailedWith>);
 
-/// The key of a failure. It includes the offset, because records that are in flight together would otherwise erase
-/// each other's counts forever.
+/// The key of a failure. It includes the offset, because records that are in flight together would otherwise
+/// erase each other's counts forever.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct RecordKey {
     partition: TopicPartition,
@@ -204,8 +209,8 @@ impl KnownFailures {
 
     /// The failure that ended a handler.
     ///
-    /// A record that was only waiting for a retry is not at fault. Blaming it would bypass the restart backoff, because
-    /// the failure policy supplies the backoff of a record that is blamed.
+    /// A record that was only waiting for a retry is not at fault. Blaming it would bypass the restart
+    /// backoff, because the failure policy supplies the backoff of a record that is blamed.
     pub(crate) fn blames<'a>(&self, failed: &'a [FailedWith]) -> Option<&'a FailedWith> {
         failed.iter().find(|failure| failure.ended_handler && !self.has(failure))
     }
@@ -235,7 +240,8 @@ impl KnownFailures {
         known.is_of(claim).then_some(known)
     }
 
-    /// Removes the failures of a partition that only show that the application has stopped its actor during a call.
+    /// Removes the failures of a partition that only show that the application has stopped its actor during a
+    /// call.
     pub(crate) fn forget_first_interruptions(&mut self, claim: &OwnedPartition) {
         self.0.retain(|key, failed| key.partition != claim.topic_partition || !failed.is_first_interruption);
     }

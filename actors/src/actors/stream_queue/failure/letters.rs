@@ -1,5 +1,5 @@
-//! Makes a dead letter or a retry the output of its failed record, so that the record's commit waits until it is stored.
-//! A *letter* is either: the copy of a failed record for a dead-letter topic or for a retry topic.
+//! Makes a dead letter or a retry the output of its failed record, so that the record's commit waits until it
+//! is stored. A *letter* is either: the copy of a failed record for a dead-letter topic or for a retry topic.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -76,8 +76,8 @@ impl Destination {
         Ok(Letter { letters: self.letters.clone(), encoded, note: Arc::new(note) })
     }
 
-    /// Gives up a record, which may be acknowledged afterwards. The error is the failure with which its partition must
-    /// stop.
+    /// Gives up a record, which may be acknowledged afterwards. The error is the failure with which its
+    /// partition must stop.
     pub(crate) fn send(
         &self,
         record: &Record,
@@ -107,7 +107,8 @@ pub(crate) struct Letter {
 }
 
 impl Letter {
-    /// Adds the letter to the claim's output. Returns `false` if a transaction has already committed a later offset.
+    /// Adds the letter to the claim's output. Returns `false` if a transaction has already committed a later
+    /// offset.
     pub(crate) fn stage(&self, claim: &Arc<OwnedPartition>) -> bool {
         self.letters.stage(claim, self.note.offset, &self.encoded, Arc::clone(&self.note) as _)
     }
@@ -133,7 +134,10 @@ impl Letter {
         tasks::spawn_local(async move {
             while let Err(error) = self.write(&claim).await {
                 if claim.gate.has_ended() {
-                    return tracing::error!(%error, "a letter is lost, because its handler had committed the record");
+                    return tracing::error!(
+                        %error,
+                        "a letter is lost, because its handler had committed the record"
+                    );
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }

@@ -18,8 +18,8 @@ pub(crate) struct ActorEnded(pub(crate) Arc<OwnedPartition>);
 #[rtype(result = "()")]
 pub(crate) struct ActorReplaced;
 
-/// The *stand-in* has ended, because the application has supplied a new actor. A stand-in is the driver that answers in
-/// place of an actor that has ended.
+/// The *stand-in* has ended, because the application has supplied a new actor. A stand-in is the driver that
+/// answers in place of an actor that has ended.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct StandInRelieved;
@@ -32,7 +32,8 @@ pub(crate) fn why_stopped(ending: &Ending) -> String {
     }
 }
 
-/// Halts a partition until its stream has a new actor. One that the failure policy has stopped keeps its own reason.
+/// Halts a partition until its stream has a new actor. One that the failure policy has stopped keeps its own
+/// reason.
 pub(crate) fn halt_for_ended_actor(claim: &OwnedPartition, why: &str) {
     if !claim.gate.is_halted_as(HaltReason::Failed) {
         claim.gate.halt(HaltReason::Failed, Halt { cause: HaltCause::ActorEnded, ..Halt::now(why) });

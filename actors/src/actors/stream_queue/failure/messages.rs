@@ -39,7 +39,8 @@ pub(crate) struct GivenUp(pub(crate) Arc<OwnedPartition>, pub(crate) i64);
 #[rtype(result = "()")]
 pub struct HaltsChanged(pub Vec<Arc<OwnedPartition>>);
 
-/// The rest of a chunk is unreadable. The partition is refetched after a backoff, and no later record is delivered.
+/// The rest of a chunk is unreadable. The partition is refetched after a backoff, and no later record is
+/// delivered.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ChunkFailed {

@@ -1,5 +1,5 @@
-//! Makes a partition wait while its decoder is [`NotReady`]. The wait is no attempt at the record, so no failure policy,
-//! retry count or error metric sees it.
+//! Makes a partition wait while its decoder is [`NotReady`]. The wait is no attempt at the record, so no
+//! failure policy, retry count or error metric sees it.
 
 use std::sync::Arc;
 
@@ -19,8 +19,8 @@ pub(crate) struct AwaitDecoder {
     pub(crate) not_ready: NotReady,
 }
 
-/// Waits for the decoder or the end of `round`, and shows the wait in the status. Stops the partition if the decoder
-/// gives up.
+/// Waits for the decoder or the end of `round`, and shows the wait in the status. Stops the partition if the
+/// decoder gives up.
 pub(crate) fn until_ready(
     not_ready: NotReady,
     claim: &Arc<OwnedPartition>,
@@ -36,7 +36,8 @@ pub(crate) fn until_ready(
             biased;
             () = claim.gate.round_ended(round) => {}
             result = not_ready.wait() => if let Err(why) = result {
-                // The halt cannot be left to the queue, because the next record may start before that reads its mailbox.
+                // The halt cannot be left to the queue, because the next record may start before that reads
+                // its mailbox.
                 let halt = Halt { offset: Some(offset), attempts: 1, ..Halt::now(&why) };
                 claim.gate.halt(HaltReason::Failed, halt);
 

@@ -19,15 +19,18 @@ use crate::services::dead_letters::DeadLetters;
 /// The log message of a stopped partition.
 pub(crate) const PARTITION_STOPPED: &str = "the partition is stopped";
 
-/// The time between attempts at a record that has stopped its partition, without a policy or with `keep_retrying`.
+/// The time between attempts at a record that has stopped its partition, without a policy or with
+/// `keep_retrying`.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time between attempts while the actix system is stopping.
 const SYSTEM_STOPPED_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the errors of a record mean for the failure policy. An error's *mark* is its kind: transient or permanent.
+/// What the errors of a record mean for the failure policy. An error's *mark* is its kind: transient or
+/// permanent.
 ///
-/// It is kept wherever the number of failures is, because the policy decides again from both after a handler restart.
+/// It is kept wherever the number of failures is, because the policy decides again from both after a handler
+/// restart.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Marks {
     /// The attempts that use up no retry: those with a transient error, and those before a resume.
@@ -89,8 +92,8 @@ impl Executor {
         Self { handling, queue, letters }
     }
 
-    /// Decides on a failure, adds it to `marks`, and carries out the decision. `records` is called for the records to
-    /// give up.
+    /// Decides on a failure, adds it to `marks`, and carries out the decision. `records` is called for the
+    /// records to give up.
     pub(crate) fn execute(
         &self,
         failure: Failure,
@@ -119,7 +122,8 @@ impl Executor {
                 self.queue.do_send(StreamFailed(failure.clone()));
                 FailureOutcome::StreamStopped(failure)
             }
-            // Includes a dead letter without a writer: continuing would acknowledge a record that is stored nowhere.
+            // Includes a dead letter without a writer: continuing would acknowledge a record that is stored
+            // nowhere.
             _ => self.stop_partition(failure),
         }
     }
@@ -142,7 +146,8 @@ impl Executor {
         destination: &Destination,
         records: &[Record],
     ) -> FailureOutcome {
-        // A record that goes to a retry topic gets further attempts, so it does not count towards the give-up limit.
+        // A record that goes to a retry topic gets further attempts, so it does not count towards the give-up
+        // limit.
         if !destination.is_retry_topic()
             && let Err(limit) = self.handling.count_given_up(&failure.partition, records)
         {
@@ -171,8 +176,8 @@ impl Executor {
         let error = cause.error();
         let problems = &failure.partition.problems;
 
-        // An error belongs to a new attempt. Without one, the failure may have been resolved before the handler
-        // restarted, so even its last attempt may lie before a resume.
+        // An error belongs to a new attempt. Without one, the failure may have been resolved before the
+        // handler restarted, so even its last attempt may lie before a resume.
         let earlier_attempts = failure.attempts.saturating_sub(error.is_some().into());
         marks.excuse(problems.attempts_before_resume(failure.offset, earlier_attempts));
 
@@ -196,7 +201,15 @@ impl Executor {
 
         if reports_stop && failure.partition.reported_stop().is_none() {
             let advice = failure.advice(&self.handling.group);
-            log_failure!(self.handling.log, error, PARTITION_STOPPED, &failure.why, %failure, retried_every = ?delay, %advice);
+            log_failure!(
+                self.handling.log,
+                error,
+                PARTITION_STOPPED,
+                &failure.why,
+                %failure,
+                retried_every = ?delay,
+                %advice
+            );
         } else {
             let message = "the record could not be handled; retrying";
             log_failure!(self.handling.log, warn, message, &failure.why, %failure, ?delay);
@@ -278,8 +291,8 @@ impl Marks {
             return MarkedDecision::plain(Decision::StopStream);
         }
 
-        // A mark applies only to its own attempt. If attempt 2 was transient and attempt 3 has ended the handler, the
-        // number of retries decides.
+        // A mark applies only to its own attempt. If attempt 2 was transient and attempt 3 has ended the
+        // handler, the number of retries decides.
         let policy = &handling.on_failure;
         let counted = attempts.saturating_sub(self.excused);
         match self.last {
@@ -294,7 +307,8 @@ impl Marks {
         }
     }
 
-    /// Whether the policy would give up on the record in the end, if each attempt failed like the last of its `attempts`.
+    /// Whether the policy would give up on the record in the end, if each attempt failed like the last of its
+    /// `attempts`.
     #[cfg(feature = "share")]
     pub(crate) fn limits_retries(&self, handling: &Handling, attempts: u32) -> bool {
         let is_transient =
@@ -306,7 +320,8 @@ impl Marks {
     }
 }
 
-/// Decides on a record without a mark: the retries in place come first, then the next retry topic, then the policy's end.
+/// Decides on a record without a mark: the retries in place come first, then the next retry topic, then the
+/// policy's end.
 fn decide_by_count(handling: &Handling, counted_attempts: u32) -> MarkedDecision {
     let policy = &handling.on_failure;
     let decision = policy.decide_failed(counted_attempts);

@@ -1,4 +1,5 @@
-//! Stops a stream whose handler is an actor of the application that has ended, and continues when it has a new one.
+//! Stops a stream whose handler is an actor of the application that has ended, and continues when it has a
+//! new one.
 
 use actix::prelude::*;
 
@@ -67,8 +68,8 @@ impl Handler<ActorEnded> for StreamQueue {
             }
         }
 
-        // `ActorReplaced` may have overtaken this message, and found no halt to lift. Without a second look, the
-        // partitions would wait for an actor that the stream already has.
+        // `ActorReplaced` may have overtaken this message, and found no halt to lift. Without a second look,
+        // the partitions would wait for an actor that the stream already has.
         self.continue_with_new_actor(ctx);
     }
 }

@@ -8,8 +8,8 @@ use crate::actors::stream_queue::delivery::reader::for_each_record;
 use crate::actors::stream_queue::{Failure, FetchedChunk, StreamQueue};
 
 impl StreamQueue {
-    /// Gives up and reports the records of a retry topic's chunk that have failed in another group. The names in
-    /// `troupe.former.group.ids` count as this group.
+    /// Gives up and reports the records of a retry topic's chunk that have failed in another group. The names
+    /// in `troupe.former.group.ids` count as this group.
     pub(crate) fn exclude_foreign_retries(&self, chunk: &mut FetchedChunk) {
         let Some(handler) = &self.parts.handler else { return };
         if chunk.is_screened {
@@ -38,10 +38,17 @@ impl StreamQueue {
 
         let Some((offset, group)) = last else { return };
         let why = format!(
-            "the record is a retry of group {group:?}; give each group its own retry topics. If this group was renamed, \
-             set troupe.former.group.ids={group} and reset its offsets in this topic to get the skipped retries"
+            "the record is a retry of group {group:?}; give each group its own retry topics. If this group \
+             was renamed, set troupe.former.group.ids={group} and reset its offsets in this topic to get the \
+             skipped retries"
         );
-        tracing::error!(partition = %claim.topic_partition, records, last = offset, why, "retries of another group are skipped");
+        tracing::error!(
+            partition = %claim.topic_partition,
+            records,
+            last = offset,
+            why,
+            "retries of another group are skipped"
+        );
 
         let last_skipped = Failure { partition: Arc::clone(claim), offset, why, attempts: 0 };
         self.report.count_skipped(records, last_skipped);

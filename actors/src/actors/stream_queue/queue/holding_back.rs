@@ -1,8 +1,9 @@
 //! Withholds the turns of a partition whose output is not stored yet, or whose next record is not due.
 //!
-//! A record in a retry topic or a delayed topic is due at its timestamp plus the topic's delay. The batch headers show that, so a
-//! chunk is cut before the first batch that is not due, and the drivers know nothing of delays. Before a turn, the retries of
-//! other groups and the records that a dead letter replaces are given up, so that the drivers omit them.
+//! A record in a retry topic or a delayed topic is due at its timestamp plus the topic's delay. The batch
+//! headers show that, so a chunk is cut before the first batch that is not due, and the drivers know nothing
+//! of delays. Before a turn, the retries of other groups and the records that a dead letter replaces are
+//! given up, so that the drivers omit them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,8 +112,8 @@ impl StreamQueue {
     }
 }
 
-/// Sleeps, and meanwhile notes how the log grows beyond `fetched`. Otherwise a record without a timestamp would begin its delay
-/// only after those before it have ended theirs.
+/// Sleeps, and meanwhile notes how the log grows beyond `fetched`. Otherwise a record without a timestamp
+/// would begin its delay only after those before it have ended theirs.
 async fn watch_log_until(until: Instant, claim: Arc<OwnedPartition>, fetched: i64, delay: Duration) {
     let interval = Delayed::step(delay).max(SHORTEST_LOOK);
 

@@ -78,8 +78,8 @@ impl StreamQueue {
             self.launch_actor(partition, ctx);
         }
 
-        // Each partition gets only its share of the credit, because an actor that hangs keeps its chunks, which cannot
-        // be evicted.
+        // Each partition gets only its share of the credit, because an actor that hangs keeps its chunks,
+        // which cannot be evicted.
         self.parts.credit.divide_among(self.partition_actors.len());
     }
 
@@ -98,7 +98,8 @@ impl StreamQueue {
         factory.launch(parts);
     }
 
-    /// Replaces the claim with one at `offset`, as a seek does. No record has been delivered under it since the load.
+    /// Replaces the claim with one at `offset`, as a seek does. No record has been delivered under it since
+    /// the load.
     fn seek_to_start(
         &mut self,
         claim: Arc<OwnedPartition>,
@@ -114,7 +115,8 @@ impl StreamQueue {
         }))
     }
 
-    /// Continues under the claim that replaces `old`, once the commit of the start `offset` has succeeded or failed.
+    /// Continues under the claim that replaces `old`, once the commit of the start `offset` has succeeded or
+    /// failed.
     fn finish_seek_to_start(
         &mut self,
         old: &Arc<OwnedPartition>,
@@ -268,7 +270,8 @@ impl Handler<Loaded> for StreamQueue {
                     offset,
                     committed = acked,
                     why = "troupe.exactly.once",
-                    "the output before the actor's start offset is not committed; starting at the committed offset"
+                    "the output before the actor's start offset is not committed; starting at the committed \
+                     offset"
                 );
             }
             Some((offset, Start::Replay)) => {
@@ -300,10 +303,11 @@ impl Handler<Loaded> for StreamQueue {
     }
 }
 
-/// Moves a start offset past the records before `acked` that are given up, so that it does not undo their commit.
+/// Moves a start offset past the records before `acked` that are given up, so that it does not undo their
+/// commit.
 ///
-/// For example, an actor has stored offset 5, and record 5 was then skipped, so that 6 is committed. Its successor asks for
-/// 5, and starts at 6.
+/// For example, an actor has stored offset 5, and record 5 was then skipped, so that 6 is committed. Its
+/// successor asks for 5, and starts at 6.
 fn first_wanted(claim: &OwnedPartition, mut offset: i64, acked: i64) -> i64 {
     while offset < acked
         && let Some(next) = claim.omits(offset)

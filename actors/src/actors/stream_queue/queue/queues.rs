@@ -88,7 +88,8 @@ impl Queues {
         }
     }
 
-    /// Takes the first chunk of one claim, unless it is waiting. A stream uses either this or [`next`](Self::next).
+    /// Takes the first chunk of one claim, unless it is waiting. A stream uses either this or
+    /// [`next`](Self::next).
     pub(crate) fn next_of(&mut self, claim: &Arc<OwnedPartition>) -> Option<FetchedChunk> {
         let queue = self.queues.get_mut(&claim.topic_partition)?;
         queue.retain(FetchedChunk::is_current);

@@ -1,7 +1,7 @@
 //! The stream's side of scheduling: granting turns, and sharing `troupe.queued.max.bytes` among partitions.
 //!
-//! A partition's *share* is its part of those bytes, which limits the size of its fetches. It has nothing to do with share
-//! groups.
+//! A partition's *share* is its part of those bytes, which limits the size of its fetches. It has nothing to
+//! do with share groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,15 +49,17 @@ impl StreamQueue {
         }
     }
 
-    /// How many partitions need queued records at the same time, if the stream's bytes must be divided among them.
+    /// How many partitions need queued records at the same time, if the stream's bytes must be divided among
+    /// them.
     fn concurrent_partitions(&self) -> Option<usize> {
         // Each partition of a delayed topic waits with its next record, which shows when it is due.
         let has_delay = self.parts.handler.as_ref()?.handling().subscribed_delay().is_some();
         if has_delay { Some(usize::MAX) } else { self.places() }
     }
 
-    /// Divides the stream's bytes among the partitions that need them at the same time, after its claims have changed.
-    /// Otherwise the first 16 of 64 slow partitions would take all 16 MiB, and the other places would stay empty.
+    /// Divides the stream's bytes among the partitions that need them at the same time, after its claims have
+    /// changed. Otherwise the first 16 of 64 slow partitions would take all 16 MiB, and the other places
+    /// would stay empty.
     pub(crate) fn divide_bytes_soon(&mut self, ctx: &mut Context<Self>) {
         let Some(places) = self.concurrent_partitions() else { return };
         if self.will_divide_bytes {
@@ -117,7 +119,8 @@ impl StreamQueue {
         Some(request)
     }
 
-    /// While the stream's bytes are used up, evicts slow partitions in favour of those that have nothing queued.
+    /// While the stream's bytes are used up, evicts slow partitions in favour of those that have nothing
+    /// queued.
     pub(crate) fn make_room(&mut self, ctx: &mut Context<Self>) {
         if self.parts.credit.free_bytes() > 0 {
             return;
@@ -141,8 +144,8 @@ impl StreamQueue {
         let handling = self.parts.handler.as_ref().map(HandlerFactory::handling);
         let is_sequential = handling.is_none_or(|handling| !handling.mode.outlasts_turns());
 
-        // A partition is slow if its first chunk was returned unfinished or held back. Such a chunk at the head also proves that
-        // the consumer is not reading that partition.
+        // A partition is slow if its first chunk was returned unfinished or held back. Such a chunk at the
+        // head also proves that the consumer is not reading that partition.
         let slow = self
             .queues
             .heads()
@@ -158,17 +161,23 @@ impl StreamQueue {
             return;
         }
 
-        // A partition that is not fetched may have lag that nobody has seen yet. Smaller fetches make lasting room for
-        // it; once they are in force, only known lag is worth another eviction.
+        // A partition that is not fetched may have lag that nobody has seen yet. Smaller fetches make lasting
+        // room for it; once they are in force, only known lag is worth another eviction.
         let has_lowered_share = self.parts.credit.share_among(claims.len());
         if !has_lowered_share && !empty.any(|claim| may_have_lag(claim)) {
             return;
         }
 
         let bytes = largest.queue.bytes();
-        tracing::debug!(partition = %largest.topic_partition, bytes, why = "troupe.queued.max.bytes", "evicting queued records to make room for other partitions");
+        tracing::debug!(
+            partition = %largest.topic_partition,
+            bytes,
+            why = "troupe.queued.max.bytes",
+            "evicting queued records to make room for other partitions"
+        );
 
-        // A partition that waits for its delay is not fetched before it is due, so it cannot be evicted over and over.
+        // A partition that waits for its delay is not fetched before it is due, so it cannot be evicted over
+        // and over.
         if largest.due_in().is_none() {
             self.next_eviction =
                 Instant::now() + Duration::from_secs_f64(bytes as f64 / EVICTED_BYTES_PER_SECOND);

@@ -1,4 +1,5 @@
-//! The stream's side of failures: stopping partitions, counting skips and dead letters, and restarting the handler.
+//! The stream's side of failures: stopping partitions, counting skips and dead letters, and restarting the
+//! handler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,8 +53,8 @@ impl StreamQueue {
         self.drop_stale();
     }
 
-    /// Reports the end of a handler, and keeps the failures for its successor. `is_explained` means that the status
-    /// already shows the cause.
+    /// Reports the end of a handler, and keeps the failures for its successor. `is_explained` means that the
+    /// status already shows the cause.
     pub(crate) fn note_restart(&mut self, failed: Vec<FailedWith>, delay: Duration, is_explained: bool) {
         self.report.lock().status.handler_restarts += 1;
 
@@ -113,8 +114,8 @@ impl StreamQueue {
 
     /// Refetches a partition from its acknowledged position, if no halt remains.
     ///
-    /// This waits for the handler first. If it still has offset 7, the acknowledged position is 7, and a rewind to there
-    /// would deliver that record twice.
+    /// This waits for the handler first. If it still has offset 7, the acknowledged position is 7, and a
+    /// rewind to there would deliver that record twice.
     pub(crate) fn proceed(&self, claim: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
         let claim = Arc::clone(claim);
         let halted = Arc::clone(&claim);

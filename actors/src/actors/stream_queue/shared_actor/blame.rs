@@ -1,8 +1,8 @@
 //! Decides which call has caused the end of an actor. Every way to consume asks here.
 //!
-//! An actor's end cancels all its calls. Suppose that the records 5, 6 and 7 are running, and the call of 6 panics. If
-//! each counted as a failed attempt, the failure policy would give up 5 and 7 too. If none counted, 6 would end every
-//! actor in turn.
+//! An actor's end cancels all its calls. Suppose that the records 5, 6 and 7 are running, and the call of 6
+//! panics. If each counted as a failed attempt, the failure policy would give up 5 and 7 too. If none
+//! counted, 6 would end every actor in turn.
 
 use crate::actors::stream_queue::errors::panicking::Ending;
 
@@ -26,7 +26,8 @@ impl EndSeen {
     }
 }
 
-/// Follows a driver that has several calls, to know in which of them its actor ends. A call is known by its slot.
+/// Follows a driver that has several calls, to know in which of them its actor ends. A call is known by its
+/// slot.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Witness {
     /// The call that was last begun or polled. `None` if it has no slot.
@@ -79,7 +80,8 @@ pub(crate) enum CallView {
     Polled,
     /// Actix polls the call, as with `send_to`, `ActorResponse` or `AtomicResponse`.
     Hidden,
-    /// The call's record is a suspect of an earlier end, and the actor has had no other call since this one began.
+    /// The call's record is a suspect of an earlier end, and the actor has had no other call since this one
+    /// began.
     Alone { is_polled: bool },
 }
 
@@ -100,21 +102,24 @@ pub(crate) enum Blame {
     Cause,
     /// The end may have happened inside the call, so the record's next call runs alone.
     Suspect,
-    /// The end has happened outside the call, which may still have led to it, for example by `ctx.spawn`. The record
-    /// becomes a suspect only if that keeps happening, so that an actor that reconnects by stopping stays concurrent.
+    /// The end has happened outside the call, which may still have led to it, for example by `ctx.spawn`. The
+    /// record becomes a suspect only if that keeps happening, so that an actor that reconnects by stopping
+    /// stays concurrent.
     IndirectSuspect,
-    /// An attached actor has ended outside all its calls. That never uses up a retry, because the application's messages
-    /// may have caused it. The record waits as after a transient error, so that other partitions go on. It runs alone
-    /// if that keeps happening.
+    /// An attached actor has ended outside all its calls. That never uses up a retry, because the
+    /// application's messages may have caused it. The record waits as after a transient error, so that other
+    /// partitions go on. It runs alone if that keeps happening.
     Interrupted,
-    /// Such an end has cancelled a call of this record before, so the record waits even for a replacement of the actor.
+    /// Such an end has cancelled a call of this record before, so the record waits even for a replacement of
+    /// the actor.
     InterruptedAgain,
     NotCause,
 }
 
 /// The reason that the log and the status give for a call that is [interrupted](Blame::Interrupted).
-pub(crate) const INTERRUPTED: &str = "the actor has ended while this record's call was pending, but outside that call, \
-     which uses up no retry; if the record is the cause, do its work inside the response";
+pub(crate) const INTERRUPTED: &str = "the actor has ended while this record's call was pending, but outside \
+                                      that call, which uses up no retry; if the record is the cause, do its \
+                                      work inside the response";
 
 impl Blame {
     pub(crate) fn of(call: CallView, end: EndSeen, other_causes: OtherCauses) -> Self {

@@ -1,11 +1,12 @@
 //! Lets each suspect of an actor's end run alone, so that the next end shows whether it is the cause.
 //!
-//! Suppose that an actor has the records 5, 6 and 7, and ends where Troupe cannot see. Its successor receives 5, which
-//! succeeds and is cleared. It then has only 6 when it ends, so that end counts against 6. Before that, the suspects of a first
-//! end may get a call as usual, and many suspects are [narrowed down](Suspects::divide).
+//! Suppose that an actor has the records 5, 6 and 7, and ends where Troupe cannot see. Its successor receives
+//! 5, which succeeds and is cleared. It then has only 6 when it ends, so that end counts against 6. Before
+//! that, the suspects of a first end may get a call as usual, and many suspects are
+//! [narrowed down](Suspects::divide).
 //!
-//! No call waits for one that is *stuck*: one that has run for `troupe.handler.stuck.ms`. Neither does it wait for a
-//! suspect that has been skipped or revoked.
+//! No call waits for one that is *stuck*: one that has run for `troupe.handler.stuck.ms`. Neither does it
+//! wait for a suspect that has been skipped or revoked.
 
 use std::fmt;
 use std::panic::RefUnwindSafe;
@@ -129,7 +130,8 @@ impl State {
             return Some(self.begin_beside_others());
         }
 
-        // A stuck call that has survived the last end runs outside the actor, for example in another thread of a pool.
+        // A stuck call that has survived the last end runs outside the actor, for example in another thread
+        // of a pool.
         let is_alone = self.running.iter().all(|(_, &began)| began < suspicion.last_end);
         let slot = self.running.insert(clock::tick());
         self.running_suspect = Some(RunningSuspect { record: record.clone(), slot, is_alone });
@@ -138,7 +140,8 @@ impl State {
 
     /// Whether a record's last call was stuck, while other suspects still need their time alone.
     ///
-    /// Suppose that record 5 hangs and 6 panics. If 5 always went first, 6 would always begin beside it, and never count.
+    /// Suppose that record 5 hangs and 6 panics. If 5 always went first, 6 would always begin beside it, and
+    /// never count.
     #[inline]
     fn must_give_way(&mut self, record: &CalledRecord) -> bool {
         let Some(&mut suspicion) = self.suspects.get(record) else { return false };
@@ -166,8 +169,8 @@ impl Isolation {
         lock(&self.state).has_running_calls(1)
     }
 
-    /// Whether calls must be [admitted](Self::admit). A driver in an actor's context skips that otherwise, because none of
-    /// its calls outlives the end that makes a suspect.
+    /// Whether calls must be [admitted](Self::admit). A driver in an actor's context skips that otherwise,
+    /// because none of its calls outlives the end that makes a suspect.
     #[inline]
     pub(crate) fn is_active(&self) -> bool {
         self.is_active.load(Relaxed) && self.review()
@@ -206,7 +209,8 @@ impl Isolation {
         }
     }
 
-    /// Notes that an end has cancelled a record's call in the actor's context. Its driver counts a cause itself.
+    /// Notes that an end has cancelled a record's call in the actor's context. Its driver counts a cause
+    /// itself.
     ///
     /// Returns `blame`, or [`Blame::InterruptedAgain`] if that applies.
     pub(crate) fn note_cancelled(&self, record: &CalledRecord, blame: Blame) -> Blame {
@@ -350,8 +354,9 @@ impl AdmittedCall {
         lock(&self.isolation.state).suspects.get(&self.record).copied()
     }
 
-    /// Returns `true` once, if the end that has made the record a suspect was evidently its own: the record has since ended
-    /// the actor twice alone, and no other message has gone unanswered from its first call on.
+    /// Returns `true` once, if the end that has made the record a suspect was evidently its own: the record
+    /// has since ended the actor twice alone, and no other message has gone unanswered from its first call
+    /// on.
     pub(crate) fn take_first_end(&self) -> bool {
         let mut state = lock(&self.isolation.state);
         let unanswered = state.unanswered;

@@ -44,8 +44,8 @@ impl Life {
 
     /// Begins a poll of the driver, and returns whether it may deliver.
     ///
-    /// If `Actor::stopping` returns `Running::Continue`, actix goes on polling after a stop, which was then no end. It also
-    /// polls once more after a panic.
+    /// If `Actor::stopping` returns `Running::Continue`, actix goes on polling after a stop, which was then
+    /// no end. It also polls once more after a panic.
     #[inline]
     pub(crate) fn continues(&mut self) -> bool {
         let mut seen_end = self.actor.seen_end.borrow_mut();

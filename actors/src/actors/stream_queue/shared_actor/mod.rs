@@ -30,7 +30,8 @@ use thread_probe::ThreadProbe;
 /// How often a stream looks whether the actor's thread has run its other tasks.
 const THREAD_CHECK: Duration = Duration::from_millis(2);
 
-/// Identifies an actor for as long as an address of it exists. An `Addr` and its `Recipient`s have the same id.
+/// Identifies an actor for as long as an address of it exists. An `Addr` and its `Recipient`s have the same
+/// id.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MailboxId(u64);
 
@@ -41,8 +42,8 @@ impl MailboxId {
     }
 }
 
-/// What all streams share that deliver to one actor of the application, or to its replacements. They may belong to several
-/// subscriptions and members.
+/// What all streams share that deliver to one actor of the application, or to its replacements. They may
+/// belong to several subscriptions and members.
 #[derive(Default)]
 pub(crate) struct SharedActor {
     pub(crate) isolation: Arc<Isolation>,
@@ -51,7 +52,8 @@ pub(crate) struct SharedActor {
 }
 
 impl SharedActor {
-    /// Waits while Troupe's messages keep the actor's thread from its other tasks. The caller sends nothing meanwhile.
+    /// Waits while Troupe's messages keep the actor's thread from its other tasks. The caller sends nothing
+    /// meanwhile.
     pub(crate) async fn let_thread_run(&self) {
         while self.probe.is_overdue() {
             let is_mailbox_empty = !self.isolation.has_running_calls();

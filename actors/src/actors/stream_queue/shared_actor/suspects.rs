@@ -14,8 +14,8 @@ use crate::data::registry::{Gate, OwnedPartition, Round};
 
 /// Up to this many suspects of one end each run alone. More are first divided into this many groups.
 const FEW: usize = 8;
-/// After this many interruptions, a record runs alone. Records that are interrupted together have equal backoffs, so the
-/// one that causes the ends would otherwise cancel the others each time.
+/// After this many interruptions, a record runs alone. Records that are interrupted together have equal
+/// backoffs, so the one that causes the ends would otherwise cancel the others each time.
 const INTERRUPTIONS_UNTIL_ALONE: u32 = 3;
 /// Calls that are cancelled within this time of each other have met the same end.
 const SAME_END: Duration = Duration::from_millis(100);
@@ -103,7 +103,8 @@ impl CalledRecord {
         !matches!(self.owner, Ownership::Claim { .. })
     }
 
-    /// Whether the record could be delivered now. During a wait, its partition may have been paused or revoked.
+    /// Whether the record could be delivered now. During a wait, its partition may have been paused or
+    /// revoked.
     pub(super) fn is_deliverable(&self) -> bool {
         match &self.owner {
             Ownership::Claim { claim, round, .. } => claim.gate.check(*round) == Gate::Open,
@@ -154,8 +155,8 @@ pub(crate) struct Suspicion {
     pub(crate) ends_alone: u32,
     /// With `send_to`, the generation of the actor that has ended last.
     pub(crate) generation: u64,
-    /// With `send_to`, how many messages were unanswered before the call that has made the record a suspect. `None` once
-    /// that call has been counted as an attempt after all.
+    /// With `send_to`, how many messages were unanswered before the call that has made the record a suspect.
+    /// `None` once that call has been counted as an attempt after all.
     pub(super) unanswered_before: Option<u64>,
     first_end: Tick,
     pub(super) last_end: Tick,
@@ -196,7 +197,8 @@ impl Suspects {
         self.records.is_empty()
     }
 
-    /// Notes an end during a record's call. An indirect suspect runs alone once such ends have gone on for `patience`.
+    /// Notes an end during a record's call. An indirect suspect runs alone once such ends have gone on for
+    /// `patience`.
     pub(super) fn note_end(
         &mut self,
         record: &CalledRecord,
@@ -238,10 +240,11 @@ impl Suspects {
         suspicion
     }
 
-    /// Counts a cancelled call. Returns whether its end has cancelled so many that they first run again as usual.
+    /// Counts a cancelled call. Returns whether its end has cancelled so many that they first run again as
+    /// usual.
     ///
-    /// Suppose that an actor stops every 3 s to reconnect, with eight calls of a second each. One by one they would last
-    /// take 8 s, and each stop in that time would count against a good record.
+    /// Suppose that an actor stops every 3 s to reconnect, with eight calls of a second each. One by one they
+    /// would last take 8 s, and each stop in that time would count against a good record.
     fn count_cancelled(&mut self, now: Tick, survival: Survival) -> bool {
         let is_same_end = now.since(self.last_cancelled) < SAME_END;
         self.cancelled_calls = if is_same_end { self.cancelled_calls + 1 } else { 1 };
@@ -262,8 +265,8 @@ impl Suspects {
 
     /// Decides how the suspects of the last end run, once all its calls are known.
     ///
-    /// Suppose that a second end cancels 256 calls of a second each, which would take four minutes one by one. They run
-    /// 32 at a time, the suspects of a third end 4 at a time, and only those of a fourth alone.
+    /// Suppose that a second end cancels 256 calls of a second each, which would take four minutes one by
+    /// one. They run 32 at a time, the suspects of a third end 4 at a time, and only those of a fourth alone.
     pub(super) fn divide(&mut self) {
         let undecided = self.all().filter(|suspicion| suspicion.most_calls.is_none()).count();
 

@@ -1,4 +1,5 @@
-//! The application's actor to which a subscription delivers. The application can replace it once it has ended.
+//! The application's actor to which a subscription delivers. The application can replace it once it has
+//! ended.
 
 use std::any::{Any, type_name};
 use std::fmt;
@@ -17,7 +18,8 @@ static TARGETS: Mutex<Vec<Weak<dyn AnyTarget>>> = Mutex::new(Vec::new());
 
 /// An `Addr` or a `Recipient`.
 pub(crate) trait Mailbox: Clone + Hash + Send + Sync + 'static {
-    /// Records go through the mailbox. So the actor receives no further ones once it is replaced, even if it runs on.
+    /// Records go through the mailbox. So the actor receives no further ones once it is replaced, even if it
+    /// runs on.
     const CARRIES_RECORDS: bool;
 
     /// Whether the actor still takes messages. A mailbox that has closed never opens again.
@@ -93,8 +95,8 @@ impl<T: Mailbox> Target<T> {
         lock(&self.current).generation
     }
 
-    /// Makes `mailbox` the current one. Returns `false` instead if the current actor is still running, unless it has
-    /// dropped a record without a reply.
+    /// Makes `mailbox` the current one. Returns `false` instead if the current actor is still running, unless
+    /// it has dropped a record without a reply.
     pub(crate) fn replace_ended(&self, mailbox: &T) -> bool {
         // While this is locked, no other subscription can take the same new actor unnoticed.
         let mut targets = lock(&TARGETS);

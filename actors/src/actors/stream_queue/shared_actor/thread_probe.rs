@@ -1,10 +1,12 @@
 //! Finds out whether the messages of `send_to` keep an actor's thread from its timers, signals and sockets.
 //!
-//! Actix serves a mailbox until it is empty. Suppose that an actor works for 5 ms on each record, and that two streams
-//! have a backlog. Each sends its next record during the other's call, so the thread does nothing else. An actor that only
-//! awaits looks the same from outside. So a *probe* tells them apart: a task on the thread from which a reply has come.
+//! Actix serves a mailbox until it is empty. Suppose that an actor works for 5 ms on each record, and that
+//! two streams have a backlog. Each sends its next record during the other's call, so the thread does nothing
+//! else. An actor that only awaits looks the same from outside. So a *probe* tells them apart: a task on the
+//! thread from which a reply has come.
 //!
-//! That thread also shows when an actor's end is over. Only then does an open mailbox prove that the actor has survived.
+//! That thread also shows when an actor's end is over. Only then does an open mailbox prove that the actor
+//! has survived.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -48,8 +50,8 @@ pub(crate) struct ThreadProbe {
 struct State {
     /// When the next call is to lead to a probe.
     next_due: Tick,
-    /// When the message was sent whose reply has spawned the oldest probe that has not run yet. A reply that has taken
-    /// long may have kept the thread all that time.
+    /// When the message was sent whose reply has spawned the oldest probe that has not run yet. A reply that
+    /// has taken long may have kept the thread all that time.
     spawned: Option<Tick>,
     last_thread: ReplyThread,
     /// Each thread of a pool that is known to have panicked holds a clone, until it has ended.
@@ -68,7 +70,8 @@ enum ReplyThread {
 }
 
 impl ThreadProbe {
-    /// Waits for the reply to a message. That reply spawns a probe from time to time, and always if the call is alone.
+    /// Waits for the reply to a message. That reply spawns a probe from time to time, and always if the call
+    /// is alone.
     #[inline]
     pub(crate) fn watch<F: Future>(
         self: &Arc<Self>,
@@ -117,11 +120,12 @@ impl ThreadProbe {
         self.quiet_until.set(Tick::default());
     }
 
-    /// Waits until the end that has dropped a message is over. `is_alone` means that a record's retry is at stake.
+    /// Waits until the end that has dropped a message is over. `is_alone` means that a record's retry is at
+    /// stake.
     ///
-    /// Suppose that record 5 ends the last thread of a pool, and the suspect 6 is sent next. While that thread unwinds, it
-    /// still discards 6. Afterwards, actix drops 6, panics, and only then closes the mailbox. Either way, 6 seems to have
-    /// ended a thread of a pool that runs on.
+    /// Suppose that record 5 ends the last thread of a pool, and the suspect 6 is sent next. While that
+    /// thread unwinds, it still discards 6. Afterwards, actix drops 6, panics, and only then closes the
+    /// mailbox. Either way, 6 seems to have ended a thread of a pool that runs on.
     pub(crate) async fn let_end_finish(&self, is_alone: bool) {
         // On the testkit's clock, the actor has ended on the caller's own thread.
         if clock::is_paused() {
@@ -141,7 +145,8 @@ impl ThreadProbe {
         }
     }
 
-    /// Waits for the threads of a pool that have panicked. An actor's `Drop` may take long, for example to flush a file.
+    /// Waits for the threads of a pool that have panicked. An actor's `Drop` may take long, for example to
+    /// flush a file.
     async fn let_threads_end(&self) {
         loop {
             sleep(UNWINDING).await;
@@ -161,7 +166,8 @@ impl ThreadProbe {
         lock(&self.state).spawned = None;
     }
 
-    /// Notes this thread, and spawns a probe on it. A pool's thread has no runtime, and so has nothing else to run.
+    /// Notes this thread, and spawns a probe on it. A pool's thread has no runtime, and so has nothing else
+    /// to run.
     fn spawn_here(self: &Arc<Self>, sent: Tick) {
         let runtime = Handle::try_current().ok();
         self.set_last_thread(runtime.clone().map_or(ReplyThread::Pool, ReplyThread::Runtime));

@@ -1,8 +1,9 @@
 //! Divides a thread's time among the drivers of all actors of the application that run on it.
 //!
-//! Tokio polls a busy actor 61 times before it looks at timers, signals and sockets, and each poll serves all the actor's
-//! drivers. With four streams that each deliver for 100 ms, that would take 24 s. So the drivers share one turn, after
-//! which the runtime does its other work. The driver that has waited longest then begins the next turn.
+//! Tokio polls a busy actor 61 times before it looks at timers, signals and sockets, and each poll serves all
+//! the actor's drivers. With four streams that each deliver for 100 ms, that would take 24 s. So the drivers
+//! share one turn, after which the runtime does its other work. The driver that has waited longest then
+//! begins the next turn.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -28,8 +29,8 @@ struct Turns {
     /// How many drivers the thread has had, which is also the number of the next.
     drivers: u64,
     ends: Tick,
-    /// The drivers that have found the turn over. Actix polls an actor's drivers in a fixed order, in which the first
-    /// would take every turn.
+    /// The drivers that have found the turn over. Actix polls an actor's drivers in a fixed order, in which
+    /// the first would take every turn.
     line: VecDeque<WaitingDriver>,
     /// The driver that may begin the next turn.
     invited: Option<u64>,
@@ -83,7 +84,8 @@ impl ThreadTurns {
     }
 
     fn poll_with_line(&self, task: &mut Task<'_>) -> Poll<()> {
-        // No call takes any time on the testkit's clock, and one thread stands for those of several processes.
+        // No call takes any time on the testkit's clock, and one thread stands for those of several
+        // processes.
         if clock::is_paused() {
             return Poll::Ready(());
         }
@@ -123,7 +125,8 @@ impl Drop for ThreadTurns {
 struct Usher(Rc<RefCell<Turns>>);
 
 impl Usher {
-    /// Waits for no driver to accept, because its actor may be in a long `ctx.wait`. Such a driver joins the line again.
+    /// Waits for no driver to accept, because its actor may be in a long `ctx.wait`. Such a driver joins the
+    /// line again.
     async fn run(self) {
         loop {
             yield_now().await;

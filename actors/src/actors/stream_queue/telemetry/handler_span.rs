@@ -144,7 +144,8 @@ pub(crate) fn is_wanted() -> bool {
     tracing::span_enabled!(target: TARGET, tracing::Level::DEBUG) || observed::is_wanted()
 }
 
-/// Completes the new span of a call. Under the conventions, the message leads to the span until the result is dropped.
+/// Completes the new span of a call. Under the conventions, the message leads to the span until the result is
+/// dropped.
 pub(crate) fn describe(
     span: &Span,
     message: &dyn Spanned,

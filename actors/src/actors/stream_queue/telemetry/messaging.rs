@@ -1,4 +1,5 @@
-//! Describes consumed records in their spans, by OpenTelemetry's conventions for messaging (feature `opentelemetry`).
+//! Describes consumed records in their spans, by OpenTelemetry's conventions for messaging (feature
+//! `opentelemetry`).
 
 use tracing::{Span, field};
 
@@ -62,7 +63,8 @@ pub(super) fn continue_w3c_trace(span: &Span, record: &Record) {
     }
 }
 
-/// Makes the span a child of the record's context, with its baggage. A record without a context begins a trace.
+/// Makes the span a child of the record's context, with its baggage. A record without a context begins a
+/// trace.
 pub(super) fn continue_trace(span: &Span, record: &Record) {
     let record = record.for_tracing();
 

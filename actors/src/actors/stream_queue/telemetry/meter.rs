@@ -1,7 +1,7 @@
 //! Counts and times the calls of a stream's handler.
 //!
-//! The *precise clock* is `clock::lease_nanos`. The *coarse clock* is `clock::tick`, which is cheaper to read, and
-//! advances in ticks that are longer than a quick call.
+//! The *precise clock* is `clock::lease_nanos`. The *coarse clock* is `clock::tick`, which is cheaper to
+//! read, and advances in ticks that are longer than a quick call.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -35,10 +35,11 @@ pub struct HandlerStatus {
     pub calls: u64,
     /// The total duration of the calls that have ended.
     pub duration: Duration,
-    /// A cumulative histogram: ascending durations, each with the number of calls that took at most that long.
+    /// A cumulative histogram: ascending durations, each with the number of calls that took at most that
+    /// long.
     pub buckets: Vec<(Duration, u64)>,
-    /// The failed attempts: errors, timeouts, panics and undecodable records. A gathered batch that is split counts once,
-    /// unless it panicked.
+    /// The failed attempts: errors, timeouts, panics and undecodable records. A gathered batch that is split
+    /// counts once, unless it panicked.
     pub errors: u64,
     /// The failed attempts after which the failure policy scheduled a retry.
     pub retries: u64,
@@ -52,7 +53,8 @@ pub(crate) struct Meter(Arc<Counters>);
 struct Counters {
     /// The calls in each bucket, not cumulative. The last bucket has no bound.
     buckets: [AtomicU64; BUCKET_BOUNDS.len() + 1],
-    /// The total duration of the calls. Nanoseconds would overflow after three weeks with 10,000 calls in flight.
+    /// The total duration of the calls. Nanoseconds would overflow after three weeks with 10,000 calls in
+    /// flight.
     micros: AtomicU64,
     errors: AtomicU64,
     retries: AtomicU64,
@@ -210,10 +212,11 @@ impl CallTimer {
 
 /// Times consecutive calls without reading a clock for each.
 ///
-/// A call lasts from the coarse time of its gate check to that of the next call, or to the end of the poll. Most short
-/// calls therefore count as zero, and a few as a whole tick, which leaves the sum unbiased. A call that outlasts its
-/// poll continues on the precise clock, and begins where the previous call has ended if it directly follows another
-/// such call. While such calls are [brief](BRIEF_NANOS), only a sample of them reads the precise clock.
+/// A call lasts from the coarse time of its gate check to that of the next call, or to the end of the poll.
+/// Most short calls therefore count as zero, and a few as a whole tick, which leaves the sum unbiased. A call
+/// that outlasts its poll continues on the precise clock, and begins where the previous call has ended if it
+/// directly follows another such call. While such calls are [brief](BRIEF_NANOS), only a sample of them reads
+/// the precise clock.
 pub(crate) struct Stopwatch {
     meter: Meter,
     tick: Tick,

@@ -15,12 +15,13 @@ use crate::data::traces::{Conventions, attributes, expect_layer};
 const TARGET: &str = "kafka_troupe::pull";
 
 impl<T> Record<T> {
-    /// Returns the span in which to process this record. Work inside it joins the record's trace, and sees its baggage. The
-    /// span is disabled unless the subscriber enables the target `kafka_troupe::handler` at `debug`.
+    /// Returns the span in which to process this record. Work inside it joins the record's trace, and sees
+    /// its baggage. The span is disabled unless the subscriber enables the target `kafka_troupe::handler` at
+    /// `debug`.
     ///
-    /// Use it for a pulled record, for a record of a batch, and with `send_to` or `pull_with_replies`. Each use creates a span,
-    /// except while a handler's call with this record is running under `troupe.opentelemetry.conventions`. Then it returns
-    /// the span of that call.
+    /// Use it for a pulled record, for a record of a batch, and with `send_to` or `pull_with_replies`. Each
+    /// use creates a span, except while a handler's call with this record is running under
+    /// `troupe.opentelemetry.conventions`. Then it returns the span of that call.
     ///
     /// ```no_run
     /// use futures_util::StreamExt as _;
@@ -38,8 +39,8 @@ impl<T> Record<T> {
 }
 
 impl<T: 'static> RecordBatch<T> {
-    /// Returns the span in which to process this batch, after a pull or with `send_batches_to`. It links to the traces of up to
-    /// 128 records. Otherwise this works like [`Record::process_span`].
+    /// Returns the span in which to process this batch, after a pull or with `send_batches_to`. It links to
+    /// the traces of up to 128 records. Otherwise this works like [`Record::process_span`].
     pub fn process_span(&self) -> Span {
         process_span(self, self.source().map(|(claim, _)| claim))
     }

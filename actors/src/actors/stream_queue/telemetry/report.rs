@@ -79,8 +79,8 @@ impl StreamReport {
         status.last_skipped = Some(last.into());
     }
 
-    /// Notes that the application has replaced its actor. `is_mailed` means that the stream only sends it messages. Its
-    /// driver has then not ended with the old actor, and so has counted no restart.
+    /// Notes that the application has replaced its actor. `is_mailed` means that the stream only sends it
+    /// messages. Its driver has then not ended with the old actor, and so has counted no restart.
     pub(crate) fn actor_replaced(&self, is_mailed: bool) {
         let mut reported = self.lock();
         reported.endings.actor_replaced();
@@ -105,7 +105,8 @@ impl StreamReport {
         }
     }
 
-    /// The current status of the stream that has this name and credit. `claims` lists the member's partitions.
+    /// The current status of the stream that has this name and credit. `claims` lists the member's
+    /// partitions.
     pub(crate) fn describe(
         &self,
         name: &str,

@@ -1,5 +1,6 @@
-//! Tracks handlers that cannot be created, or that end right after they start. No record is at fault, so no failure
-//! policy applies: the handler is restarted indefinitely, and only this report shows that the stream is not consuming.
+//! Tracks handlers that cannot be created, or that end right after they start. No record is at fault, so no
+//! failure policy applies: the handler is restarted indefinitely, and only this report shows that the stream
+//! is not consuming.
 
 use std::time::SystemTime;
 

@@ -1,7 +1,8 @@
 //! Finds the span of a running call from its record or batch.
 //!
-//! With `send_to` or `pull_with_replies`, the application works outside the call, and has only the record. The record cannot hold
-//! the span, because that would enlarge every record, and a clone that the application keeps would keep the span open.
+//! With `send_to` or `pull_with_replies`, the application works outside the call, and has only the record.
+//! The record cannot hold the span, because that would enlarge every record, and a clone that the application
+//! keeps would keep the span open.
 
 use std::any::Any;
 use std::sync::{Arc, LazyLock};

@@ -1,5 +1,5 @@
-//! Tracks partitions that are blocked by an unreadable record. Their queued chunks are dropped and refetched, because
-//! continuing with the next chunk would skip the rest of this one.
+//! Tracks partitions that are blocked by an unreadable record. Their queued chunks are dropped and refetched,
+//! because continuing with the next chunk would skip the rest of this one.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -14,7 +14,8 @@ use crate::base::retry::backoff;
 use crate::data::record::ConsumeError;
 use crate::data::registry::OwnedPartition;
 
-/// The first backoff before a refetch, which doubles up to [`LONGEST_BACKOFF`]. Another replica may have an intact copy.
+/// The first backoff before a refetch, which doubles up to [`LONGEST_BACKOFF`]. Another replica may have an
+/// intact copy.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(30);
 

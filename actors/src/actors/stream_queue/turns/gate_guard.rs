@@ -15,8 +15,8 @@ pub(crate) const FENCED_RETRY: Duration = Duration::from_millis(20);
 /// A wait before a stream continues.
 pub(crate) type Delay = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
-/// Waits until a fenced gate is worth checking again. A renewal ends the wait at once, because the first records of a
-/// member of a broker group often arrive just before its lease begins.
+/// Waits until a fenced gate is worth checking again. A renewal ends the wait at once, because the first
+/// records of a member of a broker group often arrive just before its lease begins.
 #[cold]
 pub(crate) fn while_fenced(claim: &Arc<OwnedPartition>) -> Delay {
     let claim = Arc::clone(claim);
@@ -28,9 +28,10 @@ pub(crate) fn while_fenced(claim: &Arc<OwnedPartition>) -> Delay {
 /// Permission to deliver a partition's records, from the first successful [`open`](Self::open) until
 /// [`release`](Self::release) or drop.
 ///
-/// The guard enters the gate once for many records, because entering and leaving are full memory barriers, which cost more
-/// than parsing a record. The gate is still checked before each record (INV-1). Closing the gate waits until the guard is
-/// released (`drained`, INV-2), so a stream releases it as soon as it finds the gate closed, and before it goes idle.
+/// The guard enters the gate once for many records, because entering and leaving are full memory barriers,
+/// which cost more than parsing a record. The gate is still checked before each record (INV-1). Closing the
+/// gate waits until the guard is released (`drained`, INV-2), so a stream releases it as soon as it finds the
+/// gate closed, and before it goes idle.
 pub(crate) struct GateGuard {
     claim: Arc<OwnedPartition>,
     /// The round of the chunk being read.

@@ -28,7 +28,8 @@ pub(crate) struct NextTurn {
 pub(crate) enum Consumer {
     /// The only consumer of all the stream's partitions.
     OfStream,
-    /// One of several consumers of all the stream's partitions. Its request ends its turn of the partition `last_turn`.
+    /// One of several consumers of all the stream's partitions. Its request ends its turn of the partition
+    /// `last_turn`.
     OneOfSeveral { last_turn: Option<TopicPartition> },
     /// The actor of one partition. `instance` is its number.
     OfPartition { partition: TopicPartition, instance: u64 },

@@ -9,8 +9,8 @@ use crate::data::registry::OwnedPartition;
 
 /// Whether the record at `offset` must wait because its partition has too much output.
 ///
-/// Staged output may itself wait for the first unfinished record, so only released output delays that one. Otherwise the
-/// record and the output would wait for each other forever.
+/// Staged output may itself wait for the first unfinished record, so only released output delays that one.
+/// Otherwise the record and the output would wait for each other forever.
 #[inline]
 pub(crate) fn lacks_room(claim: &OwnedPartition, offset: i64) -> bool {
     claim.positions.is_full() && (claim.positions.acked() < offset || claim.has_unstored_output())

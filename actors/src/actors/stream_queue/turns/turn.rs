@@ -31,8 +31,8 @@ impl Turn {
         Self { granted: clock::tick(), ends: Tick::NEVER }
     }
 
-    /// Sets the deadline when the first batch of the turn is decoded; later calls do nothing. Each turn decodes its
-    /// first batch again, so a turn lasts at least ten times as long as that took.
+    /// Sets the deadline when the first batch of the turn is decoded; later calls do nothing. Each turn
+    /// decodes its first batch again, so a turn lasts at least ten times as long as that took.
     pub(crate) fn start(&mut self) {
         if self.ends == Tick::NEVER {
             let now = clock::tick();
@@ -48,7 +48,8 @@ impl Turn {
     }
 }
 
-/// The turns of timers, and of records that have left their chunks. The stream grants no such turn, so it cannot yield between them.
+/// The turns of timers, and of records that have left their chunks. The stream grants no such turn, so it
+/// cannot yield between them.
 #[derive(Default)]
 pub(crate) struct OwnTurns {
     ends: Tick,

@@ -7,15 +7,15 @@
 //! | 0.9 | *swallows* it: never responds. The connection remains usable, but others may stall (see below) |
 //! | 0.8 | closes the connection |
 //!
-//! A slow or stopping broker looks the same at first. Mistaking it for an old one does silent harm: old request
-//! versions make it drop record headers and auto-create topics. A broker therefore counts as old only after it has
-//! responded to the [`probe`], which every old broker supports:
+//! A slow or stopping broker looks the same at first. Mistaking it for an old one does silent harm: old
+//! request versions make it drop record headers and auto-create topics. A broker therefore counts as old only
+//! after it has responded to the [`probe`], which every old broker supports:
 //!
 //! * **0.9**: [`PROBE_DELAY`] after ApiVersions, the probe is sent on the same connection. Responses are
 //!   ordered, so if the probe's response comes first, ApiVersions was swallowed. A slow broker responds to
 //!   both, a silent port to neither.
-//! * **0.8**: after the broker has closed the connection, a second connection sends the probe first. The broker is old
-//!   if it responds and then closes on ApiVersions again. The caller gets a third connection.
+//! * **0.8**: after the broker has closed the connection, a second connection sends the probe first. The
+//!   broker is old if it responds and then closes on ApiVersions again. The caller gets a third connection.
 //!
 //! The result is cached by address and shared between clones of the options. It is trusted for [`FRESH`], or
 //! until a connection to the address fails, which may indicate an upgrade. After that, the next connection
@@ -44,7 +44,8 @@ use crate::base::sync::lock;
 
 /// How long to wait for the ApiVersions response before sending the probe.
 const PROBE_DELAY: Duration = Duration::from_secs(1);
-/// How long a detection is trusted: enough for the connections of one startup, too short for a broker upgrade.
+/// How long a detection is trusted: enough for the connections of one startup, too short for a broker
+/// upgrade.
 const FRESH: Duration = Duration::from_secs(10);
 /// The usual version of the probe, and the version of ApiVersions for a broker that refuses
 /// [`NEWEST_VERSION`].
@@ -57,7 +58,8 @@ const PROBE_VERSION_FOR_0_9: i16 = 2;
 const API_VERSIONS_REQUEST: NamedApiVersionsRequest =
     NamedApiVersionsRequest { software_name: "kafka-troupe", software_version: env!("CARGO_PKG_VERSION") };
 
-/// An empty ListOffsets request. Kafka 0.8 and 0.9 respond at once; it needs no permission and has no side effect.
+/// An empty ListOffsets request. Kafka 0.8 and 0.9 respond at once; it needs no permission and has no side
+/// effect.
 fn probe() -> ListOffsetsRequest {
     ListOffsetsRequest::default()
 }
@@ -131,7 +133,8 @@ impl Old {
 /// The outcome of an ApiVersions request.
 enum Negotiated {
     Versions(ApiVersions),
-    /// The versions arrived after the probe was sent. The probe's response is still pending on the connection.
+    /// The versions arrived after the probe was sent. The probe's response is still pending on the
+    /// connection.
     Late(ApiVersions),
     /// The broker responded only to the probe.
     Swallowed,
@@ -266,8 +269,9 @@ impl BrokerConnection {
         }
     }
 
-    /// Sends the probe as v2. Kafka 0.9 reads it as v0 and responds with only an empty array, 0.10 closes the connection,
-    /// and later versions add a throttle time. A rollback to 0.8 goes unnoticed, but only the group APIs differ.
+    /// Sends the probe as v2. Kafka 0.9 reads it as v0 and responds with only an empty array, 0.10 closes the
+    /// connection, and later versions add a throttle time. A rollback to 0.8 goes unnoticed, but only the
+    /// group APIs differ.
     async fn responds_like_0_9(&mut self) -> Result<bool, ConnectionProblem> {
         let id = self.send(&probe(), PROBE_VERSION_FOR_0_9).await?;
         let size = self.read_head(id, MAX_RESPONSE_BYTES).await?;

@@ -151,7 +151,8 @@ impl Login {
             (Error::SessionExpired, _) if self.has_session() => return Failure::Expired,
             (Error::AuthFailed, Some(Credentials { username, setting, .. })) => {
                 format!(
-                    "the server rejected the SASL login of {username}; check the user and password in {setting}"
+                    "the server rejected the SASL login of {username}; check the user and password in \
+                     {setting}"
                 )
             }
             (Error::AuthFailed, None) if security.digest.is_some() => DIGEST_REJECTED.to_owned(),
@@ -163,7 +164,8 @@ impl Login {
         Failure::Rejected(why)
     }
 
-    /// Describes repeated failures on servers that accept the probe. ZooKeeper 3.4 rejects a password by disconnecting.
+    /// Describes repeated failures on servers that accept the probe. ZooKeeper 3.4 rejects a password by
+    /// disconnecting.
     pub(super) fn likely_causes(&self) -> String {
         let mut causes = Vec::new();
         if let Some(sasl) = &self.sasl {

@@ -1,5 +1,5 @@
-//! Implements [`Library`] with `zookeeper-client` 0.11, for TLS and SASL. This library connects to the servers directly,
-//! so certificates and SASL never involve a local port.
+//! Implements [`Library`] with `zookeeper-client` 0.11, for TLS and SASL. This library connects to the
+//! servers directly, so certificates and SASL never involve a local port.
 //!
 //! | the library | workaround |
 //! |---|---|

@@ -83,8 +83,9 @@ pub(super) fn resumes(connect: &[u8], key: &[u8]) -> bool {
     connect.get(BEFORE_SESSION_KEY..).is_some_and(|rest| rest.starts_with(key))
 }
 
-/// Fails with `InvalidData` if the library cannot safely parse a reply, or if the reply rejects the client's identity.
-/// `oldest` removes the oldest unanswered request, which is the one that the library pairs the reply with.
+/// Fails with `InvalidData` if the library cannot safely parse a reply, or if the reply rejects the client's
+/// identity. `oldest` removes the oldest unanswered request, which is the one that the library pairs the
+/// reply with.
 pub(super) fn check_reply(frame: &[u8], oldest: impl FnOnce() -> Option<Request>) -> io::Result<()> {
     let (mut header, mut body) =
         frame[LENGTH..].split_at_checked(REPLY_HEADER).ok_or_else(|| invalid("truncated header"))?;

@@ -1,8 +1,8 @@
 //! ZooKeeper's multi, which `zookeeper-async` lacks.
 //!
-//! The library numbers and orders the session's requests, so a multi must pass through it. It travels as the data of a
-//! create at [`WRAPPER_PATH`]. The relay sends that data to the server as a multi, and returns the server's results as
-//! the name of the created node, with one character for each byte.
+//! The library numbers and orders the session's requests, so a multi must pass through it. It travels as the
+//! data of a create at [`WRAPPER_PATH`]. The relay sends that data to the server as a multi, and returns the
+//! server's results as the name of the created node, with one character for each byte.
 
 use bytes::{Buf, BufMut};
 
@@ -55,7 +55,8 @@ pub(super) fn encode(operations: &[MultiOp], writers: Writers) -> Vec<u8> {
     body
 }
 
-/// Decodes the results in a [wrapped reply](wrap_reply). Returns `None` if they do not belong to `operations`.
+/// Decodes the results in a [wrapped reply](wrap_reply). Returns `None` if they do not belong to
+/// `operations`.
 pub(super) fn decode(operations: &[MultiOp], reply: &str) -> Option<MultiOutcome> {
     let bytes: Vec<u8> = reply.chars().map(|byte| u8::try_from(byte).ok()).collect::<Option<_>>()?;
     let mut results = bytes.as_slice();

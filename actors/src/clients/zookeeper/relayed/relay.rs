@@ -1,13 +1,14 @@
 //! A loopback proxy between the client library and the servers. The library knows only the proxy's address.
 //!
-//! The library connects without a timeout, and detects an unresponsive server only after 4/3 of the session timeout,
-//! when the session is already lost. The relay bounds each connect, can move the session to another server
-//! ([`Relay::leave`]), and sees the server disconnect after closing a session ([`Relay::drained`]). It reports each
-//! handshake to the negotiation of the session timeout, and validates each reply.
+//! The library connects without a timeout, and detects an unresponsive server only after 4/3 of the session
+//! timeout, when the session is already lost. The relay bounds each connect, can move the session to another
+//! server ([`Relay::leave`]), and sees the server disconnect after closing a session ([`Relay::drained`]). It
+//! reports each handshake to the negotiation of the session timeout, and validates each reply.
 //!
-//! Any local process can connect to the relay's port, so the relay never authenticates and never adds TLS. It forwards
-//! one connection at a time, each over a new server connection, on which the library must log in itself. Once the library
-//! has a session, a connection has no effect unless it presents that session's id and password.
+//! Any local process can connect to the relay's port, so the relay never authenticates and never adds TLS. It
+//! forwards one connection at a time, each over a new server connection, on which the library must log in
+//! itself. Once the library has a session, a connection has no effect unless it presents that session's id
+//! and password.
 use std::collections::VecDeque;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -10,13 +10,15 @@ use crate::data::record::Record;
 
 type DecodeResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// The length of the usual prefix: a zero byte and a 32-bit schema id. Errors quote this many bytes of a value.
+/// The length of the usual prefix: a zero byte and a 32-bit schema id. Errors quote this many bytes of a
+/// value.
 const PREFIX_LEN: usize = 5;
 
-/// Decodes values in the wire format of the Confluent Schema Registry. `Json::framed` and [`Protobuf::framed`] create
-/// it. The schema id may be in the value's prefix or in the header `__value_schema_id`. The decoder never contacts the
-/// registry: your type is the schema, so a message of another type is decoded as yours if its fields fit. To rule that out, use
-/// `.checked(..)` of the feature `protobuf` or `registry`.
+/// Decodes values in the wire format of the Confluent Schema Registry. `Json::framed` and
+/// [`Protobuf::framed`] create it. The schema id may be in the value's prefix or in the header
+/// `__value_schema_id`. The decoder never contacts the registry: your type is the schema, so a message of
+/// another type is decoded as yours if its fields fit. To rule that out, use `.checked(..)` of the feature
+/// `protobuf` or `registry`.
 pub struct Framed<D> {
     decoder: D,
     has_optional_indexes: bool,
@@ -29,8 +31,8 @@ impl<D> Framed<D> {
 }
 
 impl<M> Framed<Protobuf<M>> {
-    /// Also accepts a message that follows its schema id directly, without the indexes of its type. kafkajs writes such
-    /// frames. Frames with indexes are still recognized.
+    /// Also accepts a message that follows its schema id directly, without the indexes of its type. kafkajs
+    /// writes such frames. Frames with indexes are still recognized.
     pub fn optional_indexes(mut self) -> Self {
         self.has_optional_indexes = true;
         self
@@ -51,8 +53,8 @@ pub struct WithSchema<T> {
     pub schema_id: u32,
     /// The GUID of the producer's schema, if the producer wrote one.
     pub schema_guid: Option<[u8; 16]>,
-    /// The path to the message type in a Protobuf schema, such as `[0]` for its first message. It is empty for JSON, and
-    /// for a frame without indexes.
+    /// The path to the message type in a Protobuf schema, such as `[0]` for its first message. It is empty
+    /// for JSON, and for a frame without indexes.
     pub message_indexes: Vec<u32>,
     /// The decoded value.
     pub value: T,
@@ -148,8 +150,9 @@ impl Unframed<'_> {
 
 /// Finds the schema id in the value's prefix, or else in the header.
 ///
-/// A prefix overrides a header, which may have been copied from another record. That is safe, because neither JSON nor
-/// Protobuf can start like a prefix. An encrypted payload can, but only a decoder with a registry knows of encryption.
+/// A prefix overrides a header, which may have been copied from another record. That is safe, because neither
+/// JSON nor Protobuf can start like a prefix. An encrypted payload can, but only a decoder with a registry
+/// knows of encryption.
 fn unframe(record: &Record) -> Result<Unframed<'_>, String> {
     let mut payload = value(record)?;
     if let Some(id) = SchemaId::take(&mut payload) {
@@ -158,8 +161,8 @@ fn unframe(record: &Record) -> Result<Unframed<'_>, String> {
 
     let Some((id, header_rest)) = SchemaId::in_header(record, VALUE_HEADER)? else {
         return Err(format!(
-            "the value starts with {:02x?}, not with a zero byte and a schema id: if the producer uses no schema \
-             registry, decode without `.framed()`",
+            "the value starts with {:02x?}, not with a zero byte and a schema id: if the producer uses no \
+             schema registry, decode without `.framed()`",
             &payload[..payload.len().min(PREFIX_LEN)]
         ));
     };
@@ -180,15 +183,15 @@ pub fn protobuf_payload(bytes: &[u8]) -> &[u8] {
     rest
 }
 
-/// What follows the schema id of a Protobuf message, if that may be the message without any indexes. It is for the console
-/// consumer.
+/// What follows the schema id of a Protobuf message, if that may be the message without any indexes. It is
+/// for the console consumer.
 pub fn protobuf_without_indexes(mut bytes: &[u8]) -> Option<&[u8]> {
     SchemaId::take(&mut bytes)?;
     may_lack_indexes(None, bytes).then_some(bytes)
 }
 
-/// Adds advice to the error of a plain decoder if the value looks framed. Neither JSON nor Protobuf can start with a
-/// byte 0 or 1.
+/// Adds advice to the error of a plain decoder if the value looks framed. Neither JSON nor Protobuf can start
+/// with a byte 0 or 1.
 #[cold]
 pub(super) fn with_framing_advice(
     value: &[u8],

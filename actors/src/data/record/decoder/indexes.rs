@@ -11,11 +11,11 @@ pub(crate) fn take_message_indexes(after_id: &mut &[u8]) -> Option<Vec<u32>> {
     }
 }
 
-/// Whether a frame may have no indexes, as those of kafkajs do. `header_rest` follows an id in a header, and `payload`
-/// one in a prefix.
+/// Whether a frame may have no indexes, as those of kafkajs do. `header_rest` follows an id in a header, and
+/// `payload` one in a prefix.
 ///
-/// Up to three indexes have a count that no message starts with. But `08 02 ..` is both four indexes, of which the first
-/// is 1, and a message whose field 1 is 2.
+/// Up to three indexes have a count that no message starts with. But `08 02 ..` is both four indexes, of
+/// which the first is 1, and a message whose field 1 is 2.
 #[inline]
 pub(crate) fn may_lack_indexes(header_rest: Option<&[u8]>, payload: &[u8]) -> bool {
     match header_rest {

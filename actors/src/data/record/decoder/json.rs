@@ -8,8 +8,8 @@ use super::framed::{Framed, with_framing_advice};
 use super::{Decoder, value};
 use crate::data::record::Record;
 
-/// Decodes the value as JSON with serde. A tombstone is an error, and so is trailing data. The JSON text `null` is
-/// deserialized like any other value.
+/// Decodes the value as JSON with serde. A tombstone is an error, and so is trailing data. The JSON text
+/// `null` is deserialized like any other value.
 ///
 /// ```
 /// use kafka_troupe::Subscription;
@@ -31,7 +31,8 @@ impl<T: DeserializeOwned + 'static> Json<T> {
         Self(PhantomData)
     }
 
-    /// Decodes values that a schema registry's serializer has framed, and gives the handler the schema id too.
+    /// Decodes values that a schema registry's serializer has framed, and gives the handler the schema id
+    /// too.
     pub fn framed(self) -> Framed<Self> {
         Framed::new(self)
     }

@@ -34,13 +34,15 @@ pub trait Decoder: Send + Sync + 'static {
     /// Decodes one record. Most decoders read the value, but the key, headers and topic are also available.
     ///
     /// # Errors
-    /// Return an error if the record is invalid. It becomes a [`DecodeError`], the handler does not receive the record,
-    /// and the failure policy's [`undecodable`](kafka_troupe_proto::group::FailurePolicy::undecodable) action applies.
-    /// Return [`NotReady`] if the decoder must first wait for something else.
+    /// Return an error if the record is invalid. It becomes a [`DecodeError`], the handler does not receive
+    /// the record, and the failure policy's
+    /// [`undecodable`](kafka_troupe_proto::group::FailurePolicy::undecodable) action applies. Return
+    /// [`NotReady`] if the decoder must first wait for something else.
     fn decode(&self, record: &Record) -> Result<Self::Output, Box<dyn Error + Send + Sync>>;
 
-    /// Whether [`decode`](Self::decode) can return [`NotReady`] (default `false`). The stream then decodes the first record
-    /// of each [`RecordBatch`](crate::RecordBatch) in advance, so that the batch's handler does not see that error.
+    /// Whether [`decode`](Self::decode) can return [`NotReady`] (default `false`). The stream then decodes
+    /// the first record of each [`RecordBatch`](crate::RecordBatch) in advance, so that the batch's handler
+    /// does not see that error.
     fn may_wait(&self) -> bool {
         false
     }
@@ -95,7 +97,8 @@ impl Decoder for Undecoded {
     }
 }
 
-/// A decoder that passes its errors to the handler, except for [`NotReady`]. Created by [`Decoder::as_value`].
+/// A decoder that passes its errors to the handler, except for [`NotReady`]. Created by
+/// [`Decoder::as_value`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AsValue<D>(D);
 
@@ -149,8 +152,9 @@ impl DecodeError {
         }
     }
 
-    /// The offset of the partition's record whose decode error is the root cause of `error`. It is read from the
-    /// message, because a boxed `anyhow::Error` and many other wrappers do not reveal the type that they hold.
+    /// The offset of the partition's record whose decode error is the root cause of `error`. It is read from
+    /// the message, because a boxed `anyhow::Error` and many other wrappers do not reveal the type that they
+    /// hold.
     pub(crate) fn offset_in(error: &dyn Error, key: &TopicPartition) -> Option<i64> {
         let message = match causes(error).last() {
             Some(root_cause) => root_cause.to_string(),
@@ -164,7 +168,8 @@ impl DecodeError {
     }
 }
 
-/// Formats an error as `error: cause: cause`. A cause that the error before it already quotes is not repeated.
+/// Formats an error as `error: cause: cause`. A cause that the error before it already quotes is not
+/// repeated.
 pub(crate) fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     for cause in causes(error) {

@@ -12,13 +12,14 @@ use super::causes;
 
 /// The error of a decoder that lacks something other than the record, such as a schema from a registry.
 ///
-/// No failure policy applies. The record's partition waits, the other partitions continue, and the record is decoded
-/// again when the wait ends. The stream finds this error anywhere in a chain of causes, so a closure or a handler that
-/// calls such a decoder only has to return its error.
+/// No failure policy applies. The record's partition waits, the other partitions continue, and the record is
+/// decoded again when the wait ends. The stream finds this error anywhere in a chain of causes, so a closure
+/// or a handler that calls such a decoder only has to return its error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotReady(Cause);
 
-/// The source of a [`NotReady`]. `anyhow` hides the type of the error that it wraps, but not that of its source.
+/// The source of a [`NotReady`]. `anyhow` hides the type of the error that it wraps, but not that of its
+/// source.
 #[derive(Clone)]
 struct Cause(Arc<AssertUnwindSafe<Awaited>>);
 
@@ -28,8 +29,9 @@ struct Awaited {
 }
 
 impl NotReady {
-    /// Makes the partition wait for `event`. If the event ends with `Err`, the partition stops with that message until it
-    /// is resumed. `why` is formatted for each status, so it can show the latest cause of the wait.
+    /// Makes the partition wait for `event`. If the event ends with `Err`, the partition stops with that
+    /// message until it is resumed. `why` is formatted for each status, so it can show the latest cause of
+    /// the wait.
     pub fn until(
         why: impl fmt::Display + Send + Sync + 'static,
         event: impl Future<Output = Result<(), String>> + Send + 'static,

@@ -6,7 +6,8 @@ use super::framed::{Framed, with_framing_advice};
 use super::{Decoder, value};
 use crate::data::record::Record;
 
-/// Decodes the whole value as a Protobuf message. A tombstone is an error; an empty value is the default message.
+/// Decodes the whole value as a Protobuf message. A tombstone is an error; an empty value is the default
+/// message.
 pub struct Protobuf<M>(PhantomData<fn() -> M>);
 
 impl<M: prost::Message + Default + 'static> Protobuf<M> {
@@ -15,7 +16,8 @@ impl<M: prost::Message + Default + 'static> Protobuf<M> {
         Self(PhantomData)
     }
 
-    /// Decodes values that a schema registry's serializer has framed, and gives the handler the schema id too.
+    /// Decodes values that a schema registry's serializer has framed, and gives the handler the schema id
+    /// too.
     pub fn framed(self) -> Framed<Self> {
         Framed::new(self)
     }

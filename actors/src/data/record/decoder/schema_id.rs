@@ -1,5 +1,5 @@
-//! Finds a record's schema id, which Confluent's serializers put in a header or before the payload: a zero byte and a
-//! 32-bit id, or a byte 1 and a 16-byte GUID.
+//! Finds a record's schema id, which Confluent's serializers put in a header or before the payload: a zero
+//! byte and a 32-bit id, or a byte 1 and a 16-byte GUID.
 
 use std::fmt;
 
@@ -21,7 +21,8 @@ pub(crate) enum SchemaId {
 }
 
 impl SchemaId {
-    /// Removes an id with its first byte from the start of `bytes`. Without a whole id, `bytes` stays as it is.
+    /// Removes an id with its first byte from the start of `bytes`. Without a whole id, `bytes` stays as it
+    /// is.
     #[inline]
     pub(crate) fn take(bytes: &mut &[u8]) -> Option<Self> {
         let (magic, after_magic) = bytes.split_first()?;
@@ -40,8 +41,8 @@ impl SchemaId {
         }
     }
 
-    /// Reads the id in the last header called `name`, as Confluent's Java deserializers do. Also returns the rest of that
-    /// header's value.
+    /// Reads the id in the last header called `name`, as Confluent's Java deserializers do. Also returns the
+    /// rest of that header's value.
     #[inline]
     pub(crate) fn in_header<'r>(record: &'r Record, name: &str) -> Result<Option<(Self, &'r [u8])>, String> {
         let header = record.headers().filter(|header| header.key == name.as_bytes()).last();
@@ -81,8 +82,8 @@ impl fmt::Display for SchemaId {
     }
 }
 
-/// The schema id of a record's key or value, for the console consumer. As in the decoders, a header overrides the prefix
-/// only for Avro, whose data can start like one.
+/// The schema id of a record's key or value, for the console consumer. As in the decoders, a header overrides
+/// the prefix only for Avro, whose data can start like one.
 pub fn schema_id_of(record: &Record, is_key: bool, is_avro: bool) -> Option<String> {
     let mut bytes = if is_key { record.key()? } else { record.value()? };
     let in_prefix = SchemaId::take(&mut bytes);

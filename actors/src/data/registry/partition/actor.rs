@@ -17,7 +17,8 @@ pub(crate) type AnyAddress = Arc<dyn Any + Send + Sync>;
 /// The value of [`PartitionActor::calling_thread`] while no call is running.
 const NO_THREAD: usize = 0;
 
-/// The state of the application's actor under one claim. Empty unless the subscription has one actor per partition.
+/// The state of the application's actor under one claim. Empty unless the subscription has one actor per
+/// partition.
 #[derive(Default)]
 pub(crate) struct PartitionActor {
     address: Mutex<Option<AnyAddress>>,
@@ -54,8 +55,8 @@ struct StartFacts {
     sought: Option<i64>,
     /// The actor's factory has answered under this claim. A renewed copy of the claim begins with `false`.
     has_loaded: bool,
-    /// The acknowledged position is that of an actor's state. It is not while a replay has yet to begin: between two
-    /// actors, the position is at the committed offset.
+    /// The acknowledged position is that of an actor's state. It is not while a replay has yet to begin:
+    /// between two actors, the position is at the committed offset.
     is_at_position: bool,
     /// What `auto.offset.reset` chose while the factory was running.
     postponed_reset: Option<i64>,
@@ -162,8 +163,8 @@ impl PartitionActor {
 
     /// Whether the claim's `position` is still the target of the application's seek.
     ///
-    /// The application seeks to 40, while the actor's store has the offset 100. Until the position moves, that store
-    /// knows nothing of the seek, and so its offset must not decide where the next actor starts.
+    /// The application seeks to 40, while the actor's store has the offset 100. Until the position moves,
+    /// that store knows nothing of the seek, and so its offset must not decide where the next actor starts.
     pub(crate) fn is_sought(&self, position: i64) -> bool {
         lock(&self.start).sought == Some(position)
     }
@@ -214,8 +215,8 @@ impl PartitionActor {
         lock(&self.failure).take_if(|failed| failed.step == step);
     }
 
-    /// The report on the step that keeps failing. A failed flush is forgotten once `settled` has passed the position at
-    /// which it failed.
+    /// The report on the step that keeps failing. A failed flush is forgotten once `settled` has passed the
+    /// position at which it failed.
     pub(super) fn failure(&self, settled: i64) -> Option<Retried> {
         let mut failure = lock(&self.failure);
         failure.take_if(|failed| failed.step == ActorStep::Flush && failed.report.offset < settled);

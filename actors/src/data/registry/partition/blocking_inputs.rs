@@ -1,7 +1,8 @@
 //! The records that hold up a partition, and how a claim gives one of them up.
 //!
-//! An *input* is a consumed record, as opposed to output. It is *named* once the log or the status has reported its
-//! offset, so that an operator may ask to skip it. A *letter* is an input's dead letter or retry.
+//! An *input* is a consumed record, as opposed to output. It is *named* once the log or the status has
+//! reported its offset, so that an operator may ask to skip it. A *letter* is an input's dead letter or
+//! retry.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -36,7 +37,8 @@ pub(crate) struct BlockingInput {
 }
 
 impl BlockingInput {
-    /// Whether a transaction has already committed the record, which is delivered only to rebuild an actor's state.
+    /// Whether a transaction has already committed the record, which is delivered only to rebuild an actor's
+    /// state.
     pub(crate) fn is_replayed(&self) -> bool {
         self.stage == FailedStage::Replay
     }
@@ -69,10 +71,12 @@ enum FailedStage {
     Output,
 }
 
-/// The records that a member has named lately in its log or its status, for each partition with the latest first.
+/// The records that a member has named lately in its log or its status, for each partition with the latest
+/// first.
 ///
-/// The status names record 57, and an operator seeks to 58. Meanwhile an abort or a rebalance has rewound the partition
-/// to 40. The member must still recognise that the seek is meant to skip 57, or it would lose the records 40 to 56 too.
+/// The status names record 57, and an operator seeks to 58. Meanwhile an abort or a rebalance has rewound the
+/// partition to 40. The member must still recognise that the seek is meant to skip 57, or it would lose the
+/// records 40 to 56 too.
 #[derive(Default)]
 pub(crate) struct NamedInputs(Mutex<HashMap<TopicPartition, VecDeque<NamedInput>>>);
 
@@ -185,8 +189,8 @@ impl OwnedPartition {
         BlockingInput { stage: FailedStage::Output, ..self.blocking_input_of(report) }
     }
 
-    /// The input whose output cannot be stored until an operator intervenes, or whose unstored letter makes the member
-    /// fail.
+    /// The input whose output cannot be stored until an operator intervenes, or whose unstored letter makes
+    /// the member fail.
     fn refused_output(&self) -> Option<BlockingInput> {
         let report = self.positions.with(|outbox| outbox.refused())?;
         Some(self.blocking_output_of(&report))
@@ -200,8 +204,8 @@ impl OwnedPartition {
     /// The reported record that a seek to `offset` is meant to skip.
     ///
     /// It may have succeeded meanwhile. If 6 has succeeded while 5 is being retried, a seek to 7 must still
-    /// count as a skip of 6, which gives up nothing. As a plain seek it would lose both records. Past a replayed record,
-    /// a plain seek would repeat committed output.
+    /// count as a skip of 6, which gives up nothing. As a plain seek it would lose both records. Past a
+    /// replayed record, a plain seek would repeat committed output.
     pub(crate) fn input_before(&self, offset: i64) -> Option<BlockingInput> {
         let is_ahead = self.positions.acked() < offset;
         let is_meant = |input: &BlockingInput| is_ahead || input.is_replayed() || self.is_held_up_by(input);
@@ -272,8 +276,8 @@ impl OwnedPartition {
 
     /// Whether the partition's actor has passed these committed offsets while it rebuilds its state.
     ///
-    /// Record 5 panics in a replay up to 8. Until the next actor has loaded, the acknowledged position is 8 again,
-    /// which says nothing of 5.
+    /// Record 5 panics in a replay up to 8. Until the next actor has loaded, the acknowledged position is 8
+    /// again, which says nothing of 5.
     fn has_replayed(&self, offsets: &Range<i64>) -> bool {
         let stopped_at = self.gate.halted_for(HaltReason::Failed).and_then(|halt| halt.offset);
         if stopped_at == Some(offsets.start) {
@@ -300,8 +304,8 @@ impl OwnedPartition {
     pub(crate) fn has_reached(&self, input: &BlockingInput) -> bool {
         let offsets = &input.offsets;
 
-        // A gap in the log may precede an unreadable batch. If the last record is 9 and the batch starts at 20, the
-        // partition stays at 10, and has reached the batch all the same.
+        // A gap in the log may precede an unreadable batch. If the last record is 9 and the batch starts at
+        // 20, the partition stays at 10, and has reached the batch all the same.
         let unreadable = self.gate.halted_for(HaltReason::Unreadable).and_then(|halt| halt.offset);
         let start = if unreadable == Some(offsets.start) {
             self.positions.delivered().min(offsets.start)
@@ -339,7 +343,8 @@ impl OwnedPartition {
         self
     }
 
-    /// Stages the letters of [`replacing`](Self::replacing) for the records at these offsets, before they are read.
+    /// Stages the letters of [`replacing`](Self::replacing) for the records at these offsets, before they are
+    /// read.
     pub(crate) fn stage_replacements(self: &Arc<Self>, offsets: Range<i64>) {
         // These are copied, because staging a letter takes the outbox's lock again.
         let replacements = self.positions.with(|outbox| outbox.replacements.clone());
@@ -351,7 +356,8 @@ impl OwnedPartition {
         }
     }
 
-    /// The first record whose own output is rejected, unless the failure policy has already given that output up.
+    /// The first record whose own output is rejected, unless the failure policy has already given that output
+    /// up.
     pub(crate) fn rejection(&self) -> Option<Rejection> {
         let failure = self.positions.with(|outbox| outbox.lasting_failure().cloned())?;
         let is_total = failure.total_from.is_some();
@@ -396,8 +402,8 @@ impl OwnedPartition {
         self.positions.progress(|progress| progress.omits(offset, epoch))
     }
 
-    /// The first offset from `offset` on whose record may be given up. Without one it is `i64::MAX`, which no record
-    /// reaches.
+    /// The first offset from `offset` on whose record may be given up. Without one it is `i64::MAX`, which no
+    /// record reaches.
     pub(crate) fn next_omitted(&self, offset: i64) -> i64 {
         let next = self.positions.progress(|progress| progress.given_up().first_from(offset));
         next.unwrap_or(i64::MAX)

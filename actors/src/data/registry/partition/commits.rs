@@ -50,8 +50,8 @@ struct StoredOffsets {
 /// A write of the committed offset whose outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unanswered {
-    /// An offset reset from `instead_of` to `made`. If it was stored it is kept, because resetting again could skip
-    /// records: the end of the log was 100 at the first attempt, and is 130 at the second.
+    /// An offset reset from `instead_of` to `made`. If it was stored it is kept, because resetting again
+    /// could skip records: the end of the log was 100 at the first attempt, and is 130 at the second.
     Reset { instead_of: i64, made: i64 },
     /// A seek to this offset that was reported as failed. If it was stored it is overwritten.
     Seek(i64),
@@ -64,11 +64,12 @@ struct UnansweredWrite {
     write: Unanswered,
 }
 
-/// Counts the recreations of a topic since the claim, and knows whether the positions belong to a deleted topic.
+/// Counts the recreations of a topic since the claim, and knows whether the positions belong to a deleted
+/// topic.
 ///
-/// The claim is at 500 when its topic is recreated. A commit of 500 would make the next owner skip records of the new
-/// log, so the positions are outdated until a reset has moved them. The reset writes the positions, and then clears the
-/// flag. A reader must therefore read the flag before the positions.
+/// The claim is at 500 when its topic is recreated. A commit of 500 would make the next owner skip records of
+/// the new log, so the positions are outdated until a reset has moved them. The reset writes the positions,
+/// and then clears the flag. A reader must therefore read the flag before the positions.
 pub(crate) struct Incarnation(AtomicU64);
 
 impl Incarnation {
@@ -159,7 +160,8 @@ impl Commits {
 
     /// Lets the next commit overwrite stored offsets above `offset`.
     ///
-    /// A commit never lowers a stored offset. After a reset from 100 to 40, a commit of 50 would otherwise store 100.
+    /// A commit never lowers a stored offset. After a reset from 100 to 40, a commit of 50 would otherwise
+    /// store 100.
     pub(super) fn forget_above(&self, offset: i64) {
         let StoredOffsets { zookeeper, kafka, sent_to_kafka, .. } = &mut *lock(&self.stored);
         for stored in [zookeeper, kafka, sent_to_kafka] {
@@ -200,7 +202,8 @@ impl Commits {
         lock(&self.stored).committed_ms = Some(clock::millis(clock::now()));
     }
 
-    /// With transactions: the position up to which the claim's output is committed, and to which an abort rewinds.
+    /// With transactions: the position up to which the claim's output is committed, and to which an abort
+    /// rewinds.
     pub(crate) fn rewind_position(&self) -> i64 {
         self.stored().rewind_position
     }
@@ -235,14 +238,14 @@ impl Commits {
         });
     }
 
-    /// Whether ZooKeeper still holds a larger offset than the one at which the claim started. Once a bridge commits to
-    /// Kafka with its own metadata, that stale offset would count again.
+    /// Whether ZooKeeper still holds a larger offset than the one at which the claim started. Once a bridge
+    /// commits to Kafka with its own metadata, that stale offset would count again.
     pub(crate) fn is_zookeeper_overruled(&self) -> bool {
         self.stored().is_zookeeper_overruled
     }
 
-    /// Whether this claim could write a stored position to Kafka, and has not: ZooKeeper's offset is higher than Kafka's,
-    /// or Kafka's was not written under this claim.
+    /// Whether this claim could write a stored position to Kafka, and has not: ZooKeeper's offset is higher
+    /// than Kafka's, or Kafka's was not written under this claim.
     pub(crate) fn is_kafka_behind(&self) -> bool {
         let StoredOffsets { zookeeper, kafka, is_kafka_written, .. } = self.stored();
         let is_resetting = matches!(self.unanswered(), Some(Unanswered::Reset { .. }));
@@ -275,8 +278,8 @@ impl Commits {
 
     /// What a commit of `offset` writes to Kafka: never less than what is stored or may be stored.
     ///
-    /// Kafka accepts a lower offset. If a commit of 120 has had no response, a commit of 110 could undo it, and so
-    /// writes 120 too.
+    /// Kafka accepts a lower offset. If a commit of 120 has had no response, a commit of 110 could undo it,
+    /// and so writes 120 too.
     pub(crate) fn raised_for_kafka(&self, offset: i64) -> i64 {
         let stored = self.stored();
         offset.max(stored.zookeeper).max(stored.kafka).max(stored.sent_to_kafka)
@@ -311,8 +314,8 @@ impl Commits {
 
     /// Whether an unanswered reset has left `offset` behind for a lower position.
     ///
-    /// The log is truncated to 80, and the reset from 100 to 80 gets no response. The offsets 80 to 99 may hold other
-    /// records by now, so a commit of 100 could make the next owner skip them.
+    /// The log is truncated to 80, and the reset from 100 to 80 gets no response. The offsets 80 to 99 may
+    /// hold other records by now, so a commit of 100 could make the next owner skip them.
     pub(crate) fn is_above_reset(&self, offset: i64) -> bool {
         match self.unanswered() {
             Some(Unanswered::Reset { instead_of, made }) => made < offset && offset <= instead_of,
@@ -329,8 +332,9 @@ impl Commits {
         self.superseded.load(Acquire)
     }
 
-    /// Whether commits and offset resets wait, because the group lists the id that the brokers report for the topic as
-    /// superseded. Unlike a recreation, this keeps the positions, which are still valid if the same id prevails.
+    /// Whether commits and offset resets wait, because the group lists the id that the brokers report for the
+    /// topic as superseded. Unlike a recreation, this keeps the positions, which are still valid if the same
+    /// id prevails.
     pub(crate) fn is_on_hold(&self) -> bool {
         self.on_hold.load(Acquire)
     }

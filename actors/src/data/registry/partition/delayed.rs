@@ -1,14 +1,15 @@
 //! What a partition with a delay knows about the age of its records, apart from their timestamps.
 //!
-//! A timestamp can be missing, and a writer's clock can be ahead. But if the log had the offsets up to 99 at noon, those records
-//! are due at noon plus the delay at the latest.
+//! A timestamp can be missing, and a writer's clock can be ahead. But if the log had the offsets up to 99 at
+//! noon, those records are due at noon plus the delay at the latest.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Into how many steps a delay is divided. A record that is judged by the ends of its log can be one step late.
+/// Into how many steps a delay is divided. A record that is judged by the ends of its log can be one step
+/// late.
 const STEPS: u32 = 32;
 
 /// The ends that one log has had, and the last wait of its partition.

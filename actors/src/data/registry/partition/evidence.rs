@@ -19,7 +19,8 @@ struct Evidence {
     /// The member's grant does not cover the topic of the stamp.
     lacks_grant: bool,
     epochs: LeaderEpochs,
-    /// The leader epoch that was stored with the claim's first offset may have been copied from another cluster.
+    /// The leader epoch that was stored with the claim's first offset may have been copied from another
+    /// cluster.
     may_be_copied: bool,
     /// The reset in progress, if its leader epoch is known.
     reset: Option<AnnouncedReset>,
@@ -71,8 +72,8 @@ impl CommitEvidence {
         lock(&self.0).epochs = epochs;
     }
 
-    /// Forgets the first offset's leader epoch if it may be of another cluster, and no record has confirmed it. Returns
-    /// whether it has forgotten one.
+    /// Forgets the first offset's leader epoch if it may be of another cluster, and no record has confirmed
+    /// it. Returns whether it has forgotten one.
     pub(crate) fn forget_copied_epoch(&self) -> bool {
         let mut evidence = lock(&self.0);
         if !evidence.may_be_copied {
@@ -93,7 +94,8 @@ impl CommitEvidence {
     pub(super) fn recreated(&self) {
         let mut evidence = lock(&self.0);
 
-        // All partitions of the new topic were created after the group began to read, so the stamp counts none.
+        // All partitions of the new topic were created after the group began to read, so the stamp counts
+        // none.
         if let Some(stamp) = &mut evidence.stamp {
             stamp.partitions = 0;
         }
@@ -103,7 +105,8 @@ impl CommitEvidence {
         evidence.reset = None;
     }
 
-    /// Names `topic` in the stamp, and records whether the member's grant covers it. Does nothing without a stamp.
+    /// Names `topic` in the stamp, and records whether the member's grant covers it. Does nothing without a
+    /// stamp.
     pub(in crate::data::registry) fn identify(&self, topic: TopicIdentity, is_granted: bool) {
         let mut evidence = lock(&self.0);
         let Some(stamp) = &mut evidence.stamp else { return };
@@ -118,7 +121,8 @@ impl CommitEvidence {
         evidence.lacks_grant = !is_granted;
     }
 
-    /// Where the partition stood in `topic`, if the claim has read that. `position` is where the claim stands now.
+    /// Where the partition stood in `topic`, if the claim has read that. `position` is where the claim stands
+    /// now.
     pub(in crate::data::registry) fn position_in(&self, topic: TopicIdentity, position: i64) -> Option<i64> {
         let evidence = lock(&self.0);
         let current = match evidence.positions_of {
@@ -135,10 +139,11 @@ impl CommitEvidence {
         (found >= 0).then_some(found)
     }
 
-    /// Where an offset reset continues if the topic of the stamp is one that the partition has been read in before.
+    /// Where an offset reset continues if the topic of the stamp is one that the partition has been read in
+    /// before.
     ///
-    /// The claim is at 50, and a stale broker makes the member take a deleted topic for a new one. When the true id returns,
-    /// the claim continues at 50 instead of 0.
+    /// The claim is at 50, and a stale broker makes the member take a deleted topic for a new one. When the
+    /// true id returns, the claim continues at 50 instead of 0.
     pub(crate) fn position_in_returned_topic(&self, position: i64) -> Option<i64> {
         let (stamp, positions_of) = {
             let evidence = lock(&self.0);
@@ -157,13 +162,14 @@ impl CommitEvidence {
         lock(&self.0).left = Some(Box::new(LeftTopic { topic, position }));
     }
 
-    /// Whether the claim extends to the current topic of its name. Under KIP-848, a recreated topic needs a new claim.
+    /// Whether the claim extends to the current topic of its name. Under KIP-848, a recreated topic needs a
+    /// new claim.
     pub(crate) fn is_granted(&self) -> bool {
         !lock(&self.0).lacks_grant
     }
 
-    /// Whether the topic's identity has changed since the last reset. That proves a recreation, which the mere absence
-    /// of a topic does not.
+    /// Whether the topic's identity has changed since the last reset. That proves a recreation, which the
+    /// mere absence of a topic does not.
     pub(crate) fn names_successor(&self) -> bool {
         lock(&self.0).names_successor
     }
@@ -194,8 +200,8 @@ impl CommitEvidence {
         (reset.target == offset).then_some(reset.epoch)
     }
 
-    /// Applies a reset or a seek from `old` to `offset`. Returns the leader epoch that [`resetting`](Self::resetting) has
-    /// announced for it.
+    /// Applies a reset or a seek from `old` to `offset`. Returns the leader epoch that
+    /// [`resetting`](Self::resetting) has announced for it.
     pub(super) fn reset(&self, old: i64, offset: i64) -> Option<i32> {
         let epoch = self.epoch_of_reset(offset);
 

@@ -6,11 +6,12 @@
 //!       └──── reopen: round n + 1, refetched from the acknowledged position ◀┘
 //! ```
 //!
-//! The gate is *shut* while it is halted or closed. A halt can be lifted, but *closed* means that the claim has ended.
+//! The gate is *shut* while it is halted or closed. A halt can be lifted, but *closed* means that the claim
+//! has ended.
 //!
-//! An offset reset also starts a round. A chunk of an earlier round is never delivered, wherever it is queued. A
-//! partition that is halted and resumed while its handler is busy therefore neither skips the chunks that its stream
-//! dropped nor repeats those that it kept.
+//! An offset reset also starts a round. A chunk of an earlier round is never delivered, wherever it is
+//! queued. A partition that is halted and resumed while its handler is busy therefore neither skips the
+//! chunks that its stream dropped nor repeats those that it kept.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,11 +71,13 @@ pub enum Gate {
     Closed,
 }
 
-/// The period between two halts or offset resets. A chunk is delivered only in the round in which it was queued.
+/// The period between two halts or offset resets. A chunk is delivered only in the round in which it was
+/// queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Round(u64);
 
-/// Enforces INV-1 and INV-2: records are delivered only between [`enter`](Self::enter) and [`leave`](Self::leave).
+/// Enforces INV-1 and INV-2: records are delivered only between [`enter`](Self::enter) and
+/// [`leave`](Self::leave).
 pub(crate) struct DeliveryGate {
     lease: Arc<Lease>,
     /// The session in which the partition was claimed. The lease of a later session does not open the gate.
@@ -92,8 +95,8 @@ impl DeliveryGate {
         Self { lease, session, word: 0.into(), halts: Mutex::default(), changed: Notify::new() }
     }
 
-    /// A copy that is not closed, and keeps the halts except that of an unreadable record. The timer that would lift that
-    /// halt belongs to the original, so the copy tries the record again at once.
+    /// A copy that is not closed, and keeps the halts except that of an unreadable record. The timer that
+    /// would lift that halt belongs to the original, so the copy tries the record again at once.
     pub(super) fn renewed(&self) -> Self {
         let mut halts = lock(&self.halts).clone();
         halts.remove(&HaltReason::Unreadable);
@@ -112,9 +115,9 @@ impl DeliveryGate {
 
     /// Begins delivering a chunk of `round`. After [`Gate::Open`] the caller must [`leave`](Self::leave).
     pub(crate) fn enter(&self, round: Round) -> Gate {
-        // The flag is set before the check. A concurrent drain then either sees the flag and waits, or has closed the
-        // gate before the check. In the other order, a drain could end between both steps, and a record would be
-        // delivered after the final commit.
+        // The flag is set before the check. A concurrent drain then either sees the flag and waits, or has
+        // closed the gate before the check. In the other order, a drain could end between both steps, and a
+        // record would be delivered after the final commit.
         self.word.fetch_or(HELD, SeqCst);
 
         let gate = self.check(round);
@@ -124,8 +127,8 @@ impl DeliveryGate {
         gate
     }
 
-    /// Begins a call that finishes buffered records. Unlike [`enter`](Self::enter), this ignores halts and succeeds during
-    /// a drain. After [`Gate::Open`] the caller must [`leave`](Self::leave).
+    /// Begins a call that finishes buffered records. Unlike [`enter`](Self::enter), this ignores halts and
+    /// succeeds during a drain. After [`Gate::Open`] the caller must [`leave`](Self::leave).
     pub(crate) fn enter_to_finish(&self) -> Gate {
         self.word.fetch_or(HELD, SeqCst);
 
@@ -148,7 +151,8 @@ impl DeliveryGate {
         self.check_with(round, || self.is_leased())
     }
 
-    /// Whether a [`recheck`](Self::recheck) that found the gate open still holds: same round, lease and clock tick.
+    /// Whether a [`recheck`](Self::recheck) that found the gate open still holds: same round, lease and clock
+    /// tick.
     #[inline(always)]
     pub(crate) fn is_unchanged(&self, round: Round, checked: &LeaseCheck) -> bool {
         self.word() == round.0 && self.lease.is_unchanged(self.session, checked)
@@ -219,7 +223,8 @@ impl DeliveryGate {
         self.changed.notify_waiters();
     }
 
-    /// Ends delivery permanently, but lets the stream finish its buffered records until [`close`](Self::close).
+    /// Ends delivery permanently, but lets the stream finish its buffered records until
+    /// [`close`](Self::close).
     pub(crate) fn begin_drain(&self) {
         let update = self.word.fetch_update(SeqCst, SeqCst, |word| {
             let is_closed = word & CLOSED != 0;
@@ -252,8 +257,8 @@ impl DeliveryGate {
 
     /// Tells a drain whether it must also wait for buffered records.
     ///
-    /// Set it between [`enter`](Self::enter) and [`leave`](Self::leave), or check afterwards that the gate is not
-    /// closed. Otherwise a drain may already have ended without those records.
+    /// Set it between [`enter`](Self::enter) and [`leave`](Self::leave), or check afterwards that the gate is
+    /// not closed. Otherwise a drain may already have ended without those records.
     pub(crate) fn set_buffered(&self, is_buffered: bool) {
         let before = if is_buffered {
             self.word.fetch_or(BUFFERED, SeqCst)
@@ -270,8 +275,8 @@ impl DeliveryGate {
         self.word() & CLOSED != 0
     }
 
-    /// Waits until no handler holds a record, and a drain has finished the buffered ones. Returns `false` after `limit`;
-    /// the next owner then repeats those records.
+    /// Waits until no handler holds a record, and a drain has finished the buffered ones. Returns `false`
+    /// after `limit`; the next owner then repeats those records.
     pub(crate) async fn drained(&self, limit: Duration) -> bool {
         tokio::time::timeout(limit, self.until(|| self.is_drained())).await.is_ok()
     }
@@ -296,7 +301,8 @@ impl DeliveryGate {
 
     async fn until(&self, condition: impl Fn() -> bool) {
         loop {
-            // This is enabled before the check, so that a change between the check and the wait is not missed.
+            // This is enabled before the check, so that a change between the check and the wait is not
+            // missed.
             let mut notified = std::pin::pin!(self.changed.notified());
             notified.as_mut().enable();
 
@@ -318,10 +324,12 @@ impl DeliveryGate {
         self.word() == round.0
     }
 
-    /// Discards queued chunks before an offset reset. Returns `false` while the stream may still move the positions.
+    /// Discards queued chunks before an offset reset. Returns `false` while the stream may still move the
+    /// positions.
     ///
-    /// This is needed even if every record is acknowledged, because an idle reader has yet to acknowledge the end of its
-    /// chunk. If that end is 100 and a reset moves to 40, the late acknowledgement would skip the records 40 to 99.
+    /// This is needed even if every record is acknowledged, because an idle reader has yet to acknowledge the
+    /// end of its chunk. If that end is 100 and a reset moves to 40, the late acknowledgement would skip the
+    /// records 40 to 99.
     pub(crate) fn end_round(&self) -> bool {
         self.next_round();
         !self.is_held()

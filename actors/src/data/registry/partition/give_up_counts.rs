@@ -10,8 +10,8 @@ use kafka_troupe_proto::collections::OrderedMap;
 
 use crate::base::sync::lock;
 
-/// A partition remembers this many times as many offsets as its limit allows. It needs more than the limit, because
-/// retry topics give up older offsets beside the current ones.
+/// A partition remembers this many times as many offsets as its limit allows. It needs more than the limit,
+/// because retry topics give up older offsets beside the current ones.
 const REMEMBERED_PER_LIMIT: usize = 8;
 
 /// A member's count, which outlives its claims.
@@ -41,8 +41,9 @@ enum LimitState {
 }
 
 impl GiveUpCounts {
-    /// Counts the records of one delivery from the partition `reader`, each by the partition and offset of its origin,
-    /// where it was first consumed. The two partitions differ if `reader` belongs to a retry topic.
+    /// Counts the records of one delivery from the partition `reader`, each by the partition and offset of
+    /// its origin, where it was first consumed. The two partitions differ if `reader` belongs to a retry
+    /// topic.
     ///
     /// Returns `false` and counts none of the records if they would exceed the `limit`.
     pub(crate) fn take(

@@ -1,7 +1,8 @@
 //! The dead letters and retries that later records of a partition wait for.
 //!
-//! Record 10 is dead-lettered, and the handler then stores record 11 together with the offset 12. After a crash, the
-//! application ignores record 10 as a repeat. Its letter must therefore be safe before record 11 is delivered.
+//! Record 10 is dead-lettered, and the handler then stores record 11 together with the offset 12. After a
+//! crash, the application ignores record 10 as a repeat. Its letter must therefore be safe before record 11
+//! is delivered.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +13,8 @@ pub(crate) struct LetterWaits {
     of_partition: BTreeSet<i64>,
     /// These keep their place among the records in flight, so only the later records of their key wait.
     of_key: BTreeSet<i64>,
-    /// With transactions: a partition's actor must flush if its deferred records keep an awaited letter from being
-    /// written. The application must choose this, with `troupe.dead.letters.wait=true`.
+    /// With transactions: a partition's actor must flush if its deferred records keep an awaited letter from
+    /// being written. The application must choose this, with `troupe.dead.letters.wait=true`.
     pub(crate) may_force_flush: bool,
 }
 
@@ -22,8 +23,8 @@ impl LetterWaits {
         self.of_partition.insert(input);
     }
 
-    /// Lets other records pass the letter, because a driver holds back those of its key. Returns `false` if the letter is
-    /// not awaited.
+    /// Lets other records pass the letter, because a driver holds back those of its key. Returns `false` if
+    /// the letter is not awaited.
     pub(crate) fn narrow_to_key(&mut self, input: i64) -> bool {
         let is_awaited = self.of_partition.remove(&input);
         if is_awaited {

@@ -1,11 +1,13 @@
 //! What the application has said about where a partition starts, above all through its rebalance listener.
 //!
-//! A partition is claimed even if the listener is late, so that a valid committed offset can be used. An offset reset
-//! must wait, because it could pass records that the listener wants. The listener is still loading the offset 40 from a
-//! database, and nothing is committed. A reset to the log's end at 100 would pass the records 40 to 99.
+//! A partition is claimed even if the listener is late, so that a valid committed offset can be used. An
+//! offset reset must wait, because it could pass records that the listener wants. The listener is still
+//! loading the offset 40 from a database, and nothing is committed. A reset to the log's end at 100 would
+//! pass the records 40 to 99.
 //!
-//! If the application has declared that it stores offsets, even a committed offset must wait. Suppose that it is 100, and that
-//! the listener is loading 70. A handler that stored record 100 would take 70 to 99 for repeats.
+//! If the application has declared that it stores offsets, even a committed offset must wait. Suppose that it
+//! is 100, and that the listener is loading 70. A handler that stored record 100 would take 70 to 99 for
+//! repeats.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
@@ -33,7 +35,8 @@ pub(crate) enum ListenerAnswer {
 pub(crate) struct ListenerStart {
     /// The name of the listener's type, for messages.
     listener: &'static str,
-    /// Only the application commits, so a missing or invalid committed offset says nothing about its progress.
+    /// Only the application commits, so a missing or invalid committed offset says nothing about its
+    /// progress.
     has_manual_commits: bool,
     /// The stored position at which the partition starts without the listener.
     position: Option<i64>,
@@ -84,7 +87,8 @@ impl ListenerStart {
         }
     }
 
-    /// Notes a seek through the member's handle. It stands for the answer of a listener that is late or has failed.
+    /// Notes a seek through the member's handle. It stands for the answer of a listener that is late or has
+    /// failed.
     pub(crate) fn sought_by_application(&self) {
         let mut state = lock(&self.state);
         state.is_overruled = true;
@@ -139,7 +143,8 @@ impl ListenerStart {
         lock(&self.state).risks_output_from = Some(from_input);
     }
 
-    /// Whether an emit for `input` shows that earlier output may be lost. Only the first emit after the start can.
+    /// Whether an emit for `input` shows that earlier output may be lost. Only the first emit after the start
+    /// can.
     pub(crate) fn shows_risk_to_output(&self, input: i64) -> bool {
         lock(&self.state).risks_output_from.take().is_some_and(|from_input| input >= from_input)
     }
@@ -197,8 +202,8 @@ impl ListenerStart {
                 "the offset reset waits for rebalance listener {listener}, which may still choose the start"
             )),
             ListenerAnswer::Failed => Some(format!(
-                "the offset reset could skip records, because rebalance listener {listener} has panicked or stopped \
-                 before it chose the start; restart the process, or seek"
+                "the offset reset could skip records, because rebalance listener {listener} has panicked or \
+                 stopped before it chose the start; restart the process, or seek"
             )),
         }
     }

@@ -24,8 +24,8 @@ pub(crate) struct LogState {
     read_epoch: Mutex<ReadEpoch>,
 }
 
-/// One read of a log in order. A new claim, a seek and an offset reset each begin another; a skip does not. It is
-/// local to this process, and unrelated to a leader epoch.
+/// One read of a log in order. A new claim, a seek and an offset reset each begin another; a skip does not.
+/// It is local to this process, and unrelated to a leader epoch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadEpoch {
     /// A later read has a higher number.
@@ -80,8 +80,9 @@ impl LogState {
 
     /// The id by which the partition is fetched, or `None` if it is fetched by its topic's name.
     ///
-    /// This is the topic that the claim covers, and not the one in the latest leader lookup. Otherwise a claim at offset
-    /// 500 of a deleted topic would read on at offset 500 of the new topic, which may have another owner.
+    /// This is the topic that the claim covers, and not the one in the latest leader lookup. Otherwise a
+    /// claim at offset 500 of a deleted topic would read on at offset 500 of the new topic, which may have
+    /// another owner.
     pub(crate) fn topic_id(&self) -> Option<TopicId> {
         *lock(&self.topic_id)
     }
@@ -128,8 +129,8 @@ impl LogState {
         self.last_epoch.store(epoch, Release);
     }
 
-    /// The end offset that a broker last reported, or [`NO_OFFSET`]. Under `read_committed` this is the last stable
-    /// offset.
+    /// The end offset that a broker last reported, or [`NO_OFFSET`]. Under `read_committed` this is the last
+    /// stable offset.
     pub(crate) fn high_watermark(&self) -> i64 {
         lock(&self.end).offset
     }
@@ -166,7 +167,8 @@ impl LogState {
     pub(crate) fn note_times(&self, records: &[u8], from: i64, acked: i64, delay: Duration) {
         let end = self.high_watermark();
 
-        // The precision follows a record's lateness. By its age, a record that is punctual after a day could seem 29 minutes late.
+        // The precision follows a record's lateness. By its age, a record that is punctual after a day could
+        // seem 29 minutes late.
         let punctual = clock::millis(clock::now()) - delay.as_millis() as i64;
         lock(&self.times).fetched(records, from, end, acked, punctual);
     }

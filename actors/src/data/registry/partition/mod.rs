@@ -13,8 +13,8 @@
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
 //! | [`ListenerStart`] | whether the rebalance listener has chosen the start, or may still do so | rebalance listener |
 //!
-//! No part refers to another. The methods in this file, `blocking_inputs.rs`, `redelivering.rs`, `starting.rs`, `state.rs`
-//! and `transacting.rs` span several parts.
+//! No part refers to another. The methods in this file, `blocking_inputs.rs`, `redelivering.rs`,
+//! `starting.rs`, `state.rs` and `transacting.rs` span several parts.
 
 mod actor;
 mod blocking_inputs;
@@ -118,13 +118,16 @@ pub struct OwnedPartition {
     pub(crate) evidence: CommitEvidence,
     /// Whether the group had read anything when the partition was claimed.
     pub(crate) has_history: bool,
-    /// Whether the stored offset or the member's history showed a recreation of the topic when the partition was claimed.
+    /// Whether the stored offset or the member's history showed a recreation of the topic when the partition
+    /// was claimed.
     pub(crate) follows_recreation: bool,
     /// The claim began at the target of a seek.
     pub(crate) is_sought: bool,
-    /// The offset that delivery had reached before it returned to the records of a lost buffer, or [`NO_OFFSET`].
+    /// The offset that delivery had reached before it returned to the records of a lost buffer, or
+    /// [`NO_OFFSET`].
     redelivers_to: i64,
-    /// Whether the rebalance listener has chosen where the partition starts. Renewed copies of the claim share it.
+    /// Whether the rebalance listener has chosen where the partition starts. Renewed copies of the claim
+    /// share it.
     pub(crate) start: Arc<ListenerStart>,
     pub(crate) problems: Problems,
     pub(crate) actor: PartitionActor,
@@ -132,9 +135,11 @@ pub struct OwnedPartition {
     pub(crate) tokens: AtomicUsize,
     /// With `troupe.exactly.once`, identifies the writer whose transactions the claim takes part in.
     pub(crate) transactional_writer: OnceLock<u32>,
-    /// The records that the member has lately reported as holding up a partition. Set when the claim enters the registry.
+    /// The records that the member has lately reported as holding up a partition. Set when the claim enters
+    /// the registry.
     pub(super) named_inputs: OnceLock<Arc<NamedInputs>>,
-    /// The member's count of the records that its policies have given up, set when the claim enters the registry.
+    /// The member's count of the records that its policies have given up, set when the claim enters the
+    /// registry.
     pub(crate) give_up_counts: OnceLock<Arc<GiveUpCounts>>,
 }
 
@@ -184,8 +189,8 @@ impl OwnedPartition {
 
     /// Takes over the stamp and the leader epoch that were stored with the claim's first offset.
     ///
-    /// If the partition has a later leader than that of the stored epoch, the position is validated before the first
-    /// fetch.
+    /// If the partition has a later leader than that of the stored epoch, the position is validated before
+    /// the first fetch.
     pub(crate) fn starting_as(self, start: &Start) -> Self {
         let (epoch, epoch_end) = start.epoch.unzip();
         let epochs = LeaderEpochs::at(epoch_end.unwrap_or(NO_OFFSET), epoch);
@@ -207,11 +212,11 @@ impl OwnedPartition {
         self.log.set_topic_id(Some(id));
     }
 
-    /// Raises an offset that was just read from Kafka to this claim's last commit. The partition must have had no other
-    /// owner since that commit.
+    /// Raises an offset that was just read from Kafka to this claim's last commit. The partition must have
+    /// had no other owner since that commit.
     ///
-    /// This claim has committed 200, and the read returns 150. That answer comes from a former group coordinator that
-    /// is cut off. A start at 150 would repeat 50 records.
+    /// This claim has committed 200, and the read returns 150. That answer comes from a former group
+    /// coordinator that is cut off. A start at 150 would repeat 50 records.
     pub(crate) fn correct_stale(&self, read: &mut InKafka) {
         let committed = self.commits.in_kafka();
         let is_same_topic =
@@ -226,8 +231,8 @@ impl OwnedPartition {
 
     /// Records that a fetch at `offset` has found no records.
     ///
-    /// A position without an epoch takes the epoch of the leader, which has just accepted that position. Without an
-    /// epoch, a later truncation of the log would not be detected.
+    /// A position without an epoch takes the epoch of the leader, which has just accepted that position.
+    /// Without an epoch, a later truncation of the log would not be detected.
     pub(crate) fn found_log_end(&self, offset: i64) {
         let epoch = self.log.leader_epoch();
         if epoch == NO_EPOCH {
@@ -242,20 +247,21 @@ impl OwnedPartition {
         }
     }
 
-    /// Copies the claim at its settled position, for a restarted stream; with transactions, at its committed position.
-    /// Close the original first.
+    /// Copies the claim at its settled position, for a restarted stream; with transactions, at its committed
+    /// position. Close the original first.
     pub fn renewed(&self) -> Self {
-        // The positions are copied last. A concurrent reset writes the positions first, and then marks them as those
-        // of the current topic. In this order the copy may take a new position for an outdated one, which is safe. In
-        // the other order it could take offset 500 of a deleted topic for a current one, and commit it.
+        // The positions are copied last. A concurrent reset writes the positions first, and then marks them
+        // as those of the current topic. In this order the copy may take a new position for an outdated one,
+        // which is safe. In the other order it could take offset 500 of a deleted topic for a current one,
+        // and commit it.
         let evidence = self.evidence.renewed();
         let commits = self.commits.renewed();
         let rewind_position = commits.rewind_position();
         let mut outbox = self.positions.with(|outbox| {
             let mut renewed = outbox.renewed(rewind_position);
 
-            // `on_assigned` has asked for 70, the committed offset is 100, and a transaction aborts at 85. A new actor would
-            // ask again, but the closure is not called. So the copy continues with 85 to 99.
+            // `on_assigned` has asked for 70, the committed offset is 100, and a transaction aborts at 85. A
+            // new actor would ask again, but the closure is not called. So the copy continues with 85 to 99.
             let finished = outbox.progress.finished();
             if finished < outbox.progress.replayed() && !self.credit.has_partition_actors {
                 renewed.progress.replay(finished);
@@ -304,8 +310,8 @@ impl OwnedPartition {
 
     /// Copies the claim at a start offset, or at the offset after a skipped record.
     ///
-    /// Unlike the application's seek in [`sought`](Self::sought), this keeps the records that are given up, and does
-    /// not overrule the start offset of the next actor.
+    /// Unlike the application's seek in [`sought`](Self::sought), this keeps the records that are given up,
+    /// and does not overrule the start offset of the next actor.
     pub(crate) fn moved(&self, offset: i64) -> Self {
         let moved = self.sought(offset);
         let given_up = self.positions.progress(|progress| progress.given_up().clone());
@@ -341,16 +347,19 @@ impl OwnedPartition {
         self.gate.copy_pauses(&original.gate);
     }
 
-    /// Moves all positions, for `auto.offset.reset`, a truncated log or a seek. Nothing else lowers a committed offset.
+    /// Moves all positions, for `auto.offset.reset`, a truncated log or a seek. Nothing else lowers a
+    /// committed offset.
     pub fn reset(&self, offset: i64) {
         self.move_to(self.commits.incarnation.number(), offset, OldFailures::Forget);
     }
 
-    /// Resets to an offset in the given incarnation of the topic. A later incarnation still needs its own reset.
+    /// Resets to an offset in the given incarnation of the topic. A later incarnation still needs its own
+    /// reset.
     pub(crate) fn reset_in(&self, incarnation: u64, offset: i64) {
-        // A reset that moves forward in the same topic keeps the failures. The log starts at 100, each new actor asks
-        // for 0, and record 105 makes the actor panic. Every panic then leads to a reset from 0 to 100. If that cleared
-        // the attempts at 105, the record would never reach the limit of its failure policy.
+        // A reset that moves forward in the same topic keeps the failures. The log starts at 100, each new
+        // actor asks for 0, and record 105 makes the actor panic. Every panic then leads to a reset from 0
+        // to 100. If that cleared the attempts at 105, the record would never reach the limit of its failure
+        // policy.
         let is_after_retention =
             !self.commits.incarnation.is_outdated() && (0..offset).contains(&self.positions.fetched());
         let failures = if is_after_retention { OldFailures::Keep } else { OldFailures::Forget };
@@ -382,7 +391,8 @@ impl OwnedPartition {
         let leader_epoch = self.evidence.reset(old, offset);
         self.log.set_last_epoch(leader_epoch.unwrap_or(NO_EPOCH));
 
-        // This comes last, because it allows commits again. They must not find a position of the deleted topic.
+        // This comes last, because it allows commits again. They must not find a position of the deleted
+        // topic.
         self.commits.incarnation.confirm(incarnation);
     }
 
@@ -393,13 +403,14 @@ impl OwnedPartition {
         self.commits.incarnation.advance();
     }
 
-    /// Notes that the topic's id counts again, after the group had recorded another. The next commit rewrites the offset.
+    /// Notes that the topic's id counts again, after the group had recorded another. The next commit rewrites
+    /// the offset.
     pub(crate) fn topic_reinstated(&self) {
         self.commits.forget_in_zookeeper();
     }
 
-    /// Restarts delivery at the acknowledged position, or returns `false` if a reason to halt remains. No handler may
-    /// hold a record of the partition.
+    /// Restarts delivery at the acknowledged position, or returns `false` if a reason to halt remains. No
+    /// handler may hold a record of the partition.
     pub(crate) fn restart_delivery(&self) -> bool {
         self.gate.reopen(|| {
             self.remember_successes();
@@ -453,8 +464,8 @@ impl OwnedPartition {
         halts
     }
 
-    /// The halt that the status shows for a failing record of a subscription without a failure policy. The gate stays
-    /// open, because the record is still retried.
+    /// The halt that the status shows for a failing record of a subscription without a failure policy. The
+    /// gate stays open, because the record is still retried.
     pub(crate) fn reported_stop(&self) -> Option<Halt> {
         self.problems.reported_stop(self.positions.acked())
     }
@@ -509,9 +520,10 @@ impl OwnedPartition {
 
     /// The offset that a commit stores.
     ///
-    /// Once the gate is closed, this includes no progress until the partition's actor has made its final flush. Offset
-    /// 100 is committed, and the actor has handled the records before 150 when the partition is revoked. If its flush
-    /// fails, the final commit stays at 100, and the next owner repeats the records whose results may be lost.
+    /// Once the gate is closed, this includes no progress until the partition's actor has made its final
+    /// flush. Offset 100 is committed, and the actor has handled the records before 150 when the partition is
+    /// revoked. If its flush fails, the final commit stays at 100, and the next owner repeats the records
+    /// whose results may be lost.
     pub(crate) fn committable(&self) -> i64 {
         let settled = self.positions.settled();
         if self.gate.is_closed() && self.actor.is_unflushed() {
@@ -521,7 +533,8 @@ impl OwnedPartition {
         }
     }
 
-    /// Asks the application to finish its deferred or open records, because a seek or an offset reset waits for them.
+    /// Asks the application to finish its deferred or open records, because a seek or an offset reset waits
+    /// for them.
     pub(crate) fn require_finish(&self) {
         self.actor.set_must_finish(true);
         self.presume_acknowledged();
@@ -549,7 +562,8 @@ impl OwnedPartition {
         }
     }
 
-    /// Applies a successful flush of the partition's actor. It finishes the deferred records, unless it `keeps_open`.
+    /// Applies a successful flush of the partition's actor. It finishes the deferred records, unless it
+    /// `keeps_open`.
     pub(crate) fn flushed(&self, keeps_open: bool) {
         self.positions.progress(|progress| progress.flushed(keeps_open));
         self.actor.succeeded(ActorStep::Flush);
@@ -578,7 +592,8 @@ impl OwnedPartition {
         self.problems.due_wait()?.until.checked_duration_since(Instant::now())
     }
 
-    /// How long the first unacknowledged record has waited beyond its topic's delay, by its timestamp. `None` if that is unknown.
+    /// How long the first unacknowledged record has waited beyond its topic's delay, by its timestamp. `None`
+    /// if that is unknown.
     pub(crate) fn time_lag(&self) -> Option<Duration> {
         let acked = self.positions.acked();
         let age = self.log.time_lag(acked)?;
@@ -602,14 +617,15 @@ impl OwnedPartition {
         }
     }
 
-    /// Waits up to `limit` for the handler, and then for its output. Returns whether the handler has finished.
+    /// Waits up to `limit` for the handler, and then for its output. Returns whether the handler has
+    /// finished.
     pub(crate) async fn drained_with_output(&self, limit: Duration) -> bool {
         let is_working = || self.expects_acknowledgement() || self.may_work_on_committed_record();
         self.drain_with_output(limit, self.gate.drained(limit), &is_working).await
     }
 
-    /// Like [`drained_with_output`](Self::drained_with_output), for a seek. That does not wait for a pulled record which
-    /// the loop has committed, because the loop itself may be waiting for the seek.
+    /// Like [`drained_with_output`](Self::drained_with_output), for a seek. That does not wait for a pulled
+    /// record which the loop has committed, because the loop itself may be waiting for the seek.
     pub(crate) async fn drained_for_seek(&self, limit: Duration) -> bool {
         let deliveries = self.deliveries_finished_or_committed(limit);
         self.drain_with_output(limit, deliveries, &|| self.expects_acknowledgement()).await
@@ -639,8 +655,8 @@ impl OwnedPartition {
         is_drained && !expects_acknowledgement()
     }
 
-    /// Waits up to `limit` until the application holds no uncommitted record of this closed claim. Returns whether it holds
-    /// none.
+    /// Waits up to `limit` until the application holds no uncommitted record of this closed claim. Returns
+    /// whether it holds none.
     async fn deliveries_finished_or_committed(&self, limit: Duration) -> bool {
         if self.credit.has_handler {
             return self.gate.drained(limit).await;
@@ -649,7 +665,8 @@ impl OwnedPartition {
         // A loop that pulls may commit its last record without pulling again. It then never leaves the gate.
         let began = Instant::now();
         loop {
-            // The wait comes first, so that a pull that has just passed the gate has acknowledged its previous record.
+            // The wait comes first, so that a pull that has just passed the gate has acknowledged its
+            // previous record.
             let left = limit.saturating_sub(began.elapsed());
             let is_drained = self.gate.drained(left.min(ACKNOWLEDGEMENT_POLL)).await;
             if is_drained || self.holds_only_committed_records() {
@@ -662,7 +679,8 @@ impl OwnedPartition {
         }
     }
 
-    /// The dead letter that the partition's commit waits for, with the offset of its record. A halted partition has none.
+    /// The dead letter that the partition's commit waits for, with the offset of its record. A halted
+    /// partition has none.
     pub fn unwritten_letters(&self) -> Vec<(i64, UnwrittenLetter)> {
         match self.positions.with(|outbox| outbox.unwritten_letter()) {
             Some(letter) if !self.gate.is_halted() => vec![letter],

@@ -1,7 +1,7 @@
 //! The records that have finished while an earlier one has not.
 //!
-//! Record 6 succeeds while 5 is being retried. The acknowledged position stays at 5, so by the positions alone
-//! 6 still holds up the partition. A skip of 6 would then drop the output that waits for 5.
+//! Record 6 succeeds while 5 is being retried. The acknowledged position stays at 5, so by the positions
+//! alone 6 still holds up the partition. A skip of 6 would then drop the output that waits for 5.
 
 use std::ops::Range;
 use std::sync::Mutex;

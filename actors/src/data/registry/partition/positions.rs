@@ -1,13 +1,14 @@
 //! How far a partition has been fetched, delivered and acknowledged.
 //!
-//! Only the stream advances the positions, and a reset waits until nothing is unhandled. The per-record updates
-//! therefore need only a load and a store.
+//! Only the stream advances the positions, and a reset waits until nothing is unhandled. The per-record
+//! updates therefore need only a load and a store.
 //!
-//! All that decides a commit is in the state machine [`Progress`], behind one lock. Most acknowledgements and deferrals
-//! only write an atomic, and bypass the machine. Whoever takes the lock therefore begins by reporting those to it.
+//! All that decides a commit is in the state machine [`Progress`], behind one lock. Most acknowledgements and
+//! deferrals only write an atomic, and bypass the machine. Whoever takes the lock therefore begins by
+//! reporting those to it.
 //!
-//! A handler acknowledges the records 0 to 999 without the lock, so the machine is still at 0. The offset committer
-//! then takes the lock, advances the machine to 1000, and only then asks it what may be committed.
+//! A handler acknowledges the records 0 to 999 without the lock, so the machine is still at 0. The offset
+//! committer then takes the lock, advances the machine to 1000, and only then asks it what may be committed.
 
 use std::ops::{DerefMut, Range};
 
@@ -32,10 +33,11 @@ pub enum Joint {
     Gap,
 }
 
-/// Consecutive records of one attempt, each of which its own call has deferred. Only the first needs the lock.
+/// Consecutive records of one attempt, each of which its own call has deferred. Only the first needs the
+/// lock.
 ///
-/// An actor defers the records 10, 11 and 12. Record 10 goes to the machine and begins a run. The other two only move
-/// `end`, so `unreported..end` is `11..13` until somebody takes the lock.
+/// An actor defers the records 10, 11 and 12. Record 10 goes to the machine and begins a run. The other two
+/// only move `end`, so `unreported..end` is `11..13` until somebody takes the lock.
 struct DeferredRun {
     /// The [`Attempt`] that has received the records.
     attempt: AtomicU64,
@@ -63,7 +65,8 @@ impl DeferredRun {
         self.end.store(offset + 1, Release);
     }
 
-    /// Tells the machine of the unreported records, by the steps that their calls would have run under the lock.
+    /// Tells the machine of the unreported records, by the steps that their calls would have run under the
+    /// lock.
     #[inline]
     fn report(&self, progress: &mut Progress) {
         let first = self.unreported.load(Relaxed);
@@ -79,7 +82,8 @@ impl DeferredRun {
 
 /// The positions of a claim, each of them [`NO_OFFSET`] until the partition has one.
 ///
-/// Each is the offset after the last record that has reached its stage, and `acked <= delivered <= fetched` (INV-4).
+/// Each is the offset after the last record that has reached its stage, and `acked <= delivered <= fetched`
+/// (INV-4).
 pub(crate) struct Positions {
     fetched: AtomicI64,
     delivered: AtomicI64,
@@ -87,7 +91,8 @@ pub(crate) struct Positions {
     deferred: DeferredRun,
     outbox: Mutex<LazyOutbox>,
 
-    // These four are copies of the outbox's answers. They are written under the lock, and spare each record that lock.
+    // These four are copies of the outbox's answers. They are written under the lock, and spare each record
+    // that lock.
     /// See [`Progress::awaits_ack`].
     awaits_ack: AtomicBool,
     /// Delivery must wait for output. This is the result of the last [`Outbox::publish`].
@@ -133,8 +138,8 @@ impl Positions {
         }
     }
 
-    /// Runs `step` on the outbox under its lock. The machine is brought up to date first, and the lock-free copies of
-    /// its answers afterwards.
+    /// Runs `step` on the outbox under its lock. The machine is brought up to date first, and the lock-free
+    /// copies of its answers afterwards.
     #[inline]
     pub(crate) fn with<T>(&self, step: impl FnOnce(&mut Outbox) -> T) -> T {
         self.with_locked(lock(&self.outbox), step)
@@ -157,7 +162,8 @@ impl Positions {
             let _ended = outbox.take_ended_spans();
             drop(guard);
         } else if was_blank {
-            // An outbox that has once been needed stays, so that a handler does not allocate one for each record.
+            // An outbox that has once been needed stays, so that a handler does not allocate one for each
+            // record.
             guard.free_if_blank();
         }
         result
@@ -179,9 +185,10 @@ impl Positions {
 
     /// Tells the machine of the deferrals and acknowledgements that have bypassed it.
     fn catch_up(&self, progress: &mut Progress) {
-        // A call defers its record before that is acknowledged, so the acknowledged position must be read first.
-        // Otherwise the stream could defer and acknowledge record 7 between the two reads. The machine would advance
-        // to 8 without knowing of the deferral, and a commit would pass a record whose result is not stored.
+        // A call defers its record before that is acknowledged, so the acknowledged position must be read
+        // first. Otherwise the stream could defer and acknowledge record 7 between the two reads. The machine
+        // would advance to 8 without knowing of the deferral, and a commit would pass a record whose result
+        // is not stored.
         let acked = self.acked();
         self.deferred.report(progress);
         progress.advance(acked);
@@ -219,7 +226,8 @@ impl Positions {
     /// Waits until `condition` is true. It is checked whenever the writer reports or the outbox gains room.
     pub(crate) async fn until(&self, condition: impl Fn(&Self) -> bool) {
         loop {
-            // This is created before the check, so that a change between the check and the wait is not missed.
+            // This is created before the check, so that a change between the check and the wait is not
+            // missed.
             let changed = self.changed.notified();
             if condition(self) {
                 return;
@@ -363,7 +371,8 @@ impl Positions {
     /// See [`Progress::defer`].
     #[inline]
     pub(crate) fn defer(&self, offset: i64, attempt: Attempt, caller: Caller) {
-        // Usually the running call defers its own record, and no output or receipt waits for that call to end.
+        // Usually the running call defers its own record, and no output or receipt waits for that call to
+        // end.
         let is_usual = caller == Caller::Call && offset == self.acked() && !self.awaits_ack.load(Acquire);
         if is_usual {
             let is_added = self.deferred.extend(offset, attempt);
@@ -409,8 +418,9 @@ impl Positions {
 
     /// Advances the fetched position over the chunk `from..to` if the chunk continues it.
     ///
-    /// Chunks can overlap or leave a gap, because one may be in transit while a fetcher restarts or the stream rewinds.
-    /// The chunk `200..300` is in transit when the stream rewinds to 150. To accept it would skip 150 to 199.
+    /// Chunks can overlap or leave a gap, because one may be in transit while a fetcher restarts or the
+    /// stream rewinds. The chunk `200..300` is in transit when the stream rewinds to 150. To accept it would
+    /// skip 150 to 199.
     pub(crate) fn advance_fetched(&self, from: i64, to: i64) -> Joint {
         let fetched = self.fetched();
         if from > fetched {
@@ -447,9 +457,9 @@ impl Positions {
 
     /// Like [`ack`](Self::ack), for records that were handled independently of each other.
     ///
-    /// No cut can divide the output that one acknowledgement releases. The records 5 to 9 run concurrently and emit, and
-    /// 5 finishes last. A move from 5 to 10 would force the output of all five into one transaction. This moves in
-    /// steps, so that a transaction may end between their outputs.
+    /// No cut can divide the output that one acknowledgement releases. The records 5 to 9 run concurrently
+    /// and emit, and 5 finishes last. A move from 5 to 10 would force the output of all five into one
+    /// transaction. This moves in steps, so that a transaction may end between their outputs.
     #[inline]
     pub(crate) fn ack_each(&self, next: i64) {
         while self.acked() + 1 < next && self.awaits_ack.load(Acquire) {

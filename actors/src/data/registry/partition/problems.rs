@@ -27,14 +27,15 @@ pub(crate) struct Problems {
 
 #[derive(Default)]
 struct Details {
-    /// Kept here because a failing partition moves between fetcher and manager, so neither sees it fail for long.
+    /// Kept here because a failing partition moves between fetcher and manager, so neither sees it fail for
+    /// long.
     fetch_failure: Mutex<Option<FetchFailure>>,
     /// The offset of the last batch that was too large to be fetched.
     oversized_batch: Mutex<Option<i64>>,
     /// The offset up to which the attempts of an unfinished reset have counted skipped records.
     skip_counted_to: Mutex<Option<i64>>,
-    /// The failed records, by offset. A success need not remove its entry, so those before the acknowledged position
-    /// are stale.
+    /// The failed records, by offset. A success need not remove its entry, so those before the acknowledged
+    /// position are stale.
     retries: Mutex<BTreeMap<i64, Retried>>,
     /// When the records of a retry topic or a delayed topic are due.
     delayed: Mutex<Delayed>,
@@ -75,7 +76,8 @@ pub struct Retried {
     pub why: String,
     /// The application has resumed the partition since the last attempt.
     is_resumed: bool,
-    /// Since when the status shows the partition as stopped at this record, although the record is still retried.
+    /// Since when the status shows the partition as stopped at this record, although the record is still
+    /// retried.
     stopped: Option<SystemTime>,
 }
 
@@ -158,10 +160,11 @@ impl Problems {
         self.details.get_or_init(Box::default)
     }
 
-    /// Counts a reset that skips `records` on its way to `offset`. Returns how many of them an earlier attempt has not
-    /// counted, or `None` if that attempt went as far.
+    /// Counts a reset that skips `records` on its way to `offset`. Returns how many of them an earlier
+    /// attempt has not counted, or `None` if that attempt went as far.
     ///
-    /// A reset from 0 to 100 is counted, but cannot be stored. If the next attempt goes to 130, it adds only 30 records.
+    /// A reset from 0 to 100 is counted, but cannot be stored. If the next attempt goes to 130, it adds only
+    /// 30 records.
     pub(crate) fn note_skip(&self, offset: i64, records: i64) -> Option<i64> {
         let mut counted_to = lock(&self.details().skip_counted_to);
         let uncounted = match *counted_to {
@@ -235,8 +238,8 @@ impl Problems {
 
     /// The attempts at a record, if a resume has followed the last of them; otherwise zero.
     ///
-    /// `driver_attempts` is the driver's own count. If that is lower, the driver has restarted its count, and the result
-    /// is zero too.
+    /// `driver_attempts` is the driver's own count. If that is lower, the driver has restarted its count, and
+    /// the result is zero too.
     pub(crate) fn attempts_before_resume(&self, offset: i64, driver_attempts: u32) -> u32 {
         let Some(details) = self.details.get() else { return 0 };
 

@@ -22,8 +22,8 @@ impl OwnedPartition {
 
     /// Where a seek to `offset` leads.
     ///
-    /// A loop retries record 85 by a seek, while delivery has just returned to 0. That seek is meant to go back, and must not
-    /// skip 0 to 84. Only a seek past a record that is failing goes forward.
+    /// A loop retries record 85 by a seek, while delivery has just returned to 0. That seek is meant to go
+    /// back, and must not skip 0 to 84. Only a seek past a record that is failing goes forward.
     pub(crate) fn seek_target(&self, offset: i64) -> i64 {
         let is_meant_backward = self.positions.delivered() < offset && offset <= self.redelivers_to;
         let has_failing_record = self.retried().is_some() || !self.halts().is_empty();

@@ -12,7 +12,8 @@ impl Outbox {
         if cfg!(feature = "opentelemetry") { self.spans.as_deref_mut() } else { None }
     }
 
-    /// Prepares for records with spans. Call this before such a record is staged, because it may be dropped at once.
+    /// Prepares for records with spans. Call this before such a record is staged, because it may be dropped
+    /// at once.
     #[cold]
     pub(crate) fn begin_spans(&mut self) -> &mut OutputSpans {
         self.progress.keep_dropped();

@@ -1,5 +1,5 @@
-//! What a claim knows about a start offset of the application: the facts for [`start_offset::decide`], and the hazards
-//! that follow from its result.
+//! What a claim knows about a start offset of the application: the facts for [`start_offset::decide`], and
+//! the hazards that follow from its result.
 
 use super::{NO_OFFSET, OwnedPartition};
 use crate::data::hazards::Hazard;
@@ -53,7 +53,8 @@ impl OwnedPartition {
             tracing::warn!(
                 partition = %self.topic_partition,
                 offset,
-                "the start offset of on_assigned or a listener undoes a seek; seek again, or change the stored offset"
+                "the start offset of on_assigned or a listener undoes a seek; seek again, or change the \
+                 stored offset"
             );
         }
 
@@ -67,7 +68,8 @@ impl OwnedPartition {
             self.start.note_output_before(offset);
         }
 
-        // A member that never commits has no position, so any offset may have passed the output of an earlier process.
+        // A member that never commits has no position, so any offset may have passed the output of an earlier
+        // process.
         let never_commits = self.start.has_manual_commits() || self.credit.group.is_none();
         let committed = facts.position.or(never_commits.then_some(0));
         let passes_commit = start == Start::Move && committed.is_some_and(|committed| offset > committed);
@@ -82,7 +84,8 @@ impl OwnedPartition {
             self.start.note_risk_to_output(0);
         }
 
-        // The repeats before `offset` get their output only if the handler emits for them, which it has not declared.
+        // The repeats before `offset` get their output only if the handler emits for them, which it has not
+        // declared.
         let gets_repeats =
             start == Start::Stay(WhyIgnored::OutputMayBeMissing) && facts.source != Source::Actor;
         if gets_repeats && facts.declaration == Declaration::StoresOffsets {
@@ -90,13 +93,15 @@ impl OwnedPartition {
         }
     }
 
-    /// The offset from which no input has had output. Only transactions with `emits_for_repeats` keep track of it.
+    /// The offset from which no input has had output. Only transactions with `emits_for_repeats` keep track
+    /// of it.
     pub(crate) fn output_end(&self) -> Option<i64> {
         let is_tracked = self.credit.declaration == Declaration::EmitsForRepeats && self.is_transactional();
         is_tracked.then(|| self.start.output_end().max(self.positions.with(|outbox| outbox.output_end)))
     }
 
-    /// What has happened to the log, unless an offset that the application stores is known to be from afterwards.
+    /// What has happened to the log, unless an offset that the application stores is known to be from
+    /// afterwards.
     ///
     /// That is known once an actor has flushed records of the changed log.
     fn log_change(&self) -> Option<LogChange> {

@@ -13,7 +13,8 @@ use super::{Halt, HaltCause, HaltReason, OwnedPartition, Retried};
 use crate::base::clock;
 use crate::base::sync::lock;
 
-/// How long a restore may stand still. It waits up to 20 s, with default settings, for a crashed member's transaction.
+/// How long a restore may stand still. It waits up to 20 s, with default settings, for a crashed member's
+/// transaction.
 pub(crate) const LONGEST_STANDSTILL: Duration = Duration::from_secs(30);
 
 /// What the status shows of a partition's durable state. Its stream writes it.
@@ -92,7 +93,8 @@ pub(crate) struct Restore {
 pub(crate) struct FailingTimer {
     /// Names the timer to an operator.
     pub(crate) number: u32,
-    /// The timer does not fail, but keeps setting one that is already due. This is the time of the latest, in Unix milliseconds.
+    /// The timer does not fail, but keeps setting one that is already due. This is the time of the latest, in
+    /// Unix milliseconds.
     pub(crate) repeats_at: Option<i64>,
     /// The subscription has record time, so later records wait for the timer.
     pub(crate) holds_up_records: bool,
@@ -188,9 +190,10 @@ fn describe_stop(why: &str) -> String {
 /// What it means that a changelog is gone while its state is in use.
 pub(crate) fn describe_lost_changelog(changelog: &str) -> String {
     format!(
-        "changelog {changelog} was deleted or recreated, so this member has the only copy of the state; a restart, a rebalance \
-         or an aborted transaction will lose it and stop the partition, and a rebuild then restores only what the input still \
-         has and repeats its output; first save what you need with ask_partition"
+        "changelog {changelog} was deleted or recreated, so this member has the only copy of the state; a \
+         restart, a rebalance or an aborted transaction will lose it and stop the partition, and a rebuild \
+         then restores only what the input still has and repeats its output; first save what you need with \
+         ask_partition"
     )
 }
 
@@ -219,7 +222,8 @@ impl OwnedPartition {
         self.has_state() && self.state_report().restore.is_some()
     }
 
-    /// Reports whether the changelog was deleted or recreated since the restore. Returns the explanation if that is new.
+    /// Reports whether the changelog was deleted or recreated since the restore. Returns the explanation if
+    /// that is new.
     pub(crate) fn set_changelog_lost(&self, is_lost: bool) -> Option<String> {
         let mut report = self.state_report();
         if report.changelog_lost.is_some() == is_lost {
@@ -240,10 +244,11 @@ impl OwnedPartition {
         if self.has_state() { self.positions.progress(|progress| progress.seals().committed()) } else { 0 }
     }
 
-    /// Whether the claim that this one has replaced has since committed a seal, which the restore may have missed.
+    /// Whether the claim that this one has replaced has since committed a seal, which the restore may have
+    /// missed.
     ///
-    /// A seal of timers moves no position. If its records are still on their way when a stream restarts, the copy fires the
-    /// same timers again, and must not commit that.
+    /// A seal of timers moves no position. If its records are still on their way when a stream restarts, the
+    /// copy fires the same timers again, and must not commit that.
     pub(super) fn has_missed_seal(&self) -> bool {
         if !self.has_state() {
             return false;
@@ -253,10 +258,11 @@ impl OwnedPartition {
         self.committed_seal() < of_any_copy
     }
 
-    /// Whether a timer may write and emit now. Ask this after entering the gate, which keeps a reset from beginning.
+    /// Whether a timer may write and emit now. Ask this after entering the gate, which keeps a reset from
+    /// beginning.
     ///
-    /// A reset would release the timer's output without its writes. And the commit of a deleted topic has no offset, so no
-    /// generation would fence it.
+    /// A reset would release the timer's output without its writes. And the commit of a deleted topic has no
+    /// offset, so no generation would fence it.
     pub(crate) fn may_fire_timers(&self) -> bool {
         self.positions.acked() >= 0
             && !self.positions.is_full()

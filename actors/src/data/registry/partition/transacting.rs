@@ -17,8 +17,9 @@ impl OwnedPartition {
         self.transactional_writer.get().is_some()
     }
 
-    /// Moves delivery from `from` to `offset`, but not past a record that is not finished. What finished records emit
-    /// again is dropped. Returns `false` if the claim has moved meanwhile, or its stream is reading it.
+    /// Moves delivery from `from` to `offset`, but not past a record that is not finished. What finished
+    /// records emit again is dropped. Returns `false` if the claim has moved meanwhile, or its stream is
+    /// reading it.
     pub(crate) fn replay(&self, from: i64, offset: i64) -> bool {
         let is_idle = self.gate.end_round();
         if !is_idle {
@@ -33,10 +34,12 @@ impl OwnedPartition {
         self.is_transactional() && offset < self.positions.progress(|progress| progress.replayed())
     }
 
-    /// Whether `on_assigned` or the factory of the partition's actor may still choose the claim's first position.
+    /// Whether `on_assigned` or the factory of the partition's actor may still choose the claim's first
+    /// position.
     ///
-    /// An offset reset must wait for that choice. Suppose that it committed 100, and the factory then chose 40. The
-    /// records 40 to 99 would count as a replay, and their output would be dropped although it was never written.
+    /// An offset reset must wait for that choice. Suppose that it committed 100, and the factory then
+    /// chose 40. The records 40 to 99 would count as a replay, and their output would be dropped although it
+    /// was never written.
     pub(crate) fn awaits_start_offset(&self) -> bool {
         let is_loading = self.credit.has_partition_actors && !self.actor.has_loaded();
         let may_choose = self.is_starting() || (is_loading && self.is_transactional());
@@ -71,8 +74,9 @@ impl OwnedPartition {
 
     /// Whether the claim's last cut is not committed.
     ///
-    /// Unless the open transaction holds that cut, the claim can never commit again. Offset 100 is committed, and the
-    /// transaction with the cut at 150 aborts. The output of 100 to 149 is gone, and a later commit of 160 would pass it.
+    /// Unless the open transaction holds that cut, the claim can never commit again. Offset 100 is committed,
+    /// and the transaction with the cut at 150 aborts. The output of 100 to 149 is gone, and a later commit
+    /// of 160 would pass it.
     pub(crate) fn has_uncommitted_cut(&self) -> bool {
         let committed = self.commits.rewind_position();
         self.positions.progress(|progress| progress.is_cut_since(committed)) || self.has_missed_seal()
@@ -85,7 +89,8 @@ impl OwnedPartition {
         self.positions.progress(|progress| progress.is_ahead_of(committed))
     }
 
-    /// The position to which an abort rewinds; `None` without transactions, and while the claim has no position.
+    /// The position to which an abort rewinds; `None` without transactions, and while the claim has no
+    /// position.
     pub(crate) fn rewind_position(&self) -> Option<i64> {
         let position = self.commits.rewind_position();
         (position >= 0).then_some(position)

@@ -1,7 +1,7 @@
 //! Builds a [`GroupView`] from the nodes and offsets that were read. No I/O.
 //!
-//! Each owner node is compared with its owner's registration. The node may name an unregistered member, belong to an
-//! earlier session, or be persistent, in which case it never expires.
+//! Each owner node is compared with its owner's registration. The node may name an unregistered member,
+//! belong to an earlier session, or be persistent, in which case it never expires.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;

@@ -1,4 +1,5 @@
-//! The part of a view that comes from the group coordinator: the members that are not registered in ZooKeeper.
+//! The part of a view that comes from the group coordinator: the members that are not registered in
+//! ZooKeeper.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

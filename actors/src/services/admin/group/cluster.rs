@@ -1,13 +1,13 @@
 //! Decides whether brokers belong to the Kafka cluster that a group's offsets refer to. Members and tools
 //! use the same rules.
 //!
-//! Where both the group and the brokers have a cluster id, the ids decide. Otherwise the group's history does, so that
-//! a misdirected member cannot take over a group just by being the first to record an id:
+//! Where both the group and the brokers have a cluster id, the ids decide. Otherwise the group's history
+//! does, so that a misdirected member cannot take over a group just by being the first to record an id:
 //!
 //! 1. A topic id that the group has recorded and the brokers report proves the same cluster.
 //! 2. A differing topic id is refused, unless the brokers' own ZooKeeper shows that the topic was recreated.
-//! 3. If the group is stored in the ZooKeeper of another cluster that has its topic, brokers that report topic ids are
-//!    refused: had the group read from them, it would have recorded those ids.
+//! 3. If the group is stored in the ZooKeeper of another cluster that has its topic, brokers that report
+//!    topic ids are refused: had the group read from them, it would have recorded those ids.
 //! 4. Brokers are refused if the group has read a partition beyond the end of their log.
 
 use std::sync::Arc;
@@ -67,7 +67,8 @@ impl<'a> GroupCluster<'a> {
         Some(self.message(found, &format!("the group belongs to cluster {recorded:?}")))
     }
 
-    /// Returns an error message if the brokers belong to another cluster. Only `topics` count as evidence against them.
+    /// Returns an error message if the brokers belong to another cluster. Only `topics` count as evidence
+    /// against them.
     pub(crate) async fn refusal(
         &self,
         snapshot: &MetadataSnapshot,
@@ -86,8 +87,8 @@ impl<'a> GroupCluster<'a> {
     fn message(&self, found: Option<&str>, evidence: &str) -> String {
         let found = found.map_or("without a cluster id".to_owned(), |id| format!("of Kafka cluster {id:?}"));
         format!(
-            "brokers {found} are refused for {}: {evidence}. Check bootstrap.servers and zookeeper.connect. If the \
-             brokers are the intended ones, stop the group and run `troupe groups set-cluster`",
+            "brokers {found} are refused for {}: {evidence}. Check bootstrap.servers and zookeeper.connect. \
+             If the brokers are the intended ones, stop the group and run `troupe groups set-cluster`",
             self.nodes.paths.root()
         )
     }
@@ -108,7 +109,8 @@ impl<'a> GroupCluster<'a> {
             let RecordedTopic { name, .. } = topic;
             if includes(topics, name) && self.is_other_topic(snapshot, topic).await? {
                 return Ok(Some(format!(
-                    "the group read {name:?} under another topic id, so this is another cluster or the topic was recreated"
+                    "the group read {name:?} under another topic id, so this is another cluster or the topic \
+                     was recreated"
                 )));
             }
         }
@@ -215,8 +217,8 @@ impl<'a> GroupCluster<'a> {
                 && offset > end
             {
                 return Ok(Some(format!(
-                    "the group committed offset {offset} of {key}, whose log ends at {end}, so this is another cluster \
-                     or the log was truncated"
+                    "the group committed offset {offset} of {key}, whose log ends at {end}, so this is \
+                     another cluster or the log was truncated"
                 )));
             }
         }

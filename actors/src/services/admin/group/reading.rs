@@ -79,7 +79,8 @@ impl Known {
         names.filter(|name| self.is_complete && !self.topics.contains_key(*name)).cloned().collect()
     }
 
-    /// Keeps the partitions that are known to exist, because old brokers create any topic that a request names.
+    /// Keeps the partitions that are known to exist, because old brokers create any topic that a request
+    /// names.
     pub(crate) fn existing(&self, keys: &[TopicPartition]) -> Vec<TopicPartition> {
         keys.iter().filter(|key| self.exists(key) == Some(true)).cloned().collect()
     }
@@ -99,8 +100,8 @@ impl Known {
 }
 
 impl Reading {
-    /// Reads the group's nodes and topics, and adds the offsets `in_kafka`. Fails only if members cannot be listed.
-    /// With `kafka`, a moved group includes the members that only the brokers know.
+    /// Reads the group's nodes and topics, and adds the offsets `in_kafka`. Fails only if members cannot be
+    /// listed. With `kafka`, a moved group includes the members that only the brokers know.
     pub(crate) async fn read(
         &self,
         in_kafka: BTreeMap<TopicPartition, Committed>,
@@ -146,7 +147,8 @@ impl Reading {
         Ok((found, known))
     }
 
-    /// Reads the members of a share group. Its partitions are the assigned ones, because a member polls no topic metadata.
+    /// Reads the members of a share group. Its partitions are the assigned ones, because a member polls no
+    /// topic metadata.
     pub(crate) async fn read_share(&self, kafka: &KafkaAdmin) -> Result<(Found, Known), String> {
         let broker_group =
             BrokerGroup::read_share(kafka, &self.group).await.map_err(|error| error.to_string())?;

@@ -41,8 +41,9 @@ pub enum PartitionReadError {
     /// A record, or a producer's batch, is larger than
     /// [`most_fetch_bytes`](super::PartitionReadOptions::most_fetch_bytes).
     #[error(
-        "{partition}: the record batch at offset {offset} is larger than {most} bytes; raise most_fetch_bytes, or \
-         skip to offset {}", .offset + 1
+        "{partition}: the record batch at offset {offset} is larger than {most} bytes; raise \
+         most_fetch_bytes, or skip to offset {}",
+        .offset + 1
     )]
     TooLarge {
         /// The affected partition.
@@ -102,8 +103,8 @@ pub enum PartitionReadError {
     },
     /// An unclean leader election has removed records that were already read.
     #[error(
-        "{partition}: an unclean leader election has truncated the log below position {position}; the new leader's records \
-         begin at offset {offset}"
+        "{partition}: an unclean leader election has truncated the log below position {position}; the new \
+         leader's records begin at offset {offset}"
     )]
     #[non_exhaustive]
     Truncated {

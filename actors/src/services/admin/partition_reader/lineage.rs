@@ -28,7 +28,8 @@ pub(super) struct Lineage {
     ids: Vec<TopicId>,
     /// Whether a leader has refused the last id since the last Metadata response with an id.
     is_id_refused: bool,
-    /// Whether the metadata that named the leader had an id for the topic. If not, the leader may know none either.
+    /// Whether the metadata that named the leader had an id for the topic. If not, the leader may know none
+    /// either.
     pub(super) leader_has_ids: bool,
     /// Whether the partition was fetched by name although its topic has an id, as before Kafka 3.1. Only a
     /// later lookup shows that such a fetch has not read a new topic of that name.

@@ -58,8 +58,8 @@ use state::PartitionState;
 pub use state::ReadProgress;
 use walk::{Chunk, Walk};
 
-/// Reads partitions without a group, like Kafka's old `SimpleConsumer`: it neither claims partitions nor commits. The
-/// records of each partition arrive in order; different partitions are interleaved.
+/// Reads partitions without a group, like Kafka's old `SimpleConsumer`: it neither claims partitions nor
+/// commits. The records of each partition arrive in order; different partitions are interleaved.
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -106,11 +106,13 @@ pub struct PartitionReader {
 }
 
 impl KafkaAdmin {
-    /// Reads all partitions of a topic, from their start to their current [high watermarks](ReadUntil::HighWatermark). To
-    /// look up the keys of a compacted topic, use a [`Table`](crate::Table).
+    /// Reads all partitions of a topic, from their start to their current
+    /// [high watermarks](ReadUntil::HighWatermark). To look up the keys of a compacted topic, use a
+    /// [`Table`](crate::Table).
     ///
     /// # Errors
-    /// [`AdminError::Refused`] if the topic does not exist or is denied; [`AdminError::TimedOut`] if no broker responds.
+    /// [`AdminError::Refused`] if the topic does not exist or is denied; [`AdminError::TimedOut`] if no
+    /// broker responds.
     pub async fn read_topic(&self, topic: &str) -> Result<PartitionReader, AdminError> {
         let missing = || AdminError::Refused {
             what: format!("read {topic}"),
@@ -127,8 +129,9 @@ impl KafkaAdmin {
 
     /// Calls [`PartitionReader::start`] with this client's brokers and connections.
     ///
-    /// Each of the [`read`](PartitionReadOptions::read) options that has its default follows the client's configuration. If
-    /// that selects `read_committed`, [`ReadUntil::LogEnd`] becomes [`ReadUntil::HighWatermark`].
+    /// Each of the [`read`](PartitionReadOptions::read) options that has its default follows the client's
+    /// configuration. If that selects `read_committed`, [`ReadUntil::LogEnd`] becomes
+    /// [`ReadUntil::HighWatermark`].
     pub async fn read_partitions(
         &self,
         partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
@@ -156,8 +159,9 @@ impl KafkaAdmin {
 
 impl PartitionReader {
     /// Starts a reader. Looks up the partitions' leaders and log offsets, waiting for at most
-    /// [`patience`](PartitionReadOptions::patience). `brokers` are the bootstrap servers; their ids are ignored. With
-    /// [`retry_in_background`](PartitionReadOptions::retry_in_background), it does not wait for unavailable partitions.
+    /// [`patience`](PartitionReadOptions::patience). `brokers` are the bootstrap servers; their ids are
+    /// ignored. With [`retry_in_background`](PartitionReadOptions::retry_in_background), it does not wait for
+    /// unavailable partitions.
     ///
     /// Errors are reported later, by [`next`](Self::next).
     pub async fn start(
@@ -210,8 +214,8 @@ impl PartitionReader {
         })
     }
 
-    /// Returns the next record or partition error, or `None` once every partition has reached its end or is stopped.
-    /// This method is cancel safe.
+    /// Returns the next record or partition error, or `None` once every partition has reached its end or is
+    /// stopped. This method is cancel safe.
     pub async fn next(&mut self) -> Option<Result<Record, PartitionReadError>> {
         loop {
             if let Some(error) = self.errors.pop_front() {
@@ -230,7 +234,8 @@ impl PartitionReader {
         }
     }
 
-    /// Moves a partition to `offset`, discards its buffered records, and restarts it if an error had stopped it.
+    /// Moves a partition to `offset`, discards its buffered records, and restarts it if an error had stopped
+    /// it.
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) {
         let key = TopicPartition::new(topic, partition);
         self.drop_chunks(&key);
@@ -239,7 +244,8 @@ impl PartitionReader {
         }
     }
 
-    /// Stops reading a partition, for example so that an unavailable one does not keep the reader from finishing.
+    /// Stops reading a partition, for example so that an unavailable one does not keep the reader from
+    /// finishing.
     pub fn leave(&mut self, partition: &TopicPartition) {
         self.drop_chunks(partition);
         if let Some(state) = self.partitions.get_mut(partition) {

@@ -13,13 +13,14 @@ pub enum StartAt {
     Earliest,
     /// At the log end offset (-1 in Kafka's tools).
     Latest,
-    /// This many offsets before the log end, or at the log start if the log is shorter. Offsets without a record, such
-    /// as transaction markers, count too.
+    /// This many offsets before the log end, or at the log start if the log is shorter. Offsets without a
+    /// record, such as transaction markers, count too.
     BeforeEnd(u64),
     /// At this offset. An offset outside the log gives [`OutOfRange`](super::PartitionReadError::OutOfRange).
     Offset(i64),
-    /// At the first record at or after this time (milliseconds since the Unix epoch), or else at the log end. Brokers
-    /// before 0.10.1 only know segment times, so there reading starts earlier, possibly at the log start.
+    /// At the first record at or after this time (milliseconds since the Unix epoch), or else at the log end.
+    /// Brokers before 0.10.1 only know segment times, so there reading starts earlier, possibly at the log
+    /// start.
     Time(i64),
 }
 
@@ -30,13 +31,14 @@ pub enum ReadUntil {
     /// Never: the reader waits for new records.
     #[default]
     Forever,
-    /// At the log end offset from when reading began, or earlier if an unclean leader election truncates the log.
-    /// Under `read_committed` that is the last stable offset, which omits all records behind an open transaction.
+    /// At the log end offset from when reading began, or earlier if an unclean leader election truncates the
+    /// log. Under `read_committed` that is the last stable offset, which omits all records behind an open
+    /// transaction.
     LogEnd,
     /// Before this offset. The reader waits until the log reaches it.
     Offset(i64),
-    /// Like [`LogEnd`](Self::LogEnd), but after every record that the log held when reading began. Under `read_committed`
-    /// the reader waits for the transactions that were open, and logs a warning after 5 s.
+    /// Like [`LogEnd`](Self::LogEnd), but after every record that the log held when reading began. Under
+    /// `read_committed` the reader waits for the transactions that were open, and logs a warning after 5 s.
     HighWatermark,
 }
 
@@ -48,21 +50,24 @@ pub struct PartitionReadOptions {
     pub until: ReadUntil,
     /// Options for checksums, transactions and decompression.
     pub read: ReadOptions,
-    /// The fetch size per partition (1 MiB, `fetch.message.max.bytes`). The size grows to fit a larger record.
+    /// The fetch size per partition (1 MiB, `fetch.message.max.bytes`). The size grows to fit a larger
+    /// record.
     pub fetch_bytes: i32,
-    /// The maximum fetch size (100 MiB). A larger record gives [`TooLarge`](super::PartitionReadError::TooLarge).
+    /// The maximum fetch size (100 MiB). A larger record gives
+    /// [`TooLarge`](super::PartitionReadError::TooLarge).
     pub most_fetch_bytes: i32,
     /// How long a broker waits for new records before it responds (500 ms, `fetch.wait.max.ms`).
     pub max_wait: Duration,
     /// How long a partition may lack a responding leader before it is reported as unavailable (60 s).
     pub patience: Duration,
-    /// The first pause before a failed partition is retried (200 ms, `refresh.leader.backoff.ms`). It doubles up to 5 s.
+    /// The first pause before a failed partition is retried (200 ms, `refresh.leader.backoff.ms`). It doubles
+    /// up to 5 s.
     pub backoff: Duration,
     /// Whether reading goes ahead without the partitions that are unavailable (false).
     ///
-    /// If set, [`start`](super::PartitionReader::start) does not wait for such a partition. The reader reports it at
-    /// once as [`Retrying`](super::PartitionReadError::Retrying) and retries it without limit, also after an
-    /// authorization error. Its [`StartAt`] is resolved when its leader first answers.
+    /// If set, [`start`](super::PartitionReader::start) does not wait for such a partition. The reader
+    /// reports it at once as [`Retrying`](super::PartitionReadError::Retrying) and retries it without limit,
+    /// also after an authorization error. Its [`StartAt`] is resolved when its leader first answers.
     pub retry_in_background: bool,
 }
 

@@ -21,9 +21,11 @@ use crate::data::registry::NO_EPOCH;
 
 /// How often timers are checked while no response arrives.
 const TICK: Duration = Duration::from_millis(100);
-/// How long a response may be overdue before the broker's partitions count as unavailable. The request stays open.
+/// How long a response may be overdue before the broker's partitions count as unavailable. The request stays
+/// open.
 const SILENCE_LIMIT: Duration = Duration::from_secs(2);
-/// Leaders are looked up this often even without an error: a deposed leader keeps answering with empty fetches.
+/// Leaders are looked up this often even without an error: a deposed leader keeps answering with empty
+/// fetches.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 /// The shorter interval while a fetch awaits the lookup that would reveal a recreated topic. It is the
 /// default of `metadata.max.age.ms`.

@@ -25,8 +25,9 @@ pub struct ReadProgress {
     pub start: i64,
     /// The next offset to read.
     pub position: i64,
-    /// The log end offset when reading began. Under `read_committed` it is the last stable offset, except with
-    /// [`ReadUntil::HighWatermark`]. The reader lowers it if the log was truncated, or ends in a compacted gap.
+    /// The log end offset when reading began. Under `read_committed` it is the last stable offset, except
+    /// with [`ReadUntil::HighWatermark`]. The reader lowers it if the log was truncated, or ends in a
+    /// compacted gap.
     pub log_end: i64,
     /// The high watermark when reading began. If it exceeds `log_end` from the start, a transaction was open.
     pub high_watermark: i64,
@@ -70,14 +71,16 @@ pub(super) struct BoundsQuery {
     pub(super) asks_for_policy: bool,
 }
 
-/// How many consecutive metadata responses must lack a partition before it counts as missing: a broker may be behind.
+/// How many consecutive metadata responses must lack a partition before it counts as missing: a broker may be
+/// behind.
 const MISSING_CHECKS: u32 = 3;
 
-/// How often the leader is looked up again before a log counts as truncated: a deposed leader has a shorter log too.
+/// How often the leader is looked up again before a log counts as truncated: a deposed leader has a shorter
+/// log too.
 const TRUNCATION_CHECKS: u32 = 3;
 
-/// How long fetches must stay empty before the log end is checked again. The high watermark of a newly elected leader
-/// lags until its followers have fetched.
+/// How long fetches must stay empty before the log end is checked again. The high watermark of a newly
+/// elected leader lags until its followers have fetched.
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
 
 /// After this many [`QUIET_PERIOD`]s before the end of a compacted log, the reader concludes that the log
@@ -369,7 +372,11 @@ impl PartitionState {
 
         if self.reported_transaction != Some(position) {
             self.reported_transaction = Some(position);
-            tracing::warn!(partition = %self.key, offset = position, "the reader waits for an open transaction, which hides the later records");
+            tracing::warn!(
+                partition = %self.key,
+                offset = position,
+                "the reader waits for an open transaction, which hides the later records"
+            );
         }
         false
     }
@@ -516,6 +523,7 @@ pub(super) enum Failed {
     Permanent(PartitionReadError),
     /// The request is retried, and the error is reported if it persists.
     Retriable(String),
-    /// The answer may come from a broker with stale metadata: look up the leader again before reporting anything.
+    /// The answer may come from a broker with stale metadata: look up the leader again before reporting
+    /// anything.
     Unconfirmed,
 }

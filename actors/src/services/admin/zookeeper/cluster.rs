@@ -18,8 +18,8 @@ pub struct ClusterChange {
 }
 
 impl ZooKeeperAdmin {
-    /// Checks that `kafka` reaches the cluster that the group's offsets refer to. Call it before you write offsets that
-    /// are derived from those brokers.
+    /// Checks that `kafka` reaches the cluster that the group's offsets refer to. Call it before you write
+    /// offsets that are derived from those brokers.
     ///
     /// # Errors
     /// [`AdminError::OtherCluster`]; ZooKeeper or the brokers do not respond; the group name is invalid.
@@ -48,8 +48,8 @@ impl ZooKeeperAdmin {
         Ok(ClusterChange { from, to })
     }
 
-    /// Assigns a stopped group to the cluster that `kafka` reaches. Its offsets in ZooKeeper stay unchanged and from now
-    /// on refer to that cluster's topics, so reset them unless the logs have the same offsets.
+    /// Assigns a stopped group to the cluster that `kafka` reaches. Its offsets in ZooKeeper stay unchanged
+    /// and from now on refer to that cluster's topics, so reset them unless the logs have the same offsets.
     ///
     /// # Errors
     /// As [`plan_cluster`](Self::plan_cluster). After any error it is safe to call this again.

@@ -25,12 +25,14 @@ const MAX_ATTEMPTS: usize = 8;
 impl ZooKeeperAdmin {
     /// Deletes all of the group's nodes in ZooKeeper.
     ///
-    /// The nodes are listed first. Then `ids` is deleted, which ZooKeeper rejects while a member is registered. Every
-    /// other node is deleted only at its listed version, so the writes of a member that joins meanwhile are kept.
+    /// The nodes are listed first. Then `ids` is deleted, which ZooKeeper rejects while a member is
+    /// registered. Every other node is deleted only at its listed version, so the writes of a member that
+    /// joins meanwhile are kept.
     ///
     /// # Errors
     /// [`AdminError::NoSuchGroup`]; [`AdminError::Active`] if a member is registered (nothing is deleted);
-    /// [`AdminError::Used`] if a member joined during the deletion; [`AdminError::Moved`]; ZooKeeper does not respond.
+    /// [`AdminError::Used`] if a member joined during the deletion; [`AdminError::Moved`]; ZooKeeper does not
+    /// respond.
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         let paths = group_paths(group)?;
         if !self.group_exists(group).await? {
@@ -42,8 +44,8 @@ impl ZooKeeperAdmin {
         self.delete_levels(group, &paths, levels).await
     }
 
-    /// Deletes the nodes of a [moved](Self::is_moved) group that has no members in either system. Its offsets in Kafka
-    /// remain; see [`KafkaAdmin::delete_group`].
+    /// Deletes the nodes of a [moved](Self::is_moved) group that has no members in either system. Its offsets
+    /// in Kafka remain; see [`KafkaAdmin::delete_group`].
     ///
     /// # Errors
     /// As [`delete_group`](Self::delete_group); [`AdminError::OtherCluster`]; the brokers do not respond.
@@ -58,10 +60,12 @@ impl ZooKeeperAdmin {
         self.delete_group(group).await
     }
 
-    /// Deletes the group's nodes for one topic, or the whole group if that is its only topic and it has not moved.
+    /// Deletes the group's nodes for one topic, or the whole group if that is its only topic and it has not
+    /// moved.
     ///
     /// # Errors
-    /// As [`delete_group`](Self::delete_group); [`AdminError::NothingOfTopic`], which leaves the group unchanged.
+    /// As [`delete_group`](Self::delete_group); [`AdminError::NothingOfTopic`], which leaves the group
+    /// unchanged.
     pub async fn delete_group_topic(&self, group: &str, topic: &str) -> Result<(), AdminError> {
         let paths = group_paths(group)?;
         check_name("topic", topic)?;
@@ -106,7 +110,8 @@ impl ZooKeeperAdmin {
         Ok(())
     }
 
-    /// Deletes `ids`. ZooKeeper rejects this if the node has children, so unlike a check it cannot race with a join.
+    /// Deletes `ids`. ZooKeeper rejects this if the node has children, so unlike a check it cannot race with
+    /// a join.
     async fn delete_ids(&self, group: &str, paths: &GroupPaths) -> Result<(), AdminError> {
         for _ in 0..MAX_ATTEMPTS {
             match self.client.delete(&paths.ids(), None).await {

@@ -33,8 +33,8 @@ use retrying::RetryingClient;
 
 /// A client that manages ZooKeeper-coordinated groups without joining them. It holds no ephemeral node.
 ///
-/// Requests are retried after a connection loss until the timeout. Call [`close`](Self::close) when you are done; a
-/// dropped client leaves an empty session behind until it expires.
+/// Requests are retried after a connection loss until the timeout. Call [`close`](Self::close) when you are
+/// done; a dropped client leaves an empty session behind until it expires.
 ///
 /// Concurrent calls are pipelined over one connection, with up to 32 requests in flight.
 pub struct ZooKeeperAdmin {
@@ -108,7 +108,8 @@ impl ZooKeeperAdmin {
         Ok(self.client.stat(paths.root()).await?.is_some())
     }
 
-    /// Lists the ids of the group's registered members, sorted. A [moved](Self::is_moved) group can have others.
+    /// Lists the ids of the group's registered members, sorted. A [moved](Self::is_moved) group can have
+    /// others.
     ///
     /// # Errors
     /// ZooKeeper does not respond, or the name is invalid.
@@ -129,8 +130,8 @@ impl ZooKeeperAdmin {
         Ok(self.client.stat(paths::BROKER_IDS).await?.is_some())
     }
 
-    /// Lists the registered brokers that have a listener for `protocol`, sorted by id, and a warning for each other
-    /// one.
+    /// Lists the registered brokers that have a listener for `protocol`, sorted by id, and a warning for each
+    /// other one.
     ///
     /// # Errors
     /// ZooKeeper does not respond; [`AdminError::NoListener`] if no broker is usable.

@@ -35,8 +35,9 @@ impl GroupMove {
         Self { to, force: false, timeout: Duration::from_secs(120) }
     }
 
-    /// Sets whether the group is switched even if checks fail, which can make it repeat or skip records. This is meant
-    /// for a moved group that ZooKeeper has lost. Members that only the brokers know still block a move to ZooKeeper.
+    /// Sets whether the group is switched even if checks fail, which can make it repeat or skip records. This
+    /// is meant for a moved group that ZooKeeper has lost. Members that only the brokers know still block a
+    /// move to ZooKeeper.
     pub fn with_force(self, force: bool) -> Self {
         Self { force, ..self }
     }
@@ -62,8 +63,8 @@ impl AwaitedSwitch {
 }
 
 impl ZooKeeperAdmin {
-    /// Whether the group is switched to the brokers. Such a group can have members that [`members`](Self::members) does
-    /// not list, and these ignore the offsets in ZooKeeper.
+    /// Whether the group is switched to the brokers. Such a group can have members that
+    /// [`members`](Self::members) does not list, and these ignore the offsets in ZooKeeper.
     ///
     /// # Errors
     /// ZooKeeper does not respond, or the name is invalid.
@@ -79,7 +80,8 @@ impl ZooKeeperAdmin {
         Ok(self.registrations(group).await?.stage())
     }
 
-    /// Returns what [`move_group`](Self::move_group) would do next and what blocks it, without writing anything.
+    /// Returns what [`move_group`](Self::move_group) would do next and what blocks it, without writing
+    /// anything.
     ///
     /// # Errors
     /// [`AdminError::NoSuchGroup`] if neither system has the group; [`AdminError::OtherCluster`];
@@ -96,9 +98,10 @@ impl ZooKeeperAdmin {
 
     /// Switches a group of bridges (`troupe.coordination=bridge`) to the brokers or back, while it consumes.
     ///
-    /// The call waits until nothing blocks the switch, makes one write to ZooKeeper, and waits until all members have
-    /// followed. It passes each changed plan to `progress`, and returns the last one. Start only bridges until it has
-    /// succeeded. It is safe to cancel the call at any moment, and to repeat it after any error.
+    /// The call waits until nothing blocks the switch, makes one write to ZooKeeper, and waits until all
+    /// members have followed. It passes each changed plan to `progress`, and returns the last one. Start only
+    /// bridges until it has succeeded. It is safe to cancel the call at any moment, and to repeat it after
+    /// any error.
     ///
     /// # Errors
     /// [`AdminError::MoveIncomplete`] at the timeout; [`AdminError::MoveReversed`]; the errors of

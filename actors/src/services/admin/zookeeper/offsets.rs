@@ -15,15 +15,16 @@ use crate::services::admin::group::reading::{Listing, partitions_below};
 pub struct OffsetNode {
     /// The partition.
     pub key: TopicPartition,
-    /// The next offset to consume (negative if a client wrote that), or an error that quotes the invalid content.
+    /// The next offset to consume (negative if a client wrote that), or an error that quotes the invalid
+    /// content.
     pub offset: Result<i64, String>,
     /// The node's version, for [`ZooKeeperAdmin::set_offset`].
     pub version: i32,
 }
 
 impl ZooKeeperAdmin {
-    /// Reads the group's offsets in ZooKeeper, sorted by partition. Nodes that belong to no partition are listed by
-    /// [`unrecognized_offset_nodes`](Self::unrecognized_offset_nodes).
+    /// Reads the group's offsets in ZooKeeper, sorted by partition. Nodes that belong to no partition are
+    /// listed by [`unrecognized_offset_nodes`](Self::unrecognized_offset_nodes).
     ///
     /// # Errors
     /// ZooKeeper does not respond, or the name is invalid.
@@ -50,8 +51,8 @@ impl ZooKeeperAdmin {
         Ok(offsets)
     }
 
-    /// The paths of the group's offset nodes whose names are not partition numbers, such as `offsets/orders/14578-0`.
-    /// Troupe never reads or writes such nodes.
+    /// The paths of the group's offset nodes whose names are not partition numbers, such as
+    /// `offsets/orders/14578-0`. Troupe never reads or writes such nodes.
     ///
     /// # Errors
     /// ZooKeeper does not respond, or the group's name is invalid.
@@ -71,8 +72,8 @@ impl ZooKeeperAdmin {
         }
     }
 
-    /// Writes an offset if its node is still at the `version` that [`offsets`](Self::offsets) returned. With `None`,
-    /// the node must not exist, and is created with its parents.
+    /// Writes an offset if its node is still at the `version` that [`offsets`](Self::offsets) returned. With
+    /// `None`, the node must not exist, and is created with its parents.
     ///
     /// # Errors
     /// [`AdminError::Changed`] if the node has changed; ZooKeeper does not respond, or a name is invalid.
@@ -104,7 +105,8 @@ impl ZooKeeperAdmin {
         }
     }
 
-    /// Whether a write whose response was lost took effect: the node has the next version and the written value.
+    /// Whether a write whose response was lost took effect: the node has the next version and the written
+    /// value.
     async fn was_written(
         &self,
         error: &ZkError,

@@ -22,7 +22,8 @@ const BACKOFF: Duration = Duration::from_millis(100);
 /// Requests in flight at once: as many as the ZooKeeper client sends without queueing.
 pub(super) const WINDOW: usize = 32;
 
-/// Retries reads and repeatable writes whose response was lost, until `patience` has passed since the first attempt.
+/// Retries reads and repeatable writes whose response was lost, until `patience` has passed since the first
+/// attempt.
 #[derive(Clone)]
 pub(super) struct RetryingClient {
     client: Arc<dyn ZkClient>,
@@ -66,8 +67,8 @@ impl RetryingClient {
         }
     }
 
-    /// Runs `work`, a series of reads below `path`. Aborts as soon as one request exhausts its retries, because each
-    /// remaining one would wait just as long.
+    /// Runs `work`, a series of reads below `path`. Aborts as soon as one request exhausts its retries,
+    /// because each remaining one would wait just as long.
     pub(super) async fn abort_if_unreachable<T>(
         &self,
         path: &str,
@@ -84,8 +85,8 @@ impl RetryingClient {
         self.retry(|client| client.exists(path, false)).await
     }
 
-    /// Creates a persistent node and its parents. Fails if the node exists, even if an attempt whose response was lost
-    /// created it.
+    /// Creates a persistent node and its parents. Fails if the node exists, even if an attempt whose response
+    /// was lost created it.
     pub(super) async fn create(&self, path: &str, data: &[u8]) -> Result<(), ZkError> {
         match self.create_node(path, data).await {
             Err(ZkError::NoNode(_)) => {}
@@ -123,8 +124,8 @@ impl RetryingClient {
         }
     }
 
-    /// Sets a node's data. A version conflict on a retry may be caused by the first attempt, so it is reported as
-    /// `ConnectionLoss`: the outcome is unknown.
+    /// Sets a node's data. A version conflict on a retry may be caused by the first attempt, so it is
+    /// reported as `ConnectionLoss`: the outcome is unknown.
     pub(super) async fn set(&self, path: &str, data: &[u8], version: Option<i32>) -> Result<Stat, ZkError> {
         let attempts = AtomicUsize::new(0);
         let set = self.retry(|client| {

@@ -1,4 +1,5 @@
-//! Gives a client without a group its first brokers: `bootstrap.servers`, or else those that are registered in ZooKeeper.
+//! Gives a client without a group its first brokers: `bootstrap.servers`, or else those that are registered
+//! in ZooKeeper.
 
 use std::sync::Arc;
 

@@ -16,10 +16,10 @@ use crate::services::admin::group::reading::{Known, Reading, TopicsFrom};
 use crate::services::admin::{Committed, KafkaAdmin};
 
 impl ZooKeeperAdmin {
-    /// Reads the group's members, owners and offsets. With `brokers`, the view also has log end offsets and offsets
-    /// committed to Kafka. It includes partitions that only have an offset, even if their topic is no longer subscribed
-    /// to or has been deleted (see `exists`). A [moved](Self::is_moved) group includes the members that only the
-    /// brokers know.
+    /// Reads the group's members, owners and offsets. With `brokers`, the view also has log end offsets and
+    /// offsets committed to Kafka. It includes partitions that only have an offset, even if their topic is no
+    /// longer subscribed to or has been deleted (see `exists`). A [moved](Self::is_moved) group includes the
+    /// members that only the brokers know.
     ///
     /// The view of an unknown group is empty. Members' topic filters are assumed to exclude internal topics
     /// (`exclude.internal.topics`). Partial failures are listed in `errors`. The reads are not atomic.
@@ -56,7 +56,8 @@ impl ZooKeeperAdmin {
             }
             add_log_offsets(brokers, &known, &mut found).await;
         } else if found.is_moved {
-            let why = "the group has moved to the brokers: without them, members may be missing and offsets out of date";
+            let why = "the group has moved to the brokers: without them, members may be missing and offsets \
+                       out of date";
             found.errors.push(why.to_owned());
         }
 
@@ -75,7 +76,8 @@ impl ZooKeeperAdmin {
         }
     }
 
-    /// The consumer thread id in each of the group's owner nodes. Unlike [`view`](Self::view), this reads no offsets.
+    /// The consumer thread id in each of the group's owner nodes. Unlike [`view`](Self::view), this reads no
+    /// offsets.
     ///
     /// # Errors
     /// ZooKeeper does not respond or denies access, or the group's name is invalid.
@@ -97,7 +99,8 @@ impl ZooKeeperAdmin {
         Ok(owners)
     }
 
-    /// Whether the offsets topic may exist. A coordinator lookup would create it, so ZooKeeper is checked first.
+    /// Whether the offsets topic may exist. A coordinator lookup would create it, so ZooKeeper is checked
+    /// first.
     async fn may_have_offsets_topic(&self, topics: &TopicsFrom) -> Result<bool, AdminError> {
         match topics {
             TopicsFrom::ZooKeeper => Ok(self.client.stat(&paths::topic(OFFSETS_TOPIC)).await?.is_some()),

@@ -29,7 +29,8 @@ impl Assignment {
         Self { shared, assigned, report }
     }
 
-    /// Waits for `earlier_calls`, and then repeats the call until it succeeds or none of its partitions is owned any more.
+    /// Waits for `earlier_calls`, and then repeats the call until it succeeds or none of its partitions is
+    /// owned any more.
     pub(super) async fn run(mut self, earlier_calls: LocalBoxFuture<'static, ()>) {
         earlier_calls.await;
 
@@ -47,8 +48,8 @@ impl Assignment {
         }
     }
 
-    /// Waits until the lease covers all partitions that are still owned. The closure may write to its store, for example to
-    /// fence the former owner, so it runs only while no other member can own its partitions.
+    /// Waits until the lease covers all partitions that are still owned. The closure may write to its store,
+    /// for example to fence the former owner, so it runs only while no other member can own its partitions.
     async fn wait_for_lease(&mut self) {
         loop {
             self.assigned.retain_owned();
@@ -66,7 +67,8 @@ impl Assignment {
         for partition in self.assigned.partitions.keys() {
             if let Some(offset @ ..0) = offsets.0.get(partition) {
                 return Err(format!(
-                    "it has returned the start offset {offset} for {partition}; return 0 or higher, or omit the partition"
+                    "it has returned the start offset {offset} for {partition}; return 0 or higher, or omit \
+                     the partition"
                 ));
             }
         }
@@ -83,8 +85,8 @@ impl Assignment {
         }
     }
 
-    /// Warns if no offset is for a topic that the member reads. A misspelt topic would leave its partitions to
-    /// `auto.offset.reset`.
+    /// Warns if no offset is for a topic that the member reads. A misspelt topic would leave its partitions
+    /// to `auto.offset.reset`.
     fn warn_of_other_topics(&self, offsets: &StartOffsets) {
         let Some(first) = offsets.0.keys().next() else { return };
 

@@ -1,13 +1,14 @@
 //! # ClosureListener: runs the application's `on_assigned`, `on_revoked` and `on_lost`
 //!
 //! - *Mailbox*: requests [`BeforeReleasingPartitions`]; events [`Assign`] and [`OwnershipLost`].
-//! - *State*: one task for each call, and the partitions for which `on_assigned` has succeeded. The status is shared
-//!   (`reports.rs`), because a closure may block this actor's thread.
-//! - *Supervision*: a closure's panic is the error of its call, so the actor never restarts. Its end cancels all calls.
+//! - *State*: one task for each call, and the partitions for which `on_assigned` has succeeded. The status is
+//!   shared (`reports.rs`), because a closure may block this actor's thread.
+//! - *Supervision*: a closure's panic is the error of its call, so the actor never restarts. Its end cancels
+//!   all calls.
 //! - *Talks to*: the `ConsumerSystem`, which applies the start offsets and lets the partitions start.
 //!
-//! The calls of one partition never overlap: each waits until the earlier ones have ended or are dropped. Otherwise a slow
-//! `on_lost` could discard the state that the next `on_assigned` has just loaded.
+//! The calls of one partition never overlap: each waits until the earlier ones have ended or are dropped.
+//! Otherwise a slow `on_lost` could discard the state that the next `on_assigned` has just loaded.
 
 mod assigning;
 mod reports;
@@ -94,8 +95,8 @@ pub(super) struct ListenerParts {
 /// What the tasks of all calls share.
 struct SharedState {
     parts: ListenerParts,
-    /// The partitions for which `on_assigned` has succeeded. The other closures hear only of these, so that they never store
-    /// state that was not loaded.
+    /// The partitions for which `on_assigned` has succeeded. The other closures hear only of these, so that
+    /// they never store state that was not loaded.
     assigned: RefCell<BTreeSet<TopicPartition>>,
 }
 
@@ -109,7 +110,8 @@ impl SharedState {
 /// The task of one call, with its retries.
 struct CallTask {
     partitions: BTreeSet<TopicPartition>,
-    /// The argument of a call of `on_assigned`, for repeating it after a cancellation. `None` for other and cancelled calls.
+    /// The argument of a call of `on_assigned`, for repeating it after a cancellation. `None` for other and
+    /// cancelled calls.
     assignment: Option<AssignedPartitions>,
     abort: AbortHandle,
     ended: TaskEnded,
@@ -166,7 +168,8 @@ impl ClosureListener {
         task.assignment = Some(assigned);
     }
 
-    /// Cancels each call of `on_assigned` that concerns one of the `ending` partitions, and repeats it for its others.
+    /// Cancels each call of `on_assigned` that concerns one of the `ending` partitions, and repeats it for
+    /// its others.
     fn cancel_assignments(&mut self, ending: &BTreeSet<TopicPartition>) {
         let mut cancelled = Vec::new();
         for task in &mut self.tasks {

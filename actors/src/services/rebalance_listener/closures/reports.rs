@@ -79,8 +79,8 @@ impl Reports {
         state.last_error = error;
     }
 
-    /// Adds the closures' calls to a status that so far counts only the releases. A call of `on_assigned` that has lasted for
-    /// `limit` makes the member fail.
+    /// Adds the closures' calls to a status that so far counts only the releases. A call of `on_assigned`
+    /// that has lasted for `limit` makes the member fail.
     pub(in crate::services::rebalance_listener) fn add_to(
         &self,
         listener: &mut status::RebalanceListener,

@@ -64,7 +64,8 @@ impl MetadataSnapshot {
     /// the previous snapshot.
     ///
     /// # Errors
-    /// Fails if the response lists no usable broker. Its sender has probably just started, and knows no topics either.
+    /// Fails if the response lists no usable broker. Its sender has probably just started, and knows no
+    /// topics either.
     pub fn next(known: Option<&Self>, response: MetadataResponse) -> Result<Self, String> {
         let snapshot = Self::of(known, response);
         if snapshot.brokers.is_empty() {
@@ -173,7 +174,8 @@ impl MetadataSnapshot {
         next
     }
 
-    /// Returns whether any topic or partition of `known` is missing. A recreated topic may have fewer partitions.
+    /// Returns whether any topic or partition of `known` is missing. A recreated topic may have fewer
+    /// partitions.
     pub fn lacks(&self, known: &Self) -> bool {
         known.topics.iter().any(|(name, before)| match self.topics.get(name) {
             None => true,
@@ -183,7 +185,8 @@ impl MetadataSnapshot {
 }
 
 impl KnownTopic {
-    /// Reads a topic of a response, given its entry in the previous snapshot. `None` leaves it out of the new one.
+    /// Reads a topic of a response, given its entry in the previous snapshot. `None` leaves it out of the new
+    /// one.
     fn next(known: Option<&Self>, topic: metadata::Topic) -> Option<Self> {
         if matches!(topic.error, ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed) {
             return None;

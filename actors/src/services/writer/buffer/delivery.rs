@@ -1,4 +1,5 @@
-//! The outcome of one buffered record. Consecutive records share a page of outcomes, so that none needs an allocation.
+//! The outcome of one buffered record. Consecutive records share a page of outcomes, so that none needs an
+//! allocation.
 
 use std::fmt;
 use std::pin::Pin;
@@ -54,8 +55,8 @@ impl Page {
 /// A future that resolves when an enqueued record is stored by all in-sync replicas, or has failed for good.
 ///
 /// Dropping it does not cancel the record. A failure is then logged, and returned by
-/// [`Producer::flush`](crate::Producer::flush). [`Producer::close`](crate::Producer::close) also returns the failure of a
-/// delivery that is still held, and has not been awaited.
+/// [`Producer::flush`](crate::Producer::flush). [`Producer::close`](crate::Producer::close) also returns the
+/// failure of a delivery that is still held, and has not been awaited.
 pub struct Delivery {
     page: Arc<Page>,
     pub(super) number: u64,

@@ -1,13 +1,13 @@
-//! Keeps a buffer's records from its writer, so that a simulation can let a commit overtake them, and drops them with
-//! their process (feature `testkit`).
+//! Keeps a buffer's records from its writer, so that a simulation can let a commit overtake them, and drops
+//! them with their process (feature `testkit`).
 
 use std::sync::Arc;
 
 use super::{Announced, Buffer, Delivery};
 use crate::base::sync::lock;
 
-/// A record that is not sent while this value exists. Neither is any other record that the writer has not collected yet,
-/// so the order of the records stays.
+/// A record that is not sent while this value exists. Neither is any other record that the writer has not
+/// collected yet, so the order of the records stays.
 pub struct HeldRecord {
     buffer: Arc<Buffer>,
     number: u64,

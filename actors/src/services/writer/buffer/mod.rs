@@ -1,11 +1,12 @@
 //! The records that belong to no claim, from the call that enqueues one until its outcome.
 //!
-//! Callers encode their records into shared blocks, so the writer gets a message per linger and not per record. A record
-//! fails when its topic refuses it, or at its delivery timeout. It then leaves the producer, unless a broker may have it.
+//! Callers encode their records into shared blocks, so the writer gets a message per linger and not per
+//! record. A record fails when its topic refuses it, or at its delivery timeout. It then leaves the producer,
+//! unless a broker may have it.
 //!
-//! Records are numbered in the order of their arrival, and are *open* until they have an outcome. An *orphan* has failed
-//! or was cancelled, but is still in the producer. A *straggler* is an orphan that could not be taken out, because a
-//! broker may have its batch.
+//! Records are numbered in the order of their arrival, and are *open* until they have an outcome. An *orphan*
+//! has failed or was cancelled, but is still in the producer. A *straggler* is an orphan that could not be
+//! taken out, because a broker may have its batch.
 
 mod delivery;
 #[cfg(feature = "testkit")]
@@ -38,19 +39,22 @@ use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 use crate::data::traces::{SendSpan, drop_deferred};
 
-/// The sender of a buffer's tickets. A writer has one buffer, and all its other tickets sort after the buffer's.
+/// The sender of a buffer's tickets. A writer has one buffer, and all its other tickets sort after the
+/// buffer's.
 const SENDER: u64 = 0;
 /// The size at which a block is handed over instead of grown.
 const FULL_BLOCK_BYTES: usize = 56 << 10;
 /// The capacity of a new block.
 const BLOCK_CAPACITY: usize = 64 << 10;
-/// The linger ends once this many blocks are full, which the writer can still read from the processor's cache.
+/// The linger ends once this many blocks are full, which the writer can still read from the processor's
+/// cache.
 const MAX_LINGERING_BLOCKS: usize = 9;
 /// The most emptied blocks that are kept for reuse.
 const MAX_SPARE_BLOCKS: usize = 4 * MAX_LINGERING_BLOCKS;
 /// Callers end the linger only if at most this many earlier records for each of them are unanswered.
 const UNANSWERED_PER_CALLER: u64 = 4;
-/// When a linger runs out, `expected_callers` is capped at this many for each caller that came, not counting the first.
+/// When a linger runs out, `expected_callers` is capped at this many for each caller that came, not counting
+/// the first.
 const EXPECTED_PER_CALLER: usize = 4;
 /// How long a record waits for a new topic or partition to appear in the metadata.
 const METADATA_PROPAGATION: Duration = Duration::from_secs(1);
@@ -75,7 +79,8 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// For callers that each await their record, and so bound the memory themselves. The timeout is the Java producer's.
+    /// For callers that each await their record, and so bound the memory themselves. The timeout is the Java
+    /// producer's.
     pub(crate) const AWAITED: Self = Self {
         linger: Duration::ZERO,
         max_bytes: usize::MAX,
@@ -102,8 +107,8 @@ struct State {
     spans: BTreeMap<u64, SendSpan>,
     /// Emptied blocks, because fresh memory costs page faults.
     spare: Vec<Vec<u8>>,
-    /// The callers that an outcome has woken, and that have not awaited another record yet. The linger ends when all are
-    /// back, so a single caller never lingers, and many share a request.
+    /// The callers that an outcome has woken, and that have not awaited another record yet. The linger ends
+    /// when all are back, so a single caller never lingers, and many share a request.
     expected_callers: usize,
     /// Why records are refused.
     closed: Option<OutputProblem>,
@@ -149,7 +154,8 @@ pub(crate) struct TopicFailure {
     has_lost_records: bool,
 }
 
-/// Lets callers see the outcomes from the number `first` on when it is dropped, even if an exporter has panicked.
+/// Lets callers see the outcomes from the number `first` on when it is dropped, even if an exporter has
+/// panicked.
 struct Withheld {
     first: u64,
     relay: Arc<Relay>,
@@ -366,8 +372,8 @@ impl Buffer {
         lock(&self.state).topic_failures.get(topic).cloned()
     }
 
-    /// Why records are not stored, if that needs an operator. The report ends by itself, because a service that is not
-    /// ready gets no records with which it could recover.
+    /// Why records are not stored, if that needs an operator. The report ends by itself, because a service
+    /// that is not ready gets no records with which it could recover.
     pub(crate) fn problem(&self) -> Option<String> {
         let state = lock(&self.state);
         let long_wait = state.unsettled.age().filter(|age| *age >= GRACE);
@@ -412,8 +418,8 @@ impl Buffer {
         }
     }
 
-    /// Fails those of these records that are still open, and takes them out of the producer if possible. `limit` says
-    /// what has ended their retries, unless the problem allows none.
+    /// Fails those of these records that are still open, and takes them out of the producer if possible.
+    /// `limit` says what has ended their retries, unless the problem allows none.
     fn fail(
         &self,
         writer: &mut WriterState,
@@ -471,8 +477,8 @@ impl Buffer {
         self.wake(wakers);
     }
 
-    /// Notes these outcomes in the spans of their records, which end once the writer's state is unlocked. Until then, callers
-    /// cannot see the outcomes.
+    /// Notes these outcomes in the spans of their records, which end once the writer's state is unlocked.
+    /// Until then, callers cannot see the outcomes.
     fn end_spans<T>(
         &self,
         state: &mut State,
@@ -507,7 +513,8 @@ impl Buffer {
         self.changed.notify_waiters();
     }
 
-    /// Takes the records out of the producer that have failed or were cancelled, as far as no broker may have them.
+    /// Takes the records out of the producer that have failed or were cancelled, as far as no broker may have
+    /// them.
     fn drop_orphans(&self, writer: &mut WriterState) {
         let mut state = lock(&self.state);
         let first_open = state.unsettled.first();
@@ -520,8 +527,8 @@ impl Buffer {
     }
 }
 
-/// Takes the `failed` records, in ascending order, out of the producer. Returns those that stay, because a batch that a
-/// broker may have received cannot change, and may still be stored.
+/// Takes the `failed` records, in ascending order, out of the producer. Returns those that stay, because a
+/// batch that a broker may have received cannot change, and may still be stored.
 fn withdraw(writer: &mut WriterState, failed: &[u64], first_open: u64) -> Vec<u64> {
     if let [number] = *failed
         && writer.producer.drop_rejected(ticket(number))
@@ -553,8 +560,8 @@ impl State {
             return false;
         }
 
-        // Two callers that are back while a hundred still await their responses keep lingering. Otherwise those two
-        // would go on sending small requests of their own.
+        // Two callers that are back while a hundred still await their responses keep lingering. Otherwise
+        // those two would go on sending small requests of their own.
         let unanswered = self.gathered.first.saturating_sub(self.unsettled.first());
         unanswered <= UNANSWERED_PER_CALLER * self.gathered.callers as u64
     }
@@ -591,7 +598,8 @@ fn ticket(number: u64) -> Ticket {
 
 /// How records reach the writer.
 impl Buffer {
-    /// Moves the gathered records into the producer, and fails those that have expired. Returns when the next one expires.
+    /// Moves the gathered records into the producer, and fails those that have expired. Returns when the next
+    /// one expires.
     fn hand_over(&self, writer: &mut WriterState) -> Option<Duration> {
         let timeout = self.limits.delivery_timeout;
 
@@ -610,8 +618,8 @@ impl Buffer {
         let expired_end = state.unsettled.older_than(timeout);
         drop(state);
 
-        // Orphans are dropped before the push, so that their backoff delays no new record. They are dropped again
-        // after it, because some of the new records may be cancelled already.
+        // Orphans are dropped before the push, so that their backoff delays no new record. They are dropped
+        // again after it, because some of the new records may be cancelled already.
         if has_orphans {
             self.drop_orphans(writer);
         }

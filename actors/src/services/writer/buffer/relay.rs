@@ -1,7 +1,8 @@
 //! Wakes the callers of stored records through one of them.
 //!
-//! Waking a task from another thread costs a system call, which is more than all other work for its record. So the writer
-//! wakes one caller, who wakes the others from within their runtime. A timer does that if this caller is slow or gone.
+//! Waking a task from another thread costs a system call, which is more than all other work for its record.
+//! So the writer wakes one caller, who wakes the others from within their runtime. A timer does that if this
+//! caller is slow or gone.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -23,7 +24,8 @@ pub(super) struct Relay {
     wakers: Mutex<Vec<Waker>>,
     /// One caller was woken for those in `wakers`. This changes only under their lock.
     has_begun: AtomicBool,
-    /// For each group of spans that is ending, the number of its first record. No outcome from there on may be returned.
+    /// For each group of spans that is ending, the number of its first record. No outcome from there on may
+    /// be returned.
     withheld: Mutex<Vec<u64>>,
     /// Whether `withheld` has entries. This changes only under their lock.
     is_withholding: AtomicBool,
@@ -79,7 +81,8 @@ impl Relay {
     }
 }
 
-/// Callers wait for the spans of their records, because a program that has its last outcome may shut its exporter down.
+/// Callers wait for the spans of their records, because a program that has its last outcome may shut its
+/// exporter down.
 impl Relay {
     /// Hides the outcomes of the records from the number `first` on. Call this before they are set.
     pub(super) fn withhold(&self, first: u64) {
@@ -100,7 +103,8 @@ impl Relay {
         self.wake_all();
     }
 
-    /// Whether the outcome of a record before the number `end` is hidden. If so, `waker` is woken by the next release.
+    /// Whether the outcome of a record before the number `end` is hidden. If so, `waker` is woken by the next
+    /// release.
     #[inline]
     pub(super) fn withholds_before(&self, end: u64, waker: Option<&Waker>) -> bool {
         if !cfg!(feature = "opentelemetry") || !self.is_withholding.load(Acquire) {

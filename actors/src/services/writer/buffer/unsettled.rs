@@ -12,7 +12,8 @@ use crate::base::sync::lock;
 
 /// The bytes that the producer needs to track a record.
 const RECORD_OVERHEAD_BYTES: usize = 40;
-/// The memory of a page. It is counted when the page gets its last record, and until all its records have outcomes.
+/// The memory of a page. It is counted when the page gets its last record, and until all its records have
+/// outcomes.
 const PAGE_BYTES: usize = size_of::<Page>() + size_of::<OpenPage>();
 /// Records that are enqueued within this time count as equally old.
 const AGE_GRANULARITY: Duration = Duration::from_millis(10);

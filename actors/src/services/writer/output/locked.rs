@@ -1,6 +1,8 @@
-//! The output of a share group's records. It has no offset to hold back, so it goes through the buffer of `Output::send`.
+//! The output of a share group's records. It has no offset to hold back, so it goes through the buffer of
+//! `Output::send`.
 //!
-//! Such an input is *locked*: the broker has acquired it for this member until it is acknowledged or its lock expires.
+//! Such an input is *locked*: the broker has acquired it for this member until it is acknowledged or its lock
+//! expires.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -61,7 +63,8 @@ impl Output {
             None => false,
         };
         if !is_staged {
-            let why = "the call that received the input has ended; emit before the handler returns, or use Output::send";
+            let why = "the call that received the input has ended; emit before the handler returns, or use \
+                       Output::send";
             return Err(OutputProblem::Invalid { why });
         }
         Ok(())

@@ -40,8 +40,8 @@ struct Shared {
     /// Takes the records of `send`.
     buffer: Arc<Buffer>,
     record_max_bytes: usize,
-    /// With transactions, the collector's id. An input's claim must have the same value, so that its offset and its
-    /// output are committed in the transactions of one member.
+    /// With transactions, the collector's id. An input's claim must have the same value, so that its offset
+    /// and its output are committed in the transactions of one member.
     transactional_writer: Option<u32>,
     conventions: Conventions,
 }
@@ -53,18 +53,20 @@ impl fmt::Debug for Output {
 }
 
 impl Output {
-    /// Emits `record` as a result of `input`, without waiting. Call this while `input` is being handled or is deferred.
+    /// Emits `record` as a result of `input`, without waiting. Call this while `input` is being handled or is
+    /// deferred.
     ///
-    /// The record is sent once the call that emits it has succeeded, and dropped if that call fails. No commit of
-    /// `input`'s partition passes `input` until all in-sync replicas have the record. A failed write is retried without a
-    /// limit, and shows in the member's health. The record continues `input`'s trace unless it has a `traceparent` header.
-    /// With `troupe.exactly.once`, the record and `input`'s offset are committed in one transaction. In a share group,
-    /// `input` is accepted once the record is stored.
+    /// The record is sent once the call that emits it has succeeded, and dropped if that call fails. No
+    /// commit of `input`'s partition passes `input` until all in-sync replicas have the record. A failed
+    /// write is retried without a limit, and shows in the member's health. The record continues `input`'s
+    /// trace unless it has a `traceparent` header. With `troupe.exactly.once`, the record and `input`'s
+    /// offset are committed in one transaction. In a share group, `input` is accepted once the record is
+    /// stored.
     ///
     /// # Errors
-    /// Fails if the record is invalid or exceeds `troupe.output.record.max.bytes`, if `input` is already acknowledged or
-    /// its attempt has failed, or if the member is not running. Return the error from the handler, so that the failure
-    /// policy applies.
+    /// Fails if the record is invalid or exceeds `troupe.output.record.max.bytes`, if `input` is already
+    /// acknowledged or its attempt has failed, or if the member is not running. Return the error from the
+    /// handler, so that the failure policy applies.
     #[inline]
     pub fn emit<'a, T>(&self, input: &'a Record<T>, mut record: Outgoing<'a>) -> Result<(), OutputError> {
         let span =
@@ -77,12 +79,13 @@ impl Output {
         }
     }
 
-    /// Like [`emit`](Self::emit), for a record that is the result of several inputs, such as the sum of a batch. Pass any of
-    /// the batch's records as `input`.
+    /// Like [`emit`](Self::emit), for a record that is the result of several inputs, such as the sum of a
+    /// batch. Pass any of the batch's records as `input`.
     ///
-    /// If the topic rejects the record, no input is skipped or dead-lettered for it. The partition waits instead, until the
-    /// topic accepts the record or it is [discarded](crate::ConsumerHandle::discard_output). In a share group, which has no
-    /// batches, this is the same as `emit`.
+    /// If the topic rejects the record, no input is skipped or dead-lettered for it. The partition waits
+    /// instead, until the topic accepts the record or it is
+    /// [discarded](crate::ConsumerHandle::discard_output). In a share group, which has no batches, this is
+    /// the same as `emit`.
     ///
     /// # Errors
     /// Those of [`emit`](Self::emit).
@@ -134,7 +137,8 @@ impl Output {
         staged.map_err(error)
     }
 
-    /// Emits a record of a partition's actor that has no input. `claim` is `None` unless that actor is running.
+    /// Emits a record of a partition's actor that has no input. `claim` is `None` unless that actor is
+    /// running.
     pub(crate) fn emit_unbound(
         &self,
         claim: Option<&Arc<OwnedPartition>>,
@@ -175,7 +179,8 @@ impl Output {
         });
     }
 
-    /// Binds a claim to this writer, and lets `stage` add the record of `span`, a result of `input`, to its output.
+    /// Binds a claim to this writer, and lets `stage` add the record of `span`, a result of `input`, to its
+    /// output.
     #[inline]
     fn stage(
         &self,
@@ -193,8 +198,9 @@ impl Output {
             return Err(OutputProblem::Invalid { why });
         }
 
-        // A seek does not wait for a pulled record that is committed, and nothing repeats that record. So its output must not
-        // wait for the next pull. With explicit acknowledgements or transactions, `Progress` refuses such output.
+        // A seek does not wait for a pulled record that is committed, and nothing repeats that record. So its
+        // output must not wait for the next pull. With explicit acknowledgements or transactions, `Progress`
+        // refuses such output.
         let is_committed = claim.is_pulled_and_committed(input);
         if is_committed && claim.gate.has_ended() {
             let why =
@@ -240,13 +246,15 @@ impl Output {
         Err(OutputProblem::Invalid { why })
     }
 
-    /// Writes a record that belongs to no input, and waits until all in-sync replicas have it. The future needs a tokio
-    /// runtime. Records are queued in the order in which their futures are first polled, and concurrent ones share
-    /// batches. If the future is dropped, the record may or may not be stored. It is never part of a transaction.
+    /// Writes a record that belongs to no input, and waits until all in-sync replicas have it. The future
+    /// needs a tokio runtime. Records are queued in the order in which their futures are first polled, and
+    /// concurrent ones share batches. If the future is dropped, the record may or may not be stored. It is
+    /// never part of a transaction.
     ///
     /// # Errors
-    /// Fails promptly if the record is refused, the topic is missing, an ACL is missing or the member is not running.
-    /// Other problems are retried for two minutes. [`OutputError::may_be_stored`] says whether an attempt may have succeeded.
+    /// Fails promptly if the record is refused, the topic is missing, an ACL is missing or the member is not
+    /// running. Other problems are retried for two minutes. [`OutputError::may_be_stored`] says whether an
+    /// attempt may have succeeded.
     pub fn send(
         &self,
         mut record: Outgoing<'_>,
@@ -279,7 +287,8 @@ impl Output {
 }
 
 impl Output {
-    /// An output that is not running yet. It `is_transactional` if the collector's records go to transactions.
+    /// An output that is not running yet. It `is_transactional` if the collector's records go to
+    /// transactions.
     pub(crate) fn new(
         collector: Arc<Collector>,
         buffer: Arc<Buffer>,

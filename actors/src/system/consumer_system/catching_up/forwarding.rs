@@ -1,10 +1,12 @@
-//! Finds the time up to which the records of some sources are forwarded, from the ends of their logs and the group's offsets.
+//! Finds the time up to which the records of some sources are forwarded, from the ends of their logs and the
+//! group's offsets.
 //!
-//! A member that forwards commits its output and its offsets in one transaction. So suppose that `payments-2` ends at offset 25
-//! at noon. Once the group has committed 25, the fed topic has all that was forwarded from the payments before noon.
+//! A member that forwards commits its output and its offsets in one transaction. So suppose that `payments-2`
+//! ends at offset 25 at noon. Once the group has committed 25, the fed topic has all that was forwarded from
+//! the payments before noon.
 //!
-//! A *round* follows the ends of one moment. If a source is fed itself, its end counts only after its own sources are forwarded.
-//! Rounds overlap, or a wait that begins just after a round would last for two.
+//! A *round* follows the ends of one moment. If a source is fed itself, its end counts only after its own
+//! sources are forwarded. Rounds overlap, or a wait that begins just after a round would last for two.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -96,7 +98,8 @@ impl Forwarding {
                 return;
             }
 
-            // The logs were listed after the offsets were read, so they have what the finished stage has forwarded.
+            // The logs were listed after the offsets were read, so they have what the finished stage has
+            // forwarded.
             round.unfinished = self.goals(round.stage, observation);
         }
     }

@@ -1,10 +1,12 @@
 //! The offsets that a member must reach to have caught up, and what it still waits for.
 //!
-//! * A log's goal is its high watermark at the first listing, also under `read_committed`. Suppose that a transaction is
-//!   open at offset 10, and another producer has had offset 12 acknowledged. The last stable offset is 10, so a member that
-//!   stopped there would lack a record that its writer knows to be stored.
-//! * The position is compared, not the last record's offset, because a log can end in a transaction marker or a gap.
-//! * A position counts only once a fetch has confirmed it. A stored offset may be beyond the log, and await its reset.
+//! * A log's goal is its high watermark at the first listing, also under `read_committed`. Suppose that a
+//!   transaction is open at offset 10, and another producer has had offset 12 acknowledged. The last stable
+//!   offset is 10, so a member that stopped there would lack a record that its writer knows to be stored.
+//! * The position is compared, not the last record's offset, because a log can end in a transaction marker or
+//!   a gap.
+//! * A position counts only once a fetch has confirmed it. A stored offset may be beyond the log, and await
+//!   its reset.
 //! * The listing is repeated, because a truncated or recreated log never reaches its former end.
 
 use std::fmt;
@@ -37,7 +39,8 @@ pub(crate) struct Goal {
     member: ConsumerHandle,
     scope: Scope,
     began: Instant,
-    /// Each log's high watermark when it was first listed. It has an entry for every log with bounds in `listing`.
+    /// Each log's high watermark when it was first listed. It has an entry for every log with bounds in
+    /// `listing`.
     first_ends: OrderedMap<TopicPartition, i64>,
     /// The last listing, or why it failed.
     listing: Result<Listing, String>,
@@ -45,10 +48,12 @@ pub(crate) struct Goal {
     /// Since when every successful listing has lacked a topic or a partition that the application has named.
     missing_since: Option<Instant>,
     allows_missing_topics: bool,
-    /// How long a topic or a partition may be missing, and durable state unusable, if the application has said so.
+    /// How long a topic or a partition may be missing, and durable state unusable, if the application has
+    /// said so.
     patience: Option<Duration>,
     shared: Option<SharedListings>,
-    /// For a job: the timers of durable state that could fire at this time, in Unix milliseconds, must be committed too.
+    /// For a job: the timers of durable state that could fire at this time, in Unix milliseconds, must be
+    /// committed too.
     timers_until: Option<i64>,
 }
 
@@ -91,8 +96,8 @@ impl fmt::Display for Wait {
             Self::Failed(error) => error.fmt(f),
             Self::Transaction { partition, offset } => write!(
                 f,
-                "{partition} has an open transaction at offset {offset}, which hides the later records until its \
-                 producer ends it or it times out"
+                "{partition} has an open transaction at offset {offset}, which hides the later records until \
+                 its producer ends it or it times out"
             ),
             Self::Other(why) => f.write_str(why),
             Self::Behind { partition, position, goal } => {
@@ -147,7 +152,8 @@ impl Goal {
         Self { shared: Some(shared), ..self }
     }
 
-    /// Gives the goal [waits for timers](Self::timer_waits) that could fire at this time, in Unix milliseconds.
+    /// Gives the goal [waits for timers](Self::timer_waits) that could fire at this time, in Unix
+    /// milliseconds.
     pub(super) fn with_timers_until(self, time: i64) -> Self {
         Self { timers_until: Some(time), ..self }
     }
@@ -162,7 +168,8 @@ impl Goal {
         self.allows_missing_topics && self.missing_since.is_some()
     }
 
-    /// Lists the logs if that is due, and returns what the member's own partitions wait for. Fails if the member has ended.
+    /// Lists the logs if that is due, and returns what the member's own partitions wait for. Fails if the
+    /// member has ended.
     pub(crate) async fn check(&mut self) -> Result<Vec<Wait>, CatchUpError> {
         self.list_if_due().await?;
         Ok(self.waits())
@@ -182,7 +189,8 @@ impl Goal {
             return Err(self.member.why_ended().await);
         };
 
-        // A member that has just started soon knows its partitions, so the first listings follow each other quickly.
+        // A member that has just started soon knows its partitions, so the first listings follow each other
+        // quickly.
         self.listing_due = Instant::now() + self.began.elapsed().clamp(POLL_INTERVAL, LISTING_INTERVAL);
 
         if let Ok(listing) = &listing {
@@ -235,7 +243,8 @@ impl Goal {
         Log { start: bounds.start, goal, end: bounds.end, needed, claim: self.member.registry.get(key) }
     }
 
-    /// What the member's own partitions wait for, by the last listing. The result is empty if the member has caught up.
+    /// What the member's own partitions wait for, by the last listing. The result is empty if the member has
+    /// caught up.
     pub(crate) fn waits(&self) -> Vec<Wait> {
         let listing = match &self.listing {
             Ok(listing) => listing,
@@ -298,8 +307,8 @@ impl Goal {
         if is_overdue { Some(Wait::Failed(error)) } else { Some(Wait::Other(error.to_string())) }
     }
 
-    /// Returns an obstacle for each of the member's partitions that has work left. Returns `None` if one of them has no
-    /// obstacle, and so may still finish without an operator. Stopped partitions are left out.
+    /// Returns an obstacle for each of the member's partitions that has work left. Returns `None` if one of
+    /// them has no obstacle, and so may still finish without an operator. Stopped partitions are left out.
     pub(super) fn obstacles(&self) -> Option<Vec<Obstacle>> {
         let listing = self.listing.as_ref().ok()?;
         let mut obstacles = Vec::new();
@@ -339,7 +348,8 @@ impl Goal {
         Some(obstacles)
     }
 
-    /// What the member waits for in one log. `None` if it has caught up there, or the partition is not its own.
+    /// What the member waits for in one log. `None` if it has caught up there, or the partition is not its
+    /// own.
     fn wait_in_log(
         &self,
         key: &TopicPartition,
@@ -354,12 +364,13 @@ impl Goal {
         }
     }
 
-    /// What a claim waits for, or `None` if it has handled the records before `goal` and their output is stored.
+    /// What a claim waits for, or `None` if it has handled the records before `goal` and their output is
+    /// stored.
     fn wait_of_claim(&self, claim: &OwnedPartition, goal: i64) -> Option<Wait> {
         let partition = claim.topic_partition.clone();
 
-        // Other threads change the claim meanwhile. In this order, neither a reset nor the release of output can fall
-        // between the reads unseen.
+        // Other threads change the claim meanwhile. In this order, neither a reset nor the release of output
+        // can fall between the reads unseen.
         let is_confirmed = self.is_confirmed(claim);
         let handled = claim.positions.handled();
         let position = match claim.positions.held_by_output() {
@@ -374,8 +385,8 @@ impl Goal {
             return Some(self.with_time_for_operator(claim, wait));
         }
 
-        // Under `read_committed`, the claim's high watermark is the last stable offset. If that lies before the goal,
-        // an open transaction begins there.
+        // Under `read_committed`, the claim's high watermark is the last stable offset. If that lies before
+        // the goal, an open transaction begins there.
         let is_at_stable_end = self.member.config.isolation_level == IsolationLevel::ReadCommitted
             && is_confirmed
             && position == claim.log.high_watermark();
@@ -392,8 +403,8 @@ impl Goal {
 
     /// Whether a broker has accepted the claim's position.
     ///
-    /// That takes a fetch since the wait began. An earlier fetch is enough if the next one may be held back: the claim
-    /// is halted, has records that are not handled yet, or waits for its delay.
+    /// That takes a fetch since the wait began. An earlier fetch is enough if the next one may be held back:
+    /// the claim is halted, has records that are not handled yet, or waits for its delay.
     fn is_confirmed(&self, claim: &OwnedPartition) -> bool {
         if claim.commits.incarnation.is_outdated() || claim.gate.is_closed() {
             return false;
@@ -439,7 +450,8 @@ fn wait_for_start_offset(claim: &OwnedPartition) -> Option<Wait> {
             // A seek to a stored offset can pass output that is missing.
             let other_advice = if claim.start.is_required() { "" } else { ", or seek" };
             let why = format!(
-                "rebalance listener {listener} has panicked or stopped before it chose the start; restart the process{other_advice}"
+                "rebalance listener {listener} has panicked or stopped before it chose the start; restart \
+                 the process{other_advice}"
             );
             Some(Wait::Failed(CatchUpError::Blocked { partition, why }))
         }

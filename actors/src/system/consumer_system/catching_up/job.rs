@@ -1,7 +1,7 @@
 //! Runs a member until its group has committed all that existed at the start.
 //!
-//! A member's own partitions are not enough: after a crash, the others can belong to a dead member until its session
-//! expires.
+//! A member's own partitions are not enough: after a crash, the others can belong to a dead member until its
+//! session expires.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -23,33 +23,36 @@ use crate::base::tasks::with_runtime;
 use crate::data::record::{HandlerError, HandlerResult};
 use crate::system::consumer_system::{ConsumerHandle, ShutdownOutcome};
 
-/// The interval between the commits of a member that has finished its partitions, and between its reads of the group.
+/// The interval between the commits of a member that has finished its partitions, and between its reads of
+/// the group.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type ManualCommit = Box<dyn FnMut() -> BoxFuture<'static, HandlerResult> + Send>;
 
 impl ConsumerHandle {
-    /// Runs the member as a job: waits until every record that the subscribed topics hold now is handled and committed,
-    /// and then [shuts down](Self::shutdown). Records that arrive meanwhile may be handled too. Call this at the end of
-    /// `main`, in place of [`run_until_terminated`](Self::run_until_terminated), whose signals end the job early.
+    /// Runs the member as a job: waits until every record that the subscribed topics hold now is handled and
+    /// committed, and then [shuts down](Self::shutdown). Records that arrive meanwhile may be handled too.
+    /// Call this at the end of `main`, in place of [`run_until_terminated`](Self::run_until_terminated),
+    /// whose signals end the job early.
     ///
-    /// In a group, the job also waits until the other members have committed their partitions, and takes over those of a
-    /// member that leaves or dies. It waits out delays, also those of retry topics, and any fault that can pass. For a deadline
-    /// or for manual commits, use [`job`](Self::job).
+    /// In a group, the job also waits until the other members have committed their partitions, and takes over
+    /// those of a member that leaves or dies. It waits out delays, also those of retry topics, and any fault
+    /// that can pass. For a deadline or for manual commits, use [`job`](Self::job).
     ///
-    /// With durable state, each member also commits those timers and expiries of its partitions that could fire at its start.
-    /// With `fed_by`, the job ends only after the actors have handled what was forwarded.
+    /// With durable state, each member also commits those timers and expiries of its partitions that could
+    /// fire at its start. With `fed_by`, the job ends only after the actors have handled what was forwarded.
     ///
     /// # Errors
-    /// [`CatchUpError::Stopped`], [`CatchUpError::Missing`] or [`CatchUpError::Blocked`], once the member's other
-    /// partitions are finished; [`CatchUpError::Ended`] after a signal or a failed start; [`CatchUpError::NotCommitted`];
-    /// [`CatchUpError::ReleaseFailed`].
+    /// [`CatchUpError::Stopped`], [`CatchUpError::Missing`] or [`CatchUpError::Blocked`], once the member's
+    /// other partitions are finished; [`CatchUpError::Ended`] after a signal or a failed start;
+    /// [`CatchUpError::NotCommitted`]; [`CatchUpError::ReleaseFailed`].
     /// The member has then shut down. After [`CatchUpError::ManualCommits`] it keeps running.
     pub async fn run_to_end(&self) -> Result<ShutdownOutcome, CatchUpError> {
         self.job().run().await
     }
 
-    /// Returns a job like that of [`run_to_end`](Self::run_to_end), which can have a deadline and its own commits.
+    /// Returns a job like that of [`run_to_end`](Self::run_to_end), which can have a deadline and its own
+    /// commits.
     pub fn job(&self) -> Job {
         Job { member: self.clone(), limit: None, patience: None, commit: None }
     }
@@ -69,33 +72,35 @@ pub struct Job {
     limit: Option<Duration>,
     /// Set by [`Job::wait_for_operator`].
     patience: Option<Duration>,
-    /// The closure of [`Job::commit_with`]. It is locked, because the members that were added to `member` call it too.
+    /// The closure of [`Job::commit_with`]. It is locked, because the members that were added to `member`
+    /// call it too.
     commit: Option<tokio::sync::Mutex<ManualCommit>>,
 }
 
 impl Job {
-    /// Ends the job with [`CatchUpError::Deadline`] if it is not finished after `limit`. The member then shuts down as
-    /// usual, which takes further time, and the next run continues at its commits.
+    /// Ends the job with [`CatchUpError::Deadline`] if it is not finished after `limit`. The member then
+    /// shuts down as usual, which takes further time, and the next run continues at its commits.
     pub fn within(mut self, limit: Duration) -> Self {
         self.limit = Some(limit);
         self
     }
 
     /// Sets how long the job waits for an operator before it ends with [`CatchUpError::Missing`] or
-    /// [`CatchUpError::Blocked`] (default 15 s). Raise this if its topics or their ACLs may be created after it has started.
-    /// With `Duration::MAX`, only [`within`](Self::within) ends that wait.
+    /// [`CatchUpError::Blocked`] (default 15 s). Raise this if its topics or their ACLs may be created after
+    /// it has started. With `Duration::MAX`, only [`within`](Self::within) ends that wait.
     ///
-    /// The job then also waits so long before it ends with [`CatchUpError::Stopped`] for durable state that cannot be used, such
-    /// as a missing changelog.
+    /// The job then also waits so long before it ends with [`CatchUpError::Stopped`] for durable state that
+    /// cannot be used, such as a missing changelog.
     pub fn wait_for_operator(mut self, limit: Duration) -> Self {
         self.patience = Some(limit);
         self
     }
 
-    /// Lets the job run with `enable.auto.commit=false`. The job calls `commit` whenever the member has handled the records
-    /// of its partitions, so possibly many times. That call must store what the handlers have buffered, and commit
-    /// it. Handlers continue meanwhile, so use [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit), which commits
-    /// only what is stored. Its error ends the job with [`CatchUpError::NotCommitted`].
+    /// Lets the job run with `enable.auto.commit=false`. The job calls `commit` whenever the member has
+    /// handled the records of its partitions, so possibly many times. That call must store what the handlers
+    /// have buffered, and commit it. Handlers continue meanwhile, so use
+    /// [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit), which commits only what is stored.
+    /// Its error ends the job with [`CatchUpError::NotCommitted`].
     pub fn commit_with<F, E>(mut self, mut commit: impl FnMut() -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
@@ -152,7 +157,8 @@ impl Job {
         result
     }
 
-    /// Runs the part of each of the `members`, within the job's limit. A missed deadline says what they were waiting for.
+    /// Runs the part of each of the `members`, within the job's limit. A missed deadline says what they were
+    /// waiting for.
     async fn finish_in_time(&self, members: &[ConsumerHandle]) -> Result<Vec<OwnOffsets>, CatchUpError> {
         let mut parts = Vec::from_iter(members.iter().map(|member| MemberJob::new(self, member)));
         let finished = self.finish(&mut parts);
@@ -261,7 +267,8 @@ impl<'a> MemberJob<'a> {
 
     /// Finishes the subscribed topics, and then each stage of retry topics and fed topics.
     ///
-    /// A stage's ends are listed only after the stage before has finished, so they include the records that it has added.
+    /// A stage's ends are listed only after the stage before has finished, so they include the records that
+    /// it has added.
     async fn run(&mut self) -> Result<OwnOffsets, CatchUpError> {
         let mut offsets = OwnOffsets::Committed;
         let began = clock::millis(clock::now());
@@ -288,7 +295,8 @@ impl<'a> MemberJob<'a> {
         Ok(offsets)
     }
 
-    /// Waits until this member has handled and committed its partitions of `goal`, and the other members theirs.
+    /// Waits until this member has handled and committed its partitions of `goal`, and the other members
+    /// theirs.
     async fn finish(&mut self, goal: &mut Goal) -> Result<OwnOffsets, CatchUpError> {
         let mut idle_since = Instant::now();
 
@@ -317,8 +325,9 @@ impl<'a> MemberJob<'a> {
             let wait = match (own, unfinished_by_others(goal, &others).or(doubtful_owner)) {
                 (Err(wait), _) => wait,
                 (Ok(offsets), None) => return Ok(offsets),
-                // Two members whose commits both stay short of the goal would wait for each other for ever. So this one
-                // leaves once no partition can belong to a dead member, and the one that stays takes over its partitions.
+                // Two members whose commits both stay short of the goal would wait for each other for ever.
+                // So this one leaves once no partition can belong to a dead member, and the one that stays
+                // takes over its partitions.
                 (Ok(OwnOffsets::ShortOfGoal), Some(why)) if self.has_outlasted_sessions(idle_since).await => {
                     tracing::warn!(%why, "the job leaves the remaining partitions to their running owners");
                     return Ok(OwnOffsets::ShortOfGoal);
@@ -333,7 +342,8 @@ impl<'a> MemberJob<'a> {
         }
     }
 
-    /// Whether this member has handled the records of its own partitions of `goal`. Fails if only an operator can help it to.
+    /// Whether this member has handled the records of its own partitions of `goal`. Fails if only an operator
+    /// can help it to.
     async fn has_handled_records(&mut self, goal: &mut Goal) -> Result<bool, CatchUpError> {
         let waits = goal.check().await?;
         let Some(wait) = next_wait(&waits)? else { return Ok(true) };
@@ -343,8 +353,8 @@ impl<'a> MemberJob<'a> {
         Ok(false)
     }
 
-    /// Handles what was forwarded to this member's partitions although `failed_stage` is unfinished. Their timers would wait
-    /// for that stage, so they are left to the next run.
+    /// Handles what was forwarded to this member's partitions although `failed_stage` is unfinished. Their
+    /// timers would wait for that stage, so they are left to the next run.
     async fn finish_fed_topics_after(&mut self, failed_stage: usize) {
         let fed_topics = &self.member.fed_topics;
         let mut later = fed_topics.topics();
@@ -386,7 +396,8 @@ impl<'a> MemberJob<'a> {
         Ok(())
     }
 
-    /// Makes `wait` known to the log, to the error of a missed deadline and, for a transaction, to the member's health.
+    /// Makes `wait` known to the log, to the error of a missed deadline and, for a transaction, to the
+    /// member's health.
     fn report_wait(&mut self, wait: &Wait) {
         self.reminder.note(wait);
         self.waits_for = Some(wait.to_string());
@@ -401,8 +412,8 @@ impl<'a> MemberJob<'a> {
         }
     }
 
-    /// The committed offsets of the partitions that have an owner. The logs are listed afterwards, so that no valid offset
-    /// is beyond their ends.
+    /// The committed offsets of the partitions that have an owner. The logs are listed afterwards, so that no
+    /// valid offset is beyond their ends.
     async fn offsets_of_others(
         &self,
         goal: &mut Goal,
@@ -452,7 +463,8 @@ impl<'a> MemberJob<'a> {
     }
 }
 
-/// Compares the member's commits with the goal. Fails with a wait while another commit would advance one of them.
+/// Compares the member's commits with the goal. Fails with a wait while another commit would advance one of
+/// them.
 fn own_offsets(goal: &Goal) -> Result<OwnOffsets, Wait> {
     let mut offsets = OwnOffsets::Committed;
 
@@ -470,7 +482,8 @@ fn own_offsets(goal: &Goal) -> Result<OwnOffsets, Wait> {
     Ok(offsets)
 }
 
-/// The wait for the first log whose end is unknown, or that this member has not claimed and nobody has `committed`.
+/// The wait for the first log whose end is unknown, or that this member has not claimed and nobody has
+/// `committed`.
 fn unfinished_by_others(goal: &Goal, committed: &OrderedMap<TopicPartition, i64>) -> Option<Wait> {
     goal.logs().find_map(|(key, log)| match log {
         Err(why) => Some(Wait::Other(format!("the end of {key} is unknown: {why}"))),

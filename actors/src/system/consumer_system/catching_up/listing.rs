@@ -22,7 +22,8 @@ use crate::system::consumer_system::{ConsumerSystem, Parts};
 /// Which logs to list.
 #[derive(Clone)]
 pub(crate) enum Scope {
-    /// Stage n is the nth retry topic of each failure policy, and the fed topics of that stage. Stage 0 is all others.
+    /// Stage n is the nth retry topic of each failure policy, and the fed topics of that stage. Stage 0 is
+    /// all others.
     Stage(usize),
     Topics(Topics),
     Partition(TopicPartition),
@@ -44,7 +45,8 @@ pub(super) struct ListLogs {
 #[derive(Default)]
 pub(super) struct Listing {
     pub(super) logs: OrderedMap<TopicPartition, Bounds>,
-    /// For each log that ends in a gap, the offsets whose batches the cleaner has removed. No position will pass them.
+    /// For each log that ends in a gap, the offsets whose batches the cleaner has removed. No position will
+    /// pass them.
     pub(super) tails: OrderedMap<TopicPartition, Range<i64>>,
     /// A topic or a partition that the application has named, and that does not exist.
     pub(super) missing: Option<String>,
@@ -177,7 +179,8 @@ async fn assignment(parts: &Parts) -> Option<Assignment> {
     let state = parts.group_session.send(DescribeMembership).await.map(|membership| membership.state);
     let mut assignment = parts.coordinator.send(DescribeAssignment).await.ok().flatten()?;
 
-    // While the member waits for its assignment, the rebalance machine is idle. Only the session knows of that rebalance.
+    // While the member waits for its assignment, the rebalance machine is idle. Only the session knows of
+    // that rebalance.
     if matches!(state, Ok(MembershipState::Joining | MembershipState::Rebalancing)) {
         assignment.partitions = None;
     }

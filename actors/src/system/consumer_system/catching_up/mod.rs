@@ -58,9 +58,11 @@ pub enum CatchUpError {
         /// The failure.
         why: String,
     },
-    /// A subscribed topic or a chosen partition has been missing for 15 s, or the time of [`Job::wait_for_operator`].
+    /// A subscribed topic or a chosen partition has been missing for 15 s, or the time of
+    /// [`Job::wait_for_operator`].
     #[error(
-        "{0} does not exist, or an ACL hides it; correct the name, create it, or grant Describe and Read on it"
+        "{0} does not exist, or an ACL hides it; correct the name, create it, or grant Describe and Read on \
+         it"
     )]
     Missing(String),
     /// The partition is not assigned to this member.
@@ -69,13 +71,14 @@ pub enum CatchUpError {
     /// The member failed to start, or a signal or a shutdown ended it first. The text gives the cause.
     #[error("the member ended before it had caught up: {0}")]
     Ended(String),
-    /// A job has handled its records, but the last flush or commit did not finish. The next run repeats those records.
+    /// A job has handled its records, but the last flush or commit did not finish. The next run repeats those
+    /// records.
     #[error("the job's last records are not committed: {0}")]
     NotCommitted(String),
     /// A job cannot run, because the application commits its offsets itself. The member keeps running.
     #[error(
-        "run_to_end needs automatic commits; set auto.commit.enable=true, or run member.job().commit_with(..), which \
-         calls your own commit"
+        "run_to_end needs automatic commits; set auto.commit.enable=true, or run \
+         member.job().commit_with(..), which calls your own commit"
     )]
     ManualCommits,
     /// The member belongs to a share group, and has no position that could reach the end of a log.
@@ -83,8 +86,8 @@ pub enum CatchUpError {
         "a member of a share group has no position to catch up with; watch the lag in Status::share instead"
     )]
     ShareGroup,
-    /// A job cannot finish a partition until an operator acts, for example by creating a topic, granting an ACL or skipping a
-    /// timer that keeps failing.
+    /// A job cannot finish a partition until an operator acts, for example by creating a topic, granting an
+    /// ACL or skipping a timer that keeps failing.
     #[error("{partition} cannot be finished: {why}")]
     #[non_exhaustive]
     Blocked {
@@ -96,23 +99,26 @@ pub enum CatchUpError {
     /// A job has not finished [within](Job::within) its time. The text says what it was waiting for.
     #[error("the job has reached its deadline: {0}")]
     Deadline(String),
-    /// A job has handled its records, but `on_revoked` or a listener could not store its state at the shutdown.
+    /// A job has handled its records, but `on_revoked` or a listener could not store its state at the
+    /// shutdown.
     #[error("the job has handled its records, but {0}")]
     ReleaseFailed(String),
 }
 
 impl ConsumerHandle {
-    /// Waits until this member and its [added](Self::subscribe) members have handled every record that their partitions
-    /// hold now, and have stored its output. A record that was skipped, dead-lettered or moved to a retry topic counts as
-    /// handled. A topic with `fed_by` follows its sources, so what this member has forwarded to its own partitions is handled too.
+    /// Waits until this member and its [added](Self::subscribe) members have handled every record that their
+    /// partitions hold now, and have stored its output. A record that was skipped, dead-lettered or moved to
+    /// a retry topic counts as handled. A topic with `fed_by` follows its sources, so what this member has
+    /// forwarded to its own partitions is handled too.
     ///
-    /// The wait outlasts the first join, rebalances, pauses and outages, so wrap it in a timeout if you need a limit. With
-    /// `read_committed` it also outlasts the transactions that are open now. Other members' partitions do not count, and after a
-    /// crash those include the partitions of the dead process. To finish a topic, use [`job`](Self::job) instead.
+    /// The wait outlasts the first join, rebalances, pauses and outages, so wrap it in a timeout if you need
+    /// a limit. With `read_committed` it also outlasts the transactions that are open now. Other members'
+    /// partitions do not count, and after a crash those include the partitions of the dead process. To finish
+    /// a topic, use [`job`](Self::job) instead.
     ///
     /// # Errors
-    /// [`CatchUpError::Stopped`], [`CatchUpError::Missing`], or [`CatchUpError::Blocked`] if a rebalance listener has
-    /// panicked before it chose a start, once all other partitions have caught up;
+    /// [`CatchUpError::Stopped`], [`CatchUpError::Missing`], or [`CatchUpError::Blocked`] if a rebalance
+    /// listener has panicked before it chose a start, once all other partitions have caught up;
     /// [`CatchUpError::Ended`].
     pub async fn caught_up(&self) -> Result<(), CatchUpError> {
         let members = self.with_added().await;
@@ -125,8 +131,8 @@ impl ConsumerHandle {
     /// Waits until one partition has [caught up](Self::caught_up): all records that it holds now are handled.
     ///
     /// # Errors
-    /// [`CatchUpError::NotOwned`] if the partition is not assigned to this member, or is revoked during the wait;
-    /// [`CatchUpError::Stopped`]; [`CatchUpError::Ended`].
+    /// [`CatchUpError::NotOwned`] if the partition is not assigned to this member, or is revoked during the
+    /// wait; [`CatchUpError::Stopped`]; [`CatchUpError::Ended`].
     pub async fn partition_caught_up(&self, topic: &str, partition: i32) -> Result<(), CatchUpError> {
         let partition = TopicPartition::new(topic, partition);
 
@@ -140,7 +146,8 @@ impl ConsumerHandle {
         Err(CatchUpError::NotOwned(partition))
     }
 
-    /// Waits until this member alone has caught up with its subscribed topics, each fed topic after its sources.
+    /// Waits until this member alone has caught up with its subscribed topics, each fed topic after its
+    /// sources.
     async fn reach_subscribed(&self) -> Result<(), CatchUpError> {
         let mut outcome = self.reach(Scope::Stage(0)).await;
 
@@ -156,7 +163,8 @@ impl ConsumerHandle {
         self.reach_goal(Goal::new(self, scope)).await
     }
 
-    /// Whether one of this member's own partitions catches up. The wait may begin a little later, to share its requests.
+    /// Whether one of this member's own partitions catches up. The wait may begin a little later, to share
+    /// its requests.
     #[cfg(feature = "state")]
     pub(crate) async fn catch_up_sharing(&self, partition: TopicPartition, shared: SharedListings) -> bool {
         let goal = Goal::new(self, Scope::Partition(partition)).sharing(shared);

@@ -1,6 +1,7 @@
 //! The faults that a job does not wait out, because they last until an operator acts.
 //!
-//! A service keeps retrying them, and its health calls the operator. Nobody watches the health of a job, so it must end.
+//! A service keeps retrying them, and its health calls the operator. Nobody watches the health of a job, so
+//! it must end.
 
 use std::time::Duration;
 
@@ -18,8 +19,8 @@ pub(super) struct Obstacle {
 
 /// How far a partition with an obstacle has come. A change restarts the [`ObstacleTimer`].
 ///
-/// A failure policy that gives up one rejected record after another always has an obstacle, but keeps changing this. Such a
-/// partition makes progress, so the job must not end.
+/// A failure policy that gives up one rejected record after another always has an obstacle, but keeps
+/// changing this. Such a partition makes progress, so the job must not end.
 #[derive(Clone, PartialEq, Eq)]
 struct Standing {
     partition: TopicPartition,
@@ -83,8 +84,8 @@ fn why_unfetched(claim: &OwnedPartition) -> Option<String> {
         return Some(why);
     }
 
-    // An offset reset waits for the rebalance listener, which may choose another start. One that is merely late may
-    // still answer, so it is no obstacle.
+    // An offset reset waits for the rebalance listener, which may choose another start. One that is merely
+    // late may still answer, so it is no obstacle.
     let is_listener_dead = claim.start.answer() == ListenerAnswer::Failed;
     if is_listener_dead && claim.problems.fetch_failure().is_some() {
         return claim.start.why_reset_waits(claim.positions.fetched());
@@ -94,7 +95,8 @@ fn why_unfetched(claim: &OwnedPartition) -> Option<String> {
 
 /// The ACL or the room that the claim's durable state lacks.
 ///
-/// Only a join counts as full. A job with other durable state waits for room, which expiries in other partitions can make.
+/// Only a join counts as full. A job with other durable state waits for room, which expiries in other
+/// partitions can make.
 fn what_state_lacks(claim: &OwnedPartition) -> Option<String> {
     if !claim.has_state() {
         return None;
@@ -120,7 +122,8 @@ impl ObstacleTimer {
         Self { patience, standings: Vec::new(), since: None }
     }
 
-    /// Fails once the same `obstacles` have been all that is left for too long. `None` means that other work is left.
+    /// Fails once the same `obstacles` have been all that is left for too long. `None` means that other work
+    /// is left.
     pub(super) fn check(&mut self, obstacles: Option<Vec<Obstacle>>) -> Result<(), CatchUpError> {
         let obstacles = obstacles.unwrap_or_default();
 

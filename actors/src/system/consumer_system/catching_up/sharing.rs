@@ -1,6 +1,7 @@
 //! The requests for the ends of one topic's logs, which all partitions with due timers share.
 //!
-//! Each leader has a request of its own, so that a broker that hangs delays only the timers of its partitions.
+//! Each leader has a request of its own, so that a broker that hangs delays only the timers of its
+//! partitions.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -46,7 +47,8 @@ impl SharedListings {
         self.0.leaders.response(now.checked_sub(LEADERS_MAX_AGE).unwrap_or(now), request).await
     }
 
-    /// Returns the bounds of a log as they are now or later. `request` asks `leader` for those of all the member's partitions.
+    /// Returns the bounds of a log as they are now or later. `request` asks `leader` for those of all the
+    /// member's partitions.
     pub(super) async fn bounds(
         &self,
         leader: i32,

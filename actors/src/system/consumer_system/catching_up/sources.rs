@@ -1,7 +1,8 @@
 //! Lets the timers of a fed topic wait until the group has forwarded the records that its sources hold.
 //!
-//! Each partition with a due timer keeps asking for a *check*, and all of them share its requests. The `ConsumerSystem` makes the
-//! checks, because a partition's actor can be busy for long, and must not hold up the timers of the others.
+//! Each partition with a due timer keeps asking for a *check*, and all of them share its requests. The
+//! `ConsumerSystem` makes the checks, because a partition's actor can be busy for long, and must not hold up
+//! the timers of the others.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -73,8 +74,8 @@ impl SourceWait {
         Self(Arc::new(Shared { check: SharedRequest::new(CHECK_SPACING), checker: Mutex::new(checker) }))
     }
 
-    /// Waits until the records that the sources hold now are forwarded, and meanwhile keeps the report of the claim `key` current.
-    /// Returns `false` if the member or the claim ends before.
+    /// Waits until the records that the sources hold now are forwarded, and meanwhile keeps the report of the
+    /// claim `key` current. Returns `false` if the member or the claim ends before.
     pub(crate) async fn until_forwarded(&self, member: &ConsumerHandle, key: &TopicPartition) -> bool {
         let since = Instant::now();
 
@@ -233,7 +234,9 @@ impl Checker {
 
         let last_stable_offset = admin.clone().with_read_committed(true).offset_at(key, LATEST).await;
         let description = if last_stable_offset == Ok(offset) {
-            "a transaction is open there, which hides the later records until its producer ends it or it times out".to_owned()
+            "a transaction is open there, which hides the later records until its producer ends it or it \
+             times out"
+                .to_owned()
         } else {
             describe_owner(admin, &parts.config.group_id, key).await
         };
@@ -313,8 +316,8 @@ async fn describe_owner(admin: &KafkaAdmin, group: &str, key: &TopicPartition) -
     }
 }
 
-/// Returns those of these offsets that have no committed record. If the cleaner has removed the last batches of a log, no
-/// member's position passes them, and so no commit does.
+/// Returns those of these offsets that have no committed record. If the cleaner has removed the last batches
+/// of a log, no member's position passes them, and so no commit does.
 async fn find_gaps(admin: KafkaAdmin, read: ReadOptions, mut offsets: Offsets) -> Offsets {
     let options = PartitionReadOptions {
         until: ReadUntil::HighWatermark,

@@ -1,7 +1,8 @@
 //! Makes a job wait until the timers of durable state that could fire at its start are committed.
 //!
-//! Committed offsets say nothing about timers. So each member waits for those of its own partitions, and for proof that the
-//! owners of the others are alive. The timers of a fed topic also need its sources, whose faults therefore end the job.
+//! Committed offsets say nothing about timers. So each member waits for those of its own partitions, and for
+//! proof that the owners of the others are alive. The timers of a fed topic also need its sources, whose
+//! faults therefore end the job.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +21,8 @@ use crate::data::registry::OwnedPartition;
 use crate::services::admin::{AdminError, KafkaAdmin};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 
-/// What a claim waits for until it has committed the timers that could fire at `time`, in Unix milliseconds. That includes those
-/// which its records before the offset `goal` have set.
+/// What a claim waits for until it has committed the timers that could fire at `time`, in Unix milliseconds.
+/// That includes those which its records before the offset `goal` have set.
 pub(super) fn wait_for_timers(claim: &OwnedPartition, goal: i64, time: i64) -> Option<Wait> {
     if !claim.has_state() {
         return None;
@@ -44,10 +45,11 @@ pub(super) fn wait_for_timers(claim: &OwnedPartition, goal: i64, time: i64) -> O
     Some(wait_for_halt(claim, claim.positions.handled()).unwrap_or_else(other))
 }
 
-/// Judges the sources for which a job's timers have waited too long, although the job has finished their stage.
+/// Judges the sources for which a job's timers have waited too long, although the job has finished their
+/// stage.
 ///
-/// Suppose that a job finishes `payments` at noon, and that the restore of `checkout` lasts until 12:05. Its timers then wait for the
-/// payments up to 12:05, and one of those can stop its partition.
+/// Suppose that a job finishes `payments` at noon, and that the restore of `checkout` lasts until 12:05. Its
+/// timers then wait for the payments up to 12:05, and one of those can stop its partition.
 pub(super) struct StalledSources {
     goal: Goal,
     obstacle_timer: ObstacleTimer,
@@ -61,7 +63,8 @@ impl StalledSources {
         Self { goal, obstacle_timer: ObstacleTimer::new(patience.unwrap_or(GRACE)) }
     }
 
-    /// Fails as the stage of the sources would, if one of them is missing, or the member's own partition is stopped or blocked.
+    /// Fails as the stage of the sources would, if one of them is missing, or the member's own partition is
+    /// stopped or blocked.
     pub(super) async fn check(&mut self) -> Result<(), CatchUpError> {
         let waits = self.goal.check().await?;
         next_wait(&waits)?;
@@ -70,8 +73,8 @@ impl StalledSources {
     }
 }
 
-/// Asks whether a partition with durable state, among these that the member has not claimed, may belong to a dead member. The
-/// reply says why the job must wait.
+/// Asks whether a partition with durable state, among these that the member has not claimed, may belong to a
+/// dead member. The reply says why the job must wait.
 #[derive(Message)]
 #[rtype(result = "Option<String>")]
 pub(super) struct FindDoubtfulOwner {
@@ -97,8 +100,9 @@ impl Handler<FindDoubtfulOwner> for ConsumerSystem {
     }
 }
 
-/// A group is stable only after each of its members has responded to this member's join, so a member that was killed before has
-/// lost its partitions by then. With static members, only time proves that: they return without a rebalance, and outlast one.
+/// A group is stable only after each of its members has responded to this member's join, so a member that was
+/// killed before has lost its partitions by then. With static members, only time proves that: they return
+/// without a rebalance, and outlast one.
 async fn doubtful_owner(
     parts: &Parts,
     unclaimed: &[TopicPartition],
@@ -112,7 +116,10 @@ async fn doubtful_owner(
         Ok(Some(group)) if group.is_stable() => group,
         Ok(_) => return doubt(first),
         Err(error @ AdminError::Refused { .. }) => {
-            tracing::warn!(%error, "the job leaves the timers of other members to them, although they may have crashed");
+            tracing::warn!(
+                %error,
+                "the job leaves the timers of other members to them, although they may have crashed"
+            );
             return None;
         }
         Err(error) => return Some(format!("the owner of {first} is unknown: {error}")),

@@ -1,8 +1,8 @@
-//! What an operator does through the dashboard: looks at the record that holds up a partition, retries, skips or
-//! dead-letters it, discards a rejected total, and pauses or resumes the partition.
+//! What an operator does through the dashboard: looks at the record that holds up a partition, retries, skips
+//! or dead-letters it, discards a rejected total, and pauses or resumes the partition.
 //!
-//! An action on a record names its offset, and applies only while that record holds up the partition. A partition has one
-//! action at a time, so a repeated request cannot write a second letter.
+//! An action on a record names its offset, and applies only while that record holds up the partition. A
+//! partition has one action at a time, so a repeated request cannot write a second letter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 pub enum Action {
     /// Delivers the record at this offset again, at which the partition is stopped.
     Retry(i64),
-    /// Gives up the record at the first offset. The second must be the offset after it, or after its unreadable batch.
+    /// Gives up the record at the first offset. The second must be the offset after it, or after its
+    /// unreadable batch.
     Skip(i64, i64),
     /// Writes the record at this offset to the dead-letter topic, and gives it up.
     DeadLetter(i64),
@@ -91,7 +92,8 @@ pub struct BlockingRecord {
     pub next: i64,
     /// Whether [`Action::Retry`] applies.
     pub is_stopped: bool,
-    /// A rejected total holds up the partition instead of a record, so only [`Action::DiscardOutput`] applies.
+    /// A rejected total holds up the partition instead of a record, so only [`Action::DiscardOutput`]
+    /// applies.
     pub is_total: bool,
     /// A timer with this number fails instead of a record, so only [`Action::SkipTimer`] applies.
     pub timer: Option<u32>,
@@ -260,7 +262,8 @@ impl ConsumerSystem {
         Box::pin(fut::ready(result))
     }
 
-    /// Tells the stream of an action. The partitions that were stopped with the record's stream continue with it.
+    /// Tells the stream of an action. The partitions that were stopped with the record's stream continue with
+    /// it.
     fn continue_after(&mut self, claim: &OwnedPartition, action: Action) {
         let is_stopped_with_stream = |other: &OwnedPartition| {
             action.offset().is_some()
@@ -298,7 +301,16 @@ impl ConsumerSystem {
 
         let group = &self.parts.config.group_id;
         let why = result.as_ref().err().map(ToString::to_string);
-        tracing::warn!(target: log_target::ACTIONS, action = action.name(), group, %partition, offset = action.offset(), outcome, why, "an operator's action");
+        tracing::warn!(
+            target: log_target::ACTIONS,
+            action = action.name(),
+            group,
+            %partition,
+            offset = action.offset(),
+            outcome,
+            why,
+            "an operator's action"
+        );
 
         result
     }
@@ -391,7 +403,8 @@ async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> 
     letter.write(&claim).await.map_err(|error| ActionError::Failed(error.to_string()))?;
     give_up(parts, claim, input, GiveUpKind::ReportedByCaller).await.map_err(|_| {
         ActionError::Failed(format!(
-            "the letter is stored in {topic}, but the record has finished or its partition has moved meanwhile"
+            "the letter is stored in {topic}, but the record has finished or its partition has moved \
+             meanwhile"
         ))
     })
 }
@@ -477,8 +490,8 @@ pub(crate) fn no_timer(number: u32) -> ActionError {
     ActionError::Refused(format!("timer {number} is not failing; pass the number that health names now"))
 }
 
-/// The input at `offset`, if the status reports it as holding up the partition, or if it is the first record that a handler
-/// has not acknowledged.
+/// The input at `offset`, if the status reports it as holding up the partition, or if it is the first record
+/// that a handler has not acknowledged.
 fn blocking_input_at(claim: &OwnedPartition, offset: i64) -> Result<BlockingInput, ActionError> {
     if claim.credit.has_lost_actor() {
         return Err(ActionError::Refused(ACTOR_ENDED.to_owned()));
@@ -504,8 +517,8 @@ fn blocking_input_at(claim: &OwnedPartition, offset: i64) -> Result<BlockingInpu
     }
 }
 
-/// Whether a failure has stopped the partition at `offset`, or the output of that record is rejected and the give-up limit
-/// has refused a record of the partition.
+/// Whether a failure has stopped the partition at `offset`, or the output of that record is rejected and the
+/// give-up limit has refused a record of the partition.
 fn is_stopped_at(claim: &OwnedPartition, offset: i64) -> bool {
     let give_up_counts = claim.give_up_counts.get();
     let is_limited = give_up_counts.is_some_and(|counts| counts.has_refused(&claim.topic_partition));

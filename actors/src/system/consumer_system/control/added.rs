@@ -1,4 +1,5 @@
-//! Members that [`ConsumerHandle::subscribe`] adds at runtime. They share this member's group, [commits](super::offsets) and shutdown.
+//! Members that [`ConsumerHandle::subscribe`] adds at runtime. They share this member's group,
+//! [commits](super::offsets) and shutdown.
 
 use std::future::Future;
 

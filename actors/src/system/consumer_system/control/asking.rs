@@ -39,7 +39,8 @@ pub struct Ask<A> {
     partitioner: Option<Partitioner>,
     after: Option<i64>,
     caught_up: bool,
-    /// Whether the end of the log is requested from the leader, instead of taken from the known high watermark.
+    /// Whether the end of the log is requested from the leader, instead of taken from the known high
+    /// watermark.
     asks_leader: bool,
     awaits_commit: bool,
     within: Duration,
@@ -72,7 +73,10 @@ enum Readiness<A: Actor> {
 #[non_exhaustive]
 pub enum AskError {
     /// This member does not own the partition, or its lease has expired.
-    #[error("ask {partition}: this member does not own the partition; ask {}", owner_text(.owner, .client_id))]
+    #[error(
+        "ask {partition}: this member does not own the partition; ask {}",
+        owner_text(.owner, .client_id)
+    )]
     #[non_exhaustive]
     NotOwner {
         /// The partition that was asked.
@@ -84,7 +88,8 @@ pub enum AskError {
     },
     /// A key cannot be mapped to a partition, because the member has not seen the topic.
     #[error(
-        "ask {0}: this member knows no partitions of the topic; check the subscription, or wait for the first rebalance"
+        "ask {0}: this member knows no partitions of the topic; check the subscription, or wait for the \
+         first rebalance"
     )]
     UnknownTopic(String),
     /// The partition's actor has another type.
@@ -102,9 +107,11 @@ pub enum AskError {
         /// What the question was waiting for.
         why: String,
     },
-    /// A key cannot be mapped to a partition, because Troupe lacks the mapping that the property `partitioner` names.
+    /// A key cannot be mapped to a partition, because Troupe lacks the mapping that the property
+    /// `partitioner` names.
     #[error(
-        "ask_key: partitioner={0} is not supported; call Ask::partitioner, or compute the partition for ask_partition"
+        "ask_key: partitioner={0} is not supported; call Ask::partitioner, or compute the partition for \
+         ask_partition"
     )]
     UnknownPartitioner(String),
 }
@@ -115,15 +122,17 @@ fn owner_text(owner: &Option<String>, client_id: &Option<String>) -> String {
 }
 
 impl ConsumerHandle {
-    /// Prepares a question to the actor that [`handle_partitions`](crate::Subscription::handle_partitions) or `handle_state`
-    /// has created for a partition, on this member or on one that was [added](Self::subscribe) to it.
+    /// Prepares a question to the actor that [`handle_partitions`](crate::Subscription::handle_partitions) or
+    /// `handle_state` has created for a partition, on this member or on one that was [added](Self::subscribe)
+    /// to it.
     pub fn ask_partition<A>(&self, topic: &str, partition: i32) -> Ask<A> {
         self.ask(topic, Target::Partition(partition))
     }
 
-    /// Like [`ask_partition`](Self::ask_partition), for the partition to which producers send `key`. Declare how they
-    /// hash keys in the property `troupe.input.partitioners`; otherwise `partitioner` applies. The member logs a warning if
-    /// a sample of the topic's recent keys contradicts that mapping. Adding partitions to a topic moves its keys.
+    /// Like [`ask_partition`](Self::ask_partition), for the partition to which producers send `key`. Declare
+    /// how they hash keys in the property `troupe.input.partitioners`; otherwise `partitioner` applies. The
+    /// member logs a warning if a sample of the topic's recent keys contradicts that mapping. Adding
+    /// partitions to a topic moves its keys.
     pub fn ask_key<A>(&self, topic: &str, key: impl AsRef<[u8]>) -> Ask<A> {
         self.ask(topic, Target::Key(key.as_ref().to_vec()))
     }
@@ -164,34 +173,36 @@ impl ConsumerHandle {
 }
 
 impl<A> Ask<A> {
-    /// Waits until the actor has handled the record at `offset`, so that a producer can read its own write. A record that
-    /// the failure policy has skipped or dead-lettered counts as handled.
+    /// Waits until the actor has handled the record at `offset`, so that a producer can read its own write. A
+    /// record that the failure policy has skipped or dead-lettered counts as handled.
     pub fn after(mut self, offset: i64) -> Self {
         self.after = Some(offset);
         self
     }
 
-    /// Waits until the actor has handled all records that the member knows of when it is asked. Without this, a new or
-    /// recreated actor answers from older state than its predecessor did, until it has caught up.
-    /// A record that was written a moment ago may be missing; see [`caught_up_with_leader`](Self::caught_up_with_leader).
+    /// Waits until the actor has handled all records that the member knows of when it is asked. Without this,
+    /// a new or recreated actor answers from older state than its predecessor did, until it has caught up. A
+    /// record that was written a moment ago may be missing; see
+    /// [`caught_up_with_leader`](Self::caught_up_with_leader).
     pub fn caught_up(mut self) -> Self {
         self.caught_up = true;
         self
     }
 
-    /// Requests the end of the log from the partition's leader, and waits until the actor has handled all records before
-    /// it. The answer then covers every write that was acknowledged with `acks=all` before the question. Under
-    /// `read_committed`, the wait includes the transactions that are open.
+    /// Requests the end of the log from the partition's leader, and waits until the actor has handled all
+    /// records before it. The answer then covers every write that was acknowledged with `acks=all` before the
+    /// question. Under `read_committed`, the wait includes the transactions that are open.
     pub fn caught_up_with_leader(mut self) -> Self {
         self.caught_up = true;
         self.asks_leader = true;
         self
     }
 
-    /// Withholds the answer until all that the actor had done before it is committed. Without this, an answer can show work
-    /// that an aborted transaction or a crash then undoes.
+    /// Withholds the answer until all that the actor had done before it is committed. Without this, an answer
+    /// can show work that an aborted transaction or a crash then undoes.
     ///
-    /// If that work is undone, or the partition moves first, the question fails with [`AskError::ActorEnded`].
+    /// If that work is undone, or the partition moves first, the question fails with
+    /// [`AskError::ActorEnded`].
     pub fn committed(mut self) -> Self {
         self.awaits_commit = true;
         self
@@ -203,15 +214,16 @@ impl<A> Ask<A> {
         self
     }
 
-    /// Sets how a key is mapped to its partition (default: by `troupe.input.partitioners`, or else by `partitioner`).
+    /// Sets how a key is mapped to its partition (default: by `troupe.input.partitioners`, or else by
+    /// `partitioner`).
     pub fn partitioner(mut self, partitioner: Partitioner) -> Self {
         self.partitioner = Some(partitioner);
         self
     }
 
-    /// Sends `message` to the actor's mailbox and returns its answer. The member checks its claim and its lease before it
-    /// sends the message and again after the answer, so no answer comes from a time when another member could own the
-    /// partition.
+    /// Sends `message` to the actor's mailbox and returns its answer. The member checks its claim and its
+    /// lease before it sends the message and again after the answer, so no answer comes from a time when
+    /// another member could own the partition.
     ///
     /// # Errors
     /// See [`AskError`]. The actor may have handled the message despite an error, so ask only to read.
@@ -257,7 +269,8 @@ impl<A> Ask<A> {
         Err(not_owner(partition, &view))
     }
 
-    /// The partition to ask. For a key, this also lets the member check the mapping against a sample of the topic.
+    /// The partition to ask. For a key, this also lets the member check the mapping against a sample of the
+    /// topic.
     async fn partition(&self) -> Result<TopicPartition, AskError> {
         let number = match &self.target {
             Target::Partition(number) => *number,
@@ -292,8 +305,8 @@ impl<A> Ask<A> {
     where
         A: Actor,
     {
-        // The position that the actor must reach. It is `NO_OFFSET` until it is known, and then stays, so that new records
-        // cannot prolong the wait.
+        // The position that the actor must reach. It is `NO_OFFSET` until it is known, and then stays, so
+        // that new records cannot prolong the wait.
         let mut log_end = if self.caught_up { NO_OFFSET } else { 0 };
 
         loop {
@@ -335,7 +348,8 @@ impl<A> Ask<A> {
         }
     }
 
-    /// Checks that the claim has an actor that has reached `log_end`, and has passed the offset of [`Self::after`].
+    /// Checks that the claim has an actor that has reached `log_end`, and has passed the offset of
+    /// [`Self::after`].
     fn readiness(&self, claim: &OwnedPartition, log_end: i64) -> Result<Readiness<A>, AskError>
     where
         A: Actor,
@@ -388,7 +402,8 @@ async fn until_committed(claim: &OwnedPartition, deadline: Instant) -> Result<()
     Ok(())
 }
 
-/// The error for a partition that this member may not answer for. It names the owner if `view` shows another member as that.
+/// The error for a partition that this member may not answer for. It names the owner if `view` shows another
+/// member as that.
 fn not_owner(partition: TopicPartition, view: &GroupView) -> AskError {
     let shown = view
         .partitions

@@ -1,8 +1,8 @@
 //! Commits for one of several buffers. No flush commits a record that another buffer has not stored yet.
 //!
-//! A buffer that belongs to an actor ends with it. Suppose that the actor has buffered 100 to 149 and then panics. Its
-//! successor buffers 150 to 169, and a commit of 170 would lose the first fifty. So the lost buffer still limits commits to
-//! 100, and the next flush has the records from there on delivered again.
+//! A buffer that belongs to an actor ends with it. Suppose that the actor has buffered 100 to 149 and then
+//! panics. Its successor buffers 150 to 169, and a commit of 170 would lose the first fifty. So the lost
+//! buffer still limits commits to 100, and the next flush has the records from there on delivered again.
 
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
@@ -20,12 +20,12 @@ use crate::data::registry::OwnedPartition;
 use crate::system::consumer_system::recovery::{Outcome, Reason, Recovery};
 use crate::system::consumer_system::{ConsumerSystem, Offsets};
 
-/// Commits the records of one buffer, where a member has several, such as one in each stream's actor. Created by
-/// [`Offsets::for_buffer`].
+/// Commits the records of one buffer, where a member has several, such as one in each stream's actor. Created
+/// by [`Offsets::for_buffer`].
 ///
-/// Use it with `enable.auto.commit=false`, and give every buffer of the member such a handle. Keep the handle with its buffer:
-/// when both are dropped, as by a panic of their actor, the next flush of any buffer has the unstored records delivered again.
-/// Clones stand for the same buffer.
+/// Use it with `enable.auto.commit=false`, and give every buffer of the member such a handle. Keep the handle
+/// with its buffer: when both are dropped, as by a panic of their actor, the next flush of any buffer has the
+/// unstored records delivered again. Clones stand for the same buffer.
 #[derive(Clone, Debug)]
 pub struct BufferOffsets {
     offsets: Offsets,
@@ -53,8 +53,8 @@ impl Drop for Owner {
 }
 
 impl Offsets {
-    /// Returns the handle for a new buffer of acknowledged records. Call this once for each buffer, such as in the factory of
-    /// a stream's actor.
+    /// Returns the handle for a new buffer of acknowledged records. Call this once for each buffer, such as
+    /// in the factory of a stream's actor.
     pub fn for_buffer(&self) -> BufferOffsets {
         let buffer = self.buffers.add();
         BufferOffsets {
@@ -65,19 +65,20 @@ impl Offsets {
 }
 
 impl BufferOffsets {
-    /// Notes that this buffer has `record`. Call this after you have put the record into the buffer, and before it is
-    /// acknowledged. Otherwise a flush in between could pass for one that has stored it.
+    /// Notes that this buffer has `record`. Call this after you have put the record into the buffer, and
+    /// before it is acknowledged. Otherwise a flush in between could pass for one that has stored it.
     pub fn add<T>(&self, record: &Record<T>) {
         if let Some((claim, _)) = record.source() {
             lock(&self.owner.buffer.unflushed).add(claim, record.offset());
         }
     }
 
-    /// Calls `flush`, and then commits the records that were acknowledged before that call. In each partition, the commit stops
-    /// at the first record that another buffer has not stored.
+    /// Calls `flush`, and then commits the records that were acknowledged before that call. In each
+    /// partition, the commit stops at the first record that another buffer has not stored.
     ///
-    /// `flush` must store the whole buffer, and must keep there what it could not store. The calls for one buffer take turns.
-    /// In an actor, run the returned future with `actix::spawn`, or return it as a `ResponseFuture`.
+    /// `flush` must store the whole buffer, and must keep there what it could not store. The calls for one
+    /// buffer take turns. In an actor, run the returned future with `actix::spawn`, or return it as a
+    /// `ResponseFuture`.
     ///
     /// # Errors
     /// Those of [`Offsets::flush_and_commit`].
@@ -112,7 +113,8 @@ impl BufferOffsets {
     }
 }
 
-/// The buffers of a member and of its added members, including lost ones whose records are not delivered again yet.
+/// The buffers of a member and of its added members, including lost ones whose records are not delivered
+/// again yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Buffers(Arc<AssertUnwindSafe<Mutex<Vec<Arc<Buffer>>>>>);
 
@@ -126,7 +128,8 @@ impl Buffers {
         buffer
     }
 
-    /// Lowers a mark to the first record that a buffer has not stored. Returns the redelivery that lost buffers need.
+    /// Lowers a mark to the first record that a buffer has not stored. Returns the redelivery that lost
+    /// buffers need.
     ///
     /// The mark must have been taken before, so that each record before it has been added to its buffer.
     fn limit(&self, mark: &mut Mark) -> Option<Redeliver> {
@@ -163,7 +166,8 @@ impl Buffers {
 struct Redeliver {
     claim: Arc<OwnedPartition>,
     offset: i64,
-    /// The records that a later seek has passed, and that no buffer has. They may be the ones that end each actor.
+    /// The records that a later seek has passed, and that no buffer has. They may be the ones that end each
+    /// actor.
     passed: Range<i64>,
     buffers: Vec<Arc<Buffer>>,
 }
@@ -181,7 +185,8 @@ impl Handler<Redeliver> for ConsumerSystem {
             return;
         }
 
-        // A redelivery forgets the attempts at a record, so one that ends each actor must meet the failure policy first.
+        // A redelivery forgets the attempts at a record, so one that ends each actor must meet the failure
+        // policy first.
         let has_failing_record = claim.retried().is_some() || !claim.halts().is_empty();
         if has_failing_record || claim.gate.is_closed() || claim.is_transactional() {
             return;

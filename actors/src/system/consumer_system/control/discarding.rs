@@ -13,7 +13,8 @@ pub enum DiscardError {
     NotOwned(TopicPartition),
     /// No rejected total holds up the partition at this offset.
     #[error(
-        "discard the output of {partition}: no rejected total waits at offset {offset}; pass the offset that health names now"
+        "discard the output of {partition}: no rejected total waits at offset {offset}; pass the offset that \
+         health names now"
     )]
     #[non_exhaustive]
     NotBlocking {
@@ -25,18 +26,20 @@ pub enum DiscardError {
 }
 
 impl ConsumerHandle {
-    /// Gives up the rejected total that holds up an input partition at `offset`, as health names it. A total is the output of
-    /// several records, such as that of [`PartitionClaim::emit`](crate::PartitionClaim::emit).
+    /// Gives up the rejected total that holds up an input partition at `offset`, as health names it. A total
+    /// is the output of several records, such as that of
+    /// [`PartitionClaim::emit`](crate::PartitionClaim::emit).
     ///
-    /// **The records in that total are committed without it.** Any other total of the same window that is rejected goes with
-    /// it, and each is logged and counted. The window's other output is stored. With `troupe.exactly.once`, this takes effect
-    /// when the actor emits the window again.
+    /// **The records in that total are committed without it.** Any other total of the same window that is
+    /// rejected goes with it, and each is logged and counted. The window's other output is stored. With
+    /// `troupe.exactly.once`, this takes effect when the actor emits the window again.
     ///
-    /// Only this member knows of the decision. If the partition moves before the commit, the total holds up its next owner.
+    /// Only this member knows of the decision. If the partition moves before the commit, the total holds up
+    /// its next owner.
     ///
     /// # Errors
-    /// Returns [`DiscardError`] if this member does not own the partition, or no rejected total waits at `offset`. A repeated
-    /// call therefore changes nothing.
+    /// Returns [`DiscardError`] if this member does not own the partition, or no rejected total waits at
+    /// `offset`. A repeated call therefore changes nothing.
     pub async fn discard_output(&self, topic: &str, partition: i32, offset: i64) -> Result<(), DiscardError> {
         let partition = TopicPartition::new(topic, partition);
         let Some(owner) = self.local_owner(&partition).await else {

@@ -14,8 +14,8 @@ use crate::system::consumer_system::{ConsumerSystem, Offsets};
 
 /// Lets one flush of a buffer run at a time.
 ///
-/// Suppose that a slow flush has taken the records before 10 out of the buffer. A second flush would find the buffer
-/// empty, succeed at once, and commit 10 although nothing is stored yet.
+/// Suppose that a slow flush has taken the records before 10 out of the buffer. A second flush would find the
+/// buffer empty, succeed at once, and commit 10 although nothing is stored yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FlushTurns(Arc<AssertUnwindSafe<Mutex<()>>>);
 
@@ -33,16 +33,17 @@ impl Offsets {
     /// Use this with `enable.auto.commit=false` if handlers collect records in a buffer, which a timer,
     /// `on_revoked` or a [job](crate::consumer_system::Job::commit_with) stores.
     ///
-    /// Handlers continue during a flush, so a plain [`commit`](Self::commit) after it would also pass the records that have
-    /// reached the buffer meanwhile. A crash would then lose them.
+    /// Handlers continue during a flush, so a plain [`commit`](Self::commit) after it would also pass the
+    /// records that have reached the buffer meanwhile. A crash would then lose them.
     ///
-    /// `flush` must store the whole buffer, and must keep there what it could not store. A partition that has moved, or
-    /// was sought or reset, during the flush is not committed.
+    /// `flush` must store the whole buffer, and must keep there what it could not store. A partition that has
+    /// moved, or was sought or reset, during the flush is not committed.
     ///
     /// Automatic commits and `troupe.exactly.once` do not wait for any flush, so the member warns of them.
     ///
-    /// The calls of a member and of its added members take turns. So `flush` must not wait for another caller. In an actor,
-    /// run a call with `actix::spawn` and not with `ctx.spawn`, or a later `ctx.wait` would suspend it during its turn.
+    /// The calls of a member and of its added members take turns. So `flush` must not wait for another
+    /// caller. In an actor, run a call with `actix::spawn` and not with `ctx.spawn`, or a later `ctx.wait`
+    /// would suspend it during its turn.
     ///
     /// ```
     /// use std::sync::Mutex;
@@ -63,8 +64,9 @@ impl Offsets {
     /// ```
     ///
     /// # Errors
-    /// Returns the error of `flush`, after which nothing is committed, or that of [`commit_offsets`](Self::commit_offsets).
-    /// In a function that returns `anyhow::Result`, convert it with [`HandlerError::into_error`].
+    /// Returns the error of `flush`, after which nothing is committed, or that of
+    /// [`commit_offsets`](Self::commit_offsets). In a function that returns `anyhow::Result`, convert it with
+    /// [`HandlerError::into_error`].
     pub async fn flush_and_commit<F, E>(
         &self,
         flush: impl FnOnce() -> F,

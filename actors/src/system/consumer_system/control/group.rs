@@ -8,7 +8,8 @@ use crate::services::admin::group::assembled::with_own;
 use crate::system::consumer_system::{ConsumerSystem, GetStatus, Status};
 use crate::system::group_view::{GroupViewError, ReadGroup};
 
-/// Asks for a [`GroupView`]; see [`ConsumerHandle::group`](crate::system::consumer_system::ConsumerHandle::group).
+/// Asks for a [`GroupView`]; see
+/// [`ConsumerHandle::group`](crate::system::consumer_system::ConsumerHandle::group).
 #[derive(Message)]
 #[rtype(result = "Result<GroupView, GroupViewError>")]
 pub struct Group;

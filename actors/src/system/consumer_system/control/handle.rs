@@ -34,7 +34,8 @@ use crate::system::group_view::GroupViewError;
 use crate::system::subscription::fed_topics::FedTopics;
 use crate::system::subscription::subscribed::Subscribed;
 
-/// A system that returns no status in this time is hung: it waits only 1 s for a child and 2 s for an added member.
+/// A system that returns no status in this time is hung: it waits only 1 s for a child and 2 s for an added
+/// member.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle to a running member. Dropping the handle does not stop the member: it runs until
@@ -69,9 +70,11 @@ pub struct ConsumerHandle {
 pub struct PendingHandle(pub(crate) Arc<OnceLock<ConsumerHandle>>);
 
 impl PendingHandle {
-    /// Returns the member's handle. This always succeeds in the member's handlers, their factories and its listener.
+    /// Returns the member's handle. This always succeeds in the member's handlers, their factories and its
+    /// listener.
     ///
-    /// A seek, a skip or a shutdown waits for the running handlers, so a handler spawns those instead of awaiting them.
+    /// A seek, a skip or a shutdown waits for the running handlers, so a handler spawns those instead of
+    /// awaiting them.
     ///
     /// # Errors
     /// [`StartError::NotStarted`] until `start` or `spawn` has created the member.
@@ -87,7 +90,8 @@ impl fmt::Debug for ConsumerHandle {
 }
 
 impl ConsumerHandle {
-    /// The actor's address, to send [`Commit`](crate::system::consumer_system::Commit) or [`Shutdown`](crate::system::consumer_system::Shutdown) from other actors.
+    /// The actor's address, to send [`Commit`](crate::system::consumer_system::Commit) or
+    /// [`Shutdown`](crate::system::consumer_system::Shutdown) from other actors.
     pub fn address(&self) -> &Addr<ConsumerSystem> {
         self.system.uncounted()
     }
@@ -113,8 +117,9 @@ impl ConsumerHandle {
         &self.config
     }
 
-    /// Returns the streams of a topic whose subscription ends with [`pull`](crate::Subscription::pull). Call this once
-    /// per topic: each stream supports one consumer, and a second copy would compete with the first for its records.
+    /// Returns the streams of a topic whose subscription ends with [`pull`](crate::Subscription::pull). Call
+    /// this once per topic: each stream supports one consumer, and a second copy would compete with the first
+    /// for its records.
     pub fn streams(&self, topic: &str) -> Vec<KafkaStream> {
         self.pulled_streams(Some(topic))
     }
@@ -125,7 +130,8 @@ impl ConsumerHandle {
         self.pulled_streams(None)
     }
 
-    /// Like [`streams`](Self::streams), with the records decoded by the subscription's decoder, whose output is `T`.
+    /// Like [`streams`](Self::streams), with the records decoded by the subscription's decoder, whose output
+    /// is `T`.
     ///
     /// # Errors
     /// [`StartError::Subscription`] if the topic is not pulled, or if its decoder has another output.
@@ -172,7 +178,8 @@ impl ConsumerHandle {
             .collect()
     }
 
-    /// The application's end of a pulled stream. It tracks open records unless each pull acknowledges the previous record.
+    /// The application's end of a pulled stream. It tracks open records unless each pull acknowledges the
+    /// previous record.
     fn open_stream(&self, stream: &StreamHandle, options: ReadOptions, needs_acks: bool) -> KafkaStream {
         let ack_counter = Tally::new(self.commit_after.clone());
         let pulled =
@@ -200,14 +207,14 @@ impl ConsumerHandle {
 
     /// Returns a builder for adding subscriptions at runtime. Add them to the builder, then start it.
     ///
-    /// Other members do not watch a registration for changes, so the new subscriptions join the group as a second
-    /// member. That member has its own session, fetchers, streams and consumer id (`<consumer.id>.1` and so on, if one
-    /// is configured). `group.instance.id` gets the same suffix.
-    /// This handle's [`status`](Self::status), [`commit`](Self::commit) and
-    /// [`shutdown`](Self::shutdown) include it. Use the new handle to get its streams or to shut it down separately.
+    /// Other members do not watch a registration for changes, so the new subscriptions join the group as a
+    /// second member. That member has its own session, fetchers, streams and consumer id (`<consumer.id>.1`
+    /// and so on, if one is configured). `group.instance.id` gets the same suffix.
+    /// This handle's [`status`](Self::status), [`commit`](Self::commit) and [`shutdown`](Self::shutdown)
+    /// include it. Use the new handle to get its streams or to shut it down separately.
     ///
-    /// If both members subscribe to a topic, they share its partitions like any two members. The new member inherits
-    /// [`commit_after`](Builder::commit_after) as a default, and counts its own records.
+    /// If both members subscribe to a topic, they share its partitions like any two members. The new member
+    /// inherits [`commit_after`](Builder::commit_after) as a default, and counts its own records.
     pub fn subscribe(&self) -> Builder {
         let number = self.subscribe_calls.fetch_add(1, Ordering::Relaxed) + 1;
 
@@ -227,8 +234,8 @@ impl ConsumerHandle {
         self.address().send(GetStatus).await
     }
 
-    /// Returns the figures of this member's actors and handlers, as in [`Status::actor_metrics`]. It asks no actor, so it works
-    /// even while the member is too busy to report its status.
+    /// Returns the figures of this member's actors and handlers, as in [`Status::actor_metrics`]. It asks no
+    /// actor, so it works even while the member is too busy to report its status.
     pub fn actor_metrics(&self) -> Vec<ActorMetrics> {
         describe_actors(&self.meter, &self.streams)
     }
@@ -237,16 +244,16 @@ impl ConsumerHandle {
     /// partition's owner and progress. The view is read on demand, at most once a second.
     ///
     /// # Errors
-    /// Returns [`GroupViewError`] if the group cannot be read or the system has shut down. Other data that cannot be
-    /// read, such as an end offset, is omitted and listed in [`GroupView::errors`].
+    /// Returns [`GroupViewError`] if the group cannot be read or the system has shut down. Other data that
+    /// cannot be read, such as an end offset, is omitted and listed in [`GroupView::errors`].
     pub async fn group(&self) -> Result<GroupView, GroupViewError> {
         let ended = |_| GroupViewError::new(&self.config.group_id, "the consumer system has shut down");
         self.address().send(Group).await.map_err(ended)?
     }
 
-    /// Returns the health of this member and its [added](Self::subscribe) members, for liveness and readiness probes.
-    /// [`health`](kafka_troupe_proto::health) defines the states. The result is [`Health::Ended`] if the system has
-    /// shut down or does not respond within 5 s.
+    /// Returns the health of this member and its [added](Self::subscribe) members, for liveness and readiness
+    /// probes. [`health`](kafka_troupe_proto::health) defines the states. The result is [`Health::Ended`] if
+    /// the system has shut down or does not respond within 5 s.
     pub async fn health(&self) -> Health {
         let status = with_runtime(async { timeout(HEALTH_TIMEOUT, self.status()).await }).await;
 
@@ -256,7 +263,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// Returns a handle for committing offsets from other tasks or actors. For handlers, see [`Builder::offsets`].
+    /// Returns a handle for committing offsets from other tasks or actors. For handlers, see
+    /// [`Builder::offsets`].
     pub fn offsets(&self) -> Offsets {
         self.offsets.clone()
     }
@@ -282,29 +290,29 @@ impl ConsumerHandle {
         self.offsets.commit_offsets(offsets).await
     }
 
-    /// Moves a partition backwards or forwards, so that the next record delivered is the first at or after `offset`.
-    /// In a loop that pulls the partition, use [`KafkaStream::seek`], because this call would wait for the
-    /// loop's own record.
+    /// Moves a partition backwards or forwards, so that the next record delivered is the first at or after
+    /// `offset`. In a loop that pulls the partition, use [`KafkaStream::seek`], because this call would wait
+    /// for the loop's own record.
     ///
-    /// A seek to just past a record that holds up the partition is a [`skip`](Self::skip) of that record, so unfinished
-    /// records before it are still delivered. The same holds for an [unreadable](crate::ConsumeError) batch.
-    /// If that record has succeeded meanwhile and an earlier one has not, the seek gives up nothing.
-    /// [`seek_exactly`](Self::seek_exactly) always moves.
+    /// A seek to just past a record that holds up the partition is a [`skip`](Self::skip) of that record, so
+    /// unfinished records before it are still delivered. The same holds for an
+    /// [unreadable](crate::ConsumeError) batch. If that record has succeeded meanwhile and an earlier one has
+    /// not, the seek gives up nothing. [`seek_exactly`](Self::seek_exactly) always moves.
     ///
     /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled.
     ///
-    /// With automatic commits the new position is committed at once, otherwise by your next commit. The committed
-    /// offset may decrease. If `offset` is out of range, `auto.offset.reset` applies.
+    /// With automatic commits the new position is committed at once, otherwise by your next commit. The
+    /// committed offset may decrease. If `offset` is out of range, `auto.offset.reset` applies.
     ///
-    /// While the partition waits for a listener's actor, the seek returns at once and sets where it starts, like
-    /// [`BeforeStartingPartitions::seek`](crate::rebalance_listener::BeforeStartingPartitions::seek). A partition that
-    /// waits for [`on_assigned`](crate::system::consumer_system::Builder::on_assigned) keeps waiting, and the closure's
-    /// start offset takes precedence, with a warning. After
+    /// While the partition waits for a listener's actor, the seek returns at once and sets where it starts,
+    /// like [`BeforeStartingPartitions::seek`](crate::rebalance_listener::BeforeStartingPartitions::seek). A
+    /// partition that waits for [`on_assigned`](crate::system::consumer_system::Builder::on_assigned) keeps
+    /// waiting, and the closure's start offset takes precedence, with a warning. After
     /// [`emits_for_repeats`](crate::system::consumer_system::Builder::emits_for_repeats), the seek does.
     ///
     /// # Errors
-    /// Returns [`SeekError`] if this member does not own the partition, `offset` is negative, or the position could not
-    /// be committed. The partition then keeps its old position; see [`SeekError::NotStored`].
+    /// Returns [`SeekError`] if this member does not own the partition, `offset` is negative, or the position
+    /// could not be committed. The partition then keeps its old position; see [`SeekError::NotStored`].
     pub async fn seek(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SeekError> {
         let partition = TopicPartition::new(topic, partition);
         let seek = Seek { partition: partition.clone(), offset };

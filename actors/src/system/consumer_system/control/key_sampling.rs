@@ -1,7 +1,8 @@
 //! Warns if the keys in a topic contradict the partitioner with which `ask_key` maps them.
 //!
-//! A question by key makes the member read a few recent records from the brokers, in the background. The delivery of
-//! records takes no part in this, so it also works for an idle topic, and costs nothing in a member that is never asked.
+//! A question by key makes the member read a few recent records from the brokers, in the background. The
+//! delivery of records takes no part in this, so it also works for an idle topic, and costs nothing in a
+//! member that is never asked.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use crate::data::record::ReadOptions;
 use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
-/// A sample has the last records of a few partitions. Older records may be from a time when the topic had fewer partitions.
+/// A sample has the last records of a few partitions. Older records may be from a time when the topic had
+/// fewer partitions.
 const SAMPLED_PARTITIONS: u32 = 4;
 const RECORDS_PER_PARTITION: u64 = 16;
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,7 +83,8 @@ impl Handler<KeyMapped> for ConsumerSystem {
     }
 }
 
-/// Reads the last keys of the asked partition and of those that follow it. Returns what it has got within the time limit.
+/// Reads the last keys of the asked partition and of those that follow it. Returns what it has got within the
+/// time limit.
 async fn read_sample(parts: Arc<Parts>, mapping: KeyMapped) -> Vec<SampledKey> {
     let topic = &mapping.asked.topic;
     let count = mapping.partition_count.get();
@@ -117,7 +120,8 @@ async fn read_sample(parts: Arc<Parts>, mapping: KeyMapped) -> Vec<SampledKey> {
     sample
 }
 
-/// Logs a warning if a sampled key is in another partition than the mapping chooses. Returns when to sample again.
+/// Logs a warning if a sampled key is in another partition than the mapping chooses. Returns when to sample
+/// again.
 fn check_sample(mapping: &KeyMapped, sample: &[SampledKey]) -> NextSample {
     let misplaced_by = |partitioner: Partitioner| {
         let is_misplaced = |sampled: &&SampledKey| {
@@ -137,14 +141,21 @@ fn check_sample(mapping: &KeyMapped, sample: &[SampledKey]) -> NextSample {
         .find(|name| Partitioner::named(name).is_some_and(|partitioner| misplaced_by(partitioner) == 0));
     let advice = match fitting {
         Some(name) => format!(
-            "all sampled keys fit {name}: set troupe.input.partitioners={topic}:{name} and remove any call of \
-             Ask::partitioner that contradicts it"
+            "all sampled keys fit {name}: set troupe.input.partitioners={topic}:{name} and remove any call \
+             of Ask::partitioner that contradicts it"
         ),
-        None => "no value of troupe.input.partitioners fits all sampled keys: if the producers choose partitions in \
-                 another way, compute the partition for ask_partition; if the topic has grown, its older keys have moved"
+        None => "no value of troupe.input.partitioners fits all sampled keys: if the producers choose \
+                 partitions in another way, compute the partition for ask_partition; if the topic has grown, \
+                 its older keys have moved"
             .to_owned(),
     };
 
-    tracing::warn!(%topic, misplaced, sampled = sample.len(), %advice, "ask_key maps keys to other partitions than those that hold them");
+    tracing::warn!(
+        %topic,
+        misplaced,
+        sampled = sample.len(),
+        %advice,
+        "ask_key maps keys to other partitions than those that hold them"
+    );
     NextSample::Never
 }

@@ -1,4 +1,5 @@
-//! What the application or an operator asks of a running member, through its [`ConsumerHandle`](super::ConsumerHandle).
+//! What the application or an operator asks of a running member, through its
+//! [`ConsumerHandle`](super::ConsumerHandle).
 
 pub mod actions;
 pub(super) mod added;

@@ -1,7 +1,7 @@
 //! Commits that the application or `commit_after` requests.
 //!
-//! A commit is retried while the committer restarts or an added member shuts down. A running committer is awaited
-//! without a timeout, because a retry would only queue behind the first commit.
+//! A commit is retried while the committer restarts or an added member shuts down. A running committer is
+//! awaited without a timeout, because a retry would only queue behind the first commit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,14 +32,16 @@ const RESTART_LIMIT: Duration = Duration::from_secs(10);
 /// The time between two attempts during that wait.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// A cloneable handle for committing offsets. [`Builder::offsets`](crate::system::consumer_system::Builder::offsets) creates it before the
-/// member starts, so a handler factory can pass it to each handler.
+/// A cloneable handle for committing offsets.
+/// [`Builder::offsets`](crate::system::consumer_system::Builder::offsets) creates it before the member
+/// starts, so a handler factory can pass it to each handler.
 ///
-/// The returned futures are `'static` and do nothing until polled. An async handler awaits them. A synchronous handler
-/// spawns them in its context, with `ctx.wait` if the next record should wait for the commit.
+/// The returned futures are `'static` and do nothing until polled. An async handler awaits them. A
+/// synchronous handler spawns them in its context, with `ctx.wait` if the next record should wait for the
+/// commit.
 ///
-/// A revocation, seek or shutdown waits up to `troupe.drain.timeout.ms` for a commit that a handler awaits, but not for
-/// one that it has spawned. A commit that arrives too late fails with [`CommitError::NotOwned`].
+/// A revocation, seek or shutdown waits up to `troupe.drain.timeout.ms` for a commit that a handler awaits,
+/// but not for one that it has spawned. A commit that arrives too late fails with [`CommitError::NotOwned`].
 #[derive(Clone, Debug, Default)]
 pub struct Offsets {
     pub(super) system: Slot<ConsumerSystem>,
@@ -66,11 +68,13 @@ impl Offsets {
     /// not stored by then.
     ///
     /// With `offsets.storage=kafka`, a failing commit makes 1 + `offsets.commit.max.retries` attempts,
-    /// `offsets.channel.backoff.ms` apart, each limited by the lease and by `offsets.channel.socket.timeout.ms`.
+    /// `offsets.channel.backoff.ms` apart, each limited by the lease and by
+    /// `offsets.channel.socket.timeout.ms`.
     ///
     /// # Errors
-    /// Returns [`CommitError::NotRunning`] before the start, after shutdown, or if a panicked committer is not back
-    /// within 10 s. Failures of single partitions, or of only one of several members, are reported in the outcome.
+    /// Returns [`CommitError::NotRunning`] before the start, after shutdown, or if a panicked committer is
+    /// not back within 10 s. Failures of single partitions, or of only one of several members, are reported
+    /// in the outcome.
     pub fn commit(&self) -> BoxFuture<'static, Result<CommitOutcome, CommitError>> {
         self.commit_these(ToCommit::Acknowledged)
     }
@@ -80,10 +84,12 @@ impl Offsets {
     ///
     /// An offset must lie between the committed and the delivered position.
     /// Delivery is not affected, and later commits do not lower these offsets.
-    /// The commit waits up to 30 s for what the earlier records have [emitted](crate::Output::emit), and fails without it.
+    /// The commit waits up to 30 s for what the earlier records have [emitted](crate::Output::emit), and
+    /// fails without it.
     ///
     /// # Errors
-    /// See [`commit`](Self::commit). The outcome reports invalid offsets and [`CommitError::NotOwned`] per partition.
+    /// See [`commit`](Self::commit). The outcome reports invalid offsets and [`CommitError::NotOwned`] per
+    /// partition.
     pub fn commit_offsets(
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, i64)>,
@@ -100,7 +106,8 @@ impl Offsets {
     /// crash.
     ///
     /// # Errors
-    /// Returns [`CommitError`] if the commit failed. The record may then be redelivered, here or to the next owner.
+    /// Returns [`CommitError`] if the commit failed. The record may then be redelivered, here or to the next
+    /// owner.
     pub fn commit_record(
         &self,
         record: &Record<impl Sized>,
@@ -197,8 +204,8 @@ impl Handler<CommitDue> for ConsumerSystem {
 /// The result of one member's commit; `None` if the member has shut down and so owns nothing.
 type MemberCommit = Option<Result<CommitOutcome, CommitError>>;
 
-/// Commits through a member's committer, and retries if the committer restarts. There is no timeout here: the offset
-/// stores have their own, and concurrent retries would pile up.
+/// Commits through a member's committer, and retries if the committer restarts. There is no timeout here: the
+/// offset stores have their own, and concurrent retries would pile up.
 async fn commit_by(committer: &Slot<OffsetCommitter>, what: &ToCommit, why: &'static str) -> MemberCommit {
     let mut remaining = what.clone();
     let mut restart_wait = RestartWait::default();
@@ -282,8 +289,8 @@ fn all_failed(registry: &TopicRegistry, what: &ToCommit) -> CommitOutcome {
     requested.map(|claim| (claim.topic_partition.clone(), Err(CommitError::NotRunning))).collect()
 }
 
-/// Merges the outcomes of two members. The owner's result overrides `NotOwned`. Both may report a partition that is
-/// moving between them; then the higher offset wins.
+/// Merges the outcomes of two members. The owner's result overrides `NotOwned`. Both may report a partition
+/// that is moving between them; then the higher offset wins.
 fn merged(one: &CommitOutcome, other: &CommitOutcome) -> CommitOutcome {
     let mut all: BTreeMap<&TopicPartition, &Result<CommittedOffset, CommitError>> = one.iter().collect_tree();
 

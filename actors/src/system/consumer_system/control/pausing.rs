@@ -49,18 +49,21 @@ fn list(partitions: &[TopicPartition]) -> String {
 }
 
 impl ConsumerHandle {
-    /// Stops fetching and delivering these partitions, and drops their queued records. The member keeps owning them,
-    /// and other partitions continue. The call does not wait for a record that a handler or a
+    /// Stops fetching and delivering these partitions, and drops their queued records. The member keeps
+    /// owning them, and other partitions continue. The call does not wait for a record that a handler or a
     /// [`KafkaStream`](crate::KafkaStream) consumer is handling; that record is acknowledged as usual.
     ///
-    /// The pause lasts until [`resume`](Self::resume), or until the member stops owning the partition: the next owner
-    /// starts unpaused, even if it is this member. A [`seek`](Self::seek) moves a paused partition without resuming it.
-    /// A partition that an eager assignor revokes and returns in one rebalance stays paused.
+    /// The pause lasts until [`resume`](Self::resume), or until the member stops owning the partition: the
+    /// next owner starts unpaused, even if it is this member. A [`seek`](Self::seek) moves a paused partition
+    /// without resuming it. A partition that an eager assignor revokes and returns in one rebalance stays
+    /// paused.
     ///
-    /// In a share group, the pause lasts until `resume`, and the records that the member has already acquired are still handled.
+    /// In a share group, the pause lasts until `resume`, and the records that the member has already acquired
+    /// are still handled.
     ///
     /// # Errors
-    /// [`PauseError::NotOwned`] lists the partitions that this member does not own. The others are still paused.
+    /// [`PauseError::NotOwned`] lists the partitions that this member does not own. The others are still
+    /// paused.
     pub async fn pause(
         &self,
         partitions: impl IntoIterator<Item = TopicPartition>,
@@ -69,12 +72,13 @@ impl ConsumerHandle {
         self.system.send(pause).await.unwrap_or(Err(PauseError::NotRunning))
     }
 
-    /// Resumes partitions at their acknowledged position. This applies to [paused](Self::pause) partitions, and to
-    /// those stopped by the failure policy or by an unreadable record, which is then retried. Partitions of a [paused
-    /// topic](Self::pause_topic) stay paused until the topic is resumed.
+    /// Resumes partitions at their acknowledged position. This applies to [paused](Self::pause) partitions,
+    /// and to those stopped by the failure policy or by an unreadable record, which is then retried.
+    /// Partitions of a [paused topic](Self::pause_topic) stay paused until the topic is resumed.
     ///
     /// # Errors
-    /// [`PauseError::NotOwned`] lists the partitions that this member does not own. The others are still resumed.
+    /// [`PauseError::NotOwned`] lists the partitions that this member does not own. The others are still
+    /// resumed.
     pub async fn resume(
         &self,
         partitions: impl IntoIterator<Item = TopicPartition>,
@@ -84,8 +88,8 @@ impl ConsumerHandle {
     }
 
     /// [Pauses](Self::pause) all partitions of a topic, including those claimed later, until
-    /// [`resume_topic`](Self::resume_topic) or shutdown. This applies to this member and its [added](Self::subscribe)
-    /// members, not to the rest of the group.
+    /// [`resume_topic`](Self::resume_topic) or shutdown. This applies to this member and its
+    /// [added](Self::subscribe) members, not to the rest of the group.
     ///
     /// # Errors
     /// Returns [`PauseError::NotRunning`] if the system has shut down.
@@ -93,7 +97,8 @@ impl ConsumerHandle {
         self.system.send(PauseTopic(topic.into())).await.unwrap_or(Err(PauseError::NotRunning))
     }
 
-    /// [Resumes](Self::resume) the partitions of a topic. Partitions that were paused individually stay paused.
+    /// [Resumes](Self::resume) the partitions of a topic. Partitions that were paused individually stay
+    /// paused.
     ///
     /// # Errors
     /// Returns [`PauseError::NotRunning`] if the system has shut down.
@@ -120,7 +125,8 @@ impl Parts {
 }
 
 impl ConsumerSystem {
-    /// Applies `change` to each partition, and returns those for which it found no claim: this member does not own them.
+    /// Applies `change` to each partition, and returns those for which it found no claim: this member does
+    /// not own them.
     fn change_owned(
         &self,
         partitions: Vec<TopicPartition>,
@@ -193,7 +199,12 @@ impl Handler<Pause> for ConsumerSystem {
     type Result = PauseReply;
 
     fn handle(&mut self, Pause(partitions): Pause, _: &mut Self::Context) -> Self::Result {
-        tracing::info!(target: log_target::PAUSING, partitions = list(&partitions), why = "the application", "paused");
+        tracing::info!(
+            target: log_target::PAUSING,
+            partitions = list(&partitions),
+            why = "the application",
+            "paused"
+        );
 
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {
@@ -212,7 +223,12 @@ impl Handler<Resume> for ConsumerSystem {
     type Result = PauseReply;
 
     fn handle(&mut self, Resume(partitions): Resume, _: &mut Self::Context) -> Self::Result {
-        tracing::info!(target: log_target::PAUSING, partitions = list(&partitions), why = "the application", "resumed");
+        tracing::info!(
+            target: log_target::PAUSING,
+            partitions = list(&partitions),
+            why = "the application",
+            "resumed"
+        );
 
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {

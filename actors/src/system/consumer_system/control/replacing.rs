@@ -22,8 +22,8 @@ const ENDING_CHECK: Duration = Duration::from_millis(5);
 pub enum ReplaceError {
     /// No subscription of this member delivers the topic to an actor that the application has started.
     #[error(
-        "this member delivers the topic {0} to no actor of the application; name a topic of a subscription that ends \
-         with attach_to, send_to or send_batches_to"
+        "this member delivers the topic {0} to no actor of the application; name a topic of a subscription \
+         that ends with attach_to, send_to or send_batches_to"
     )]
     NoActor(String),
     /// The new address has another type than the one that the subscription was given.
@@ -37,7 +37,8 @@ pub enum ReplaceError {
         /// The type of the new address.
         given: &'static str,
     },
-    /// The subscription's current actor has not ended. Two actors would handle a partition's records at the same time.
+    /// The subscription's current actor has not ended. Two actors would handle a partition's records at the
+    /// same time.
     #[error("the current actor of the topic {0} is still running; stop it first")]
     StillRunning(String),
     /// The new actor has already ended.
@@ -59,29 +60,33 @@ struct FindTarget(String);
 struct TargetReplaced(Arc<dyn AnyTarget>);
 
 impl ConsumerHandle {
-    /// Gives the [`attach_to`](crate::Subscription::attach_to) subscription of `topic` a new actor, after its previous one
-    /// has ended. For a topic filter, name any of its topics.
+    /// Gives the [`attach_to`](crate::Subscription::attach_to) subscription of `topic` a new actor, after its
+    /// previous one has ended. For a topic filter, name any of its topics.
     ///
-    /// All streams of the subscription continue at their first unacknowledged record, without a rebalance. If that record
-    /// has made the previous actor panic, the panic counts as a failed attempt, and the failure policy applies.
+    /// All streams of the subscription continue at their first unacknowledged record, without a rebalance. If
+    /// that record has made the previous actor panic, the panic counts as a failed attempt, and the failure
+    /// policy applies.
     ///
     /// # Errors
-    /// Returns [`ReplaceError`] if the subscription has no actor of this type, if its actor is still running after a
-    /// second, or if the new actor or the member has ended.
+    /// Returns [`ReplaceError`] if the subscription has no actor of this type, if its actor is still running
+    /// after a second, or if the new actor or the member has ended.
     pub async fn replace_actor<A: Actor>(&self, topic: &str, actor: Addr<A>) -> Result<(), ReplaceError> {
         self.replace(topic, actor).await
     }
 
     /// Like [`replace_actor`](Self::replace_actor), for a subscription that ends with
-    /// [`send_to`](crate::Subscription::send_to) or [`send_batches_to`](crate::Subscription::send_batches_to).
+    /// [`send_to`](crate::Subscription::send_to) or
+    /// [`send_batches_to`](crate::Subscription::send_batches_to).
     ///
-    /// Troupe cannot see why such an actor has ended. The new actor therefore receives each unanswered record alone. If it
-    /// ends then too, that counts as a failed attempt at the record. When the retries are used up, the failure policy gives
-    /// the record up as after a [permanent](crate::HandlerError::permanent) error.
+    /// Troupe cannot see why such an actor has ended. The new actor therefore receives each unanswered record
+    /// alone. If it ends then too, that counts as a failed attempt at the record. When the retries are used
+    /// up, the failure policy gives the record up as after a [permanent](crate::HandlerError::permanent)
+    /// error.
     ///
-    /// An actor that still runs can be replaced once it has dropped a record without a reply, as a `SyncArbiter` does when
-    /// a panic ends one of its threads. [`SharedActorMetrics::unanswered`](crate::consumer_system::SharedActorMetrics::unanswered)
-    /// counts such records. The old actor finishes the records that it already has.
+    /// An actor that still runs can be replaced once it has dropped a record without a reply, as a
+    /// `SyncArbiter` does when a panic ends one of its threads.
+    /// [`SharedActorMetrics::unanswered`](crate::consumer_system::SharedActorMetrics::unanswered) counts such
+    /// records. The old actor finishes the records that it already has.
     ///
     /// # Errors
     /// See [`replace_actor`](Self::replace_actor).

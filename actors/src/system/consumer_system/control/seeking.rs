@@ -27,8 +27,8 @@ pub struct Seek {
 }
 
 impl Parts {
-    /// An admin client with the isolation level at which the member reads `topic`, so that both see the same end of a log.
-    /// A retry topic is read with `read_committed`.
+    /// An admin client with the isolation level at which the member reads `topic`, so that both see the same
+    /// end of a log. A retry topic is read with `read_committed`.
     pub(super) fn admin_for(&self, topic: &str) -> KafkaAdmin {
         let read_committed = self.config.isolation_level == IsolationLevel::ReadCommitted
             || self.writing.delays.contains_key(topic);
@@ -79,13 +79,13 @@ impl Handler<OffsetAt> for ConsumerSystem {
 }
 
 impl ConsumerHandle {
-    /// Moves a partition like [`seek`](Self::seek), but is never a [`skip`](Self::skip): no record before `offset` is
-    /// delivered afterwards. In a loop that pulls the partition, use
+    /// Moves a partition like [`seek`](Self::seek), but is never a [`skip`](Self::skip): no record before
+    /// `offset` is delivered afterwards. In a loop that pulls the partition, use
     /// [`KafkaStream::seek`](crate::KafkaStream::seek), because this call would wait for the loop's own
     /// record.
     ///
-    /// For example, records 8 and 9 are both being retried. `seek` to 10 gives up only record 9, and delivers 8 again.
-    /// `seek_exactly` to 10 drops both.
+    /// For example, records 8 and 9 are both being retried. `seek` to 10 gives up only record 9, and delivers
+    /// 8 again. `seek_exactly` to 10 drops both.
     ///
     /// # Errors
     /// The errors of [`seek`](Self::seek).
@@ -99,12 +99,13 @@ impl ConsumerHandle {
         self.system.send(request).await.unwrap_or(Err(SeekError::NotRunning(partition)))
     }
 
-    /// [Seeks exactly](Self::seek_exactly) to the first record whose timestamp is at or after `time`, or to the end of the
-    /// log if all records are older. Returns the new offset.
+    /// [Seeks exactly](Self::seek_exactly) to the first record whose timestamp is at or after `time`, or to
+    /// the end of the log if all records are older. Returns the new offset.
     ///
     /// # Errors
-    /// The errors of [`seek`](Self::seek), and [`SeekError::TimeNotFound`] if the leader does not answer within
-    /// `socket.timeout.ms`, or cannot search by time: that needs Kafka 0.10.1 and a message format with timestamps.
+    /// The errors of [`seek`](Self::seek), and [`SeekError::TimeNotFound`] if the leader does not answer
+    /// within `socket.timeout.ms`, or cannot search by time: that needs Kafka 0.10.1 and a message format
+    /// with timestamps.
     pub async fn seek_to_time(
         &self,
         topic: &str,
@@ -114,17 +115,18 @@ impl ConsumerHandle {
         self.seek_to(topic, partition, SeekTarget::Time(time)).await
     }
 
-    /// [Seeks exactly](Self::seek_exactly) to the oldest record that the partition still has. Returns the new offset.
+    /// [Seeks exactly](Self::seek_exactly) to the oldest record that the partition still has. Returns the new
+    /// offset.
     ///
     /// # Errors
-    /// The errors of [`seek`](Self::seek), and [`SeekError::EndNotFound`] if the leader does not answer within
-    /// `socket.timeout.ms`.
+    /// The errors of [`seek`](Self::seek), and [`SeekError::EndNotFound`] if the leader does not answer
+    /// within `socket.timeout.ms`.
     pub async fn seek_to_beginning(&self, topic: &str, partition: i32) -> Result<i64, SeekError> {
         self.seek_to(topic, partition, SeekTarget::Beginning).await
     }
 
-    /// [Seeks exactly](Self::seek_exactly) past all records that the partition has now. With `read_committed`, the log ends
-    /// at its first open transaction. Returns the new offset.
+    /// [Seeks exactly](Self::seek_exactly) past all records that the partition has now. With
+    /// `read_committed`, the log ends at its first open transaction. Returns the new offset.
     ///
     /// # Errors
     /// The errors of [`seek_to_beginning`](Self::seek_to_beginning).
@@ -143,23 +145,24 @@ impl ConsumerHandle {
 }
 
 impl BeforeStartingPartitions {
-    /// Starts a partition of this message at `offset` instead of its stored position. Call it before the listener replies.
-    /// [`ConsumerHandle::seek`] has the same effect during that time, but the first message can precede the handle.
+    /// Starts a partition of this message at `offset` instead of its stored position. Call it before the
+    /// listener replies. [`ConsumerHandle::seek`] has the same effect during that time, but the first message
+    /// can precede the handle.
     ///
-    /// With automatic commits the position is committed when the partition starts. If `offset` is out of range,
-    /// `auto.offset.reset` applies. A start that is cancelled or fails discards its seek, so seek in every message. The
-    /// seek is ignored with a warning if the member sees that the topic was recreated, and knows of no progress in the new
-    /// log, because the offset may be one of the old log. After
+    /// With automatic commits the position is committed when the partition starts. If `offset` is out of
+    /// range, `auto.offset.reset` applies. A start that is cancelled or fails discards its seek, so seek in
+    /// every message. The seek is ignored with a warning if the member sees that the topic was recreated, and
+    /// knows of no progress in the new log, because the offset may be one of the old log. After
     /// [`emits_for_repeats`](crate::consumer_system::Builder::emits_for_repeats), or after
-    /// [`stores_offsets`](crate::consumer_system::Builder::stores_offsets) with `troupe.exactly.once`, it never passes the
-    /// committed offset.
+    /// [`stores_offsets`](crate::consumer_system::Builder::stores_offsets) with `troupe.exactly.once`, it
+    /// never passes the committed offset.
     ///
-    /// A listener that is late can still seek. If the partition has started at its committed offset meanwhile, it moves to
-    /// `offset`, unless it has already delivered that record.
+    /// A listener that is late can still seek. If the partition has started at its committed offset
+    /// meanwhile, it moves to `offset`, unless it has already delivered that record.
     ///
     /// # Errors
-    /// [`SeekError::Negative`]; [`SeekError::NotOwned`] if the message does not list the partition, the listener has replied,
-    /// or the partition was revoked or lost meanwhile.
+    /// [`SeekError::Negative`]; [`SeekError::NotOwned`] if the message does not list the partition, the
+    /// listener has replied, or the partition was revoked or lost meanwhile.
     pub fn seek(&self, partition: &TopicPartition, offset: i64) -> Result<(), SeekError> {
         if offset < 0 {
             return Err(SeekError::Negative { partition: partition.clone(), offset });
@@ -255,8 +258,8 @@ async fn seek_for_stream(
     };
     let outcome = sought.await;
 
-    // The stream closed its claim before it asked for the seek. If the seek failed before it replaced that claim, the
-    // partition needs a new one to deliver again.
+    // The stream closed its claim before it asked for the seek. If the seek failed before it replaced that
+    // claim, the partition needs a new one to deliver again.
     if let Some(taken_back) = taken_back
         && let Some(claim) = parts.registry.get(&partition)
         && Arc::ptr_eq(&claim, &taken_back.claim)
@@ -300,8 +303,8 @@ async fn seek_own(
 
     let Some(claim) = parts.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
 
-    // If the output of record 10 is rejected, 11 and 12 may be handled already. A seek to 11 then skips 10, and
-    // counts nothing twice, because their transaction cannot commit.
+    // If the output of record 10 is rejected, 11 and 12 may be handled already. A seek to 11 then skips 10,
+    // and counts nothing twice, because their transaction cannot commit.
     let is_skip = request.may_skip && claim.input_before(offset).is_some();
     if !is_skip {
         refuse_seek_behind_state(&claim, offset)?;

@@ -22,7 +22,8 @@ pub enum SkipError {
     NotOwned(TopicPartition),
     /// The record is handled, is already given up, or has not been delivered.
     #[error(
-        "skip {partition}: the record at offset {offset} does not hold up the partition; pass the offset that health names now"
+        "skip {partition}: the record at offset {offset} does not hold up the partition; pass the offset \
+         that health names now"
     )]
     #[non_exhaustive]
     NotBlocking {
@@ -33,7 +34,8 @@ pub enum SkipError {
     },
     /// The record is the first of an unreadable batch, whose other records would be lost too.
     #[error(
-        "skip {partition}: the whole batch at offset {offset} is unreadable; to give it up, seek to {resume_at}"
+        "skip {partition}: the whole batch at offset {offset} is unreadable; to give it up, seek to \
+         {resume_at}"
     )]
     #[non_exhaustive]
     UnreadableBatch {
@@ -53,7 +55,8 @@ pub enum SkipError {
         /// The offset to pass to [`ConsumerHandle::discard_output`].
         offset: i64,
     },
-    /// The application's actor, to which the partition's stream delivers, has ended. Any later record would fail too.
+    /// The application's actor, to which the partition's stream delivers, has ended. Any later record would
+    /// fail too.
     #[error("skip {0}: {ACTOR_ENDED}")]
     ActorEnded(TopicPartition),
     /// The system has shut down.
@@ -78,20 +81,21 @@ struct Skip {
 }
 
 impl ConsumerHandle {
-    /// Gives up the record at `offset`, and resumes its partition. The record must have failed, have output that its topic
-    /// refuses, be too large to fetch, or be delivered and unacknowledged. It is logged, and counts among its stream's
-    /// skipped records.
+    /// Gives up the record at `offset`, and resumes its partition. The record must have failed, have output
+    /// that its topic refuses, be too large to fetch, or be delivered and unacknowledged. It is logged, and
+    /// counts among its stream's skipped records.
     ///
-    /// No other record is lost. The call waits up to `troupe.drain.timeout.ms` for running handlers, and delivery then
-    /// restarts at the first record that could not be committed, so later ones can repeat. A partition's actor is
-    /// recreated, and does not receive the record even if it starts at an earlier offset.
+    /// No other record is lost. The call waits up to `troupe.drain.timeout.ms` for running handlers, and
+    /// delivery then restarts at the first record that could not be committed, so later ones can repeat. A
+    /// partition's actor is recreated, and does not receive the record even if it starts at an earlier
+    /// offset.
     ///
-    /// Only this member knows of the skip. If the partition moves before a commit has passed the record, or if the next
-    /// owner's actor starts before it, the record is delivered again.
+    /// Only this member knows of the skip. If the partition moves before a commit has passed the record, or
+    /// if the next owner's actor starts before it, the record is delivered again.
     ///
     /// # Errors
-    /// Returns [`SkipError`] if this member does not own the partition, or the record does not hold it up. A repeated call
-    /// therefore changes nothing.
+    /// Returns [`SkipError`] if this member does not own the partition, or the record does not hold it up. A
+    /// repeated call therefore changes nothing.
     pub async fn skip(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SkipError> {
         let partition = TopicPartition::new(topic, partition);
         let skip = Skip { partition: partition.clone(), offset };
@@ -99,13 +103,15 @@ impl ConsumerHandle {
         self.system.send(skip).await.unwrap_or(Err(SkipError::NotRunning(partition)))
     }
 
-    /// Gives up the durable timer that keeps failing, by the number that health names. The timer is deleted without a further
-    /// call, and the partition's later timers fire.
+    /// Gives up the durable timer that keeps failing, by the number that health names. The timer is deleted
+    /// without a further call, and the partition's later timers fire.
     ///
-    /// Only this member knows of the decision. If the partition moves before the commit, the timer fails on its next owner.
+    /// Only this member knows of the decision. If the partition moves before the commit, the timer fails on
+    /// its next owner.
     ///
     /// # Errors
-    /// [`SkipError::NotOwned`], and [`SkipError::TimerNotFailing`]. A repeated call therefore changes nothing.
+    /// [`SkipError::NotOwned`], and [`SkipError::TimerNotFailing`]. A repeated call therefore changes
+    /// nothing.
     pub async fn skip_timer(&self, topic: &str, partition: i32, timer: u32) -> Result<(), SkipError> {
         let partition = TopicPartition::new(topic, partition);
         let Some(claim) = self.find(|member| member.registry.get(&partition)).await else {
@@ -173,8 +179,8 @@ async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Resu
 }
 
 impl Parts {
-    /// Fetches the record at `offset` from its leader, for a dead letter, a give-up count or a preview. The stream may no
-    /// longer have it.
+    /// Fetches the record at `offset` from its leader, for a dead letter, a give-up count or a preview. The
+    /// stream may no longer have it.
     pub(crate) async fn read_again(&self, claim: &OwnedPartition, offset: i64) -> Result<Record, String> {
         let mut options = PartitionReadOptions {
             backoff: self.config.refresh_leader_backoff,

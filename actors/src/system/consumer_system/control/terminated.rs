@@ -9,22 +9,24 @@ use crate::base::platform::Signals;
 use crate::base::tasks::with_runtime;
 use crate::system::consumer_system::{ConsumerHandle, ShutdownOutcome};
 
-/// Signals within this time count as one, because tools such as `timeout` signal both the process and its group.
+/// Signals within this time count as one, because tools such as `timeout` signal both the process and its
+/// group.
 const SAME_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 /// The time left for the final commit and for closing the session after a second signal.
 const LIMIT_AFTER_SECOND_SIGNAL: Duration = Duration::from_secs(1);
 
 impl ConsumerHandle {
     /// Waits for SIGTERM or SIGINT (Ctrl-C), then [shuts down within](Self::shutdown_within)
-    /// `troupe.shutdown.timeout.ms`. Also returns if the member shuts down for another reason. Call this at the end of
-    /// `main`. From then on, these signals no longer kill the process. A second signal, at least 1 s after the first,
-    /// limits the rest of the shutdown to 1 s and is reported in the outcome.
+    /// `troupe.shutdown.timeout.ms`. Also returns if the member shuts down for another reason. Call this at
+    /// the end of `main`. From then on, these signals no longer kill the process. A second signal, at least
+    /// 1 s after the first, limits the rest of the shutdown to 1 s and is reported in the outcome.
     ///
-    /// The result is `Ok` even if the group has fenced the member. Call [`into_result`](ShutdownOutcome::into_result), so that the
-    /// process then exits with an error, and its supervisor restarts it.
+    /// The result is `Ok` even if the group has fenced the member. Call
+    /// [`into_result`](ShutdownOutcome::into_result), so that the process then exits with an error, and its
+    /// supervisor restarts it.
     ///
-    /// On Windows, the signals are Ctrl-C, Ctrl-Break, a closed console and a system shutdown, and they are handled only
-    /// until this method returns. After the last two, Windows ends the process within about 5 s.
+    /// On Windows, the signals are Ctrl-C, Ctrl-Break, a closed console and a system shutdown, and they are
+    /// handled only until this method returns. After the last two, Windows ends the process within about 5 s.
     ///
     /// ```no_run
     /// use kafka_troupe::Builder;
@@ -37,7 +39,8 @@ impl ConsumerHandle {
     ///
     /// # Errors
     /// Returns an error if the signal handlers cannot be installed. The member then keeps running. If a
-    /// [spawned](crate::system::consumer_system::Builder::spawn) member fails to join, the error wraps its [`StartError`](crate::system::consumer_system::StartError).
+    /// [spawned](crate::system::consumer_system::Builder::spawn) member fails to join, the error wraps its
+    /// [`StartError`](crate::system::consumer_system::StartError).
     pub async fn run_until_terminated(&self) -> io::Result<ShutdownOutcome> {
         with_runtime(self.shut_down_on_signal()).await
     }

@@ -1,4 +1,5 @@
-//! The records that one buffer of the application has taken and not stored, as a range of offsets in each partition.
+//! The records that one buffer of the application has taken and not stored, as a range of offsets in each
+//! partition.
 
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
@@ -7,8 +8,8 @@ use kafka_troupe_proto::collections::OrderedMap;
 
 use crate::data::registry::{ListenerStart, OwnedPartition};
 
-/// The address of a [`ListenerStart`], which a claim shares with its copies. Any other claim of the partition has begun at
-/// the committed offset, and so gets the buffer's records again.
+/// The address of a [`ListenerStart`], which a claim shares with its copies. Any other claim of the partition
+/// has begun at the committed offset, and so gets the buffer's records again.
 type StartId = usize;
 
 #[derive(Debug, Default)]
@@ -20,7 +21,8 @@ struct Range {
     start: Weak<ListenerStart>,
     first: i64,
     last: i64,
-    /// The lowest offset that was added since the last flush has begun. After a seek, that can precede the flushed ones.
+    /// The lowest offset that was added since the last flush has begun. After a seek, that can precede the
+    /// flushed ones.
     first_since_flush: Option<i64>,
 }
 

@@ -1,7 +1,9 @@
-//! Keeps the lag of owned partitions fresh while they are not fetched: their queue is full, or they are halted.
+//! Keeps the lag of owned partitions fresh while they are not fetched: their queue is full, or they are
+//! halted.
 //!
-//! A fetch response carries the end offset, so a partition that is being fetched costs no request here. For the others
-//! each leader gets one ListOffsets request about every [`REFRESH_AFTER`], and a silent broker delays no other.
+//! A fetch response carries the end offset, so a partition that is being fetched costs no request here. For
+//! the others each leader gets one ListOffsets request about every [`REFRESH_AFTER`], and a silent broker
+//! delays no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,11 +24,13 @@ use crate::system::consumer_system::{ConsumerSystem, Parts};
 
 /// How often the ages are checked, and so the backoff after a failure.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The age at which an end offset is requested. This leaves time to find a new leader before the offset is 10 s old.
+/// The age at which an end offset is requested. This leaves time to find a new leader before the offset is
+/// 10 s old.
 const REFRESH_AFTER: Duration = Duration::from_secs(4);
 /// The age that shows that a refresh has failed: the leader may have moved.
 const OVERDUE: Duration = REFRESH_AFTER.saturating_add(CHECK_INTERVAL);
-/// How long leaders are trusted without a failure. A deposed leader may still respond, with an outdated end offset.
+/// How long leaders are trusted without a failure. A deposed leader may still respond, with an outdated end
+/// offset.
 const LEADERS_MAX_AGE: Duration = Duration::from_secs(30);
 
 /// Identifies a request for end offsets. Partitions with the same key share one.
@@ -109,7 +113,12 @@ impl LagRefresh {
             let refreshed = async move {
                 let requests = |connection| refresh(LeaderConnection { connection, read_committed }, &claims);
                 if let Err(why) = client.ask(&leader, requests).await {
-                    tracing::debug!(target: log_target::LAG, broker = broker_id, %why, "request for end offsets failed");
+                    tracing::debug!(
+                        target: log_target::LAG,
+                        broker = broker_id,
+                        %why,
+                        "request for end offsets failed"
+                    );
                 }
             };
 
@@ -119,8 +128,8 @@ impl LagRefresh {
         }
     }
 
-    /// Groups the claims whose leader is known, and whose end offset is at least [`CHECK_INTERVAL`] old. Those that are not due yet
-    /// share the request, so that they need none of their own.
+    /// Groups the claims whose leader is known, and whose end offset is at least [`CHECK_INTERVAL`] old.
+    /// Those that are not due yet share the request, so that they need none of their own.
     fn group_by_leader(&self, parts: &Parts) -> BTreeMap<RequestKey, EndsRequest> {
         let mut requests = BTreeMap::new();
 

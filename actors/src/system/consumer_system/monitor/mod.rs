@@ -8,8 +8,8 @@
 //! | [`named_topics`] | Missing topics, and co-partitioned topics that are separated |
 //! | [`given_up`] | A high rate of skipped and dead-lettered records, which it only logs |
 //!
-//! [`lag`] keeps the end offsets fresh, on which these checks rely. All of them run on timers of the `ConsumerSystem`, and
-//! read the registry, so they also work while a handler blocks its thread.
+//! [`lag`] keeps the end offsets fresh, on which these checks rely. All of them run on timers of the
+//! `ConsumerSystem`, and read the registry, so they also work while a handler blocks its thread.
 
 mod given_up;
 mod lag;
@@ -73,7 +73,8 @@ impl Monitor {
         NamedTopics::watch_letter_topics(parts, ctx);
     }
 
-    /// Restarts the time without progress of a partition whose position the application or an operator has changed.
+    /// Restarts the time without progress of a partition whose position the application or an operator has
+    /// changed.
     pub(super) fn position_changed(&mut self, partition: &TopicPartition) {
         self.settling.forget(partition);
     }
@@ -83,7 +84,8 @@ impl Monitor {
         self.stalls.add_to(partition);
     }
 
-    /// The last failure of a partition since its last progress. A restart may have cleared that from the claim.
+    /// The last failure of a partition since its last progress. A restart may have cleared that from the
+    /// claim.
     pub(super) fn last_cause(&self, parts: &Parts, partition: &TopicPartition) -> Option<&str> {
         self.settling.last_cause(parts, partition)
     }

@@ -1,8 +1,9 @@
-//! Watches the topics that a member names: those that it subscribes to or delays, and its retry and dead-letter topics.
+//! Watches the topics that a member names: those that it subscribes to or delays, and its retry and
+//! dead-letter topics.
 //!
-//! A member without the partitions of a subscribed topic would look healthy. A missing dead-letter topic, or one that deletes
-//! its records early, would show only with the first bad record. Co-partitioned topics that are separated would
-//! only make a join find no partners.
+//! A member without the partitions of a subscribed topic would look healthy. A missing dead-letter topic, or
+//! one that deletes its records early, would show only with the first bad record. Co-partitioned topics that
+//! are separated would only make a join find no partners.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,8 +53,8 @@ impl NamedTopics {
         }
 
         let why = format!(
-            "a subscribed topic does not exist, or an ACL hides it: {names}; correct the name, create the topic, grant \
-             Describe and Read on it, or set troupe.allow.missing.topics=true"
+            "a subscribed topic does not exist, or an ACL hides it: {names}; correct the name, create the \
+             topic, grant Describe and Read on it, or set troupe.allow.missing.topics=true"
         );
         Some(Fault::of_member(FaultKind::MissingTopic, why))
     }
@@ -102,8 +103,15 @@ impl NamedTopics {
             }
 
             match (&system.monitor.topics.separation, &separation) {
-                (None, Some(why)) => tracing::error!(target: log_target::NAMED_TOPICS, why, "records with the same key do not meet"),
-                (Some(_), None) => tracing::info!(target: log_target::NAMED_TOPICS, "the co-partitioned topics are no longer separated"),
+                (None, Some(why)) => tracing::error!(
+                    target: log_target::NAMED_TOPICS,
+                    why,
+                    "records with the same key do not meet"
+                ),
+                (Some(_), None) => tracing::info!(
+                    target: log_target::NAMED_TOPICS,
+                    "the co-partitioned topics are no longer separated"
+                ),
                 _ => {}
             }
             system.monitor.topics.separation = separation;
@@ -122,15 +130,15 @@ impl NamedTopics {
             return;
         }
 
-        // A delayed filter may not have matched a topic yet, and a member of a ZooKeeper group can join before it has read the
-        // brokers.
+        // A delayed filter may not have matched a topic yet, and a member of a ZooKeeper group can join
+        // before it has read the brokers.
         if topics.is_empty() || parts.brokers.brokers().iter().all(Vec::is_empty) {
             ctx.run_later(CHECK_INTERVAL / 5, |system, ctx| Self::watch_letter_topics(&system.parts, ctx));
             return;
         }
 
-        // This asks for metadata instead of leaders, which would be cached. The retry topics would then be fetched first,
-        // and the other partitions would wait for that empty fetch.
+        // This asks for metadata instead of leaders, which would be cached. The retry topics would then be
+        // fetched first, and the other partitions would wait for that empty fetch.
         let client = parts.client().routine();
         let named = topics.clone();
         let lookup = async move { client.metadata(Some(&named)).await };
@@ -151,7 +159,8 @@ impl NamedTopics {
         }));
     }
 
-    /// Reports a change in the existence of a dead-letter topic, and checks the settings of any topic when that is due.
+    /// Reports a change in the existence of a dead-letter topic, and checks the settings of any topic when
+    /// that is due.
     fn note_topic(&mut self, parts: &Arc<Parts>, exists: bool, topic: Arc<str>, ctx: &mut Ctx) {
         let is_for_letters =
             lock(&parts.writing.setup.state).letters.topics.iter().any(|name| **name == *topic);
@@ -165,7 +174,12 @@ impl NamedTopics {
 
             let is_newly_missing = self.missing_for_letters.insert(topic.to_string());
             if is_newly_missing {
-                tracing::error!(target: log_target::NAMED_TOPICS, %topic, "the dead-letter topic does not exist, or an ACL hides it, so its first letter would block a partition; correct the name, create the topic, or grant Write on it");
+                tracing::error!(
+                    target: log_target::NAMED_TOPICS,
+                    %topic,
+                    "the dead-letter topic does not exist, or an ACL hides it, so its first letter would \
+                     block a partition; correct the name, create the topic, or grant Write on it"
+                );
             }
             return;
         }
@@ -191,7 +205,8 @@ async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, is_for_letters: bool
     let report = |message: &str| tracing::error!(target: log_target::NAMED_TOPICS, %topic, "{message}");
     if is_compacted && is_for_letters {
         report(
-            "the dead-letter topic is compacted, so it keeps only the last letter of each key; set cleanup.policy=delete",
+            "the dead-letter topic is compacted, so it keeps only the last letter of each key; set \
+             cleanup.policy=delete",
         );
     }
 
@@ -217,7 +232,8 @@ async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, is_for_letters: bool
 
     if is_compacted {
         report(&format!(
-            "the {kind} is compacted, so a record can replace an earlier one that waits; set cleanup.policy=delete"
+            "the {kind} is compacted, so a record can replace an earlier one that waits; set \
+             cleanup.policy=delete"
         ));
     }
 }

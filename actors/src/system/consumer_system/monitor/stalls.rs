@@ -1,14 +1,16 @@
 //! Reports partitions that have lag, an empty queue and no progress, whatever the cause.
 //!
-//! The check reads only the registry, so it also finds faults that the fetch path does not recognise. These are not
-//! stalls:
-//! * A slow handler: its partition has records queued or in transit, or waits for a retry or for its stream's memory.
+//! The check reads only the registry, so it also finds faults that the fetch path does not recognise. These
+//! are not stalls:
+//! * A slow handler: its partition has records queued or in transit, or waits for a retry or for its stream's
+//!   memory.
 //! * A slow link: the records of other partitions are arriving, and this partition's turn has not come.
 //! * A halted partition, or an expired lease: nothing is meant to be delivered.
 //! * An open transaction under `read_committed`: the end offset is the last stable offset.
-//! * A compacted tail. A batch keeps its last offset, so the position normally reaches the end. If the cleaner removed
-//!   the last batches whole, fetches below the end return nothing until the next append. That looks exactly like a
-//!   broker that cannot read its log, so it is accepted only if the topic's configuration says that it is compacted.
+//! * A compacted tail. A batch keeps its last offset, so the position normally reaches the end. If the
+//!   cleaner removed the last batches whole, fetches below the end return nothing until the next append. That
+//!   looks exactly like a broker that cannot read its log, so it is accepted only if the topic's
+//!   configuration says that it is compacted.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -61,8 +63,8 @@ struct FetchWait {
     stall: Option<String>,
 }
 
-/// How long a wait may last before it is a stall. This includes a fetch's maximum wait, for which a broker may hold the
-/// request while it has less than `fetch.min.bytes`.
+/// How long a wait may last before it is a stall. This includes a fetch's maximum wait, for which a broker
+/// may hold the request while it has less than `fetch.min.bytes`.
 fn stall_limit(parts: &Parts) -> Duration {
     GRACE + parts.config.fetch_wait_max
 }
@@ -100,14 +102,16 @@ impl FetchWait {
         })
     }
 
-    /// Whether this is still the same wait: nothing has arrived, and the partition has come no closer to its turn.
+    /// Whether this is still the same wait: nothing has arrived, and the partition has come no closer to its
+    /// turn.
     fn continues(&self) -> bool {
         waits_at(&self.claim) == Some(self.position)
             && self.claim.queue.moves() == self.moves
             && !self.is_outdated()
     }
 
-    /// Whether the log must be judged anew, because it has shrunk, or could grow and be cleaned during an outage.
+    /// Whether the log must be judged anew, because it has shrunk, or could grow and be cleaned during an
+    /// outage.
     fn is_outdated(&self) -> bool {
         let log = &self.claim.log;
         log.high_watermark() < self.end || self.outage_at.is_some_and(|at| log.last_fetch() >= Some(at))
@@ -118,7 +122,8 @@ impl FetchWait {
         self.claim.log.last_fetch().is_some_and(|at| at.elapsed() < limit)
     }
 
-    /// Whether the cleaner explains the wait: fetches complete, the end has not moved, and the topic is compacted.
+    /// Whether the cleaner explains the wait: fetches complete, the end has not moved, and the topic is
+    /// compacted.
     fn is_compacted_tail(&self, limit: Duration) -> bool {
         self.is_fetched(limit) && self.claim.log.high_watermark() == self.end && self.is_compacted
     }
@@ -134,11 +139,11 @@ impl FetchWait {
         }
 
         let why = if self.is_fetched(limit) {
-            "stalled with lag and an empty queue: the broker returns no records below the end of the log; check the \
-             broker's log and its storage"
+            "stalled with lag and an empty queue: the broker returns no records below the end of the log; \
+             check the broker's log and its storage"
         } else {
-            "stalled with lag and an empty queue: no fetch completes; check the partition's leader, its quotas and \
-             the network"
+            "stalled with lag and an empty queue: no fetch completes; check the partition's leader, its \
+             quotas and the network"
         };
         Some(why.to_owned())
     }
@@ -150,10 +155,23 @@ impl FetchWait {
 
         match (&self.stall, &stall) {
             (None, Some(why)) => {
-                tracing::warn!(target: log_target::STALLS, %partition, offset, lag = self.claim.lag(), why, "partition is stalled");
+                tracing::warn!(
+                    target: log_target::STALLS,
+                    %partition,
+                    offset,
+                    lag = self.claim.lag(),
+                    why,
+                    "partition is stalled"
+                );
             }
             (Some(_), None) => {
-                tracing::info!(target: log_target::STALLS, %partition, offset, after = ?self.began.elapsed(), "partition is no longer stalled");
+                tracing::info!(
+                    target: log_target::STALLS,
+                    %partition,
+                    offset,
+                    after = ?self.began.elapsed(),
+                    "partition is no longer stalled"
+                );
             }
             _ => {}
         }
@@ -233,7 +251,8 @@ impl Stalls {
         }
     }
 
-    /// Finds out whether the partition's topic is compacted. Asks ZooKeeper, and the brokers if that read fails.
+    /// Finds out whether the partition's topic is compacted. Asks ZooKeeper, and the brokers if that read
+    /// fails.
     fn read_cleanup_policy(parts: &Parts, key: TopicPartition, ctx: &mut Ctx) {
         let read = parts.session.send(ReadData { path: paths::topic_config(&key.topic), watch: false });
         let brokers = KafkaAdmin::with(parts.client());

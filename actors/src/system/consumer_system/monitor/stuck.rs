@@ -1,5 +1,5 @@
-//! Detects handlers that make no progress on a record. Polling the registry costs no clock read per record, and works
-//! while a handler blocks its thread.
+//! Detects handlers that make no progress on a record. Polling the registry costs no clock read per record,
+//! and works while a handler blocks its thread.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -57,7 +57,8 @@ impl StuckHandlers {
     fn check(&mut self, registry: &TopicRegistry, limit: Duration) {
         let now = Moment { monotonic: Instant::now(), wall: clock::now() };
 
-        // keep claims that have left the registry (after a seek or a loss): their handler still blocks its stream
+        // keep claims that have left the registry (after a seek or a loss): their handler still blocks its
+        // stream
         self.calls.retain_mut(|call| call.refresh(now));
 
         for claim in registry.matching(is_with_handler).into_iter().chain(registry.unflushed()) {
@@ -114,7 +115,8 @@ impl RunningCall {
         }
     }
 
-    /// Restarts the timer if the position has advanced, or another step has begun. Returns whether the handler is still busy.
+    /// Restarts the timer if the position has advanced, or another step has begun. Returns whether the
+    /// handler is still busy.
     fn refresh(&mut self, now: Moment) -> bool {
         let is_with_handler = is_with_handler(&self.claim);
         let has_moved = self.claim.positions.acked() != self.acked
@@ -138,14 +140,28 @@ impl RunningCall {
                 None => "handler is stuck on a record",
             };
             let Self { claim, acked, .. } = self;
-            tracing::warn!(target: log_target::STUCK, partition = %claim.topic_partition, offset = *acked, thread = %claim.thread, ?limit, why = "troupe.handler.stuck.ms", "{message}");
+            tracing::warn!(
+                target: log_target::STUCK,
+                partition = %claim.topic_partition,
+                offset = *acked,
+                thread = %claim.thread,
+                ?limit,
+                why = "troupe.handler.stuck.ms",
+                "{message}"
+            );
         }
     }
 
     fn log_end_of_wait(&self) {
         if self.is_stuck {
             let Self { claim, acked, since, .. } = self;
-            tracing::info!(target: log_target::STUCK, partition = %claim.topic_partition, offset = *acked, after = ?since.monotonic.elapsed(), "handler is no longer stuck");
+            tracing::info!(
+                target: log_target::STUCK,
+                partition = %claim.topic_partition,
+                offset = *acked,
+                after = ?since.monotonic.elapsed(),
+                "handler is no longer stuck"
+            );
         }
     }
 }

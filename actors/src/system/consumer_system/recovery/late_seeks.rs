@@ -1,5 +1,5 @@
-//! Applies a start offset to a partition that is already claimed: that of `on_assigned`, or the seek of a rebalance listener
-//! that has outlasted its timeout or may not pass the committed offset.
+//! Applies a start offset to a partition that is already claimed: that of `on_assigned`, or the seek of a
+//! rebalance listener that has outlasted its timeout or may not pass the committed offset.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,10 @@ async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
                     let is_new_cause =
                         parts.brokers.is_new_cause(&partition, &error.to_string(), RETRY_QUIET_PERIOD);
                     if is_new_cause {
-                        tracing::warn!(%error, "the seek to the listener's start offset has failed; retrying");
+                        tracing::warn!(
+                            %error,
+                            "the seek to the listener's start offset has failed; retrying"
+                        );
                     }
                     sleep(RETRY_DELAY).await;
                     continue;
@@ -72,20 +75,30 @@ fn reason_to_move(claim: &OwnedPartition, offset: i64, source: Source) -> Option
     match claim.decide_start(offset, source) {
         Start::Move => return Some(Reason::Start(offset)),
         Start::Replay => {
-            // The store has 5, the output ends at 10, and 30 is committed. Only 5 to 9 may lose their output, so the commit
-            // returns to 10 first.
+            // The store has 5, the output ends at 10, and 30 is committed. Only 5 to 9 may lose their output,
+            // so the commit returns to 10 first.
             if let Some(output_end) = claim.output_end().filter(|end| *end < claim.positions.delivered()) {
                 claim.start.note_step(output_end);
                 return Some(Reason::Start(output_end));
             }
 
             let committed = claim.commits.committed();
-            tracing::warn!(%partition, offset, committed, "the stored offset is behind; the output of the records between is dropped");
+            tracing::warn!(
+                %partition,
+                offset,
+                committed,
+                "the stored offset is behind; the output of the records between is dropped"
+            );
             return Some(Reason::Replay(offset));
         }
         Start::Stay(WhyIgnored::Reached) => {}
         Start::Stay(WhyIgnored::Sought) => {
-            tracing::info!(%partition, offset, why = "the application has sought", "ignored the start offset");
+            tracing::info!(
+                %partition,
+                offset,
+                why = "the application has sought",
+                "ignored the start offset"
+            );
         }
         Start::Stay(WhyIgnored::OtherLog(change)) => {
             tracing::warn!(%partition, offset, why = change.to_string(), "ignored the listener's seek");

@@ -1,15 +1,16 @@
-//! Replaces a partition's claim, so that the chunks, calls and receipts of the old claim have no further effect.
+//! Replaces a partition's claim, so that the chunks, calls and receipts of the old claim have no further
+//! effect.
 //!
-//! A seek, a skip, rejected output, an operator's action, an aborted transaction, a start offset, a lost buffer and the
-//! restart of a stream all take the same steps:
+//! A seek, a skip, rejected output, an operator's action, an aborted transaction, a start offset, a lost
+//! buffer and the restart of a stream all take the same steps:
 //!
 //! 1. **Close** the claim, so that no further record is delivered.
 //! 2. **Drain** it: wait for the calls that are running, and for their output.
 //! 3. **Copy** it to the position that the [`Reason`] calls for, and put the copy in the registry.
 //! 4. **Restart** fetching and delivery under the copy.
 //!
-//! Two recoveries of one partition can overlap. The registry accepts only the first copy, and the other recovery then
-//! begins again with that copy.
+//! Two recoveries of one partition can overlap. The registry accepts only the first copy, and the other
+//! recovery then begins again with that copy.
 
 mod late_seeks;
 mod rejections;
@@ -31,18 +32,22 @@ use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
 pub(super) enum Reason {
     /// Delivery continues at this offset, whatever holds up the partition.
     Seek(i64),
-    /// Like `Seek`, unless the offset follows a record that holds up the partition. That record alone is then skipped.
+    /// Like `Seek`, unless the offset follows a record that holds up the partition. That record alone is then
+    /// skipped.
     SeekOrSkip(i64),
-    /// Like `Seek`, for the offset of `on_assigned` or a listener. It was decided for this claim, and not for a successor.
+    /// Like `Seek`, for the offset of `on_assigned` or a listener. It was decided for this claim, and not for
+    /// a successor.
     Start(i64),
-    /// With transactions: delivery goes back to this offset, but the committed one stays, and repeated output is dropped.
+    /// With transactions: delivery goes back to this offset, but the committed one stays, and repeated output
+    /// is dropped.
     Replay(i64),
-    /// The application has lost the buffer with its acknowledged records from `offset` on. They are delivered again, except
-    /// those that a seek has `passed`.
+    /// The application has lost the buffer with its acknowledged records from `offset` on. They are delivered
+    /// again, except those that a seek has `passed`.
     LostBuffer { offset: i64, passed: Range<i64> },
     /// One record is not delivered again. All other unsettled records are.
     GiveUp(BlockingInput, GiveUpKind),
-    /// The seek of a pulled stream has failed after it closed the claim. The unsettled records are delivered again.
+    /// The seek of a pulled stream has failed after it closed the claim. The unsettled records are delivered
+    /// again.
     Redelivery,
     /// A transaction was aborted, and has closed the claim. Its records are delivered again.
     Abort,
@@ -67,7 +72,8 @@ pub(super) enum Outcome {
     Done,
     /// The record has finished meanwhile, or was already given up.
     NotBlocking,
-    /// The member no longer owns the partition. Except for a seek or a skip, another recovery may also have come first.
+    /// The member no longer owns the partition. Except for a seek or a skip, another recovery may also have
+    /// come first.
     NotOwned,
     /// The seek would have lost results, or was not committed. The partition continues at its old position.
     SeekFailed(SeekError),
@@ -87,8 +93,8 @@ impl<'a> Recovery<'a> {
         Self { parts, claim, reason, taken_back: None }
     }
 
-    /// Makes the drain neither wait for the record that a pulled stream has taken back, nor acknowledge it. A loop that seeks
-    /// still holds its last record, so the drain would wait for its own caller.
+    /// Makes the drain neither wait for the record that a pulled stream has taken back, nor acknowledge it. A
+    /// loop that seeks still holds its last record, so the drain would wait for its own caller.
     pub(super) fn with_taken_back(self, taken_back: Option<TakenBack>) -> Self {
         Self { taken_back, ..self }
     }
@@ -202,13 +208,24 @@ impl<'a> Recovery<'a> {
 
         let partition = self.partition();
         if matches!(self.reason, Reason::GiveUp(..)) {
-            tracing::warn!(target: log_target::SKIPPING, %partition, why = "skip", "timed out waiting for the handler; giving up the record anyway");
+            tracing::warn!(
+                target: log_target::SKIPPING,
+                %partition,
+                why = "skip",
+                "timed out waiting for the handler; giving up the record anyway"
+            );
         } else {
-            tracing::warn!(target: log_target::SKIPPING, %partition, why = "seek", "timed out waiting for the handler; seeking anyway");
+            tracing::warn!(
+                target: log_target::SKIPPING,
+                %partition,
+                why = "seek",
+                "timed out waiting for the handler; seeking anyway"
+            );
         }
     }
 
-    /// Puts a copy of the closed claim in the registry. Returns `None` if the claim is no longer the current one.
+    /// Puts a copy of the closed claim in the registry. Returns `None` if the claim is no longer the current
+    /// one.
     async fn replace(&self) -> Option<Outcome> {
         match &self.reason {
             Reason::Seek(offset) | Reason::SeekOrSkip(offset) | Reason::Start(offset) => {
@@ -221,7 +238,14 @@ impl<'a> Recovery<'a> {
                 copy.replay(old, *offset);
 
                 let partition = self.partition();
-                tracing::info!(target: log_target::SEEKING, %partition, old, new = offset, why = "replay", "position set");
+                tracing::info!(
+                    target: log_target::SEEKING,
+                    %partition,
+                    old,
+                    new = offset,
+                    why = "replay",
+                    "position set"
+                );
                 self.install(copy, Outcome::Done)
             }
             Reason::LostBuffer { offset, passed } => {
@@ -234,7 +258,12 @@ impl<'a> Recovery<'a> {
                 // the records before one that has stopped the partition must be delivered again too
                 copy.gate.lift(&[HaltReason::Failed]);
 
-                tracing::debug!(target: log_target::REWINDING, partition = %self.partition(), offset = copy.positions.acked(), "rewinding after an abort");
+                tracing::debug!(
+                    target: log_target::REWINDING,
+                    partition = %self.partition(),
+                    offset = copy.positions.acked(),
+                    "rewinding after an abort"
+                );
                 self.install(copy, Outcome::Done)
             }
             Reason::StreamRestart | Reason::Redelivery => self.install(self.claim.renewed(), Outcome::Done),
@@ -247,7 +276,8 @@ impl<'a> Recovery<'a> {
         is_installed.then_some(outcome)
     }
 
-    /// Has the committer install a copy at `offset`. If that fails, a copy at the old position replaces the closed claim.
+    /// Has the committer install a copy at `offset`. If that fails, a copy at the old position replaces the
+    /// closed claim.
     async fn seek(&self, offset: i64) -> Option<Outcome> {
         let partition = self.partition().clone();
         let old = self.claim.positions.handled();
@@ -255,7 +285,8 @@ impl<'a> Recovery<'a> {
         let error = match self.check_that_no_result_is_lost(offset) {
             Err(error) => error,
             Ok(()) => {
-                // the committer installs the copy, so that no commit of the old position can follow that of the new one
+                // the committer installs the copy, so that no commit of the old position can follow that of
+                // the new one
                 let seek = CommitSeek { claim: Arc::clone(&self.claim), offset };
                 let reply = self.parts.committer.send(seek).await;
 
@@ -263,7 +294,14 @@ impl<'a> Recovery<'a> {
                     Ok(Some(_)) => {
                         // forget which records were reported as holding up the partition
                         self.parts.registry.named.forget(&partition);
-                        tracing::info!(target: log_target::SEEKING, %partition, old, new = offset, why = "seek", "position set");
+                        tracing::info!(
+                            target: log_target::SEEKING,
+                            %partition,
+                            old,
+                            new = offset,
+                            why = "seek",
+                            "position set"
+                        );
                         return Some(Outcome::Done);
                     }
                     Ok(None) => return None,
@@ -296,10 +334,17 @@ impl<'a> Recovery<'a> {
             }
 
             let letters = positions.progress(|progress| progress.released().letters().len());
-            tracing::warn!(target: log_target::SEEKING, %partition, from = held, letters, "the seek skips handled records whose output or letters are not stored");
+            tracing::warn!(
+                target: log_target::SEEKING,
+                %partition,
+                from = held,
+                letters,
+                "the seek skips handled records whose output or letters are not stored"
+            );
         }
 
-        // Records 5 to 7 are open, and the loop retries 7. The commit of that seek would lose 5 and 6 in a crash.
+        // Records 5 to 7 are open, and the loop retries 7. The commit of that seek would lose 5 and 6 in a
+        // crash.
         if let Some(held_from) = self.held_from()
             && let Some(first_open) = positions.with(|outbox| outbox.first_open())
             && first_open.record < held_from.min(offset)
@@ -332,7 +377,8 @@ impl<'a> Recovery<'a> {
             return self.install(copy, Outcome::Done);
         }
 
-        // Record 10 is given up while 8 is unsettled. A commit of 11 would lose 8, so the copy starts at 8 and omits 10.
+        // Record 10 is given up while 8 is unsettled. A commit of 11 would lose 8, so the copy starts at 8
+        // and omits 10.
         let is_committed = self.commit_past(record).await;
         if !is_committed {
             let copy = claim.renewed().omitting(record);
@@ -348,8 +394,8 @@ impl<'a> Recovery<'a> {
         Some(Outcome::Done)
     }
 
-    /// Commits the offset after the record, if all earlier records are settled. Returns whether the committer has done
-    /// that, and has installed the copy.
+    /// Commits the offset after the record, if all earlier records are settled. Returns whether the committer
+    /// has done that, and has installed the copy.
     async fn commit_past(&self, record: &BlockingInput) -> bool {
         if !self.claim.has_reached(record) {
             return false;
@@ -363,7 +409,12 @@ impl<'a> Recovery<'a> {
     fn report_skip(&self, record: &BlockingInput) {
         let BlockingInput { offsets, why, attempts, .. } = record.clone();
         let failure = Failure { partition: Arc::clone(&self.claim), offset: offsets.start, why, attempts };
-        tracing::warn!(target: log_target::SKIPPING, %failure, next = offsets.end, "the record is skipped by the application or an operator");
+        tracing::warn!(
+            target: log_target::SKIPPING,
+            %failure,
+            next = offsets.end,
+            "the record is skipped by the application or an operator"
+        );
 
         if let Some(stream) = self.parts.stream_of(&self.claim) {
             let records = offsets.end.abs_diff(offsets.start);

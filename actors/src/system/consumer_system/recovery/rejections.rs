@@ -1,9 +1,9 @@
 //! Applies `FailurePolicy::rejected_output` to a record whose output its topic has rejected.
 //!
-//! The stream no longer has that record, so its dead letter is made from a second read. If the rejected output is the
-//! result of that record alone, the writer drops it. If it may summarise others, or has aborted a transaction, the
-//! partition is delivered again without the record, as after a skip. A rejected total gives up no input, so it
-//! is not handled here.
+//! The stream no longer has that record, so its dead letter is made from a second read. If the rejected
+//! output is the result of that record alone, the writer drops it. If it may summarise others, or has aborted
+//! a transaction, the partition is delivered again without the record, as after a skip. A rejected total
+//! gives up no input, so it is not handled here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,12 @@ impl ConsumerSystem {
                 let partition = &claim.topic_partition;
                 let is_new_cause = parts.brokers.is_new_cause(partition, &why, RETRY_QUIET_PERIOD);
                 if is_new_cause {
-                    tracing::error!(target: log_target::REJECTIONS, %partition, why, "a record with rejected output is not given up yet; retrying");
+                    tracing::error!(
+                        target: log_target::REJECTIONS,
+                        %partition,
+                        why,
+                        "a record with rejected output is not given up yet; retrying"
+                    );
                 }
             }
             delay

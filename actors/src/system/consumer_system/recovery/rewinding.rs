@@ -1,4 +1,5 @@
-//! The system's part in transactions: it replaces the claims of an aborted one, and stops a member that is refused.
+//! The system's part in transactions: it replaces the claims of an aborted one, and stops a member that is
+//! refused.
 
 use std::sync::Arc;
 
@@ -22,8 +23,8 @@ impl Handler<Rewind> for ConsumerSystem {
 }
 
 impl Parts {
-    /// Waits until the transaction coordinator has made a decision for which `ends_wait` holds. Fails if it has refused
-    /// the member. Returns `Ok` at once if the member has no transactions.
+    /// Waits until the transaction coordinator has made a decision for which `ends_wait` holds. Fails if it
+    /// has refused the member. Returns `Ok` at once if the member has no transactions.
     pub(crate) fn transaction_acceptance(
         &self,
         ends_wait: fn(&Acceptance) -> bool,

@@ -90,8 +90,8 @@ impl Share {
         state.partitions.iter().map(|(key, figures)| (key.clone(), count(figures))).collect()
     }
 
-    /// Lets the handlers finish, closes the share sessions and leaves the group. Each step is bound by one of the
-    /// shutdown's deadlines in `life`, and `cut_off` records what has not finished in time.
+    /// Lets the handlers finish, closes the share sessions and leaves the group. Each step is bound by one of
+    /// the shutdown's deadlines in `life`, and `cut_off` records what has not finished in time.
     async fn leave(&self, life: &Life) {
         let returned_before = self.count_by_partition(|figures| figures.released + figures.lost);
 
@@ -122,8 +122,8 @@ impl Share {
         self.member.enter(Phase::Ended);
     }
 
-    /// Reports the records that the shutdown has neither accepted nor rejected. `returned_before` counts those that were
-    /// released or lost before it began.
+    /// Reports the records that the shutdown has neither accepted nor rejected. `returned_before` counts
+    /// those that were released or lost before it began.
     fn report_unacknowledged(&self, returned_before: &[(TopicPartition, u64)], life: &Life) {
         let unacknowledged =
             self.count_by_partition(|figures| figures.released + figures.lost + figures.locked);
@@ -219,14 +219,15 @@ impl Sharing {
         self.shares.iter().flat_map(|share| &share.streams)
     }
 
-    /// Waits until all subscriptions have joined. An outage fails the join only if a caller waits for its result.
+    /// Waits until all subscriptions have joined. An outage fails the join only if a caller waits for its
+    /// result.
     pub(super) async fn joined(&self, life: &Life) -> Result<(), JoinError> {
         let joins = self.shares.iter().map(|share| first_join(&share.member, life));
         futures_util::future::try_join_all(joins).await.map(drop)
     }
 
-    /// Stops fetching, lets the handlers finish what is acquired until `drained`, acknowledges that, and leaves the
-    /// group.
+    /// Stops fetching, lets the handlers finish what is acquired until `drained`, acknowledges that, and
+    /// leaves the group.
     pub(super) async fn leave(&self, life: &Life, drained: Instant) {
         life.drained.bring_forward(drained);
         tasks::join_all(self.shares.iter().map(|share| share.leave(life))).await;
@@ -248,7 +249,8 @@ impl Drop for Sharing {
 }
 
 impl ConsumerSystem {
-    /// Starts those sessions and streams of a share group whose names are `wanted`. Returns whether there was any.
+    /// Starts those sessions and streams of a share group whose names are `wanted`. Returns whether there was
+    /// any.
     pub(super) fn start_shares(&mut self, wanted: impl Fn(&str) -> bool, ctx: &mut Context<Self>) -> bool {
         let Some(sharing) = self.parts.sharing.clone() else { return false };
         let mut has_started = false;

@@ -1,5 +1,5 @@
-//! Pauses, resumes, skips and an operator's actions in a share group. They affect this member and the records that it
-//! holds.
+//! Pauses, resumes, skips and an operator's actions in a share group. They affect this member and the records
+//! that it holds.
 
 use std::sync::Arc;
 
@@ -107,7 +107,13 @@ impl Share {
     fn reject(&self, stalled: &StalledRecord) {
         let record = passed_over(stalled);
         let next = stalled.next();
-        tracing::error!(partition = %record.partition, record.offset, next, why = record.why, "the record is skipped on request");
+        tracing::error!(
+            partition = %record.partition,
+            record.offset,
+            next,
+            why = record.why,
+            "the record is skipped on request"
+        );
 
         self.streams[0].count_skipped(record);
         self.give_up(stalled, Ack::Reject);
@@ -115,8 +121,8 @@ impl Share {
 
     /// Acknowledges a record for an operator, who expects its partition to continue.
     ///
-    /// A call that is stuck keeps its place. If no place is left, the records that wait for one would block their partitions
-    /// for the whole group, so they are left to the other members.
+    /// A call that is stuck keeps its place. If no place is left, the records that wait for one would block
+    /// their partitions for the whole group, so they are left to the other members.
     fn give_up(&self, stalled: &StalledRecord, ack: Ack) {
         self.member.backlog.give_up(stalled, ack);
 

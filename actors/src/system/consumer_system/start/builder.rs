@@ -71,8 +71,8 @@ pub enum StartError {
     Subscription(String),
     /// The caller has no tokio runtime, or its actix `System` has stopped.
     #[error(
-        "no actix System runs on this thread: start the consumer system under #[actix::main] or #[tokio::main], \
-         and not after System::stop"
+        "no actix System runs on this thread: start the consumer system under #[actix::main] or \
+         #[tokio::main], and not after System::stop"
     )]
     NoSystem,
     /// The operating system could not spawn a thread.
@@ -81,8 +81,8 @@ pub enum StartError {
     /// A security setting cannot be used, or the brokers refuse it. The text names the cause and the setting.
     #[error("{0}")]
     Security(String),
-    /// A property of the [`Output`] or the producer is invalid, the brokers refuse `troupe.exactly.once`, or a producer reaches
-    /// no broker. The text names the remedy.
+    /// A property of the [`Output`] or the producer is invalid, the brokers refuse `troupe.exactly.once`, or
+    /// a producer reaches no broker. The text names the remedy.
     #[error("{0}")]
     Output(String),
     /// A [`PendingHandle`] was used before its member existed.
@@ -90,17 +90,17 @@ pub enum StartError {
     NotStarted,
     /// A member or a producer of the testkit was started outside `testkit::run`.
     #[error(
-        "the testkit needs its own runtime: mark the test with #[test] instead of #[tokio::test], and wrap its body in \
-         testkit::run(async {{ .. }})"
+        "the testkit needs its own runtime: mark the test with #[test] instead of #[tokio::test], and wrap \
+         its body in testkit::run(async {{ .. }})"
     )]
     OutsideTestkit,
 }
 
 /// Configures and starts a [`ConsumerSystem`].
 ///
-/// As in the Scala consumer, a registration in ZooKeeper holds either named topics or one filter, so a filter must be
-/// the builder's only subscription there. Use [`ConsumerHandle::subscribe`] to add more. Without ZooKeeper, one filter can
-/// stand beside named topics, and leaves those to their own subscriptions.
+/// As in the Scala consumer, a registration in ZooKeeper holds either named topics or one filter, so a filter
+/// must be the builder's only subscription there. Use [`ConsumerHandle::subscribe`] to add more. Without
+/// ZooKeeper, one filter can stand beside named topics, and leaves those to their own subscriptions.
 pub struct Builder {
     config: ConsumerConfig,
     subscribed: Vec<Subscribed>,
@@ -171,11 +171,12 @@ impl Builder {
         self
     }
 
-    /// Subscribes to a topic with `streams` handler actors. `make` creates each actor on its own thread, and creates a
-    /// replacement if it panics or stops.
+    /// Subscribes to a topic with `streams` handler actors. `make` creates each actor on its own thread, and
+    /// creates a replacement if it panics or stops.
     ///
-    /// Records are delivered one at a time, in order per partition, and acknowledged when the handler succeeds. A
-    /// failed record is retried until it succeeds, and its partition waits; see [`Subscription::on_failure`] to change that.
+    /// Records are delivered one at a time, in order per partition, and acknowledged when the handler
+    /// succeeds. A failed record is retried until it succeeds, and its partition waits; see
+    /// [`Subscription::on_failure`] to change that.
     #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn handle<H>(
         self,
@@ -191,8 +192,9 @@ impl Builder {
     }
 
     /// Subscribes `streams` handler actors to every current and future topic that matches `filter`, like
-    /// `createMessageStreamsByFilter`. All matching topics share these streams. A topic created while the member runs
-    /// is read from its beginning. Internal topics are excluded unless `exclude.internal.topics` is false.
+    /// `createMessageStreamsByFilter`. All matching topics share these streams. A topic created while the
+    /// member runs is read from its beginning. Internal topics are excluded unless `exclude.internal.topics`
+    /// is false.
     #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn handle_matching<H>(
         self,
@@ -207,36 +209,38 @@ impl Builder {
         self.subscription(Subscription::matching(filter).streams(streams).handle(make))
     }
 
-    /// Subscribes to a topic with streams that the application pulls. Get them from [`ConsumerHandle::streams`].
+    /// Subscribes to a topic with streams that the application pulls. Get them from
+    /// [`ConsumerHandle::streams`].
     #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn pull(self, topic: impl Into<String>, streams: u32) -> Self {
         self.subscription(Subscription::topic(topic).streams(streams).pull())
     }
 
-    /// Subscribes to the topics that match `filter`, like [`handle_matching`](Self::handle_matching), with streams that
-    /// the application pulls. Get them from [`ConsumerHandle::matching_streams`].
+    /// Subscribes to the topics that match `filter`, like [`handle_matching`](Self::handle_matching), with
+    /// streams that the application pulls. Get them from [`ConsumerHandle::matching_streams`].
     #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn pull_matching(self, filter: TopicFilter, streams: u32) -> Self {
         self.subscription(Subscription::matching(filter).streams(streams).pull())
     }
 
-    /// Declares that these subscribed topics are joined by key, so that one member must own the partitions with the same
-    /// number. Within one [`Subscription::topics`], those partitions also share a stream. Call this once for each set.
+    /// Declares that these subscribed topics are joined by key, so that one member must own the partitions
+    /// with the same number. Within one [`Subscription::topics`], those partitions also share a stream. Call
+    /// this once for each set.
     ///
-    /// The member then uses the range assignor, and the start refuses a setting that selects another. If the topics' partition
-    /// counts differ or the group separates their partitions, the member logs an error and is failing after 15 s, but keeps
-    /// delivering. The topics' retry topics belong to the set.
+    /// The member then uses the range assignor, and the start refuses a setting that selects another. If the
+    /// topics' partition counts differ or the group separates their partitions, the member logs an error and
+    /// is failing after 15 s, but keeps delivering. The topics' retry topics belong to the set.
     pub fn co_partitioned(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.co_partitioned.push(CoPartitioned::new(topics.into_iter().map(Into::into).collect()));
         self
     }
 
     /// Sets the actor that is notified before partitions start or are released, and after they are lost, like
-    /// `setConsumerRebalanceListener`. See [`rebalance_listener`](crate::rebalance_listener). There is none by default,
-    /// and an [added](ConsumerHandle::subscribe) member does not inherit it.
+    /// `setConsumerRebalanceListener`. See [`rebalance_listener`](crate::rebalance_listener). There is none
+    /// by default, and an [added](ConsumerHandle::subscribe) member does not inherit it.
     ///
-    /// An actor needs an actix `System`. Under `#[tokio::main]`, or to retry after an error, use [`on_assigned`](Self::on_assigned)
-    /// instead.
+    /// An actor needs an actix `System`. Under `#[tokio::main]`, or to retry after an error, use
+    /// [`on_assigned`](Self::on_assigned) instead.
     pub fn rebalance_listener<A>(mut self, listener: Addr<A>) -> Self
     where
         A: Handler<BeforeReleasingPartitions> + Handler<BeforeStartingPartitions> + Handler<OwnershipLost>,
@@ -248,93 +252,103 @@ impl Builder {
         self
     }
 
-    /// Sets how long new partitions wait for the rebalance listener (default 30 s) before they start anyway, with a
-    /// warning. A longer timeout leaves more time to load state, but lets a hung listener block the partitions for
-    /// longer. Releases use `troupe.drain.timeout.ms` instead, because other members wait for them.
+    /// Sets how long new partitions wait for the rebalance listener (default 30 s) before they start anyway,
+    /// with a warning. A longer timeout leaves more time to load state, but lets a hung listener block the
+    /// partitions for longer. Releases use `troupe.drain.timeout.ms` instead, because other members wait for
+    /// them.
     ///
-    /// An offset reset keeps waiting for the listener if it would skip records, or if commits are not automatic. Partitions
-    /// always keep waiting for [`on_assigned`](Self::on_assigned), and after this time the member reports that as a fault.
+    /// An offset reset keeps waiting for the listener if it would skip records, or if commits are not
+    /// automatic. Partitions always keep waiting for [`on_assigned`](Self::on_assigned), and after this time
+    /// the member reports that as a fault.
     pub fn rebalance_listener_timeout(mut self, before_start: Duration) -> Self {
         self.listener_start_limit = before_start;
         self
     }
 
-    /// Returns a handle for committing offsets. Handlers can be given it now; it works once the member has started.
+    /// Returns a handle for committing offsets. Handlers can be given it now; it works once the member has
+    /// started.
     ///
-    /// The handle of an [added](ConsumerHandle::subscribe) member commits only that member's partitions. The handle of
-    /// the first member also commits those of all added members.
+    /// The handle of an [added](ConsumerHandle::subscribe) member commits only that member's partitions. The
+    /// handle of the first member also commits those of all added members.
     pub fn offsets(&self) -> Offsets {
         self.offsets.clone()
     }
 
-    /// Returns a handle for producing records with this member's brokers and security settings. Handlers can be given it
-    /// now; it works from the member's start until its shutdown.
+    /// Returns a handle for producing records with this member's brokers and security settings. Handlers can
+    /// be given it now; it works from the member's start until its shutdown.
     pub fn output(&self) -> Output {
         self.output.get_or_init(|| Writing::output(&self.config)).clone()
     }
 
-    /// Returns a handle through which handlers and listeners reach their own member, for example to pause a partition or
-    /// to ask another partition's actor.
+    /// Returns a handle through which handlers and listeners reach their own member, for example to pause a
+    /// partition or to ask another partition's actor.
     pub fn pending_handle(&self) -> PendingHandle {
         self.pending.clone()
     }
 
-    /// Commits after every `records` acknowledged records, counted over all streams of the member. The default, 0,
-    /// disables this. A commit may start up to a sixteenth early, because streams report their counts in batches. One
-    /// commit runs at a time; records acknowledged meanwhile count towards the next.
+    /// Commits after every `records` acknowledged records, counted over all streams of the member. The
+    /// default, 0, disables this. A commit may start up to a sixteenth early, because streams report their
+    /// counts in batches. One commit runs at a time; records acknowledged meanwhile count towards the next.
     ///
-    /// These commits are in addition to those of `auto.commit.interval.ms`. With `enable.auto.commit=false` they
-    /// replace the timer, and the other automatic commits, such as that of a revoked partition, still happen.
+    /// These commits are in addition to those of `auto.commit.interval.ms`. With `enable.auto.commit=false`
+    /// they replace the timer, and the other automatic commits, such as that of a revoked partition, still
+    /// happen.
     ///
-    /// A crash redelivers at most `records` records, plus those acknowledged during commits, plus the record that each
-    /// stream was handling. Each failed commit before the crash adds another `records`.
+    /// A crash redelivers at most `records` records, plus those acknowledged during commits, plus the record
+    /// that each stream was handling. Each failed commit before the crash adds another `records`.
     pub fn commit_after(mut self, records: u32) -> Self {
         self.commit_after = records;
         self
     }
 
-    /// Declares that the handlers store each partition's offset with their results, and ignore the records before it.
+    /// Declares that the handlers store each partition's offset with their results, and ignore the records
+    /// before it.
     ///
-    /// Such an offset stands for all earlier records, so none of those may finish later. If record 11 is stored with the offset
-    /// 12 while record 10 waits in a retry topic, the handler then ignores 10 as a repeat, and it is lost.
+    /// Such an offset stands for all earlier records, so none of those may finish later. If record 11 is
+    /// stored with the offset 12 while record 10 waits in a retry topic, the handler then ignores 10 as a
+    /// repeat, and it is lost.
     ///
-    /// The member therefore lets later records wait for each dead letter, as with `troupe.dead.letters.wait=true`. The start
-    /// refuses `false` for that property, retry topics, `InFlight::by_key` and `window`, `Gather::allow_reordering` and a
-    /// share group. An [added](ConsumerHandle::subscribe) member inherits the wait, but needs its own declaration for the
+    /// The member therefore lets later records wait for each dead letter, as with
+    /// `troupe.dead.letters.wait=true`. The start refuses `false` for that property, retry topics,
+    /// `InFlight::by_key` and `window`, `Gather::allow_reordering` and a share group. An
+    /// [added](ConsumerHandle::subscribe) member inherits the wait, but needs its own declaration for the
     /// refusals.
     ///
-    /// A partition waits for a rebalance listener that is late or has failed, unless the partition has an actor of its own.
-    /// With `troupe.exactly.once`, an offset from [`on_assigned`](Self::on_assigned) or a listener never moves a partition
-    /// beyond its committed offset. If the handlers also emit, call [`emits_for_repeats`](Self::emits_for_repeats) instead.
+    /// A partition waits for a rebalance listener that is late or has failed, unless the partition has an
+    /// actor of its own. With `troupe.exactly.once`, an offset from [`on_assigned`](Self::on_assigned) or a
+    /// listener never moves a partition beyond its committed offset. If the handlers also emit, call
+    /// [`emits_for_repeats`](Self::emits_for_repeats) instead.
     pub fn stores_offsets(mut self) -> Self {
         self.declaration = self.declaration.max(Declaration::StoresOffsets);
         self
     }
 
-    /// Declares that the handlers [store offsets](Self::stores_offsets) and also [emit](Output::emit), and that they emit again
-    /// for a record that they have stored already.
+    /// Declares that the handlers [store offsets](Self::stores_offsets) and also [emit](Output::emit), and
+    /// that they emit again for a record that they have stored already.
     ///
     /// Only the committed offset shows which output is safe. Suppose that it is 100, and that
     /// [`on_assigned`](Self::on_assigned) or a listener has this offset from the store:
     ///
     /// - **130.** The partition starts at 100, because a crash may have lost the output of 100 to 129.
-    /// - **70.** The partition starts at 70. With `troupe.exactly.once`, the committed offset stays, and the output of 70 to 99
-    ///   is dropped.
+    /// - **70.** The partition starts at 70. With `troupe.exactly.once`, the committed offset stays, and the
+    ///   output of 70 to 99 is dropped.
     ///
-    /// Without a committed offset, the stored one is committed before the first record is delivered. A deliberate
-    /// [`seek`](ConsumerHandle::seek) moves as usual, and overrules a stored offset that is still being loaded.
+    /// Without a committed offset, the stored one is committed before the first record is delivered. A
+    /// deliberate [`seek`](ConsumerHandle::seek) moves as usual, and overrules a stored offset that is still
+    /// being loaded.
     ///
-    /// The start refuses what `stores_offsets` refuses, and also manual commits, a member without a group, and
-    /// `handle_partitions`, whose flush waits for its output anyway.
+    /// The start refuses what `stores_offsets` refuses, and also manual commits, a member without a group,
+    /// and `handle_partitions`, whose flush waits for its output anyway.
     pub fn emits_for_repeats(mut self) -> Self {
         self.declaration = Declaration::EmitsForRepeats;
         self
     }
 
-    /// Lets the member's handlers and rebalance closures create their sockets, timers and tasks on a runtime that outlasts the
-    /// member. Use this if they share a connection pool with the rest of the application.
+    /// Lets the member's handlers and rebalance closures create their sockets, timers and tasks on a runtime
+    /// that outlasts the member. Use this if they share a connection pool with the rest of the application.
     ///
-    /// [Added](ConsumerHandle::subscribe) members inherit the runtime. A member of the testkit ignores it, and uses the test's.
+    /// [Added](ConsumerHandle::subscribe) members inherit the runtime. A member of the testkit ignores it,
+    /// and uses the test's.
     pub fn stream_runtime(mut self, runtime: &StreamRuntime) -> Self {
         self.ports.stream_runtime = Some(runtime.clone());
         self
@@ -346,8 +360,8 @@ impl Builder {
         self
     }
 
-    /// Uses in-memory brokers, which identify the member by its `client.id`. All actors then run on the thread that
-    /// starts the member, so that a test can pause the clock.
+    /// Uses in-memory brokers, which identify the member by its `client.id`. All actors then run on the
+    /// thread that starts the member, so that a test can pause the clock.
     #[cfg(feature = "testkit")]
     pub fn in_memory(mut self, brokers: crate::clients::broker_connection::memory::MemoryBrokers) -> Self {
         let client = self.config.client_id.clone();
@@ -367,42 +381,46 @@ impl Builder {
     /// Starts the member and waits until it is registered in its group. Call it under `#[actix::main]` or
     /// `#[tokio::main]`; either way, each handler runs on a thread of its own.
     ///
-    /// If that runtime ends first (`System::stop`, or its main future returns), the member leaves its group as in
-    /// [`ConsumerHandle::shutdown`], and the runtime waits up to `troupe.shutdown.timeout.ms` for it.
+    /// If that runtime ends first (`System::stop`, or its main future returns), the member leaves its group
+    /// as in [`ConsumerHandle::shutdown`], and the runtime waits up to `troupe.shutdown.timeout.ms` for it.
     /// `std::process::exit` and unhandled signals bypass this; see [`ConsumerHandle::run_until_terminated`].
     ///
-    /// If the start fails or its future is dropped, for example by a timeout, the member leaves its group and nothing
-    /// is left running. In a broker group the start waits for a rebalance in progress, which can take a minute after
-    /// a crash. To serve probes or handle signals meanwhile, use [`spawn`](Self::spawn).
+    /// If the start fails or its future is dropped, for example by a timeout, the member leaves its group and
+    /// nothing is left running. In a broker group the start waits for a rebalance in progress, which can take
+    /// a minute after a crash. To serve probes or handle signals meanwhile, use [`spawn`](Self::spawn).
     ///
     /// # Errors
-    /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the consumer id
-    /// is in use, a subscription is invalid, or a security setting is wrong. A missing topic or an
-    /// unreachable broker only logs a warning, since it may appear later.
+    /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the
+    /// consumer id is in use, a subscription is invalid, or a security setting is wrong. A missing topic or
+    /// an unreachable broker only logs a warning, since it may appear later.
     ///
-    /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at most 30 s),
-    /// or if the broker or the group refuses a setting.
+    /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at
+    /// most 30 s), or if the broker or the group refuses a setting.
     pub async fn start(self) -> Result<ConsumerHandle, StartError> {
         let starting = Box::pin(self.begin(OnOutage::Fail)).await?;
         starting.joined().await
     }
 
-    /// Starts the member like [`start`](Self::start), but returns its handle without waiting for any server. Until it
-    /// has joined its group, the member is live and not ready, and a shutdown interrupts the join.
+    /// Starts the member like [`start`](Self::start), but returns its handle without waiting for any server.
+    /// Until it has joined its group, the member is live and not ready, and a shutdown interrupts the join.
     ///
-    /// If the join fails, the member ends. [`ConsumerHandle::joined`] and [`ConsumerHandle::run_until_terminated`]
-    /// return the error. If no server responds, the member keeps trying, unless a caller is waiting in `joined`.
+    /// If the join fails, the member ends. [`ConsumerHandle::joined`] and
+    /// [`ConsumerHandle::run_until_terminated`] return the error. If no server responds, the member keeps
+    /// trying, unless a caller is waiting in `joined`.
     ///
-    /// With `Subscription::fed_by`, this returns only once the brokers have confirmed the offsets of the sources.
+    /// With `Subscription::fed_by`, this returns only once the brokers have confirmed the offsets of the
+    /// sources.
     ///
     /// # Errors
-    /// Returns [`StartError`] if there is no runtime, a subscription is invalid, or a security setting is unusable.
+    /// Returns [`StartError`] if there is no runtime, a subscription is invalid, or a security setting is
+    /// unusable.
     pub async fn spawn(self) -> Result<ConsumerHandle, StartError> {
         let starting = Box::pin(self.begin(OnOutage::KeepTrying)).await?;
         Ok(starting.hand_over())
     }
 
-    /// Checks the settings, and starts the member's threads and its `ConsumerSystem`. The first join is still to come.
+    /// Checks the settings, and starts the member's threads and its `ConsumerSystem`. The first join is still
+    /// to come.
     #[cfg_attr(
         not(feature = "state"),
         allow(unused_variables, reason = "only a join asks the brokers first")
@@ -550,7 +568,8 @@ impl Builder {
         StartGuard::begin(handle, self.parent).await
     }
 
-    /// Checks that the subscriptions fit the other settings, and adds the subscriptions of their retry topics.
+    /// Checks that the subscriptions fit the other settings, and adds the subscriptions of their retry
+    /// topics.
     fn prepare_subscriptions(&mut self) -> Result<FedTopics, String> {
         let uses_zookeeper = self.config.zookeeper().is_some();
 
@@ -582,7 +601,8 @@ impl Builder {
         FedTopics::prepare(&self.subscribed, &mut self.config)
     }
 
-    /// Starts the threads of the rebalance closures, of restores, of the handlers and of the member's own actors.
+    /// Starts the threads of the rebalance closures, of restores, of the handlers and of the member's own
+    /// actors.
     fn start_threads(
         &mut self,
         system: &System,
@@ -600,14 +620,15 @@ impl Builder {
 
     fn check_listener(&self) -> Result<(), String> {
         if self.listener.is_some() && !self.closures.is_empty() {
-            let why = "a member has one rebalance listener; remove either rebalance_listener, or on_assigned, on_revoked and on_lost";
+            let why = "a member has one rebalance listener; remove either rebalance_listener, or \
+                       on_assigned, on_revoked and on_lost";
             return Err(why.to_owned());
         }
         Ok(())
     }
 
-    /// Makes the rebalance closures, if there are any, the member's listener. They get a thread of their own, so that they
-    /// delay neither heartbeats nor handlers.
+    /// Makes the rebalance closures, if there are any, the member's listener. They get a thread of their own,
+    /// so that they delay neither heartbeats nor handlers.
     fn start_closures(&mut self, system: &System, life: &Life) -> io::Result<()> {
         let closures = std::mem::take(&mut self.closures);
         if closures.is_empty() {
@@ -640,8 +661,8 @@ impl Builder {
         }
         if self.commit_after > 0 || !self.config.auto_commit_enable {
             return refuse(
-                "a share group has no offsets to commit, and a handler's success accepts its record; remove commit_after and \
-                 enable.auto.commit=false",
+                "a share group has no offsets to commit, and a handler's success accepts its record; remove \
+                 commit_after and enable.auto.commit=false",
             );
         }
 

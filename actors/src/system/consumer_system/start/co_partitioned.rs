@@ -46,7 +46,8 @@ impl CoPartitioned {
         let stream_counts_differ = subscriptions.windows(2).any(|pair| pair[0].streams != pair[1].streams);
         if config.zookeeper().is_some() && stream_counts_differ {
             return Err(format!(
-                "{self}: a ZooKeeper group divides a topic among its streams; give each the same number of streams"
+                "{self}: a ZooKeeper group divides a topic among its streams; give each the same number of \
+                 streams"
             ));
         }
 
@@ -99,7 +100,8 @@ fn remedy(config: &ConsumerConfig) -> &'static str {
             "every member must subscribe to all of them, with group.remote.assignor=range"
         }
         (Coordination::Kafka, _) => {
-            "every member must subscribe to all of them, and list range first in partition.assignment.strategy"
+            "every member must subscribe to all of them, and list range first in \
+             partition.assignment.strategy"
         }
         _ => "every member must subscribe to all of them, with the same number of streams for each",
     }

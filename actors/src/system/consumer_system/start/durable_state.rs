@@ -27,15 +27,16 @@ pub(super) fn check(all: &[Subscribed], config: &ConsumerConfig, has_listener: b
         let Changelog { topic: changelog, max_bytes, .. } = &setup.changelog;
 
         let why = if !config.exactly_once {
-            "durable state needs transactions, or a crash would count records twice; set troupe.exactly.once=true in a group \
-             that brokers coordinate. In any other group, use handle_partitions, store the offset with the state, and pass it \
-             to start_at; a ZooKeeper group can also move to the brokers with troupe.coordination=bridge"
+            "durable state needs transactions, or a crash would count records twice; set \
+             troupe.exactly.once=true in a group that brokers coordinate. In any other group, use \
+             handle_partitions, store the offset with the state, and pass it to start_at; a ZooKeeper group \
+             can also move to the brokers with troupe.coordination=bridge"
                 .to_owned()
         } else if !matches!(topics, Topics::Named(names) if names.len() == 1) {
             "a changelog belongs to one input topic; use Subscription::topic".to_owned()
         } else if has_listener {
-            "a rebalance listener could move a partition away from its durable state; remove the listener and the rebalance \
-             closures, and use the actor's factory and Actor::stopped"
+            "a rebalance listener could move a partition away from its durable state; remove the listener \
+             and the rebalance closures, and use the actor's factory and Actor::stopped"
                 .to_owned()
         } else if !is_topic_name(changelog) {
             format!("changelog {changelog:?}: {TOPIC_NAME_RULE}")
@@ -92,7 +93,8 @@ pub(super) fn connect(
     }
 }
 
-/// Gives each subscription with durable state and several streams one thread for its restores. `start` gets the thread's name.
+/// Gives each subscription with durable state and several streams one thread for its restores. `start` gets
+/// the thread's name.
 pub(super) fn start_threads(
     all: &[Subscribed],
     start: impl Fn(String) -> io::Result<ArbiterHandle>,

@@ -1,4 +1,5 @@
-//! A member's first join. The actor waits for it, so that a failure ends the member even if the application never asks.
+//! A member's first join. The actor waits for it, so that a failure ends the member even if the application
+//! never asks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -38,8 +39,8 @@ impl From<JoinError> for StartError {
     }
 }
 
-/// Begins the text of a [`StartError::Group`] of a member without a group. Released programs match that variant for such a
-/// member too, so it cannot get one of its own.
+/// Begins the text of a [`StartError::Group`] of a member without a group. Released programs match that
+/// variant for such a member too, so it cannot get one of its own.
 const WITHOUT_GROUP: &str = "could not start the member: ";
 
 /// The text of a [`StartError::Group`] for the member with this configuration.
@@ -157,14 +158,15 @@ async fn wait_until_registered(parts: &Parts) -> Result<(), JoinError> {
     }
     registered.map_err(JoinError::Group)?;
 
-    // The transaction coordinator fails the join only by refusing the member. If it is unavailable, the wait times out
-    // and the member starts anyway.
+    // The transaction coordinator fails the join only by refusing the member. If it is unavailable, the wait
+    // times out and the member starts anyway.
     let decision = parts.transaction_acceptance(Acceptance::is_decided);
     let accepted = tokio::time::timeout(parts.config.socket_timeout, decision).await;
     accepted.unwrap_or(Ok(())).map_err(JoinError::Output)
 }
 
-/// Shuts a member down if its start is cancelled. Otherwise a member without a handle would keep claiming partitions.
+/// Shuts a member down if its start is cancelled. Otherwise a member without a handle would keep claiming
+/// partitions.
 pub(super) struct StartGuard {
     handle: ConsumerHandle,
     is_handed_over: bool,
@@ -220,14 +222,15 @@ impl Drop for StartGuard {
 }
 
 impl ConsumerHandle {
-    /// Waits for the first join of a [spawned](crate::system::consumer_system::Builder::spawn) member, as [`start`](crate::system::consumer_system::Builder::start)
-    /// does. Later calls return the same result at once. Dropping the future does not affect the member.
+    /// Waits for the first join of a [spawned](crate::system::consumer_system::Builder::spawn) member, as
+    /// [`start`](crate::system::consumer_system::Builder::start) does. Later calls return the same result at
+    /// once. Dropping the future does not affect the member.
     ///
     /// While this method waits, an outage of the servers fails the join, as it fails `start`.
     ///
     /// # Errors
-    /// Returns the error that `start` would have returned, or [`StartError::Group`] if the member was shut down before
-    /// it joined. Either way, the member has ended.
+    /// Returns the error that `start` would have returned, or [`StartError::Group`] if the member was shut
+    /// down before it joined. Either way, the member has ended.
     pub async fn joined(&self) -> Result<(), StartError> {
         // while this receiver exists, `join_through_outages` returns an outage instead of retrying
         let _waiting_caller = self.life.awaited.subscribe();

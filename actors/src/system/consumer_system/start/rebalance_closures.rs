@@ -7,8 +7,8 @@ use crate::services::rebalance_listener::{
 use crate::system::consumer_system::Builder;
 
 impl Builder {
-    /// Sets an async closure that runs before newly assigned partitions deliver their first record. It can return
-    /// [start offsets](StartOffsets), for example from the application's database, or `()`.
+    /// Sets an async closure that runs before newly assigned partitions deliver their first record. It can
+    /// return [start offsets](StartOffsets), for example from the application's database, or `()`.
     ///
     /// ```
     /// use std::collections::BTreeMap;
@@ -26,24 +26,26 @@ impl Builder {
     /// }
     /// ```
     ///
-    /// **The partitions of a call wait until it succeeds.** After an error or a panic it is repeated, with a backoff from
-    /// 100 ms to 5 s, and health shows the cause. The member stays in its group, and its other partitions continue. A call
-    /// has no time limit, so give its requests timeouts; health reports it after the
-    /// [listener's timeout](Self::rebalance_listener_timeout).
+    /// **The partitions of a call wait until it succeeds.** After an error or a panic it is repeated, with a
+    /// backoff from 100 ms to 5 s, and health shows the cause. The member stays in its group, and its other
+    /// partitions continue. A call has no time limit, so give its requests timeouts; health reports it after
+    /// the [listener's timeout](Self::rebalance_listener_timeout).
     ///
-    /// One rebalance can make several calls at once, for different partitions. If one of a call's partitions is revoked or
-    /// lost meanwhile, the call is dropped, and repeated for the others. So the closure must tolerate being run again.
+    /// One rebalance can make several calls at once, for different partitions. If one of a call's partitions
+    /// is revoked or lost meanwhile, the call is dropped, and repeated for the others. So the closure must
+    /// tolerate being run again.
     ///
-    /// With automatic commits, a start offset is committed before its partition starts, even if it is lower than the
-    /// committed one. `auto.offset.reset` applies to an offset that is out of range. The offset also overrules a
-    /// [seek](crate::ConsumerHandle::seek) during the call, with a warning.
+    /// With automatic commits, a start offset is committed before its partition starts, even if it is lower
+    /// than the committed one. `auto.offset.reset` applies to an offset that is out of range. The offset also
+    /// overrules a [seek](crate::ConsumerHandle::seek) during the call, with a warning.
     ///
     /// **If the offsets are stored ones and the handlers emit**, also call
     /// [`emits_for_repeats`](Self::emits_for_repeats), or a crash can lose output.
     ///
-    /// The three rebalance closures share a thread, and their futures need not be `Send`. They work under tokio and actix, and
-    /// use the member's [`stream_runtime`](Self::stream_runtime). The start refuses them in a share group, and beside a
-    /// [`rebalance_listener`](Self::rebalance_listener). An [added](crate::system::consumer_system::ConsumerHandle::subscribe) member does not inherit them.
+    /// The three rebalance closures share a thread, and their futures need not be `Send`. They work under
+    /// tokio and actix, and use the member's [`stream_runtime`](Self::stream_runtime). The start refuses them
+    /// in a share group, and beside a [`rebalance_listener`](Self::rebalance_listener). An
+    /// [added](crate::system::consumer_system::ConsumerHandle::subscribe) member does not inherit them.
     pub fn on_assigned<O: Into<StartOffsets>, E>(
         mut self,
         closure: impl AsyncFn(AssignedPartitions) -> Result<O, E> + Send + Sync + 'static,
@@ -55,18 +57,20 @@ impl Builder {
         self
     }
 
-    /// Sets an async closure that runs when partitions are revoked, also at a shutdown. Periodic commits do not
-    /// wait for it, so store a buffer with [`flush_and_commit`](crate::Offsets::flush_and_commit) instead of them.
+    /// Sets an async closure that runs when partitions are revoked, also at a shutdown. Periodic commits do
+    /// not wait for it, so store a buffer with [`flush_and_commit`](crate::Offsets::flush_and_commit) instead
+    /// of them.
     ///
-    /// The handlers have finished or timed out by then, and the final commit follows. The closure hears only of
-    /// partitions for which [`on_assigned`](Self::on_assigned) has succeeded, if that is set.
+    /// The handlers have finished or timed out by then, and the final commit follows. The closure hears only
+    /// of partitions for which [`on_assigned`](Self::on_assigned) has succeeded, if that is set.
     ///
-    /// Other members wait for the call, so it is not repeated, and is dropped when `troupe.drain.timeout.ms` has passed since the
-    /// revocation. It gets at least a quarter of that time.
+    /// Other members wait for the call, so it is not repeated, and is dropped when `troupe.drain.timeout.ms`
+    /// has passed since the revocation. It gets at least a quarter of that time.
     ///
-    /// **After an error, a panic or that timeout, the final commit is omitted**, so the next owners start at the last commit.
-    /// If only this closure stores what the handlers have acknowledged, also set `enable.auto.commit=false`, and commit
-    /// after each write. Such a failure during a shutdown makes its [outcome](crate::ShutdownOutcome) incomplete, and fails a job.
+    /// **After an error, a panic or that timeout, the final commit is omitted**, so the next owners start at
+    /// the last commit. If only this closure stores what the handlers have acknowledged, also set
+    /// `enable.auto.commit=false`, and commit after each write. Such a failure during a shutdown makes its
+    /// [outcome](crate::ShutdownOutcome) incomplete, and fails a job.
     pub fn on_revoked<E>(
         mut self,
         closure: impl AsyncFn(BeforeReleasingPartitions) -> Result<(), E> + Send + Sync + 'static,
@@ -78,12 +82,13 @@ impl Builder {
         self
     }
 
-    /// Sets an async closure that runs instead of [`on_revoked`](Self::on_revoked) when partitions are lost, as after an
-    /// expired session. Another member may own them already, so the closure should discard their state, and store nothing.
-    /// A handler may still be running with one of their records.
+    /// Sets an async closure that runs instead of [`on_revoked`](Self::on_revoked) when partitions are lost,
+    /// as after an expired session. Another member may own them already, so the closure should discard their
+    /// state, and store nothing. A handler may still be running with one of their records.
     ///
-    /// An error is logged and counted. The call is not repeated, and is dropped after `troupe.drain.timeout.ms`. If a
-    /// partition returns sooner, its [`on_assigned`](Self::on_assigned) waits for the call.
+    /// An error is logged and counted. The call is not repeated, and is dropped after
+    /// `troupe.drain.timeout.ms`. If a partition returns sooner, its [`on_assigned`](Self::on_assigned) waits
+    /// for the call.
     pub fn on_lost<E>(
         mut self,
         closure: impl AsyncFn(OwnershipLost) -> Result<(), E> + Send + Sync + 'static,

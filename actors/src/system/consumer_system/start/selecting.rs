@@ -9,18 +9,21 @@ use crate::system::subscription::subscribed::{Subscribed, Topics};
 
 impl Builder {
     /// Reads only these partitions of a subscribed topic, and none that is added later. This needs
-    /// `troupe.coordination=none`, where a member otherwise reads all partitions. Further calls add to the list.
+    /// `troupe.coordination=none`, where a member otherwise reads all partitions. Further calls add to the
+    /// list.
     ///
-    /// The member is failing while one of the partitions does not exist, unless `troupe.allow.missing.topics` is set.
+    /// The member is failing while one of the partitions does not exist, unless `troupe.allow.missing.topics`
+    /// is set.
     pub fn partitions(mut self, topic: &str, partitions: impl IntoIterator<Item = i32>) -> Self {
         self.selection.partitions.entry(topic.into()).or_default().extend(partitions);
         self
     }
 
-    /// Starts partitions at these offsets, each the next one to consume. This needs `troupe.coordination=none`.
+    /// Starts partitions at these offsets, each the next one to consume. This needs
+    /// `troupe.coordination=none`.
     ///
-    /// `auto.offset.reset` applies to the other partitions, and to an offset that is out of range. If it skips records,
-    /// the member logs a warning and counts them.
+    /// `auto.offset.reset` applies to the other partitions, and to an offset that is out of range. If it
+    /// skips records, the member logs a warning and counts them.
     pub fn start_offsets(mut self, offsets: impl IntoIterator<Item = (TopicPartition, i64)>) -> Self {
         self.selection.offsets.extend(offsets);
         self
@@ -52,8 +55,8 @@ pub(crate) fn check(
     for Subscribed { topics, handler, .. } in all {
         if handler.as_ref().is_some_and(|handler| !handler.handling().on_failure.stages().is_empty()) {
             return Err(format!(
-                "{topics}: with troupe.coordination=none, every process would handle the retries of all others; remove \
-                 the retry topics, or use a group"
+                "{topics}: with troupe.coordination=none, every process would handle the retries of all \
+                 others; remove the retry topics, or use a group"
             ));
         }
     }

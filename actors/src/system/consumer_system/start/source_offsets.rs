@@ -1,11 +1,11 @@
 //! Refuses to start a join that would forward its sources a second time.
 //!
-//! Only the group's offsets say what was forwarded. If they have expired, or the group has a new name, the sources would start
-//! where `auto.offset.reset` says, while the fed topic already has their records. This check precedes the join of the group, which
-//! would store those starts.
+//! Only the group's offsets say what was forwarded. If they have expired, or the group has a new name, the
+//! sources would start where `auto.offset.reset` says, while the fed topic already has their records. This
+//! check precedes the join of the group, which would store those starts.
 //!
-//! The changelog's last mark names the group that has forwarded so far. If that is another group, it must be a former one that
-//! has stopped, and this group must have its offsets.
+//! The changelog's last mark names the group that has forwarded so far. If that is another group, it must be
+//! a former one that has stopped, and this group must have its offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -129,8 +129,9 @@ impl Check<'_> {
         }
 
         Err(Objection::Refusal(format!(
-            "it has had records, but group {:?} has no offset of its sources {}, so their records would be forwarded twice or \
-             skipped; use `troupe groups reset` to continue each source at its first record that was not forwarded",
+            "it has had records, but group {:?} has no offset of its sources {}, so their records would be \
+             forwarded twice or skipped; use `troupe groups reset` to continue each source at its first \
+             record that was not forwarded",
             self.config.group_id,
             sources.join(", ")
         )))
@@ -153,8 +154,8 @@ impl Check<'_> {
         Ok(topics)
     }
 
-    /// The former groups whose work this group has yet to continue. Refuses the changelog of any other group, because the
-    /// member would forward the sources although the partitions of the fed topic stop.
+    /// The former groups whose work this group has yet to continue. Refuses the changelog of any other group,
+    /// because the member would forward the sources although the partitions of the fed topic stop.
     async fn groups_to_take_over(&self) -> Result<Vec<&str>, Objection> {
         let group = &self.config.group_id;
         let mut former_groups =
@@ -169,8 +170,9 @@ impl Check<'_> {
         former_groups.retain(|former| *former == writer);
         if former_groups.is_empty() && writer != *group {
             return Err(Objection::Refusal(format!(
-                "changelog {changelog} belongs to group {writer:?}, which has forwarded the sources; to continue its work, stop \
-                 it, set troupe.former.group.ids to that name, and give group {group:?} its offsets"
+                "changelog {changelog} belongs to group {writer:?}, which has forwarded the sources; to \
+                 continue its work, stop it, set troupe.former.group.ids to that name, and give group \
+                 {group:?} its offsets"
             )));
         }
         Ok(former_groups)
@@ -190,8 +192,8 @@ impl Check<'_> {
         // During a rebalance, the brokers may not report the members' topics.
         if described.members.iter().any(|member| !described.is_stable() || reads_source(member)) {
             return Err(Objection::Refusal(format!(
-                "the former group {former:?} is still running, and both would forward the sources; stop it, wait until any static \
-                 members have lost their sessions, and give this group its offsets"
+                "the former group {former:?} is still running, and both would forward the sources; stop it, \
+                 wait until any static members have lost their sessions, and give this group its offsets"
             )));
         }
         Ok(())
@@ -206,8 +208,8 @@ impl Check<'_> {
         let behind = former_offsets.iter().find(|(key, offset)| offsets.get(*key) < Some(*offset));
         if let Some((key, offset)) = behind {
             return Err(Objection::Refusal(format!(
-                "the former group {former:?} has forwarded {key} up to offset {offset}, and group {group:?} would not continue \
-                 there; give it all offsets of the sources with `troupe groups reset`"
+                "the former group {former:?} has forwarded {key} up to offset {offset}, and group {group:?} \
+                 would not continue there; give it all offsets of the sources with `troupe groups reset`"
             )));
         }
 
@@ -217,7 +219,8 @@ impl Check<'_> {
             warn!(
                 %partition,
                 former_group = former,
-                "the group is ahead of its former group; unless it has forwarded the records in between, they are skipped"
+                "the group is ahead of its former group; unless it has forwarded the records in between, \
+                 they are skipped"
             );
         }
         Ok(())
@@ -240,8 +243,8 @@ impl Check<'_> {
             warn!(
                 topic = %self.join.fed_topic,
                 partitions = %names.join(", "),
-                "the group has no offset of these partitions of the sources, so the records that they hold may be forwarded \
-                 twice or skipped"
+                "the group has no offset of these partitions of the sources, so the records that they hold \
+                 may be forwarded twice or skipped"
             );
         }
     }
@@ -299,7 +302,8 @@ struct Partitions {
 fn about_former(former: &str, error: &AdminError) -> Objection {
     match error {
         AdminError::Refused { .. } => Objection::Refusal(format!(
-            "the member must know what its former group has forwarded, so grant Describe on group {former:?}: {error}"
+            "the member must know what its former group has forwarded, so grant Describe on group \
+             {former:?}: {error}"
         )),
         _ => Objection::Outage(error.to_string()),
     }

@@ -24,14 +24,16 @@ pub(super) fn prepare(
     }
     if config.dead_letters_wait == Some(false) {
         return Err(format!(
-            "{call}: with troupe.dead.letters.wait=false, records overtake a dead letter, {RISK}; remove that property"
+            "{call}: with troupe.dead.letters.wait=false, records overtake a dead letter, {RISK}; remove \
+             that property"
         ));
     }
 
     for Subscribed { topics, handler, .. } in subscriptions {
         if let Some(setting) = handler.as_ref().and_then(|handler| reordering_in(handler.handling())) {
             return Err(format!(
-                "{call}: {topics} has {setting}, {RISK}; remove that, or use Record::id as a unique key instead"
+                "{call}: {topics} has {setting}, {RISK}; remove that, or use Record::id as a unique key \
+                 instead"
             ));
         }
     }
@@ -40,7 +42,8 @@ pub(super) fn prepare(
     Ok(())
 }
 
-/// Refuses `emits_for_repeats` where no committed offset shows which output is stored, or where it has no effect.
+/// Refuses `emits_for_repeats` where no committed offset shows which output is stored, or where it has no
+/// effect.
 pub(super) fn check_output(
     subscriptions: &[Subscribed],
     config: &ConsumerConfig,
@@ -58,8 +61,8 @@ pub(super) fn check_output(
     for Subscribed { topics, handler, .. } in subscriptions {
         if handler.as_ref().is_some_and(|handler| handler.handling().mode.is_per_partition()) {
             return Err(format!(
-                "emits_for_repeats: {topics} has an actor for each partition; call stores_offsets instead, store the offset \
-                 in Flush, and restore it with start_at"
+                "emits_for_repeats: {topics} has an actor for each partition; call stores_offsets instead, \
+                 store the offset in Flush, and restore it with start_at"
             ));
         }
     }

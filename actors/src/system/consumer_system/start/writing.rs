@@ -25,7 +25,8 @@ pub(crate) struct Writing {
     pub(crate) setup: WriterSetup,
     /// Set if that writer uses transactions.
     pub(crate) transactions: Option<Arc<Transacting>>,
-    /// The second writer of a member with transactions, which writes the records of `Output::send` outside them.
+    /// The second writer of a member with transactions, which writes the records of `Output::send` outside
+    /// them.
     pub(crate) direct: Option<WriterSetup>,
     /// The writer's name in the status.
     pub(crate) name: &'static str,
@@ -75,7 +76,8 @@ impl Writing {
         let of_buffer = WriterSetup::of(output.buffer(), client.clone(), settings);
         let collector = output.collector();
 
-        // With exactly once, the open transaction is its writer's only source, so the buffer needs a second writer.
+        // With exactly once, the open transaction is its writer's only source, so the buffer needs a second
+        // writer.
         let mut setup;
         let mut transactions = None;
         let mut direct = None;
@@ -139,11 +141,12 @@ impl Handler<GetOutput> for ConsumerSystem {
 }
 
 impl ConsumerHandle {
-    /// Returns the member's handle for producing records, as [`Builder::output`](crate::system::consumer_system::Builder::output) does before the
-    /// start.
+    /// Returns the member's handle for producing records, as
+    /// [`Builder::output`](crate::system::consumer_system::Builder::output) does before the start.
     ///
     /// # Errors
-    /// [`StartError::Output`] if `compression.type` or `partitioner` is invalid, or if the member has shut down.
+    /// [`StartError::Output`] if `compression.type` or `partitioner` is invalid, or if the member has shut
+    /// down.
     pub async fn output(&self) -> Result<Output, StartError> {
         Settings::of(&self.config).map_err(StartError::Output)?;
 
@@ -159,7 +162,8 @@ impl Drop for Writing {
     }
 }
 
-/// The member's `transactional.id`. That of a static member outlives the process, so that its successor aborts the open transaction at once.
+/// The member's `transactional.id`. That of a static member outlives the process, so that its successor
+/// aborts the open transaction at once.
 fn transactional_id(config: &ConsumerConfig) -> Arc<str> {
     let prefix = config.transactional_id_prefix.as_deref().unwrap_or_default();
     let instance = match &config.group_instance_id {

@@ -267,7 +267,8 @@ impl Replies {
         status::ActorStatus { answered_in_ms: took.map(as_millis), ..child }
     }
 
-    /// The fault that the rebalance coordinator reports, or else that of the session with the group coordinator.
+    /// The fault that the rebalance coordinator reports, or else that of the session with the group
+    /// coordinator.
     fn fault_of_group(&self) -> Option<Fault> {
         let of_rebalance = self.group.as_ref().and_then(|group| group.status.failing.as_ref());
         let of_session = self.member.as_ref().and_then(|member| member.status.failing.as_ref());

@@ -20,11 +20,11 @@ use crate::data::share_status::ShareStatus;
 use crate::services::writer::OutputStatus;
 pub use states::{DueTimer, StateStatus, TimerWait};
 
-/// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later releases add
-/// fields.
+/// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later
+/// releases add fields.
 ///
-/// A status dereferences to its [`StatusSnapshot`], so `status.partitions`, `status.streams` and the snapshot's other
-/// fields read like the fields below.
+/// A status dereferences to its [`StatusSnapshot`], so `status.partitions`, `status.streams` and the
+/// snapshot's other fields read like the fields below.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Status {
@@ -32,9 +32,11 @@ pub struct Status {
     pub group: String,
     /// The member's id.
     pub consumer_id: String,
-    /// The part of the status that has a Protobuf and a JSON form: session, partitions, streams, actors and rebalances.
+    /// The part of the status that has a Protobuf and a JSON form: session, partitions, streams, actors and
+    /// rebalances.
     pub snapshot: StatusSnapshot,
-    /// Why this member is failing; empty if it is not. An added member has its own: see [`members`](Self::members).
+    /// Why this member is failing; empty if it is not. An added member has its own: see
+    /// [`members`](Self::members).
     ///
     /// ```
     /// use kafka_troupe::ConsumerHandle;
@@ -56,16 +58,17 @@ pub struct Status {
     pub skipping_resets: u64,
     /// Records that offset resets skipped, since the member started.
     pub records_skipped_by_reset: u64,
-    /// For each owned partition whose lag is known, the age of the end offset that the lag is computed from. At most
-    /// 10 s while the partition's leader responds.
+    /// For each owned partition whose lag is known, the age of the end offset that the lag is computed from.
+    /// At most 10 s while the partition's leader responds.
     pub lag_ages: BTreeMap<TopicPartition, Duration>,
-    /// For each owned partition, the age of its first unacknowledged record by that record's timestamp, or zero without
-    /// lag. Absent while the lag is unknown, and for records without timestamps. The delay of a retry topic or a subscription
-    /// does not count.
+    /// For each owned partition, the age of its first unacknowledged record by that record's timestamp, or
+    /// zero without lag. Absent while the lag is unknown, and for records without timestamps. The delay of a
+    /// retry topic or a subscription does not count.
     pub time_lags: BTreeMap<TopicPartition, Duration>,
     /// The duration, errors and retries of each stream's handler calls. They stay 0 for a pulled stream.
     pub handlers: Vec<HandlerStatus>,
-    /// The messages, waiting time, busy time, restarts and panics of each of Troupe's actors, and of each stream's handlers.
+    /// The messages, waiting time, busy time, restarts and panics of each of Troupe's actors, and of each
+    /// stream's handlers.
     pub actor_metrics: Vec<ActorMetrics>,
     /// The ids of the brokers whose quota throttles the member's fetches, or has in the last 10 s.
     pub throttling_brokers: BTreeSet<i32>,
@@ -74,20 +77,22 @@ pub struct Status {
     pub partition_streams: BTreeMap<TopicPartition, String>,
     /// The events that have made the member rebalance, by cause. `None` in a share group.
     pub rebalance_events: Option<RebalanceEvents>,
-    /// How many of the member's ZooKeeper sessions have expired, or were given up because they may have. `None` if the member
-    /// does not use ZooKeeper.
+    /// How many of the member's ZooKeeper sessions have expired, or were given up because they may have.
+    /// `None` if the member does not use ZooKeeper.
     pub lost_zookeeper_sessions: Option<u64>,
     /// What the member has written. `None` if it writes nothing, or while its writer is not responding.
     pub output: Option<OutputStatus>,
-    /// The owned partitions of retry topics and delayed topics whose next record is not due, with the time that is left.
+    /// The owned partitions of retry topics and delayed topics whose next record is not due, with the time
+    /// that is left.
     pub delayed: BTreeMap<TopicPartition, Duration>,
     /// The delay of each retry topic and delayed topic that the member reads.
     #[doc(hidden)]
     pub retry_delays: BTreeMap<String, Duration>,
-    /// The owned partitions whose records the application has not pulled for over `troupe.handler.stuck.ms` + 15 s, with the
-    /// time since their last progress. These do not affect health.
+    /// The owned partitions whose records the application has not pulled for over `troupe.handler.stuck.ms` +
+    /// 15 s, with the time since their last progress. These do not affect health.
     pub unpulled: BTreeMap<TopicPartition, Duration>,
-    /// The dead-letter topics that do not exist, and the subscribed topics whose absence makes the member fail.
+    /// The dead-letter topics that do not exist, and the subscribed topics whose absence makes the member
+    /// fail.
     pub missing_topics: Vec<String>,
     /// The number of operators' actions, by action and outcome.
     #[doc(hidden)]
@@ -95,16 +100,18 @@ pub struct Status {
     /// The partitions whose last pause by an operator has ended without a resume, each with a warning.
     #[doc(hidden)]
     pub ended_pauses: BTreeMap<TopicPartition, String>,
-    /// The member's place in the broker group. `None` with `troupe.coordination=zookeeper` or `none`, or while the actor
-    /// that keeps the membership is not responding.
+    /// The member's place in the broker group. `None` with `troupe.coordination=zookeeper` or `none`, or
+    /// while the actor that keeps the membership is not responding.
     pub membership: Option<GroupMembership>,
     /// The state of the [`Table`](crate::Table) that this member loads, if it has one.
     pub table: Option<TableStatus>,
     /// The durable state of each owned partition that has any.
     pub states: BTreeMap<TopicPartition, StateStatus>,
-    /// The member's locks and acknowledgements with `troupe.coordination=share`. Such a member owns no `partitions`.
+    /// The member's locks and acknowledgements with `troupe.coordination=share`. Such a member owns no
+    /// `partitions`.
     pub share: Option<ShareStatus>,
-    /// The status of each member that was [added](super::ConsumerHandle::subscribe) to this one and responded in time.
+    /// The status of each member that was [added](super::ConsumerHandle::subscribe) to this one and responded
+    /// in time.
     pub added: Vec<Status>,
 }
 
@@ -116,7 +123,8 @@ pub struct TableStatus {
     pub topic: String,
     /// The number of keys that lookups see.
     pub keys: usize,
-    /// The bytes of the live keys, which count towards the table's limit. During a load, they are those of the new map.
+    /// The bytes of the live keys, which count towards the table's limit. During a load, they are those of
+    /// the new map.
     pub bytes: usize,
     /// The table's limit of bytes.
     pub max_bytes: usize,
@@ -141,7 +149,8 @@ impl ConsumerHandle {
 impl Eq for Status {}
 
 impl Status {
-    /// The health of this member and of its added members, from their sessions and their [`faults`](Self::faults).
+    /// The health of this member and of its added members, from their sessions and their
+    /// [`faults`](Self::faults).
     pub fn health(&self) -> Health {
         let members = self.members();
         let faults_of = |snapshot: &StatusSnapshot| {
@@ -152,8 +161,8 @@ impl Status {
         Health::of_faults(&self.snapshot, &faults_of)
     }
 
-    /// Ends the collection of a status, during which `faults` also holds the minor ones. Derives the snapshot's reports and
-    /// its health from them.
+    /// Ends the collection of a status, during which `faults` also holds the minor ones. Derives the
+    /// snapshot's reports and its health from them.
     fn conclude(&mut self) {
         let found = std::mem::take(&mut self.faults);
         let is_leaving = self.phase == "leaving";

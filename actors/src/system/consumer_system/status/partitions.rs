@@ -99,7 +99,8 @@ fn kind_of_halt(reason: HaltReason, halt: &Halt) -> Option<FaultKind> {
     }
 }
 
-/// What the first unfinished record waits for. If there are several causes, one that makes the member fail is chosen.
+/// What the first unfinished record waits for. If there are several causes, one that makes the member fail is
+/// chosen.
 fn first_wait(parts: &Parts, monitor: &Monitor, claim: &OwnedPartition, taken_ms: i64) -> Option<Fault> {
     let fault = |kind, wait: Retried| {
         Fault::new(kind, wait.why)

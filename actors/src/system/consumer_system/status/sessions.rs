@@ -18,8 +18,8 @@ pub struct GroupMembership {
     pub coordination: Coordination,
     /// The member's `group.protocol`, which has no meaning in a share group.
     pub protocol: GroupProtocol,
-    /// `joining`, `rebalancing`, `stable`, `refused`, or `idle` for a member that has left and for a bridge that follows
-    /// ZooKeeper.
+    /// `joining`, `rebalancing`, `stable`, `refused`, or `idle` for a member that has left and for a bridge
+    /// that follows ZooKeeper.
     pub state: &'static str,
     /// The id under which the group coordinator knows the member; `None` until it has joined.
     pub member_id: Option<String>,

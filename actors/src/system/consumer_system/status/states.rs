@@ -27,14 +27,16 @@ pub struct StateStatus {
     pub is_restoring: bool,
     /// The offsets of the changelog that the restore has yet to read, once that is known.
     pub remaining_offsets: Option<u64>,
-    /// The number of the timer that keeps failing or repeating, for [`skip_timer`](crate::ConsumerHandle::skip_timer).
+    /// The number of the timer that keeps failing or repeating, for
+    /// [`skip_timer`](crate::ConsumerHandle::skip_timer).
     pub failing_timer: Option<u32>,
     /// The oldest timer or expiry that could have fired by now, and has not.
     pub due_timer: Option<DueTimer>,
-    /// With `Changelog::record_time`: the handled records that got the wall clock, because their timestamps were missing or in
-    /// the future.
+    /// With `Changelog::record_time`: the handled records that got the wall clock, because their timestamps
+    /// were missing or in the future.
     pub untimed_records: u64,
-    /// Whether the changelog was deleted or recreated since the restore, so that the state exists only in memory, or is gone.
+    /// Whether the changelog was deleted or recreated since the restore, so that the state exists only in
+    /// memory, or is gone.
     pub is_changelog_lost: bool,
 }
 
@@ -46,7 +48,8 @@ pub struct DueTimer {
     pub name: String,
     /// Whether a value expires.
     pub is_expiry: bool,
-    /// The time since it could have fired. With `Changelog::record_time`, that begins twice the grace after its own time.
+    /// The time since it could have fired. With `Changelog::record_time`, that begins twice the grace after
+    /// its own time.
     pub overdue: Duration,
     /// What keeps it from firing.
     pub waits_for: TimerWait,
@@ -121,7 +124,8 @@ pub(super) fn add_state(status: &mut Status, claim: &OwnedPartition) {
     status.faults.extend(faults.into_iter().flatten());
 }
 
-/// The fault of a source that holds up the claim's timers, unless `status` has it from another partition of the topic.
+/// The fault of a source that holds up the claim's timers, unless `status` has it from another partition of
+/// the topic.
 fn stalled_source(status: &Status, claim: &OwnedPartition, report: &StateReport) -> Option<Fault> {
     let source = report.awaited_source.as_ref()?;
     let since = source.stalled_since?;
@@ -135,7 +139,8 @@ fn stalled_source(status: &Status, claim: &OwnedPartition, report: &StateReport)
         return None;
     }
 
-    // The source's owner fails if it is at fault. Otherwise one bad record would make the whole group unready.
+    // The source's owner fails if it is at fault. Otherwise one bad record would make the whole group
+    // unready.
     let fault = Fault::new(FaultKind::SourceStalled, format!("{subject} {}", source.description));
     Some(fault.lasting(millis(since), status.taken_ms).failing_if(false))
 }
@@ -183,8 +188,8 @@ fn slow_restore(claim: &OwnedPartition, changelog: &str, taken_ms: i64) -> Optio
     // The member must be ready, or a rolling deployment would never stop the members of the former group.
     if let Some(group) = &restore.former_group {
         let cause = format!(
-            "the former group {group:?} still owns the partition, and writes to {changelog}; the partition continues when \
-             the members of that group have stopped"
+            "the former group {group:?} still owns the partition, and writes to {changelog}; the partition \
+             continues when the members of that group have stopped"
         );
         return Some(fault(FaultKind::FormerGroup, cause).failing_if(false));
     }

@@ -1,8 +1,8 @@
 //! Group membership: the classic protocol, KIP-848 and share groups.
 //!
 //! The coordinator behaves like a broker with `group.initial.rebalance.delay.ms=0` and
-//! `group.consumer.migration.policy=disabled`, so only an empty group changes its protocol. There are no timer tasks:
-//! each access first applies the timeouts that have passed, in order.
+//! `group.consumer.migration.policy=disabled`, so only an empty group changes its protocol. There are no
+//! timer tasks: each access first applies the timeouts that have passed, in order.
 //!
 //! `classic`, `consumer` and `share` are the state machines of the three types of group. `requests` passes
 //! requests to them, and `describing` reports their state. Comments name the code of Apache Kafka that has
@@ -144,7 +144,8 @@ impl MemoryBrokers {
         }
     }
 
-    /// Removes the members of a process from a group at once, as an administrator can. Returns whether there were any.
+    /// Removes the members of a process from a group at once, as an administrator can. Returns whether there
+    /// were any.
     pub fn evict(&self, group: &str, process: &str) -> bool {
         let mut state = self.state();
         let mut members = state.group(group).members;
@@ -177,7 +178,8 @@ impl MemoryBrokers {
         configs.insert(key.to_owned(), value.to_owned());
     }
 
-    /// Sets the session timeout and the heartbeat interval of KIP-848 groups. The defaults are 45 and 5 seconds.
+    /// Sets the session timeout and the heartbeat interval of KIP-848 groups. The defaults are 45 and 5
+    /// seconds.
     pub fn set_consumer_session(&self, timeout: Duration, heartbeat_interval: Duration) {
         let mut state = self.state();
         let groups = state.coordinator.groups();

@@ -7,7 +7,8 @@ use super::super::{State, stored};
 use super::{Settings, ShareRecord, ShareState};
 
 impl State {
-    /// Appends a letter for each of these rejected or dropped records, if the group's dead-letter topic exists.
+    /// Appends a letter for each of these rejected or dropped records, if the group's dead-letter topic
+    /// exists.
     ///
     /// The letters go to the partition with the source's number, modulo the topic's partition count.
     pub(super) fn write_letters(

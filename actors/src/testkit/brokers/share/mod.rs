@@ -62,8 +62,8 @@ pub(super) struct Shares {
 }
 
 impl MemoryBrokers {
-    /// Returns the state of each offset of a partition in a share group, from where the group began to the end of the
-    /// log. The list is empty until the group's first fetch, which decides where it begins.
+    /// Returns the state of each offset of a partition in a share group, from where the group began to the
+    /// end of the log. The list is empty until the group's first fetch, which decides where it begins.
     pub fn share_records(&self, group: &str, partition: &TopicPartition) -> Vec<ShareRecord> {
         let mut state = self.state();
         let Some((share, log_end)) = state.share_partition(group, partition) else { return Vec::new() };
@@ -82,15 +82,16 @@ impl MemoryBrokers {
         self.state().shares.support = support;
     }
 
-    /// Fails the writes to the state topic until a call with `None`. Acknowledgements other than renewals then fail with
-    /// `error`, which is `CoordinatorNotAvailable` on real brokers. Their locks stay, as do those of a session that ends.
+    /// Fails the writes to the state topic until a call with `None`. Acknowledgements other than renewals
+    /// then fail with `error`, which is `CoordinatorNotAvailable` on real brokers. Their locks stay, as do
+    /// those of a session that ends.
     #[doc(hidden)]
     pub fn fail_share_writes(&self, error: Option<Error>) {
         self.state().shares.write_error = error;
     }
 
-    /// Limits the bytes per second of each client id's share fetches at each broker. A fetch above the quota acquires its
-    /// records, but its response has only a throttle time.
+    /// Limits the bytes per second of each client id's share fetches at each broker. A fetch above the quota
+    /// acquires its records, but its response has only a throttle time.
     #[doc(hidden)]
     pub fn set_share_fetch_quota(&self, bytes_per_second: Option<usize>) {
         let shares = &mut self.state().shares;

@@ -92,7 +92,8 @@ pub(super) struct SharePartition {
     start: i64,
     /// The aborted records that were passed since the state was last stored. They still count as lag.
     unstored_gaps: i64,
-    /// The state was stored at least once. Until then, the coordinator reports neither a start offset nor a lag.
+    /// The state was stored at least once. Until then, the coordinator reports neither a start offset nor a
+    /// lag.
     is_stored: bool,
     /// The offsets that each fetch has added (Kafka's `InFlightBatch`). The broker redelivers by these spans.
     spans: VecDeque<Range<i64>>,

@@ -51,8 +51,8 @@ pub(in super::super) struct Settings {
 }
 
 impl MemoryBrokers {
-    /// Changes settings of a share group, as `kafka-configs.sh --entity-type groups` does. The group need not exist.
-    /// Unlike real brokers, these brokers accept locks and intervals of any length.
+    /// Changes settings of a share group, as `kafka-configs.sh --entity-type groups` does. The group need not
+    /// exist. Unlike real brokers, these brokers accept locks and intervals of any length.
     ///
     /// # Panics
     /// Panics if a key is unknown or a value is malformed.

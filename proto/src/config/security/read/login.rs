@@ -79,7 +79,8 @@ impl Entry {
         ConfigError::invalid(self.key, why)
     }
 
-    /// The error for missing credentials. Without an entry, they may be in a JAAS file that only Java is told about.
+    /// The error for missing credentials. Without an entry, they may be in a JAAS file that only Java is told
+    /// about.
     pub fn lacks(&self, why: &str) -> ConfigError {
         if self.module.is_some() {
             return self.invalid(why);

@@ -1,7 +1,8 @@
 //! Turns properties into a [`SecurityConfig`].
 //!
-//! Only the properties that the chosen protocol and mechanism need are resolved and validated. The rest are reported
-//! as ignored. Errors quote no value, because a stray line continuation can append a password to any of them.
+//! Only the properties that the chosen protocol and mechanism need are resolved and validated. The rest are
+//! reported as ignored. Errors quote no value, because a stray line continuation can append a password to any
+//! of them.
 
 mod login;
 mod oauth;

@@ -107,7 +107,8 @@ impl Reader<'_> {
     }
 }
 
-/// Adds Kafka's names for the options of Strimzi's login handler. Returns the URL of the tokens, if an option has it.
+/// Adds Kafka's names for the options of Strimzi's login handler. Returns the URL of the tokens, if an option
+/// has it.
 fn translate_strimzi(entry: &mut Entry) -> Read<Option<String>> {
     if let Some(option) = unsupported_strimzi_option(entry) {
         let why = format!("the option {option} is not supported, so remove it: {USE_CALLBACK}");

@@ -174,7 +174,8 @@ impl Reader<'_> {
         Ok(Some(RegistryLogin::Basic(user_info)))
     }
 
-    /// Reads the source of bearer tokens. Without an explicit source, a static token takes precedence over a token endpoint.
+    /// Reads the source of bearer tokens. Without an explicit source, a static token takes precedence over a
+    /// token endpoint.
     fn bearer(&mut self, sasl: Option<&SaslConfig>, tls: &TlsConfig) -> Read<Option<RegistryLogin>> {
         let source = match self.text(BEARER_SOURCE)? {
             Some(source) => source.to_ascii_uppercase(),
@@ -193,8 +194,8 @@ impl Reader<'_> {
                 RegistryLogin::OAuth(oauth.clone(), ENDPOINT_PROPERTY)
             }
             _ => {
-                let why = "expected STATIC_TOKEN or OAUTHBEARER, or SASL_OAUTHBEARER_INHERIT if the brokers' mechanism \
-                           is OAUTHBEARER";
+                let why = "expected STATIC_TOKEN or OAUTHBEARER, or SASL_OAUTHBEARER_INHERIT if the brokers' \
+                           mechanism is OAUTHBEARER";
                 return Err(ConfigError::invalid(BEARER_SOURCE, why));
             }
         };

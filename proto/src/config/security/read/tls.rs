@@ -72,7 +72,8 @@ impl Reader<'_> {
                 let password = password.map(Value::secret).transpose()?;
                 Ok(Some(Store { password, ..store }))
             }
-            // Java refuses this too. Carrying on would trust the system's roots instead of the intended store.
+            // Java refuses this too. Carrying on would trust the system's roots instead of the intended
+            // store.
             (None, Some(password)) => {
                 let why = format!("the store is missing; set {name}.location, or remove the password");
                 Err(password.invalid(why))

@@ -25,8 +25,8 @@ pub struct Protobuf {
 }
 
 impl Protobuf {
-    /// Loads `FILE#package.Message`. The file is a `FileDescriptorSet`, as written by `protoc --include_imports
-    /// --descriptor_set_out`.
+    /// Loads `FILE#package.Message`. The file is a `FileDescriptorSet`, as written by
+    /// `protoc --include_imports --descriptor_set_out`.
     pub fn of(schema: &str) -> Result<Self, String> {
         let (file, message) = schema
             .rsplit_once('#')
@@ -65,11 +65,11 @@ impl Protobuf {
 
         // The bytes are refused if they are valid without indexes, and the two readings differ.
         match (json_of(protobuf_payload(bytes)), json_of(after_id)) {
-            (with_indexes, Ok(without_indexes)) if with_indexes.as_ref() != Ok(&without_indexes) => {
-                Err("the message seems to follow its schema id without indexes, as kafkajs writes it; if so, add --property \
-                     protobuf.optional.indexes=true"
-                    .to_owned())
-            }
+            (with_indexes, Ok(without_indexes)) if with_indexes.as_ref() != Ok(&without_indexes) => Err(
+                "the message seems to follow its schema id without indexes, as kafkajs writes it; if so, \
+                     add --property protobuf.optional.indexes=true"
+                    .to_owned(),
+            ),
             (with_indexes, _) => with_indexes,
         }
     }

@@ -6,8 +6,9 @@ use kafka_troupe::decoder::schema_id_of;
 use super::layout::{Layout, timestamp};
 use crate::consume::decoder::{Decoded, Decoder, Undecoded};
 
-/// Prints timestamp, partition, offset, headers, key and value, in the order of Kafka 2.7 and later. Earlier releases
-/// print a subset in the same order, except 2.5 and 2.6, which put the partition number after the value.
+/// Prints timestamp, partition, offset, headers, key and value, in the order of Kafka 2.7 and later. Earlier
+/// releases print a subset in the same order, except 2.5 and 2.6, which put the partition number after the
+/// value.
 pub fn write(layout: &Layout, record: &Record, out: &mut Vec<u8>) -> Result<(), Undecoded> {
     let mut line = Line::new(out, &layout.separator);
 

@@ -47,7 +47,8 @@ enum Format {
 }
 
 impl Formatter {
-    /// Appends the record's text and line separator to `out`. After a decode error, `out` may hold partial output.
+    /// Appends the record's text and line separator to `out`. After a decode error, `out` may hold partial
+    /// output.
     pub fn write(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), Undecoded> {
         let prints_only_offsets = matches!(self.format, Format::Offsets(_) | Format::OffsetsJson(_));
         if prints_only_offsets && !self.has_noted && is_foreign(record) {

@@ -166,7 +166,8 @@ async fn idle_with(zookeeper: &ZooKeeperAdmin, topic: &str) -> Result<Vec<String
 /// The result in each store.
 type Results = Vec<(Coordination, Result<(), AdminError>)>;
 
-/// Deletes from ZooKeeper first and stops if that fails: members registered there also use the offsets in Kafka.
+/// Deletes from ZooKeeper first and stops if that fails: members registered there also use the offsets in
+/// Kafka.
 async fn delete(places: &Places, group: &str, topic: Option<&str>) -> Results {
     let mut results = Vec::new();
     if let Some(zookeeper) = &places.zookeeper {

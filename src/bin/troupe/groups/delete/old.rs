@@ -74,7 +74,8 @@ fn zookeeper_lines(args: &Args, deletions: &[Deletion<'_>]) -> Vec<String> {
         && deletions.iter().all(|deletion| deletion.error.is_none())
     {
         return vec![format!(
-            "Deleted consumer group information for all inactive consumer groups for topic '{topic}' in zookeeper."
+            "Deleted consumer group information for all inactive consumer groups for topic '{topic}' in \
+             zookeeper."
         )];
     }
 

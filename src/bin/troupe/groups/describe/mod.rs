@@ -37,7 +37,12 @@ pub struct Args {
     #[arg(long, conflicts_with = "group")]
     pub all_groups: bool,
     /// Show only the partitions of these comma-separated topics; may be repeated
-    #[arg(long, value_name = "TOPIC[,TOPIC]", value_delimiter = ',', conflicts_with_all = ["members", "state"])]
+    #[arg(
+        long,
+        value_name = "TOPIC[,TOPIC]",
+        value_delimiter = ',',
+        conflicts_with_all = ["members", "state"]
+    )]
     pub topic: Vec<String>,
     #[command(flatten)]
     pub view: View,

@@ -1,4 +1,5 @@
-//! Resets a group that Kafka coordinates. The group coordinator accepts outside commits only for an empty group.
+//! Resets a group that Kafka coordinates. The group coordinator accepts outside commits only for an empty
+//! group.
 
 use kafka_troupe::admin::{KafkaAdmin, KafkaGroup};
 use kafka_troupe::proto::group::reset::StoredOffsets;
@@ -39,7 +40,8 @@ pub async fn find(kafka: &KafkaAdmin, group: &str) -> Result<Found, Failure> {
 pub fn refusal(KafkaGroup { group_type, state, members, .. }: &KafkaGroup) -> Option<String> {
     if !RESETTABLE_TYPES.contains(&group_type.as_str()) {
         return Some(format!(
-            "it is a {group_type} group; only classic and consumer groups can be reset: use kafka-{group_type}-groups.sh --reset-offsets"
+            "it is a {group_type} group; only classic and consumer groups can be reset: use \
+             kafka-{group_type}-groups.sh --reset-offsets"
         ));
     }
     if matches!(state.as_str(), "Empty" | "Dead") {

@@ -92,8 +92,8 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     report(&args, results, output)
 }
 
-/// Resets one group, which is coordinated through `zookeeper` if that is set. Each group has its own result, so that
-/// one failure neither stops nor hides the others.
+/// Resets one group, which is coordinated through `zookeeper` if that is set. Each group has its own result,
+/// so that one failure neither stops nor hides the others.
 async fn reset(
     zookeeper: Option<&ZooKeeperAdmin>,
     kafka: &KafkaAdmin,

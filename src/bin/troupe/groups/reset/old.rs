@@ -34,7 +34,8 @@ fn reset_offsets(plans: &[Plan], rows: &[&OffsetRow], release: Release) -> Vec<S
     for Plan { group, found, .. } in plans.iter().filter(|plan| !plan.found.obstacles.is_empty()) {
         let state = found.state.as_deref().unwrap_or("Active");
         lines.extend(release.error(&format!(
-            "Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
+            "Assignments can only be reset if the group '{group}' is inactive, but the current state is \
+             {state}."
         )));
     }
 

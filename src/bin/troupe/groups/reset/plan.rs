@@ -140,8 +140,8 @@ fn durable_state_warning(rows: &[OffsetRow], found: &Found) -> Option<String> {
     }
 
     Some(format!(
-        "the durable state of {} does not change. After a reset backwards, a partition stops unless its members get a \
-         new changelog; after one forwards, the state lacks the skipped records",
+        "the durable state of {} does not change. After a reset backwards, a partition stops unless its \
+         members get a new changelog; after one forwards, the state lacks the skipped records",
         joined(&with_durable_state, ", ")
     ))
 }

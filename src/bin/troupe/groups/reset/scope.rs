@@ -77,7 +77,10 @@ impl Scope {
             let omitted = topics.get(name)?.partitions.iter().filter(lacks_offset).count();
 
             (omitted > 0).then(|| {
-                format!("--all-topics omits the partitions of {name} that have no offset ({omitted}); --topic {name} includes them")
+                format!(
+                    "--all-topics omits the partitions of {name} that have no offset ({omitted}); \
+                         --topic {name} includes them"
+                )
             })
         };
         names.into_iter().filter_map(omission_in).collect()

@@ -30,7 +30,8 @@ pub struct TargetArgs {
     /// Move forward by N offsets, or back if N is negative
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// Reset to the first record at or after this time, such as 2026-11-30T16:00:00 (UTC) or 2026-11-30T17:00:00+01:00
+    /// Reset to the first record at or after this time, such as 2026-11-30T16:00:00 (UTC) or
+    /// 2026-11-30T17:00:00+01:00
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     to_datetime: Option<i64>,
     /// Reset to this long before now, such as PT6H or P1DT30M

@@ -1,8 +1,8 @@
 //! Resets a group that is coordinated through ZooKeeper.
 //!
-//! If the group has offsets in both ZooKeeper and Kafka, both are set, because members resume from the larger. Writes
-//! to ZooKeeper check the znode version, so they never overwrite a concurrent commit. Writes to Kafka cannot be fenced,
-//! so the group is checked for members again afterwards.
+//! If the group has offsets in both ZooKeeper and Kafka, both are set, because members resume from the
+//! larger. Writes to ZooKeeper check the znode version, so they never overwrite a concurrent commit. Writes
+//! to Kafka cannot be fenced, so the group is checked for members again afterwards.
 //!
 //! A group that has moved to the brokers is reset in Kafka only. That suffices even if it still has bridges,
 //! because they prefer an offset that a reset has set in Kafka to the one in ZooKeeper.
@@ -78,8 +78,8 @@ fn note_conflicts(found: &mut Found) {
     }
 }
 
-/// Reasons why the group is in use: members, owner znodes, or members of a Kafka group of the same name. In the last
-/// case Kafka would reject the commit, and only the offsets in ZooKeeper would be reset.
+/// Reasons why the group is in use: members, owner znodes, or members of a Kafka group of the same name. In
+/// the last case Kafka would reject the commit, and only the offsets in ZooKeeper would be reset.
 async fn find_obstacles(
     zookeeper: &ZooKeeperAdmin,
     kafka: &KafkaAdmin,
@@ -168,7 +168,8 @@ async fn set(zookeeper: &ZooKeeperAdmin, plan: &Plan, written: &mut Written) -> 
     written.errors.is_empty()
 }
 
-/// Checks for a member that joined during the reset. Such a member may have started from the old offsets and committed.
+/// Checks for a member that joined during the reset. Such a member may have started from the old offsets and
+/// committed.
 async fn recheck_obstacles(
     zookeeper: &ZooKeeperAdmin,
     kafka: &KafkaAdmin,

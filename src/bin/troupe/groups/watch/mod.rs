@@ -1,7 +1,8 @@
 //! `troupe groups watch`: a live view of a group.
 //!
 //! - `reading` polls the group.
-//! - `view` holds the snapshots, owner changes, sort order, filter and scroll position. It uses no terminal or clock.
+//! - `view` holds the snapshots, owner changes, sort order, filter and scroll position. It uses no terminal
+//!   or clock.
 //! - `rows`, `cells` and `columns` format the view and fit it to the width.
 //! - `screen` and `draw` write to a terminal; `plain` writes tables or JSON.
 //!
@@ -67,7 +68,8 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Shows a group full-screen on a terminal. Otherwise, or with `--iterations` or JSON output, prints each update.
+/// Shows a group full-screen on a terminal. Otherwise, or with `--iterations` or JSON output, prints each
+/// update.
 pub async fn run(args: Args, output: Output) -> Outcome {
     let view = View::new(args.sort);
     let (sender, reads) = mpsc::channel(1);

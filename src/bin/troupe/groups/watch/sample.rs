@@ -7,7 +7,8 @@ use crate::groups::snapshot::Snapshot;
 /// 2017-03-20 08:53:20 UTC.
 pub const BEGUN_MS: i64 = 1_490_000_000_000;
 
-/// The group at `seconds` after [`BEGUN_MS`]. Each partition is at `committed` and grows by 100 records a second.
+/// The group at `seconds` after [`BEGUN_MS`]. Each partition is at `committed` and grows by 100 records a
+/// second.
 pub fn view(seconds: i64, committed: i64) -> GroupView {
     let partitions = [("a", 0), ("a", 1), ("b", 2), ("b", 3)];
     let partitions = partitions.map(|(member, number)| partition(member, number, committed));

@@ -1,7 +1,7 @@
 //! `troupe offsets copy`: copies a group's offsets between ZooKeeper and Kafka.
 //!
-//! While members run, an offset is copied only if the partition has no owner and the destination has no offset. Commits
-//! to Kafka are not fenced, so the copy could otherwise undo a concurrent commit.
+//! While members run, an offset is copied only if the partition has no owner and the destination has no
+//! offset. Commits to Kafka are not fenced, so the copy could otherwise undo a concurrent commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -124,7 +124,8 @@ impl Membership {
         }
 
         Some(format!(
-            "nothing was set: group {group:?} has members, but {} has no owner; try again after the rebalance",
+            "nothing was set: group {group:?} has members, but {} has no owner; try again after the \
+             rebalance",
             joined(&self.unowned, ", ")
         ))
     }
@@ -268,8 +269,9 @@ async fn kafka_members_refusal(kafka: &KafkaAdmin, group: &str) -> Result<Option
 /// The refusal for a running group whose owned partitions `keys` have no offset in the destination.
 fn single_store_refusal(args: &Args, members: &[String], keys: &[TopicPartition]) -> String {
     format!(
-        "nothing was set: group {:?} has no offset in {} for owned partitions ({}), so its members do not commit to both \
-         stores. Stop {} first, or restart them with offsets.storage=kafka and dual.commit.enabled=true",
+        "nothing was set: group {:?} has no offset in {} for owned partitions ({}), so its members do not \
+         commit to both stores. Stop {} first, or restart them with offsets.storage=kafka and \
+         dual.commit.enabled=true",
         args.group,
         args.to.name(),
         joined(keys, ", "),

@@ -113,7 +113,8 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     dump.end()?;
     if skipped > 0 {
         say!(
-            "{skipped} records with unknown or damaged keys are left out; omit --group and --formatter to list them"
+            "{skipped} records with unknown or damaged keys are left out; omit --group and --formatter to \
+             list them"
         );
     }
 

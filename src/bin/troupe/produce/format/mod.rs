@@ -175,8 +175,8 @@ impl Format {
         let Separator { property, text } = separator;
         match separator.take(rest) {
             None if !self.is_lenient => Err(format!(
-                "the {property} {text:?} is missing; correct the line, set --property {property}=..., or accept such \
-                 lines with `--property ignore.error=true`"
+                "the {property} {text:?} is missing; correct the line, set --property {property}=..., or \
+                 accept such lines with `--property ignore.error=true`"
             )),
             part => Ok(part),
         }
@@ -222,7 +222,8 @@ fn check_property(key: &str, value: &str) -> Result<(), String> {
             return Err(format!("{key} is not a property of the input: did you mean {meant}?"));
         }
         say!(
-            "warning: {key} is not a property of the input, and is ignored; a producer's needs --producer-property"
+            "warning: {key} is not a property of the input, and is ignored; a producer's needs \
+             --producer-property"
         );
         return Ok(());
     }

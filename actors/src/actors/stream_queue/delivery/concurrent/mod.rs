@@ -1,7 +1,8 @@
 //! Drives a handler that has several records in flight. `windows.rs` decides which record starts next.
 //!
-//! A partition's *window* is its records in flight. A *lane* is those of them that must stay in order because of their key.
-//! Until the result of a call arrives, its record occupies its window and lane, even if its claim has ended.
+//! A partition's *window* is its records in flight. A *lane* is those of them that must stay in order because
+//! of their key. Until the result of a call arrives, its record occupies its window and lane, even if its
+//! claim has ended.
 
 mod taken;
 mod windows;
@@ -38,8 +39,8 @@ const WINDOW_WAIT: Duration = Duration::from_millis(10);
 
 /// Delivers a stream's records to one instance of its handler, which has up to `limit` of them at a time.
 ///
-/// A *place* is room for one more call. It goes either to a *new* record, which comes from the turn's chunk, or to a *ready*
-/// one, whose wait for its key, a retry or the lease is over.
+/// A *place* is room for one more call. It goes either to a *new* record, which comes from the turn's chunk,
+/// or to a *ready* one, whose wait for its key, a retry or the lease is over.
 pub(super) struct ConcurrentDriver {
     limit: InFlight,
     intake: Intake,
@@ -53,13 +54,15 @@ pub(super) struct ConcurrentDriver {
     review: Option<Pin<Box<Sleep>>>,
     /// How many free places go to new records, if there are any, before the next ready one.
     ///
-    /// Each ready record that starts adds one. Otherwise, each time a record finished, the next one of its key would take
-    /// the place, and the keys of one partition could shut out all others for as long as they have records.
+    /// Each ready record that starts adds one. Otherwise, each time a record finished, the next one of its
+    /// key would take the place, and the keys of one partition could shut out all others for as long as they
+    /// have records.
     owed_to_new: usize,
     /// Lets the thread's other tasks run between ready records, which start without a turn from the stream.
     ready_turns: OwnTurns,
-    /// The last step may have freed a place, which is filled before the next answer is read. The new call then reuses
-    /// memory that is still in the processor's cache, and does not wait for thousands of other answers.
+    /// The last step may have freed a place, which is filled before the next answer is read. The new call
+    /// then reuses memory that is still in the processor's cache, and does not wait for thousands of other
+    /// answers.
     should_refill: bool,
     /// The records that are with the handler, or wait for something other than their key or a place.
     pending: Pending<Box<Taken>>,
@@ -123,7 +126,8 @@ impl ConcurrentDriver {
         }
 
         if let Some(polled) = self.pending.poll_next(callee) {
-            // No refill follows a first poll, or calls that end at once would keep the older ones from being polled.
+            // No refill follows a first poll, or calls that end at once would keep the older ones from being
+            // polled.
             self.should_refill = !has_unpolled;
 
             match polled {
@@ -157,7 +161,8 @@ impl ConcurrentDriver {
         self.deliver(taken, callee);
     }
 
-    /// Takes one step towards starting the stream's next record. Waits for a turn, the window or the lease as needed.
+    /// Takes one step towards starting the stream's next record. Waits for a turn, the window or the lease as
+    /// needed.
     fn poll_new_record(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
         if self.intake.turn().is_none() {
             return self.begin_turn(task);
@@ -208,8 +213,8 @@ impl ConcurrentDriver {
         Poll::Ready(())
     }
 
-    /// Ends the turn of a partition whose window is full. The next turn decodes its first batch again, so a partition whose
-    /// window may soon have room keeps the turn briefly, if no other partition wants it.
+    /// Ends the turn of a partition whose window is full. The next turn decodes its first batch again, so a
+    /// partition whose window may soon have room keeps the turn briefly, if no other partition wants it.
     fn await_room(&mut self, task: &mut Task<'_>) -> Poll<()> {
         let has_all_queued_bytes = self.intake.turn().is_some_and(|turn| {
             let (_, stream_bytes) = turn.claim.credit.used();
@@ -265,7 +270,8 @@ impl ConcurrentDriver {
         self.limit.is_by_key() && taken.claim().positions.is_behind_letter(taken.record.offset())
     }
 
-    /// Checks the gate, and calls the handler unless the record must wait, meet the failure policy or be dropped.
+    /// Checks the gate, and calls the handler unless the record must wait, meet the failure policy or be
+    /// dropped.
     fn deliver(&mut self, mut taken: Box<Taken>, callee: &mut dyn RecordCallee) {
         let extent = taken.extent();
         let round = taken.origin.round;
@@ -293,8 +299,8 @@ impl ConcurrentDriver {
                 };
                 Awaited::event(is_safe, taken.claim(), round)
             }
-            // A partition with too much output gets no turns. That does not stop a record that has waited for its key,
-            // because it is delivered without a turn.
+            // A partition with too much output gets no turns. That does not stop a record that has waited for
+            // its key, because it is delivered without a turn.
             Gate::Open if self.limit.is_by_key() && lacks_room(taken.claim(), offset) => {
                 self.intake.claims.answered(extent);
                 let has_room = room_for_output(Arc::clone(taken.claim()), offset);
@@ -336,8 +342,8 @@ impl ConcurrentDriver {
 
         claim.positions.succeed(offset..offset + 1);
         if taken.attempts.failures > 0 {
-            // If the retry of record 7 succeeds while 5 is in flight, the acknowledged position does not pass 7 yet. The
-            // status would go on reporting the retry.
+            // If the retry of record 7 succeeds while 5 is in flight, the acknowledged position does not pass
+            // 7 yet. The status would go on reporting the retry.
             claim.problems.clear_retry(offset);
         }
 
@@ -369,8 +375,8 @@ impl ConcurrentDriver {
         self.windows.finish(taken);
     }
 
-    /// Drops a record that will be fetched again, and keeps its failures if the stream waits for a new actor. Otherwise a
-    /// record whose call fails and stops the actor would never use up its retries.
+    /// Drops a record that will be fetched again, and keeps its failures if the stream waits for a new actor.
+    /// Otherwise a record whose call fails and stops the actor would never use up its retries.
     #[cold]
     fn retire_unfinished(&mut self, taken: &Taken) {
         let claim = taken.claim();
@@ -417,8 +423,8 @@ impl RecordDriver for ConcurrentDriver {
                 return Poll::Ready(());
             }
 
-            // Deliver nothing while the handler is in `ctx.wait` or is stopping. Without tokio's budget, every timer and
-            // socket would be pending, and its record would need another poll.
+            // Deliver nothing while the handler is in `ctx.wait` or is stopping. Without tokio's budget,
+            // every timer and socket would be pending, and its record would need another poll.
             if self.pending.is_held_up(callee) || !has_budget_remaining() {
                 break;
             }
@@ -430,7 +436,8 @@ impl RecordDriver for ConcurrentDriver {
 }
 
 impl Drop for ConcurrentDriver {
-    /// Tells the handler's next instance about the record that has ended this one, and those that have failed before.
+    /// Tells the handler's next instance about the record that has ended this one, and those that have failed
+    /// before.
     fn drop(&mut self) {
         let mut failed = Vec::new();
         let mut note = |taken: Box<Taken>, is_cause: bool| {

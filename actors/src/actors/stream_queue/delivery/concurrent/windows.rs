@@ -1,5 +1,6 @@
-//! Decides which records may start. Each partition has its own window, so that its retries take no room from others,
-//! and the handler has at most one window of records at a time. A lane is a number derived from the key.
+//! Decides which records may start. Each partition has its own window, so that its retries take no room from
+//! others, and the handler has at most one window of records at a time. A lane is a number derived from the
+//! key.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,8 +19,8 @@ pub(super) struct Windows {
     limit: InFlight,
     /// The windows that have records, and the current one.
     windows: Slab<Window>,
-    /// The index of each partition's window. A window outlives a claim, because a record must also wait for one with the
-    /// same key that the handler still has under an earlier claim.
+    /// The index of each partition's window. A window outlives a claim, because a record must also wait for
+    /// one with the same key that the handler still has under an earlier claim.
     indices: BTreeMap<TopicPartition, usize>,
     /// The window of the partition that has had the last turn.
     current: usize,
@@ -41,8 +42,8 @@ struct Window {
     origin: Origin,
     /// The partition sits out its turns until the window has room.
     waits: Vec<Wait>,
-    /// While more bytes than this are held, only a review ends the waits. Otherwise each finished record would cause a turn,
-    /// and each turn decodes its first producer batch again.
+    /// While more bytes than this are held, only a review ends the waits. Otherwise each finished record
+    /// would cause a turn, and each turn decodes its first producer batch again.
     resume_at_bytes: usize,
 }
 
@@ -135,7 +136,8 @@ impl Windows {
     pub(super) fn wait_for_room(&mut self, wait: Option<Wait>) {
         let window = &mut self.windows[self.current];
 
-        // A window that lacks only a place resumes at any load. One that lacks memory waits until its load has halved.
+        // A window that lacks only a place resumes at any load. One that lacks memory waits until its load
+        // has halved.
         let has_memory = self.memory.admits(window.load);
         window.resume_at_bytes = if has_memory { usize::MAX } else { window.load.held / 2 };
         window.waits.extend(wait);
@@ -171,8 +173,8 @@ impl Windows {
         }
     }
 
-    /// Ends the waits of the partitions that have room. Removes and returns the waiting records of ended rounds, which
-    /// a hung call would otherwise keep for ever.
+    /// Ends the waits of the partitions that have room. Removes and returns the waiting records of ended
+    /// rounds, which a hung call would otherwise keep for ever.
     pub(super) fn review(&mut self) -> Vec<Extent> {
         self.memory.forget_share();
 

@@ -25,8 +25,8 @@ pub(super) struct Backlog {
     /// The runs that the next batches take, in order. No deadline is earlier than one before it.
     queue: VecDeque<QueuedRun>,
     queue_size: Size,
-    /// The runs that no batch may take yet. The key is a partition and not a claim, because records also wait for a call
-    /// under an earlier claim.
+    /// The runs that no batch may take yet. The key is a partition and not a claim, because records also wait
+    /// for a call under an earlier claim.
     blocked: OrderedMap<TopicPartition, Blocked>,
     blocked_sizes: BlockedSizes,
     /// Runs until the first deadline in `queue`.
@@ -111,8 +111,8 @@ impl Backlog {
             return Some(room);
         }
 
-        // Each partition that fails can leave whole batches waiting behind its failed record. Once those crowd the memory,
-        // a batch grows record by record, and only up to a partition's share.
+        // Each partition that fails can leave whole batches waiting behind its failed record. Once those
+        // crowd the memory, a batch grows record by record, and only up to a partition's share.
         if gathered.weight() > self.memory.share() {
             return None;
         }
@@ -162,8 +162,8 @@ impl Backlog {
 
     /// Returns runs to the front, where they are due. Each stays behind the earlier records of its claim.
     ///
-    /// For example, the batches of 0 to 4 and of 5 to 9 are in flight together, and fail in that order. The second must
-    /// not get ahead of the first.
+    /// For example, the batches of 0 to 4 and of 5 to 9 are in flight together, and fail in that order. The
+    /// second must not get ahead of the first.
     pub(super) fn put_back(&mut self, returned: impl DoubleEndedIterator<Item = QueuedRun>) {
         let may_overtake = self.limits.allows_reordering();
 
@@ -296,8 +296,8 @@ impl Backlog {
         }));
     }
 
-    /// Makes the queued records due if a round of any of them has just ended, because a drain may be waiting for them.
-    /// Returns whether it did.
+    /// Makes the queued records due if a round of any of them has just ended, because a drain may be waiting
+    /// for them. Returns whether it did.
     pub(super) fn poll_ends(&mut self, task: &mut Task<'_>) -> bool {
         let mut has_ended = false;
         while let Poll::Ready(Some(ended)) = self.ends.poll_next_unpin(task) {

@@ -1,10 +1,11 @@
 //! Forms batches, and settles or splits them.
 //!
-//! A failed batch returns to the front of the backlog, and its records are limited to batches of half that size. A record
-//! whose limit is 1 is handled *alone*, and meets the failure policy. The later records of its partition wait for it.
+//! A failed batch returns to the front of the backlog, and its records are limited to batches of half that
+//! size. A record whose limit is 1 is handled *alone*, and meets the failure policy. The later records of its
+//! partition wait for it.
 //!
-//! For example, record 2 makes the batch of 0 to 7 fail. Then 0 to 3 fail, 0 and 1 succeed, and 2 and 3 fail. Record 2 is
-//! now alone, and 3 to 7 wait until it has succeeded or is given up.
+//! For example, record 2 makes the batch of 0 to 7 fail. Then 0 to 3 fail, 0 and 1 succeed, and 2 and 3 fail.
+//! Record 2 is now alone, and 3 to 7 wait until it has succeeded or is given up.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -73,7 +74,8 @@ impl Batches {
         Self { intake: Intake::new(parts), limits, ready: VecDeque::new(), backlog, delay: None }
     }
 
-    /// Takes one step towards the stream's next run. Pending while the next batch is full or no record has arrived.
+    /// Takes one step towards the stream's next run. Pending while the next batch is full or no record has
+    /// arrived.
     pub(super) fn poll_read(&mut self, task: &mut Task<'_>) -> Poll<()> {
         if self.backlog.room().is_none() {
             return Poll::Pending;
@@ -156,14 +158,15 @@ impl Batches {
         self.limits.most_in_flight() > 1 && !self.limits.allows_reordering()
     }
 
-    /// Whether the records must wait for the letter of an earlier one that was not delivered, such as an operator's letter.
+    /// Whether the records must wait for the letter of an earlier one that was not delivered, such as an
+    /// operator's letter.
     pub(super) fn is_behind_letter(&self, queued: &QueuedRun) -> bool {
         !self.limits.allows_reordering()
             && queued.run.claim.positions.is_behind_letter(queued.run.range().start)
     }
 
-    /// Takes the runs of the next batch from the backlog, and decodes them. The batch ends before a record that must be
-    /// alone. If that record is the first, it becomes ready, and the batch is empty.
+    /// Takes the runs of the next batch from the backlog, and decodes them. The batch ends before a record
+    /// that must be alone. If that record is the first, it becomes ready, and the batch is empty.
     fn take_and_decode(&mut self, decoded: &mut dyn Decoded) -> Vec<QueuedRun> {
         let mut batch = Vec::new();
         let mut max_size = self.backlog.size_of_batches(1);
@@ -233,7 +236,8 @@ impl Batches {
                     let claim = Arc::clone(&queued.run.claim);
                     let round = queued.run.origin.round;
                     self.delay = Some(Box::pin(async move {
-                        // Wait until the lease is back, because each further attempt would decode the batch again.
+                        // Wait until the lease is back, because each further attempt would decode the batch
+                        // again.
                         while claim.gate.check(round) == Gate::Fenced {
                             while_fenced(&claim).await;
                         }
@@ -247,10 +251,11 @@ impl Batches {
         batch
     }
 
-    /// Releases or discards what the handler has emitted for these records, and acknowledges them after a success.
+    /// Releases or discards what the handler has emitted for these records, and acknowledges them after a
+    /// success.
     pub(super) fn end_attempt(&mut self, runs: &mut [QueuedRun], has_succeeded: bool) {
-        // All attempts end before any record is acknowledged. The output of record 9 may be the total of 0 to 9, so it
-        // must hold commits back before they can pass record 0.
+        // All attempts end before any record is acknowledged. The output of record 9 may be the total of 0 to
+        // 9, so it must hold commits back before they can pass record 0.
         for QueuedRun { run, .. } in &mut *runs {
             self.intake.claims.answered(run.extent());
             if has_succeeded {
@@ -265,8 +270,8 @@ impl Batches {
             return;
         }
 
-        // The runs finish in reverse. With runs of 0 to 4 and 5 to 9, the position then moves from 0 to 10 in one step, and
-        // no transaction can end at 5.
+        // The runs finish in reverse. With runs of 0 to 4 and 5 to 9, the position then moves from 0 to 10 in
+        // one step, and no transaction can end at 5.
         for QueuedRun { run, attempts, transient_failures, .. } in runs.iter().rev() {
             self.intake.finish(run.extent(), run.payload_bytes());
             if attempts.failures > 0 || *transient_failures > 0 {
@@ -404,8 +409,8 @@ impl Batches {
         }
     }
 
-    /// Leaves the failures to the next handler instance. A batch that may have ended this one is split. A single record
-    /// becomes a suspect instead, unless it is known as the cause.
+    /// Leaves the failures to the next handler instance. A batch that may have ended this one is split. A
+    /// single record becomes a suspect instead, unless it is known as the cause.
     pub(super) fn close(&mut self, cancelled: &[Cancelled<Work>]) {
         let waiting = self.backlog.runs().chain(self.ready.iter().map(Box::as_ref));
         let mut failed: Vec<_> = waiting.flat_map(|queued| queued.for_next_instance(None)).collect();

@@ -1,4 +1,5 @@
-//! Decodes the records of a gathered batch, and passes them to the handler. Only this part of the driver is generic.
+//! Decodes the records of a gathered batch, and passes them to the handler. Only this part of the driver is
+//! generic.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Drives a handler of gathered batches. `backlog.rs` queues the records, and `batches.rs` forms and settles the batches.
+//! Drives a handler of gathered batches. `backlog.rs` queues the records, and `batches.rs` forms and settles
+//! the batches.
 //!
 //! Records are queued, tracked and acknowledged in [runs](QueuedRun). Only a limit or a failure divides one.
 
@@ -30,10 +31,11 @@ const WORK_PER_POLL: usize = 256;
 pub(super) struct GatheringDriver {
     batches: Batches,
     pending: Pending<Work>,
-    /// A record has begun alone since the last batch. Such records and batches alternate, or the retries of a few slow
-    /// records would stop every partition.
+    /// A record has begun alone since the last batch. Such records and batches alternate, or the retries of a
+    /// few slow records would stop every partition.
     is_batch_owed: bool,
-    /// Lets the thread's other tasks run between records that are handled alone, which need no turn from the stream.
+    /// Lets the thread's other tasks run between records that are handled alone, which need no turn from the
+    /// stream.
     ready_turns: OwnTurns,
 }
 
@@ -71,8 +73,8 @@ impl GatheringDriver {
         Poll::Pending
     }
 
-    /// One step, which returns the number of records in the batch that it has begun, if any. Reading comes before a batch,
-    /// so that the batch takes every record that has arrived.
+    /// One step, which returns the number of records in the batch that it has begun, if any. Reading comes
+    /// before a batch, so that the batch takes every record that has arrived.
     fn advance(&mut self, callee: &mut dyn GatheredCallee, task: &mut Task<'_>) -> Poll<usize> {
         let has_place = self.pending.calls() < self.batches.limits.most_in_flight();
 
@@ -99,8 +101,8 @@ impl GatheringDriver {
             return Poll::Ready(0);
         }
 
-        // This step goes on even if it has polled a call. Otherwise a call that keeps waking itself would keep other batches
-        // from being read and begun.
+        // This step goes on even if it has polled a call. Otherwise a call that keeps waking itself would
+        // keep other batches from being read and begun.
         if self.batches.poll_read(task).is_ready() {
             return Poll::Ready(0);
         }
@@ -127,7 +129,8 @@ impl GatheringDriver {
         length
     }
 
-    /// Checks the gate, and calls the handler with one record unless that must wait, meet the failure policy or be dropped.
+    /// Checks the gate, and calls the handler with one record unless that must wait, meet the failure policy
+    /// or be dropped.
     fn begin_alone(&mut self, mut alone: Box<QueuedRun>, callee: &mut dyn GatheredCallee) {
         let is_behind_letter = self.batches.is_behind_letter(&alone);
         let extent = alone.run.extent();
@@ -137,7 +140,8 @@ impl GatheringDriver {
 
         let backoff = alone.attempts.backoff_left();
 
-        // An open gate counts the record as running, so each branch must lead to its being reported as answered.
+        // An open gate counts the record as running, so each branch must lead to its being reported as
+        // answered.
         let claims = &mut self.batches.intake.claims;
         match claims.open(extent, on_drain) {
             Gate::Halted | Gate::Closed => self.batches.retire(&alone),
@@ -160,7 +164,8 @@ impl GatheringDriver {
                 self.pending.wait(Work::Alone(alone), rest);
             }
             Gate::Open => {
-                // A record that a batch's error has blamed meets the policy with that error, without another call.
+                // A record that a batch's error has blamed meets the policy with that error, without another
+                // call.
                 let decoded = match alone.error.take() {
                     Some(error) => Err(error),
                     None => callee.new_batch(1).extend(&alone.run),

@@ -21,7 +21,8 @@ pub(super) struct QueuedRun {
     pub(super) transient_failures: u32,
     /// The failures of a run with one record.
     pub(super) attempts: Attempts,
-    /// An error of that record alone, which meets the policy once the partition's earlier records are handled.
+    /// An error of that record alone, which meets the policy once the partition's earlier records are
+    /// handled.
     pub(super) error: Option<HandlerError>,
 }
 
@@ -84,11 +85,11 @@ impl QueuedRun {
         self.deadline = None;
     }
 
-    /// What the next handler instance must know about each record. `fatal_batch` is the length of the run's batch, if that
-    /// has ended the handler.
+    /// What the next handler instance must know about each record. `fatal_batch` is the length of the run's
+    /// batch, if that has ended the handler.
     pub(super) fn for_next_instance(&self, fatal_batch: Option<usize>) -> impl Iterator<Item = FailedWith> {
-        // The next instance halves this number. A fatal batch of 8 records returns as batches of 4. Records that already
-        // wait with a limit of 4 also report 8, and so keep their limit.
+        // The next instance halves this number. A fatal batch of 8 records returns as batches of 4. Records
+        // that already wait with a limit of 4 also report 8, and so keep their limit.
         let records = match fatal_batch {
             Some(length) => length,
             None if self.attempts.failures > 0 => 1,

@@ -42,8 +42,8 @@ pub(crate) fn is_cancellable<H: Actor, R: 'static>() -> bool {
         || response == TypeId::of::<ResponseActFuture<H, HandlerResult>>()
 }
 
-/// Starts an actor on the current thread, and stops it when `drive` is ready. An actor that still runs at its `deadline` is
-/// terminated.
+/// Starts an actor on the current thread, and stops it when `drive` is ready. An actor that still runs at its
+/// `deadline` is terminated.
 pub(crate) fn start_actor<H: Actor<Context = Context<H>>>(
     mut ctx: Context<H>,
     make: impl FnOnce() -> H,
@@ -77,8 +77,8 @@ impl<H: Actor<Context = Context<H>>> Future for UntilDeadline<H> {
         ready!(deadline.as_mut().poll(task));
         *deadline = Box::pin(std::future::pending());
 
-        // After a `terminate` from outside a poll, actix would call `Actor::started` again. The stop ends any `ctx.wait`
-        // that hangs, and if the actor refuses that stop, the new wait runs first.
+        // After a `terminate` from outside a poll, actix would call `Actor::started` again. The stop ends any
+        // `ctx.wait` that hangs, and if the actor refuses that stop, the new wait runs first.
         let ctx = actor.ctx();
         ctx.stop();
         ctx.wait(fut::ready(()).map(|(), _: &mut H, ctx: &mut Context<H>| ctx.terminate()));

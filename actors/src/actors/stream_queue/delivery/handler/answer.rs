@@ -32,11 +32,13 @@ pub(crate) enum Answer {
 /// A pending result. The driver polls the futures itself, which saves a task and a channel.
 pub(crate) enum Later {
     Future(ResponseFuture<HandlerResult>),
-    /// A call that only its handler can poll: a `ResponseActFuture`, or a closure's call that reuses the last one's memory.
+    /// A call that only its handler can poll: a `ResponseActFuture`, or a closure's call that reuses the last
+    /// one's memory.
     Own(OwnCall),
     /// Any other response, such as `AtomicResponse`.
     Channel(oneshot::Receiver<HandlerResult>),
-    /// A pending result with its span. The span is entered for each poll, because other records run between polls.
+    /// A pending result with its span. The span is entered for each poll, because other records run between
+    /// polls.
     InSpan(Box<Traced>),
     /// A pending result with its time limit and the timer for it.
     Limited(Box<TimeLimited>),
@@ -72,7 +74,8 @@ impl TimeLimited {
         }
 
         loop {
-            // The timer ignores tokio's budget. Otherwise a call that keeps using that up would never time out.
+            // The timer ignores tokio's budget. Otherwise a call that keeps using that up would never time
+            // out.
             ready!(Pin::new(&mut tokio::task::unconstrained(self.timer.as_mut())).poll(task));
 
             let Some(batch_start) = self.batch_start.take() else { return Poll::Ready(()) };
@@ -123,7 +126,8 @@ impl Later {
         }
     }
 
-    /// Makes the call wake `waker` as soon as it has answered. Returns `false` unless a channel waits for that answer.
+    /// Makes the call wake `waker` as soon as it has answered. Returns `false` unless a channel waits for
+    /// that answer.
     pub(crate) fn wake_on_answer(&mut self, waker: &Waker) -> bool {
         match self {
             Self::InSpan(traced) => traced.later.wake_on_answer(waker),

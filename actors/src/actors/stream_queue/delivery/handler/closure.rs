@@ -1,4 +1,5 @@
-//! Runs a driver with the application's async closure. A closure has no mailbox, so a task takes the place of an actor.
+//! Runs a driver with the application's async closure. A closure has no mailbox, so a task takes the place of
+//! an actor.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -28,7 +29,8 @@ impl<F> SharedClosure<F> {
         Self { function: Arc::new(function), calls_in_place: false }
     }
 
-    /// Lets all calls of a stream use the same memory, which requires that they neither overlap nor are cancelled.
+    /// Lets all calls of a stream use the same memory, which requires that they neither overlap nor are
+    /// cancelled.
     pub(crate) fn in_place(self, calls_in_place: bool) -> Self {
         Self { calls_in_place, ..self }
     }
@@ -45,7 +47,8 @@ where
     }
 
     fn start(&self, driver: impl Drive<Message = M>) {
-        // Each call keeps the function alive. Without the `Rc`, it would count in an atomic that all streams share.
+        // Each call keeps the function alive. Without the `Rc`, it would count in an atomic that all streams
+        // share.
         let function = Rc::new(Arc::clone(&self.function));
         let begin = move |message| {
             let function = Rc::clone(&function);
@@ -121,8 +124,8 @@ impl<H: Call<D::Message> + Unpin, D: Drive> Future for Driving<H, D> {
 }
 
 pin_project! {
-    /// A call whose panic becomes its error. Restarting the handler would not help, because the new instance would have
-    /// the same closure, and it would cancel the other calls.
+    /// A call whose panic becomes its error. Restarting the handler would not help, because the new instance
+    /// would have the same closure, and it would cancel the other calls.
     struct Caught<F> {
         #[pin]
         call: F,

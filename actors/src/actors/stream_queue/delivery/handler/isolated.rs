@@ -66,7 +66,8 @@ impl IsolatedCall {
         let Stage::Running { call, .. } = &mut self.stage else { return Poll::Pending };
         let result = ready!(call.poll(callee, task));
 
-        // A call that fails and stops its actor would cancel the other calls again, so its record stays a suspect.
+        // A call that fails and stops its actor would cancel the other calls again, so its record stays a
+        // suspect.
         if let Stage::Running { admitted, .. } = self.take_stage()
             && (result.is_ok() || !callee.is_stopping())
         {

@@ -1,8 +1,8 @@
 //! Hides the types of the application's handler and decoder from the drivers.
 //!
-//! Generic code is compiled again for each handler of an application. Each driver is therefore compiled once, and reaches
-//! its handler through a `dyn` pointer. Only the loop over consecutive records is generic, because an indirect call would
-//! slow it measurably. Keep what this module compiles for each handler short.
+//! Generic code is compiled again for each handler of an application. Each driver is therefore compiled once,
+//! and reaches its handler through a `dyn` pointer. Only the loop over consecutive records is generic,
+//! because an indirect call would slow it measurably. Keep what this module compiles for each handler short.
 //!
 //! | Trait | Implemented by | Used to |
 //! |---|---|---|
@@ -44,7 +44,8 @@ pub(crate) trait Callee: AsCallee {
     fn poll_own(&mut self, call: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult>;
 }
 
-/// Turns a handler, or any `dyn` view of one, into a `dyn Callee`. Generic code can then call code that is compiled once.
+/// Turns a handler, or any `dyn` view of one, into a `dyn Callee`. Generic code can then call code that is
+/// compiled once.
 pub(crate) trait AsCallee {
     fn as_callee(&mut self) -> &mut dyn Callee;
 }

@@ -27,14 +27,14 @@ pub(crate) struct Attempts {
     pub(crate) ended_handler: bool,
     /// How it did so. Boxed, because each record in flight has this field.
     ending: Option<Box<Ending>>,
-    /// The wait for the next attempt, which must outlast the end of the handler. Otherwise a neighbour that keeps ending
-    /// the handler would use up this record's retries within a moment.
+    /// The wait for the next attempt, which must outlast the end of the handler. Otherwise a neighbour that
+    /// keeps ending the handler would use up this record's retries within a moment.
     backoff: Option<Box<Backoff>>,
 }
 
 impl Attempts {
-    /// Continues with what an earlier handler instance has left. The end of a handler during a batch of several records
-    /// counts against none of them.
+    /// Continues with what an earlier handler instance has left. The end of a handler during a batch of
+    /// several records counts against none of them.
     pub(crate) fn inherit(known: &FailedWith) -> Self {
         if known.records != 1 {
             return Self::default();
@@ -46,7 +46,8 @@ impl Attempts {
         Self { failures, marks, ended_handler, ending, backoff }
     }
 
-    /// What remains of the last backoff. That is zero unless the backoff has begun under an earlier handler instance.
+    /// What remains of the last backoff. That is zero unless the backoff has begun under an earlier handler
+    /// instance.
     #[inline]
     pub(crate) fn backoff_left(&self) -> Duration {
         match self.backoff.as_deref() {
@@ -55,8 +56,8 @@ impl Attempts {
         }
     }
 
-    /// What the next handler instance must know. A record that only awaits a retry needs this too, or a handler that returns
-    /// an error and then stops would never exhaust its retries.
+    /// What the next handler instance must know. A record that only awaits a retry needs this too, or a
+    /// handler that returns an error and then stops would never exhaust its retries.
     pub(crate) fn for_next_instance(
         &self,
         claim: &Arc<OwnedPartition>,
@@ -75,8 +76,8 @@ impl Attempts {
 }
 
 impl Intake {
-    /// Applies the policy to a record. `error` is absent if the record has ended an earlier handler instance. Returns what
-    /// the record waits for, or `None` if the caller must [forget](Self::forget) it.
+    /// Applies the policy to a record. `error` is absent if the record has ended an earlier handler instance.
+    /// Returns what the record waits for, or `None` if the caller must [forget](Self::forget) it.
     #[cold]
     pub(crate) fn failed(
         &mut self,
@@ -116,7 +117,8 @@ impl Intake {
         };
         let failure = Failure { partition: Arc::clone(claim), offset, why, attempts: attempts.failures };
 
-        // A record that was rewound meanwhile is delivered again, so the policy must not skip it or write its letter.
+        // A record that was rewound meanwhile is delivered again, so the policy must not skip it or write its
+        // letter.
         let is_current = self.claims.is_current(extent.origin);
         let mut records = || if is_current { vec![record.clone()] } else { Vec::new() };
 

@@ -52,7 +52,8 @@ pub(super) enum ChunkItem {
 
 impl ChunkCursor {
     pub(super) fn new(chunk: FetchedChunk, origin: Origin, from: i64, options: &ReadOptions) -> Self {
-        // `batches` includes the control batches before `from`, because the filter must see where transactions end.
+        // `batches` includes the control batches before `from`, because the filter must see where
+        // transactions end.
         let filter = options.read_committed.then(|| TransactionFilter::new(chunk.aborted.clone()));
         let batches = RecordBatches::new(chunk.records.clone(), from, options.decode);
         let next_omitted = chunk.partition.next_omitted(from);
@@ -169,14 +170,16 @@ impl ChunkCursor {
         ChunkItem::Unreadable(ConsumeError::new(partition, error.offset, error.resume_at, why))
     }
 
-    /// Shows a producer batch to the transaction filter, which must see each one. Returns whether it is to be read.
+    /// Shows a producer batch to the transaction filter, which must see each one. Returns whether it is to be
+    /// read.
     fn admit(&mut self, batch: &RecordBatch) -> bool {
         let is_visible = self.filter.as_mut().is_none_or(|filter| filter.admits(batch));
         is_visible && batch.next_offset > self.from
     }
 }
 
-/// The slow path, which also reads what [`RecordCursor::next_usual`] does not, such as legacy formats and errors.
+/// The slow path, which also reads what [`RecordCursor::next_usual`] does not, such as legacy formats and
+/// errors.
 #[inline(never)]
 fn next_unusual(cursor: &mut RecordCursor) -> Option<Result<RawRecord, RecordsError>> {
     cursor.next()

@@ -1,8 +1,9 @@
-//! Tracks the acknowledged position of each partition that has records in flight, and enters and leaves its gate.
+//! Tracks the acknowledged position of each partition that has records in flight, and enters and leaves its
+//! gate.
 //!
-//! A record is *taken* from when it leaves its chunk until it is retired. Meanwhile it is *running* whenever the handler
-//! has it. Records finish in any order, but only a prefix is acknowledged: if 5, 6 and 7 are taken and 6 and 7 finish, the
-//! position stays at 5, and moves to 8 when 5 finishes.
+//! A record is *taken* from when it leaves its chunk until it is retired. Meanwhile it is *running* whenever
+//! the handler has it. Records finish in any order, but only a prefix is acknowledged: if 5, 6 and 7 are
+//! taken and 6 and 7 finish, the position stays at 5, and moves to 8 when 5 finishes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -62,7 +63,8 @@ pub(crate) struct Claims {
     /// The [`Origin::number`] of the latest claim.
     last_number: u32,
     claims: Slab<TrackedClaim>,
-    /// The keys of the claims that may have become idle since the last [`rest`](Self::rest), which visits only these.
+    /// The keys of the claims that may have become idle since the last [`rest`](Self::rest), which visits
+    /// only these.
     touched: Vec<u32>,
     /// The total number of records being handled, for the stream's status. Nothing else writes it.
     running: Arc<AtomicU32>,
@@ -70,9 +72,9 @@ pub(crate) struct Claims {
 
 /// The records in flight of one claim.
 ///
-/// The gate stays entered until the handler has finished all of them, because the next owner may start once it is left
-/// (INV-2). Records that await a retry do not keep it entered, or a release would wait for their backoffs. A new round can
-/// therefore begin while they wait, and they then have no effect.
+/// The gate stays entered until the handler has finished all of them, because the next owner may start once
+/// it is left (INV-2). Records that await a retry do not keep it entered, or a release would wait for their
+/// backoffs. A new round can therefore begin while they wait, and they then have no effect.
 struct TrackedClaim {
     claim: Arc<OwnedPartition>,
     number: u32,
@@ -85,14 +87,15 @@ struct TrackedClaim {
     taken: usize,
     /// The gate tells a drain to wait for the taken records.
     is_buffered: bool,
-    /// A record of this round was dropped before it finished, so a drain must not deliver later ones. If record 5 was
-    /// dropped, 6 could not be acknowledged, and the handler would receive it before 5 and again after 5.
+    /// A record of this round was dropped before it finished, so a drain must not deliver later ones. If
+    /// record 5 was dropped, 6 could not be acknowledged, and the handler would receive it before 5 and again
+    /// after 5.
     has_gap: bool,
     /// The gate is entered, and must be left.
     entered: bool,
     checked: LeaseCheck,
-    /// A read error, reported only once all earlier records have finished. If record 8 is unreadable while 7 is in flight,
-    /// an earlier report would fetch and deliver 7 again.
+    /// A read error, reported only once all earlier records have finished. If record 8 is unreadable while 7
+    /// is in flight, an earlier report would fetch and deliver 7 again.
     unreadable: Option<ConsumeError>,
 }
 
@@ -144,7 +147,8 @@ impl TrackedClaim {
         }
 
         let is_open = if self.entered {
-            // Do not enter again: a refusal would leave the gate, although the handler may have other records.
+            // Do not enter again: a refusal would leave the gate, although the handler may have other
+            // records.
             gate.is_draining() && gate.is_leased()
         } else {
             gate.enter_to_finish() == Gate::Open
@@ -203,10 +207,11 @@ impl Claims {
         Self { running, ..Self::default() }
     }
 
-    /// Registers the claim of the next chunk. Returns `None` if the chunk is stale or starts past the delivered position.
+    /// Registers the claim of the next chunk. Returns `None` if the chunk is stale or starts past the
+    /// delivered position.
     ///
-    /// The latter happens after a read error. If the chunk of offsets 0 to 9 is unreadable from 6 on, reading the next one
-    /// from 10 would skip 6 to 9.
+    /// The latter happens after a read error. If the chunk of offsets 0 to 9 is unreadable from 6 on, reading
+    /// the next one from 10 would skip 6 to 9.
     pub(super) fn register(&mut self, chunk: &FetchedChunk) -> Option<ChunkStart> {
         let claim = &chunk.partition;
         let round = chunk.round();
@@ -281,7 +286,8 @@ impl Claims {
         is_next
     }
 
-    /// Divides records that were taken together into `kept` and those from `offset` on, which can then finish separately.
+    /// Divides records that were taken together into `kept` and those from `offset` on, which can then finish
+    /// separately.
     pub(crate) fn split(&mut self, kept: Extent, offset: i64) {
         if let Some(tracked) = self.touch(kept.origin)
             && tracked.round == kept.origin.round
@@ -314,7 +320,8 @@ impl Claims {
         gate
     }
 
-    /// Like [`open`](Self::open), directly after [`check_gate`](Self::check_gate) has found the claim's gate open.
+    /// Like [`open`](Self::open), directly after [`check_gate`](Self::check_gate) has found the claim's gate
+    /// open.
     #[inline(always)]
     pub(crate) fn called(&mut self, extent: Extent) {
         self.claims[extent.origin.key as usize].running += extent.records as usize;
@@ -377,8 +384,8 @@ impl Claims {
         tracked.take_unreadable()
     }
 
-    /// Leaves the gates of the partitions that have no record with the handler, so that a drain can finish. Forgets the
-    /// claims without records, except the one that is being read.
+    /// Leaves the gates of the partitions that have no record with the handler, so that a drain can finish.
+    /// Forgets the claims without records, except the one that is being read.
     pub(super) fn rest(&mut self, reading: Option<Origin>) {
         let reading = reading.map(|origin| origin.key);
 

@@ -1,9 +1,9 @@
 //! Bounds the bytes of the records that have left their chunks, and divides them among a stream's partitions.
 //!
-//! With *B* = `troupe.queued.max.bytes`, a partition may always hold its *share*, and the shares add up to *B* / 2.
-//! Beyond its share, it may let as many bytes wait as are left of *B* after all waiting records, so that one with a
-//! hung key always leaves as much for the others as it takes. Partitions exceed their shares only up to a total of
-//! 3 *B* / 2, and all records stay below 2 *B*, whichever partitions hang.
+//! With *B* = `troupe.queued.max.bytes`, a partition may always hold its *share*, and the shares add up to
+//! *B* / 2. Beyond its share, it may let as many bytes wait as are left of *B* after all waiting records, so
+//! that one with a hung key always leaves as much for the others as it takes. Partitions exceed their shares
+//! only up to a total of 3 *B* / 2, and all records stay below 2 *B*, whichever partitions hang.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use std::sync::Arc;
 use super::Size;
 use crate::data::registry::{Credit, TopicRegistry};
 
-/// What a record costs besides its bytes: its allocations, and its places in a lane and in the offset tracker.
+/// What a record costs besides its bytes: its allocations, and its places in a lane and in the offset
+/// tracker.
 pub(crate) const OVERHEAD: usize = 512;
 
 /// The bytes of some unfinished records.
@@ -44,8 +45,8 @@ impl Memory {
         Self { credit, registry, share: OnceCell::new(), total: HeldBytes::default(), reserved: 0 }
     }
 
-    /// Returns the size of the runs for a handler with this many calls. Each call keeps its whole run, so a sixteenth of the
-    /// stream's bytes is set aside for that.
+    /// Returns the size of the runs for a handler with this many calls. Each call keeps its whole run, so a
+    /// sixteenth of the stream's bytes is set aside for that.
     pub(crate) fn reserve_for_runs(&mut self, calls: usize) -> Size {
         /// The most bytes of a record's lengths and deltas.
         const FRAMING: usize = 40;
@@ -79,8 +80,8 @@ impl Memory {
             return true;
         }
 
-        // Even a share is subject to the limit of 2 B. Shares shrink when partitions are added, but what the others already
-        // hold does not.
+        // Even a share is subject to the limit of 2 B. Shares shrink when partitions are added, but what the
+        // others already hold does not.
         load.held < self.share() && held < self.half_of_max_bytes().saturating_mul(4)
     }
 

@@ -1,9 +1,9 @@
 //! The common parts of the concurrent and the gathering driver, whose records outlast their partition's turn.
 //!
-//! - Records are copied out of their chunk in [runs](RecordRun), so a chunk returns its credit as soon as it is read,
-//!   and a call that hangs keeps no fetch response. `memory.rs` bounds the copies.
-//! - `claims.rs` keeps each partition's acknowledgements, and enters and leaves its gate. The gate is checked before every
-//!   call, including retries (INV-1).
+//! - Records are copied out of their chunk in [runs](RecordRun), so a chunk returns its credit as soon as it
+//!   is read, and a call that hangs keeps no fetch response. `memory.rs` bounds the copies.
+//! - `claims.rs` keeps each partition's acknowledgements, and enters and leaves its gate. The gate is checked
+//!   before every call, including retries (INV-1).
 //! - A result has no effect if its partition was released, lost or rewound meanwhile.
 
 mod attempts;
@@ -173,8 +173,8 @@ impl Intake {
         Poll::Ready(false)
     }
 
-    /// Reads the next run of at least one record, unless something else comes next in the chunk. The caller must
-    /// [take](Claims::take) all its records before it reads on in the same turn.
+    /// Reads the next run of at least one record, unless something else comes next in the chunk. The caller
+    /// must [take](Claims::take) all its records before it reads on in the same turn.
     pub(super) fn read(&mut self, limit: Size) -> Option<RecordRun> {
         let Source::Reading(cursor) = &mut self.source else { return None };
         let origin = cursor.origin;
@@ -217,8 +217,8 @@ impl Intake {
         self.claims.rest(reading);
     }
 
-    /// Leaves all gates when the handler ends. Its calls must be cancelled first, because the next instance redelivers
-    /// their records.
+    /// Leaves all gates when the handler ends. Its calls must be cancelled first, because the next instance
+    /// redelivers their records.
     pub(super) fn close(&mut self, failed: Vec<FailedWith>) {
         self.claims.clear();
         if !self.has_ended() {

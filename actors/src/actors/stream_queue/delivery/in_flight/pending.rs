@@ -22,7 +22,8 @@ use crate::data::registry::{OwnedPartition, Round};
 pub(crate) enum Awaited {
     /// A backoff, the lease, the decoder or room for output. The record is delivered afterwards.
     Time(LocalBoxFuture<'static, ()>),
-    /// The write of the record's letter, if later records must wait for that. The letter is *safe* once they no longer must.
+    /// The write of the record's letter, if later records must wait for that. The letter is *safe* once they
+    /// no longer must.
     Letter(LocalBoxFuture<'static, ()>),
 }
 
@@ -48,8 +49,8 @@ impl Awaited {
         Self::event(sleep(delay), claim, round)
     }
 
-    /// Keeps the record at `offset` in its window and its lane until its letter is safe, while the partition's other
-    /// records continue. Returns `None` if no record has to wait for that letter.
+    /// Keeps the record at `offset` in its window and its lane until its letter is safe, while the
+    /// partition's other records continue. Returns `None` if no record has to wait for that letter.
     pub(super) fn letter_of_key(claim: &Arc<OwnedPartition>, offset: i64, round: Round) -> Option<Self> {
         let held = HeldKey::new(claim, offset)?;
 
@@ -92,8 +93,8 @@ impl Awaited {
     }
 }
 
-/// Shows that a driver holds back the later records of a letter's key. If a pause or a panic ends that early, the whole
-/// partition waits for the letter instead.
+/// Shows that a driver holds back the later records of a letter's key. If a pause or a panic ends that early,
+/// the whole partition waits for the letter instead.
 struct HeldKey {
     claim: Arc<OwnedPartition>,
     offset: i64,
@@ -143,7 +144,8 @@ enum EntryState {
 pub(crate) struct Pending<T> {
     slots: Slots<Entry<T>>,
     handling: Arc<Handling>,
-    /// Measures the calls for the stream's meter. A driver interrupts it when other work may precede the next call.
+    /// Measures the calls for the stream's meter. A driver interrupts it when other work may precede the next
+    /// call.
     pub(crate) timer: CallTimer,
     /// How many calls the handler has not answered yet.
     calls: usize,
@@ -183,8 +185,8 @@ impl<T> Pending<T> {
         }
     }
 
-    /// Whether the handler is in `ctx.wait` or is stopping, so that nothing more may be delivered or polled. Ask after each
-    /// step, because the latest call is blamed for a stop.
+    /// Whether the handler is in `ctx.wait` or is stopping, so that nothing more may be delivered or polled.
+    /// Ask after each step, because the latest call is blamed for a stop.
     #[inline]
     pub(crate) fn is_held_up(&mut self, callee: &(impl Callee + ?Sized)) -> bool {
         let is_waiting = callee.is_waiting();
@@ -213,10 +215,11 @@ impl<T> Pending<T> {
         self.slots.has_new()
     }
 
-    /// Begins a call with `begin`, and returns the result if there is one at once. An async call starts with its first poll,
-    /// so that poll follows the caller's check of the gate directly.
+    /// Begins a call with `begin`, and returns the result if there is one at once. An async call starts with
+    /// its first poll, so that poll follows the caller's check of the gate directly.
     ///
-    /// `begin` gets the records, and the result of [`wrapping::if_wanted`]. Its error is a decoder's, and does not count as a call.
+    /// `begin` gets the records, and the result of [`wrapping::if_wanted`]. Its error is a decoder's, and
+    /// does not count as a call.
     #[inline]
     pub(crate) fn call<C: Callee + ?Sized>(
         &mut self,
@@ -265,8 +268,9 @@ impl<T> Pending<T> {
         Some((self.slots.take(slot).records, result))
     }
 
-    /// Continues a call that the caller has begun after [`begin_in_place`](Self::begin_in_place), and takes `records` only
-    /// if the result is pending. Otherwise the caller counts the call, and knows that it is the cause of a panic.
+    /// Continues a call that the caller has begun after [`begin_in_place`](Self::begin_in_place), and takes
+    /// `records` only if the result is pending. Otherwise the caller counts the call, and knows that it is
+    /// the cause of a panic.
     #[cfg(feature = "share")]
     #[inline(always)]
     pub(crate) fn continue_in_place(
@@ -299,7 +303,8 @@ impl<T> Pending<T> {
         None
     }
 
-    /// Notes that the caller begins a call that has no slot yet, and returns the result of [`wrapping::if_wanted`].
+    /// Notes that the caller begins a call that has no slot yet, and returns the result of
+    /// [`wrapping::if_wanted`].
     #[cfg(feature = "share")]
     #[inline(always)]
     pub(crate) fn begin_in_place(&mut self) -> Option<&Handling> {

@@ -112,7 +112,8 @@ impl<S> Slots<S> {
         }
     }
 
-    /// Makes [`next_woken`](Self::next_woken) return a new slot before those of older values. The task is not woken.
+    /// Makes [`next_woken`](Self::next_woken) return a new slot before those of older values. The task is not
+    /// woken.
     #[inline]
     pub(crate) fn poll_soon(&mut self, slot: usize) {
         self.new.push_back(slot);

@@ -14,8 +14,8 @@ use crate::data::record::{HandlerResult, Record};
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
 use crate::services::writer::{Output, OutputError};
 
-/// The partition for which [`Subscription::handle_partitions`](crate::Subscription::handle_partitions) creates an
-/// actor. Keep it in the actor to [`defer`](Self::defer) acknowledgements.
+/// The partition for which [`Subscription::handle_partitions`](crate::Subscription::handle_partitions)
+/// creates an actor. Keep it in the actor to [`defer`](Self::defer) acknowledgements.
 #[derive(Clone, Debug)]
 pub struct PartitionClaim {
     partition: TopicPartition,
@@ -53,8 +53,8 @@ impl PartitionClaim {
         &self.partition.topic
     }
 
-    /// The topic's id, which changes when the topic is recreated. Store it with an offset to know which log the offset
-    /// belongs to. `None` without `bootstrap.servers`, and before Kafka 2.8.
+    /// The topic's id, which changes when the topic is recreated. Store it with an offset to know which log
+    /// the offset belongs to. `None` without `bootstrap.servers`, and before Kafka 2.8.
     pub fn topic_id(&self) -> Option<TopicId> {
         self.topic_id
     }
@@ -64,27 +64,29 @@ impl PartitionClaim {
         self.partition.partition
     }
 
-    /// The offset at which delivery starts unless the factory calls [`start_at`](Self::start_at). `None` if the group
-    /// has no offset, and `auto.offset.reset` has not chosen one yet.
+    /// The offset at which delivery starts unless the factory calls [`start_at`](Self::start_at). `None` if
+    /// the group has no offset, and `auto.offset.reset` has not chosen one yet.
     pub fn offset(&self) -> Option<i64> {
         self.offset
     }
 
-    /// Whether a seek has chosen [`offset`](Self::offset), so that [`start_at`](Self::start_at) has no effect. State that
-    /// was stored at another offset then misses records, or receives some again.
+    /// Whether a seek has chosen [`offset`](Self::offset), so that [`start_at`](Self::start_at) has no
+    /// effect. State that was stored at another offset then misses records, or receives some again.
     pub fn is_sought(&self) -> bool {
         self.is_sought
     }
 
-    /// Starts delivery at `offset`, typically the one that was stored with the actor's state. Call this in the factory.
+    /// Starts delivery at `offset`, typically the one that was stored with the actor's state. Call this in
+    /// the factory.
     ///
-    /// The offset is applied and committed like a [`seek`](crate::ConsumerHandle::seek), so the committed offset may
-    /// decrease. The application's [seek](Self::is_sought) wins. The offset is also ignored, with a warning,
-    /// if the member sees that the topic was recreated. Compare [`topic_id`](Self::topic_id) to be sure of that.
-    /// If the log no longer has the offset, `auto.offset.reset` applies.
+    /// The offset is applied and committed like a [`seek`](crate::ConsumerHandle::seek), so the committed
+    /// offset may decrease. The application's [seek](Self::is_sought) wins. The offset is also ignored, with
+    /// a warning, if the member sees that the topic was recreated. Compare [`topic_id`](Self::topic_id) to be
+    /// sure of that. If the log no longer has the offset, `auto.offset.reset` applies.
     ///
-    /// With `troupe.exactly.once`, the committed offset stays. The records before [`offset`](Self::offset) that the log
-    /// still has are delivered again, but their output is dropped, and a later offset is ignored.
+    /// With `troupe.exactly.once`, the committed offset stays. The records before [`offset`](Self::offset)
+    /// that the log still has are delivered again, but their output is dropped, and a later offset is
+    /// ignored.
     pub fn start_at(&self, offset: i64) {
         *lock(&self.start) = Some(offset);
     }
@@ -93,20 +95,22 @@ impl PartitionClaim {
         *lock(&self.start)
     }
 
-    /// Sets the claim through which [`emit`](Self::emit) writes. An empty `Weak` means that the actor has ended.
+    /// Sets the claim through which [`emit`](Self::emit) writes. An empty `Weak` means that the actor has
+    /// ended.
     pub(crate) fn set_running(&self, claim: Weak<OwnedPartition>) {
         *lock(&self.running) = claim;
     }
 
-    /// Emits the result of deferred records, without waiting and without a [`Record`]. Call this from a timer, a [`Flush`]
-    /// or any other handler of the actor, and then [acknowledge](Receipt::acknowledge) the last of those records.
+    /// Emits the result of deferred records, without waiting and without a [`Record`]. Call this from a
+    /// timer, a [`Flush`] or any other handler of the actor, and then [acknowledge](Receipt::acknowledge) the
+    /// last of those records.
     ///
-    /// No commit passes the deferred records until `record` is stored. With `troupe.exactly.once`, it is committed together
-    /// with the next receipt or flush. If nothing is deferred or being handled, no input would produce the record again, so
-    /// a crash or an aborted transaction can lose it.
+    /// No commit passes the deferred records until `record` is stored. With `troupe.exactly.once`, it is
+    /// committed together with the next receipt or flush. If nothing is deferred or being handled, no input
+    /// would produce the record again, so a crash or an aborted transaction can lose it.
     ///
-    /// If the topic rejects `record`, the partition waits, and no input is skipped or dead-lettered for it. See
-    /// [`ConsumerHandle::discard_output`](crate::ConsumerHandle::discard_output).
+    /// If the topic rejects `record`, the partition waits, and no input is skipped or dead-lettered for it.
+    /// See [`ConsumerHandle::discard_output`](crate::ConsumerHandle::discard_output).
     ///
     /// # Errors
     /// Fails like [`Output::emit`], and if the actor has not started or has ended.
@@ -116,11 +120,13 @@ impl PartitionClaim {
         output.emit_unbound(running.upgrade().as_ref(), record)
     }
 
-    /// Closes a window: [emits](Self::emit) its totals, and then [acknowledges](Receipt::acknowledge) its records up to that of
-    /// `last`. Prefer this to the two calls, because in the other order a commit can pass a window whose totals are lost.
+    /// Closes a window: [emits](Self::emit) its totals, and then [acknowledges](Receipt::acknowledge) its
+    /// records up to that of `last`. Prefer this to the two calls, because in the other order a commit can
+    /// pass a window whose totals are lost.
     ///
     /// # Errors
-    /// Fails like [`emit`](Self::emit), and then acknowledges nothing. Totals before the failed one have been emitted.
+    /// Fails like [`emit`](Self::emit), and then acknowledges nothing. Totals before the failed one have been
+    /// emitted.
     pub fn close_window<'a>(
         &self,
         output: &Output,
@@ -135,12 +141,12 @@ impl PartitionClaim {
         Ok(())
     }
 
-    /// Keeps commits from passing `record`, although the handler returns `Ok` and receives further records. Call this
-    /// while handling the record, if its result is only in memory. Only a commit that names its offset, such as
-    /// `commit_record`, can still pass it.
+    /// Keeps commits from passing `record`, although the handler returns `Ok` and receives further records.
+    /// Call this while handling the record, if its result is only in memory. Only a commit that names its
+    /// offset, such as `commit_record`, can still pass it.
     ///
-    /// A successful [`Flush`] acknowledges all deferred records, so the receipt may be dropped. If the actor ends first,
-    /// its successor receives the first deferred record and all later ones again.
+    /// A successful [`Flush`] acknowledges all deferred records, so the receipt may be dropped. If the actor
+    /// ends first, its successor receives the first deferred record and all later ones again.
     #[inline]
     pub fn defer<T>(&self, record: &Record<T>) -> Receipt {
         let offset = record.offset();
@@ -173,11 +179,12 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    /// Acknowledges the receipt's record **and all earlier ones** of its partition. Any thread may call this. It has no
-    /// effect once the actor has been recreated, or the partition has been moved or released.
+    /// Acknowledges the receipt's record **and all earlier ones** of its partition. Any thread may call this.
+    /// It has no effect once the actor has been recreated, or the partition has been moved or released.
     ///
-    /// In a handler of a record or a flush, it takes effect when that call succeeds. If the call fails instead, the actor is
-    /// recreated without a flush, and its successor receives the deferred records again.
+    /// In a handler of a record or a flush, it takes effect when that call succeeds. If the call fails
+    /// instead, the actor is recreated without a flush, and its successor receives the deferred records
+    /// again.
     pub fn acknowledge(self) {
         if let Some(claim) = self.claim.upgrade() {
             claim
@@ -193,8 +200,8 @@ impl fmt::Debug for Receipt {
     }
 }
 
-/// Asks a partition's actor to store the results of all records that it has handled. The actor receives no record until
-/// it has answered, and receives this message only under the lease.
+/// Asks a partition's actor to store the results of all records that it has handled. The actor receives no
+/// record until it has answered, and receives this message only under the lease.
 ///
 /// `Ok` acknowledges all deferred records, unless the actor [keeps them open](Self::keep_open).
 /// After an error they stay uncommitted, and the actor is dropped: its
@@ -203,11 +210,12 @@ impl fmt::Debug for Receipt {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Flush {
-    /// Whether the actor stops afterwards, because of a revocation, a seek or a shutdown. Otherwise records have been
-    /// deferred for the time that [`Subscription::flush_after`](crate::Subscription::flush_after) sets.
+    /// Whether the actor stops afterwards, because of a revocation, a seek or a shutdown. Otherwise records
+    /// have been deferred for the time that [`Subscription::flush_after`](crate::Subscription::flush_after)
+    /// sets.
     pub is_final: bool,
-    /// Whether the partition cannot continue while records stay deferred: a seek or an offset reset waits for them, or
-    /// with `troupe.exactly.once` their output or an awaited dead letter does. The actor must not
+    /// Whether the partition cannot continue while records stay deferred: a seek or an offset reset waits for
+    /// them, or with `troupe.exactly.once` their output or an awaited dead letter does. The actor must not
     /// [keep them open](Self::keep_open) then.
     pub is_forced: bool,
     is_kept_open: Arc<AtomicBool>,
@@ -218,8 +226,8 @@ impl Flush {
         Self { is_final, is_forced, is_kept_open: Arc::default() }
     }
 
-    /// Makes `Ok` leave the deferred records as they are, so that a window stays open. After a final flush, the next
-    /// actor receives them again. A flush that [is forced](Self::is_forced) fails instead.
+    /// Makes `Ok` leave the deferred records as they are, so that a window stays open. After a final flush,
+    /// the next actor receives them again. A flush that [is forced](Self::is_forced) fails instead.
     pub fn keep_open(&self) {
         self.is_kept_open.store(true, SeqCst);
     }

@@ -1,4 +1,5 @@
-//! Drives the actor of one partition: delivers its records through a [`PartitionHost`], and flushes it between two of them.
+//! Drives the actor of one partition: delivers its records through a [`PartitionHost`], and flushes it
+//! between two of them.
 
 use std::any::{Any, TypeId};
 use std::future::Future;
@@ -140,7 +141,8 @@ impl PartitionDriver {
         }
     }
 
-    /// Whether a flush is due. Also starts or stops the flush timer, and makes `task` wake when a flush becomes due.
+    /// Whether a flush is due. Also starts or stops the flush timer, and makes `task` wake when a flush
+    /// becomes due.
     fn poll_flush_due(&mut self, task: &mut Task<'_>) -> bool {
         self.host.wake_on_close(task);
 
@@ -151,8 +153,9 @@ impl PartitionDriver {
             self.flush_timer = Some(Box::pin(sleep(self.flush_after)));
         }
 
-        // A transaction takes no output of deferred records, and no letter after them. If record 3 is deferred and the
-        // output from 3 on fills the outbox, no commit makes room, and no record is delivered. Only a flush helps.
+        // A transaction takes no output of deferred records, and no letter after them. If record 3 is
+        // deferred and the output from 3 on fills the outbox, no commit makes room, and no record is
+        // delivered. Only a flush helps.
         let is_stuck = is_deferring && self.host.claim.is_transactional() && self.poll_out_of_room(task);
         if self.host.claim.gate.is_closed() || is_stuck {
             return true;
@@ -217,8 +220,9 @@ impl PartitionDriver {
                 return Poll::Pending;
             }
 
-            // Like a commit, an offset that the actor stores must not pass unstored output. If it stored offset 10 before
-            // the output of record 7 is written, its successor would start at 10 after a crash, without that output.
+            // Like a commit, an offset that the actor stores must not pass unstored output. If it stored
+            // offset 10 before the output of record 7 is written, its successor would start at 10 after a
+            // crash, without that output.
             if self.host.claim.has_unstored_output() {
                 self.delay = Some(Box::pin(output_stored(Arc::clone(&self.host.claim))));
                 continue;
@@ -258,7 +262,8 @@ impl PartitionDriver {
         self.busy = None;
         actor.set_running_step(None);
 
-        // The partition cannot continue if a forced flush leaves records deferred, so that counts as a failure.
+        // The partition cannot continue if a forced flush leaves records deferred, so that counts as a
+        // failure.
         let keeps_open = flush.is_kept_open();
         if result.is_ok()
             && keeps_open
@@ -295,8 +300,8 @@ impl PartitionDriver {
         if flush.is_final { Flow::End } else { Flow::Continue }
     }
 
-    /// Whether the running call is an `AtomicResponse`, which actix polls outside this future and before anything else.
-    /// If so, this makes the call note its own end through an [`EndOfCall`].
+    /// Whether the running call is an `AtomicResponse`, which actix polls outside this future and before
+    /// anything else. If so, this makes the call note its own end through an [`EndOfCall`].
     fn watch_atomic_call(&mut self, callee: &dyn PartitionCallee) -> bool {
         let Some(later) = self.host.driver.pending_call() else { return false };
         if !self.answers_atomically || !callee.is_waiting() {
@@ -321,7 +326,8 @@ impl PartitionDriver {
                 return delivered;
             }
 
-            // The stream also ends the driver's request when the gate closes. In that case the final flush must follow.
+            // The stream also ends the driver's request when the gate closes. In that case the final flush
+            // must follow.
             if delivered.is_ready() && !self.host.claim.gate.is_closed() {
                 return delivered;
             }
@@ -344,7 +350,8 @@ impl PartitionDriver {
     fn poll(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
         let unused = self.host.borrow_buffers();
 
-        // While this is set, what this thread emits, defers or acknowledges for the partition belongs to the running call.
+        // While this is set, what this thread emits, defers or acknowledges for the partition belongs to the
+        // running call.
         self.host.claim.actor.set_calling(true);
         let polled = self.deliver_and_flush(callee, task);
         let is_calling = self.flushing.is_some() || self.watch_atomic_call(callee);
@@ -361,7 +368,8 @@ async fn output_stored(claim: Arc<OwnedPartition>) {
     claim.positions.until(|positions| positions.held_by_output().is_none() || is_drain_blocked(&claim)).await;
 }
 
-/// Whether the claim is closed while its output is blocked. Only an operator could help, and a drain does not wait for one.
+/// Whether the claim is closed while its output is blocked. Only an operator could help, and a drain does not
+/// wait for one.
 fn is_drain_blocked(claim: &OwnedPartition) -> bool {
     claim.gate.is_closed() && claim.positions.with(|outbox| outbox.is_blocked())
 }

@@ -17,7 +17,8 @@ use crate::data::registry::OwnedPartition;
 
 /// Ties a running actor to its claim. While the host lives, a drain of the partition waits.
 ///
-/// Its owner adds the work between records, and calls [`retire_actor`](Self::retire_actor) when it is dropped.
+/// Its owner adds the work between records, and calls [`retire_actor`](Self::retire_actor) when it is
+/// dropped.
 pub(super) struct PartitionHost {
     pub(super) claim: Arc<OwnedPartition>,
     /// Delivers the partition's records.
@@ -55,8 +56,8 @@ impl PartitionHost {
         }
     }
 
-    /// Ends when the actor must be terminated: one drain timeout after its claim has ended. Until then it may refuse to
-    /// stop, or hang in `ctx.wait`. Its partition's release waits for neither.
+    /// Ends when the actor must be terminated: one drain timeout after its claim has ended. Until then it may
+    /// refuse to stop, or hang in `ctx.wait`. Its partition's release waits for neither.
     pub(super) fn deadline(&self) -> LocalBoxFuture<'static, ()> {
         let claim = Arc::clone(&self.claim);
         let limit = self.driver.handling().drain_timeout;
@@ -69,8 +70,8 @@ impl PartitionHost {
                 partition = %claim.topic_partition,
                 ?limit,
                 why = "troupe.drain.timeout.ms",
-                "terminating an actor that has outlived its partition; let Actor::stopping return Running::Stop, \
-                 and limit the time of each ctx.wait"
+                "terminating an actor that has outlived its partition; let Actor::stopping return \
+                 Running::Stop, and limit the time of each ctx.wait"
             );
         })
     }

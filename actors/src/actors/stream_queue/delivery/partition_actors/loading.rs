@@ -20,8 +20,8 @@ use crate::data::record::HandlerError;
 use crate::data::registry::{ActorStep, OwnedPartition};
 use crate::data::start_offset::{Source, Start};
 
-/// A load that lasts longer enters its partition's gate, so that it can be reported as stuck. Entering earlier would make
-/// the offset reset of a new partition fail its first attempt.
+/// A load that lasts longer enters its partition's gate, so that it can be reported as stuck. Entering
+/// earlier would make the offset reset of a new partition fail its first attempt.
 const SLOW_LOAD: Duration = Duration::from_secs(1);
 
 /// The application's factory, whose actor is hidden in the function that starts it.
@@ -125,10 +125,12 @@ async fn load_actor(claim: &Arc<OwnedPartition>, load: &Load<'_>) -> Result<Load
         Some(offset) if offset < 0 => {
             return Err(format!("invalid start offset {offset}; pass 0 or higher to start_at"));
         }
-        // The factory was told that its offset has no effect, even if an offset reset has undone the seek since.
+        // The factory was told that its offset has no effect, even if an offset reset has undone the seek
+        // since.
         Some(offset) if !handle.is_sought() => {
-            // Without transactions, another start offset ends the claim, and with it the last actor's unstored output. If
-            // the output of record 7 is unstored, a start at 10 would lose it. A start at 7 or earlier produces it again.
+            // Without transactions, another start offset ends the claim, and with it the last actor's
+            // unstored output. If the output of record 7 is unstored, a start at 10 would lose it. A start at
+            // 7 or earlier produces it again.
             if !claim.is_transactional() && claim.decide_start(offset, Source::Actor) == Start::Move {
                 claim
                     .positions

@@ -1,5 +1,5 @@
-//! Explicit acknowledgements of pulled records. A pull *opens* its records. The stream's acknowledged position then
-//! passes them, but commits do not until the application *closes* them with `ack` or a token.
+//! Explicit acknowledgements of pulled records. A pull *opens* its records. The stream's acknowledged
+//! position then passes them, but commits do not until the application *closes* them with `ack` or a token.
 
 use std::fmt;
 use std::ops::Range;
@@ -17,11 +17,13 @@ use crate::data::record::Record;
 use crate::data::record::batch::RecordBatch;
 use crate::data::registry::{AckStyle, Credit, OwnedPartition, Puller};
 
-/// Acknowledges one pulled record or batch, from any task or thread and in any order. Created by [`Record::ack_token`].
+/// Acknowledges one pulled record or batch, from any task or thread and in any order. Created by
+/// [`Record::ack_token`].
 ///
-/// Commits stop at a partition's first record that is not acknowledged. A revocation, a seek or a shutdown waits up to
-/// `troupe.drain.timeout.ms` for the tokens that exist. Dropping a token acknowledges nothing: health reports its record
-/// after `troupe.handler.stuck.ms`, and the partition's next owner receives that record again.
+/// Commits stop at a partition's first record that is not acknowledged. A revocation, a seek or a shutdown
+/// waits up to `troupe.drain.timeout.ms` for the tokens that exist. Dropping a token acknowledges nothing:
+/// health reports its record after `troupe.handler.stuck.ms`, and the partition's next owner receives that
+/// record again.
 #[must_use = "no commit passes the record until `ack` is called"]
 pub struct AckToken {
     claim: Weak<OwnedPartition>,
@@ -32,7 +34,8 @@ pub struct AckToken {
 /// A record has no [`AckToken`], because a handler's result or the next pull acknowledges it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the record is acknowledged automatically; to use tokens, subscribe with pull_with_acks, which replaces enable.auto.offset.store=false"
+    "the record is acknowledged automatically; to use tokens, subscribe with pull_with_acks, which replaces \
+     enable.auto.offset.store=false"
 )]
 #[non_exhaustive]
 pub struct AckTokenError;
@@ -50,27 +53,28 @@ impl AckToken {
         Ok(Self { claim: Arc::downgrade(claim), offsets, attempt })
     }
 
-    /// Acknowledges the token's record or batch, and no other. This has no effect once the partition has been released
-    /// or repositioned.
+    /// Acknowledges the token's record or batch, and no other. This has no effect once the partition has been
+    /// released or repositioned.
     pub fn ack(self) {
         if let Some(claim) = self.claim.upgrade() {
             self.close_in(&claim);
         }
     }
 
-    /// Acknowledges the token's record or batch, and all earlier records of its partition, like `store_offset_from_message`
-    /// of rdkafka. If records can finish out of order, use [`ack`](Self::ack), which passes no other record.
+    /// Acknowledges the token's record or batch, and all earlier records of its partition, like
+    /// `store_offset_from_message` of rdkafka. If records can finish out of order, use [`ack`](Self::ack),
+    /// which passes no other record.
     ///
-    /// This has no effect if the token's own record is already acknowledged, or if its partition has been released or
-    /// repositioned.
+    /// This has no effect if the token's own record is already acknowledged, or if its partition has been
+    /// released or repositioned.
     ///
-    /// For example, records 5 to 9 are open. After this call for record 7, a commit stores offset 8, even if the tokens of
-    /// 5 and 6 still exist.
+    /// For example, records 5 to 9 are open. After this call for record 7, a commit stores offset 8, even if
+    /// the tokens of 5 and 6 still exist.
     pub fn ack_with_earlier(self) {
         let Some(claim) = self.claim.upgrade() else { return };
 
-        // A token whose record is no longer open must close no others. After an offset reset from 8 to 0, the token of
-        // the former record 7 would otherwise acknowledge the new records 0 to 6.
+        // A token whose record is no longer open must close no others. After an offset reset from 8 to 0, the
+        // token of the former record 7 would otherwise acknowledge the new records 0 to 6.
         let closed = self.close_in(&claim);
         if closed > 0 {
             claim.close_before(self.offsets.start);
@@ -103,11 +107,12 @@ impl fmt::Debug for AckToken {
 }
 
 impl<T> Record<T> {
-    /// Returns a token that acknowledges this pulled record, and keeps none of its memory. Take the token before the next
-    /// pull, so that a rebalance waits for it.
+    /// Returns a token that acknowledges this pulled record, and keeps none of its memory. Take the token
+    /// before the next pull, so that a rebalance waits for it.
     ///
     /// # Errors
-    /// Fails unless the record comes from `pull_with_acks`, or was pulled with `enable.auto.offset.store=false`.
+    /// Fails unless the record comes from `pull_with_acks`, or was pulled with
+    /// `enable.auto.offset.store=false`.
     pub fn ack_token(&self) -> Result<AckToken, AckTokenError> {
         AckToken::new(self.source(), self.offset()..self.offset() + 1)
     }
@@ -117,7 +122,8 @@ impl RecordBatch {
     /// Returns a token that acknowledges all records of this pulled batch.
     ///
     /// # Errors
-    /// Fails unless the batch comes from `pull_with_acks`, or was pulled with `enable.auto.offset.store=false`.
+    /// Fails unless the batch comes from `pull_with_acks`, or was pulled with
+    /// `enable.auto.offset.store=false`.
     pub fn ack_token(&self) -> Result<AckToken, AckTokenError> {
         AckToken::new(self.source(), self.first_offset()..self.next_offset())
     }
@@ -148,7 +154,8 @@ impl OpenRecords {
         self.credit.puller.get().expect("the constructor has set the puller")
     }
 
-    /// Begins a pull, and returns how many records it may open. Otherwise `waker` is woken when there is room.
+    /// Begins a pull, and returns how many records it may open. Otherwise `waker` is woken when there is
+    /// room.
     pub(crate) fn poll_room(&mut self, waker: &Waker) -> Poll<usize> {
         let puller = self.puller();
         puller.waker.register(waker);
@@ -161,8 +168,9 @@ impl OpenRecords {
         state.busy_since = None;
         state.note_finish();
 
-        // An application that never acknowledges would wait for ever at either limit, so its pulls acknowledge from then
-        // on. The outbox can fill up because a transaction takes no output of open records.
+        // An application that never acknowledges would wait for ever at either limit, so its pulls
+        // acknowledge from then on. The outbox can fill up because a transaction takes no output of open
+        // records.
         let is_full = last_claim
             .as_ref()
             .is_some_and(|claim| claim.is_transactional() && claim.positions.is_out_of_room());
@@ -171,7 +179,9 @@ impl OpenRecords {
             tracing::warn!(
                 stream = puller.stream,
                 open,
-                "the stream has reached troupe.pull.max.open.records or troupe.output.max.bytes; until its first ack(), each pull acknowledges the earlier records; to prevent that, subscribe with pull_with_acks"
+                "the stream has reached troupe.pull.max.open.records or troupe.output.max.bytes; until its \
+                 first ack(), each pull acknowledges the earlier records; to prevent that, subscribe with \
+                 pull_with_acks"
             );
         }
 
@@ -215,7 +225,8 @@ impl OpenRecords {
         self.close_all();
     }
 
-    /// Forgets the open records of a partition, so that no later `ack` covers them. Returns their claim, if it has any.
+    /// Forgets the open records of a partition, so that no later `ack` covers them. Returns their claim, if
+    /// it has any.
     pub(super) fn take_back(&mut self, partition: &TopicPartition) -> Option<TakenBack> {
         let mut claims = self.claims.iter().filter_map(Weak::upgrade);
         let claim = claims.rfind(|claim| claim.topic_partition == *partition)?;

@@ -11,8 +11,8 @@ use tokio::time::timeout;
 use crate::actors::stream_queue::KafkaStream;
 use crate::data::record::{ConsumeError, Record};
 
-/// The least timeout of the wait between two turns: a short `consumer.timeout.ms` must not expire in the middle of
-/// a backlog.
+/// The least timeout of the wait between two turns: a short `consumer.timeout.ms` must not expire in the
+/// middle of a backlog.
 const MIN_WAIT_FOR_NEXT_TURN: Duration = Duration::from_secs(1);
 
 /// An error from a [`BlockingStream`]. The stream remains usable afterwards.
@@ -33,8 +33,8 @@ pub enum PullError {
 /// Each call to `next` blocks for up to `consumer.timeout.ms` (unlimited by default), then returns
 /// [`PullError::TimedOut`]. Once the consumer system has shut down, `next` always returns `None`.
 ///
-/// A record is acknowledged by [`ack`](Self::ack) or by the next call to `next`, even if that call times out. With
-/// [`pull_with_acks`](crate::Subscription::pull_with_acks), `next` acknowledges nothing.
+/// A record is acknowledged by [`ack`](Self::ack) or by the next call to `next`, even if that call times out.
+/// With [`pull_with_acks`](crate::Subscription::pull_with_acks), `next` acknowledges nothing.
 ///
 /// ```no_run
 /// use kafka_troupe::ConsumerHandle;

@@ -11,13 +11,14 @@ use crate::actors::stream_queue::KafkaStream;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{ConsumeError, Record};
 
-/// A [`KafkaStream`] of decoded records, from [`ConsumerHandle::decoded_streams`](crate::ConsumerHandle::decoded_streams).
-/// Order, acknowledgements and cancel safety are the same.
+/// A [`KafkaStream`] of decoded records, from
+/// [`ConsumerHandle::decoded_streams`](crate::ConsumerHandle::decoded_streams). Order, acknowledgements and
+/// cancel safety are the same.
 ///
-/// A record that cannot be decoded is never acknowledged. It blocks its partition like an unreadable one: the error
-/// repeats with a backoff until the record is [skipped](crate::ConsumerHandle::skip).
-/// To receive such records and continue, use
-/// [`Decoder::as_value`]. While the decoder is [not ready](crate::decoder::NotReady), the partition waits without an error.
+/// A record that cannot be decoded is never acknowledged. It blocks its partition like an unreadable one: the
+/// error repeats with a backoff until the record is [skipped](crate::ConsumerHandle::skip). To receive such
+/// records and continue, use [`Decoder::as_value`]. While the decoder is
+/// [not ready](crate::decoder::NotReady), the partition waits without an error.
 pub struct DecodedStream<T> {
     pub(crate) stream: KafkaStream,
     pub(crate) decoder: Arc<dyn Decoder<Output = T>>,
@@ -43,7 +44,8 @@ impl<T: 'static> Stream for DecodedStream<T> {
                     return Poll::Ready(Some(Ok(record)));
                 }
                 Err(error) => {
-                    // There is no error to report while the decoder is not ready. Another partition may have a record.
+                    // There is no error to report while the decoder is not ready. Another partition may have
+                    // a record.
                     if let Some(error) = stream.undecodable(error) {
                         return Poll::Ready(Some(Err(error)));
                     }

@@ -42,20 +42,22 @@ const QUEUE_RESTART_DELAY: Duration = Duration::from_millis(20);
 /// One stream of a subscription, as a `futures::Stream`: in order per partition. Partitions with a backlog
 /// take turns of 100 ms.
 ///
-/// A record is acknowledged when you request the *next* one or call [`ack`](Self::ack). Only then can an automatic
-/// commit cover it. With [`pull_with_acks`](crate::Subscription::pull_with_acks), only `ack` or the record's
-/// [token](Record::ack_token) acknowledges it, and a pull waits while `troupe.pull.max.open.records` are unacknowledged.
+/// A record is acknowledged when you request the *next* one or call [`ack`](Self::ack). Only then can an
+/// automatic commit cover it. With [`pull_with_acks`](crate::Subscription::pull_with_acks), only `ack` or the
+/// record's [token](Record::ack_token) acknowledges it, and a pull waits while `troupe.pull.max.open.records`
+/// are unacknowledged.
 ///
-/// The stream ends when its consumer system shuts down. An error item names an unreadable record and
-/// how to skip it. Other partitions continue, and the error repeats after each failed refetch, with a backoff that
+/// The stream ends when its consumer system shuts down. An error item names an unreadable record and how to
+/// skip it. Other partitions continue, and the error repeats after each failed refetch, with a backoff that
 /// doubles from 1 s to 30 s.
 ///
-/// To retry a record, [`seek`](Self::seek) to it. Use [`blocking`](Self::blocking) on threads without a runtime, and [`next_batch`](Self::next_batch) for throughput.
+/// To retry a record, [`seek`](Self::seek) to it. Use [`blocking`](Self::blocking) on threads without a
+/// runtime, and [`next_batch`](Self::next_batch) for throughput.
 ///
 /// # Cancel safety
-/// `next()` and `next_batch` are safe to use in `select!` or under a timeout. Dropping their future loses no record,
-/// and acknowledges only records returned earlier. Dropping the stream itself does not acknowledge the last record, and
-/// leaves the stream's partitions owned but unread until the system shuts down.
+/// `next()` and `next_batch` are safe to use in `select!` or under a timeout. Dropping their future loses no
+/// record, and acknowledges only records returned earlier. Dropping the stream itself does not acknowledge
+/// the last record, and leaves the stream's partitions owned but unread until the system shuts down.
 pub struct KafkaStream {
     queue: Slot<StreamQueue>,
     options: ReadOptions,
@@ -132,8 +134,9 @@ impl KafkaStream {
         }
     }
 
-    /// With explicit acknowledgements, opens the records that are about to be returned. The reader then passes them at
-    /// once, because the open records keep commits back until the application acknowledges them.
+    /// With explicit acknowledgements, opens the records that are about to be returned. The reader then
+    /// passes them at once, because the open records keep commits back until the application acknowledges
+    /// them.
     #[inline]
     fn hand_out<I: IntoIterator<Item = i64>>(&mut self, offsets: impl Fn() -> I) {
         if let Some(reader) = &self.reader {
@@ -261,8 +264,8 @@ impl KafkaStream {
         Some(reader.chunk().for_next_turn())
     }
 
-    /// Takes back the last record returned. If its decoder is not ready, the partition waits for that, and there is no
-    /// error. Otherwise the partition is blocked with the returned error.
+    /// Takes back the last record returned. If its decoder is not ready, the partition waits for that, and
+    /// there is no error. Otherwise the partition is blocked with the returned error.
     #[cold]
     pub(crate) fn undecodable(&mut self, error: DecodeError) -> Option<ConsumeError> {
         if let Some(not_ready) = error.not_ready().cloned() {
@@ -287,8 +290,8 @@ impl KafkaStream {
         if let Some(reader) = self.reader.take() {
             let claim = Arc::clone(reader.claim());
 
-            // Note here that this record was reported as holding up its partition, because the application may seek
-            // before the queue has read its mailbox.
+            // Note here that this record was reported as holding up its partition, because the application
+            // may seek before the queue has read its mailbox.
             let attempts = 1;
             let input = claim.blocking_input(error.offset..error.resume_at, &error.why, attempts);
             claim.remember_named(input);
@@ -300,9 +303,9 @@ impl KafkaStream {
 }
 
 impl KafkaStream {
-    /// Returns up to `most` consecutive records of one partition, without waiting for the batch to fill. This avoids
-    /// the per-item cost of the stream. The batch is acknowledged like a record, as a whole and including
-    /// records that were not visited. Errors and the end of the stream are reported as by `next()`.
+    /// Returns up to `most` consecutive records of one partition, without waiting for the batch to fill. This
+    /// avoids the per-item cost of the stream. The batch is acknowledged like a record, as a whole and
+    /// including records that were not visited. Errors and the end of the stream are reported as by `next()`.
     ///
     /// This method is cancel-safe, and can be mixed with calls to `next()`.
     pub async fn next_batch(&mut self, most: usize) -> Option<Result<RecordBatch, ConsumeError>> {
@@ -332,7 +335,8 @@ impl KafkaStream {
 
     /// Acknowledges the previous record, and returns the next one if it follows on the fast path.
     ///
-    /// With explicit acknowledgements this returns `None`, because [`hand_out`](Self::hand_out) leaves the reader no record.
+    /// With explicit acknowledgements this returns `None`, because [`hand_out`](Self::hand_out) leaves the
+    /// reader no record.
     #[inline(always)]
     fn ack_and_next_usual(&mut self) -> Option<Record> {
         let reader = self.reader.as_mut()?;

@@ -1,4 +1,5 @@
-//! The seeks of a pulled stream. Unlike the member's handle, the stream knows that its caller holds the last record.
+//! The seeks of a pulled stream. Unlike the member's handle, the stream knows that its caller holds the last
+//! record.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -30,10 +31,12 @@ pub(crate) struct TakenBack {
     pub(crate) held_from: i64,
 }
 
-/// The [`TakenBack::held_from`] of a claim whose records the caller does not hold. It lies after every offset.
+/// The [`TakenBack::held_from`] of a claim whose records the caller does not hold. It lies after every
+/// offset.
 pub(super) const NOTHING_HELD: i64 = i64::MAX;
 
-/// A stream asks its member for a seek. This is an event, so that it takes effect even if the caller stops waiting.
+/// A stream asks its member for a seek. This is an event, so that it takes effect even if the caller stops
+/// waiting.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct StreamSeek {
@@ -46,11 +49,12 @@ pub(crate) struct StreamSeek {
 }
 
 impl KafkaStream {
-    /// Moves a partition, so that its next record is the first at or after `offset`. To retry a record, pass its offset.
+    /// Moves a partition, so that its next record is the first at or after `offset`. To retry a record, pass
+    /// its offset.
     ///
-    /// If the record or batch that this stream has returned last belongs to the partition, the seek neither waits for it nor
-    /// acknowledges it. That also holds if the seek fails or its future is dropped: this member or the next owner then
-    /// delivers the record again. So a retry can ignore the error.
+    /// If the record or batch that this stream has returned last belongs to the partition, the seek neither
+    /// waits for it nor acknowledges it. That also holds if the seek fails or its future is dropped: this
+    /// member or the next owner then delivers the record again. So a retry can ignore the error.
     ///
     /// ```no_run
     /// use futures_util::StreamExt as _;
@@ -65,19 +69,20 @@ impl KafkaStream {
     /// # Ok(()) }
     /// ```
     ///
-    /// With [`pull_with_acks`](crate::Subscription::pull_with_acks), the seek waits up to `troupe.drain.timeout.ms` for the
-    /// tokens of the partition's earlier records. A later [`ack`](Self::ack) covers no record of the partition that was
-    /// returned before the seek. Otherwise this works like [`ConsumerHandle::seek_exactly`](crate::ConsumerHandle::seek_exactly).
+    /// With [`pull_with_acks`](crate::Subscription::pull_with_acks), the seek waits up to
+    /// `troupe.drain.timeout.ms` for the tokens of the partition's earlier records. A later
+    /// [`ack`](Self::ack) covers no record of the partition that was returned before the seek. Otherwise this
+    /// works like [`ConsumerHandle::seek_exactly`](crate::ConsumerHandle::seek_exactly).
     ///
     /// # Errors
-    /// The errors of [`ConsumerHandle::seek`](crate::ConsumerHandle::seek), and [`SeekError::NotAcknowledged`] if `offset`
-    /// lies after an earlier record that is still open.
+    /// The errors of [`ConsumerHandle::seek`](crate::ConsumerHandle::seek), and
+    /// [`SeekError::NotAcknowledged`] if `offset` lies after an earlier record that is still open.
     pub async fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> Result<(), SeekError> {
         self.seek_to(topic, partition, SeekTarget::Offset(offset)).await.map(drop)
     }
 
-    /// [Seeks](Self::seek) to the first record whose timestamp is at or after `time`, or else to the end of the log. Returns
-    /// the new offset.
+    /// [Seeks](Self::seek) to the first record whose timestamp is at or after `time`, or else to the end of
+    /// the log. Returns the new offset.
     ///
     /// # Errors
     /// The errors of [`seek`](Self::seek), and [`SeekError::TimeNotFound`].
@@ -117,10 +122,11 @@ impl KafkaStream {
         outcome.await.unwrap_or(Err(SeekError::NotRunning(partition)))
     }
 
-    /// Closes the claim of the partition's unacknowledged records, so that neither a pull nor an `ack` can pass them.
+    /// Closes the claim of the partition's unacknowledged records, so that neither a pull nor an `ack` can
+    /// pass them.
     ///
-    /// For example, the application fails to store record 5, seeks to 5, and drops the seek's future. If the claim stayed
-    /// open, the next pull would acknowledge 5, and a commit could pass it.
+    /// For example, the application fails to store record 5, seeks to 5, and drops the seek's future. If the
+    /// claim stayed open, the next pull would acknowledge 5, and a commit could pass it.
     fn take_back(&mut self, partition: &TopicPartition) -> Option<TakenBack> {
         let reader = self.reader.take_if(|reader| reader.claim().topic_partition == *partition);
         let of_reader = reader.as_ref().map(|reader| TakenBack {
@@ -133,8 +139,8 @@ impl KafkaStream {
             taken_back.claim.gate.begin_drain();
         }
 
-        // The reader's chunk is gone, so its claim must be replaced. An older claim with open records has been
-        // replaced already.
+        // The reader's chunk is gone, so its claim must be replaced. An older claim with open records has
+        // been replaced already.
         match (of_reader, of_open_records) {
             (Some(read), Some(open)) if !Arc::ptr_eq(&read.claim, &open.claim) => Some(read),
             (read, open) => open.or(read),
@@ -151,7 +157,8 @@ impl<T> DecodedStream<T> {
         self.stream.seek(topic, partition, offset).await
     }
 
-    /// [Seeks](Self::seek) to the first record at or after `time`, or else to the end of the log. Returns the new offset.
+    /// [Seeks](Self::seek) to the first record at or after `time`, or else to the end of the log. Returns the
+    /// new offset.
     ///
     /// # Errors
     /// The errors of [`KafkaStream::seek_to_time`].
@@ -182,7 +189,8 @@ impl<T> DecodedStream<T> {
 }
 
 impl BlockingStream {
-    /// Moves a partition to `offset`, without waiting for the last record or acknowledging it. Blocks until that is done.
+    /// Moves a partition to `offset`, without waiting for the last record or acknowledging it. Blocks until
+    /// that is done.
     ///
     /// # Errors
     /// The errors of [`KafkaStream::seek`].
@@ -190,7 +198,8 @@ impl BlockingStream {
         self.block_on(async |stream| stream.seek(topic, partition, offset).await)
     }
 
-    /// [Seeks](Self::seek) to the first record at or after `time`, or else to the end of the log. Returns the new offset.
+    /// [Seeks](Self::seek) to the first record at or after `time`, or else to the end of the log. Returns the
+    /// new offset.
     ///
     /// # Errors
     /// The errors of [`KafkaStream::seek_to_time`].

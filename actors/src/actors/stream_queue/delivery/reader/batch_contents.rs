@@ -1,5 +1,6 @@
-//! Collects the unparsed records of the batch that one call or pull receives, from one or more producer batches. If a
-//! batch ends at an unreadable record, the next pull returns that error, even a pull of a single record.
+//! Collects the unparsed records of the batch that one call or pull receives, from one or more producer
+//! batches. If a batch ends at an unreadable record, the next pull returns that error, even a pull of a
+//! single record.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ pub(super) struct HeldBatch {
     whole: BatchEnd,
     /// Includes the records' framing.
     bytes: u64,
-    /// The unreadable or undecodable records that the batch's iterators have met. Shared with the delivered batch.
+    /// The unreadable or undecodable records that the batch's iterators have met. Shared with the delivered
+    /// batch.
     findings: Arc<BatchFindings>,
 }
 
@@ -103,10 +105,11 @@ impl ChunkReader {
         ReadStep::Delivered(deliver(contents))
     }
 
-    /// Collects a batch that contains no record that is given up. Returns `None` if the partition must first wait for
-    /// its output, such as that record's dead letter.
+    /// Collects a batch that contains no record that is given up. Returns `None` if the partition must first
+    /// wait for its output, such as that record's dead letter.
     ///
-    /// For example, record 5 of 0 to 9 is given up. One call returns 0 to 4. The next acknowledges 5, and returns 6 to 9.
+    /// For example, record 5 of 0 to 9 is given up. One call returns 0 to 4. The next acknowledges 5, and
+    /// returns 6 to 9.
     fn collect_deliverable(
         &mut self,
         decompressor: &mut Decompressor,
@@ -122,8 +125,8 @@ impl ChunkReader {
                 return Some(collected);
             }
 
-            // The batch can stay if all its records precede the omitted one. It can also stay if an unreadable record
-            // comes first, because no iterator gets past that.
+            // The batch can stay if all its records precede the omitted one. It can also stay if an
+            // unreadable record comes first, because no iterator gets past that.
             let before = self.records_between(decompressor, self.from, omitted);
             if before.records.len() >= collected.records as usize || before.end < omitted {
                 return Some(collected);
@@ -176,8 +179,8 @@ impl ChunkReader {
         collected
     }
 
-    /// Decodes one producer batch, and opens it or, if it is filtered out, advances `next` past it. Returns `false` at the
-    /// end of the chunk or on an error.
+    /// Decodes one producer batch, and opens it or, if it is filtered out, advances `next` past it. Returns
+    /// `false` at the end of the chunk or on an error.
     fn decode_next(&mut self, decompressor: &mut Decompressor, next: &mut i64) -> bool {
         match self.batches.next_batch(decompressor) {
             Some(Ok(batch)) if self.admit(&batch) => {
@@ -238,10 +241,11 @@ impl ChunkReader {
             if self.pending_error.is_none() { Some(OpenBatch::new(batch, cursor)) } else { None };
     }
 
-    /// Acknowledges the delivered batch up to any unreadable or undecodable record, and returns its number of records.
+    /// Acknowledges the delivered batch up to any unreadable or undecodable record, and returns its number of
+    /// records.
     ///
-    /// For example, 0 to 9 were collected, and the handler's iterator has ended before the undecodable record 5. The
-    /// handler's `Ok` then covers only 0 to 4, and the next batch begins at 5.
+    /// For example, 0 to 9 were collected, and the handler's iterator has ended before the undecodable
+    /// record 5. The handler's `Ok` then covers only 0 to 4, and the next batch begins at 5.
     pub(crate) fn ack_batch(&mut self) -> u32 {
         let Some(batch) = self.held_batch.take() else { return 0 };
         let BatchEnd { next, records } = batch.end();
@@ -263,8 +267,8 @@ impl ChunkReader {
         records
     }
 
-    /// Returns the offsets that have failed: those of the whole batch, or only the `blamed` one, in which case the records
-    /// before it are acknowledged. An offset outside the batch blames nothing.
+    /// Returns the offsets that have failed: those of the whole batch, or only the `blamed` one, in which
+    /// case the records before it are acknowledged. An offset outside the batch blames nothing.
     pub(crate) fn fail_batch(&mut self, blamed: Option<i64>) -> Option<Range<i64>> {
         let batch = self.held_batch.as_ref()?;
         let offsets = batch.first..batch.end().next;

@@ -1,8 +1,8 @@
 //! Parses a chunk on the consumer's thread, and delivers its records singly or in batches.
 //!
-//! A *producer batch* is the unit in which the log stores records. A plain *batch* is what one call or pull receives. A
-//! record or batch is *held* from its delivery until it is acknowledged, skipped or rewound. An *omitted* record has
-//! been given up earlier, and is acknowledged without a delivery.
+//! A *producer batch* is the unit in which the log stores records. A plain *batch* is what one call or pull
+//! receives. A record or batch is *held* from its delivery until it is acknowledged, skipped or rewound. An
+//! *omitted* record has been given up earlier, and is acknowledged without a delivery.
 //!
 //! `chunk.partition` is the claim under which the chunk was fetched.
 
@@ -41,7 +41,8 @@ pub(crate) struct ChunkReader {
     held_batch: Option<HeldBatch>,
     /// A read error after the last delivered batch, which the next step reports.
     pending_error: Option<RecordsError>,
-    /// The offset of a record whose earlier failures the policy must see before it is delivered, or [`NO_OFFSET`].
+    /// The offset of a record whose earlier failures the policy must see before it is delivered, or
+    /// [`NO_OFFSET`].
     stop_before: i64,
     /// The next offset whose record may be given up, and so is not to be delivered.
     next_omitted: i64,
@@ -70,8 +71,8 @@ pub(crate) type Admit<'a> = &'a mut dyn FnMut(i64) -> bool;
 
 /// A batch that has failed, whose retry must not be longer.
 ///
-/// For example, the batch of offsets 0 to 4 has failed twice. If its last attempt covered 0 to 9, the policy could skip
-/// 5 to 9 without any retry.
+/// For example, the batch of offsets 0 to 4 has failed twice. If its last attempt covered 0 to 9, the policy
+/// could skip 5 to 9 without any retry.
 #[derive(Clone, Copy)]
 pub(crate) struct FailedBatch {
     /// The first offset.
@@ -95,8 +96,8 @@ struct HeldRecord {
 pub(crate) enum ReadStep<T> {
     /// A record or batch was delivered, with this result. The caller must acknowledge, retry or skip it.
     Delivered(T),
-    /// The next record or batch has [failed before](ChunkReader::stop_before). The reader's state is as if it had just
-    /// been delivered and failed again.
+    /// The next record or batch has [failed before](ChunkReader::stop_before). The reader's state is as if it
+    /// had just been delivered and failed again.
     FailedBefore,
     /// The next record was [not admitted](ChunkReader::step_if), and stays the next one.
     HeldBack,
@@ -115,17 +116,19 @@ pub(crate) enum ReadStep<T> {
 /// The result of [`ChunkReader::records_between`].
 pub(crate) struct Reread {
     pub(crate) records: Vec<Record>,
-    /// The offset to continue at. It is before the requested end if the chunk ends or becomes unreadable earlier.
+    /// The offset to continue at. It is before the requested end if the chunk ends or becomes unreadable
+    /// earlier.
     pub(crate) end: i64,
 }
 
 impl ChunkReader {
     pub(crate) fn new(chunk: FetchedChunk, options: &ReadOptions) -> Self {
-        // Not the delivered position: if record 5 has failed in an earlier turn, that is 6, but 5 must come again.
+        // Not the delivered position: if record 5 has failed in an earlier turn, that is 6, but 5 must come
+        // again.
         let from = chunk.fetch_offset.max(chunk.partition.positions.acked());
 
-        // `batches` includes the control batches before `from`. If the filter missed an abort marker at offset 2, it would
-        // also drop the records that the same producer has committed at 3 and 4.
+        // `batches` includes the control batches before `from`. If the filter missed an abort marker at
+        // offset 2, it would also drop the records that the same producer has committed at 3 and 4.
         let filter = transaction_filter(&chunk, options);
         let batches = RecordBatches::new(chunk.records.clone(), from, options.decode);
 
@@ -172,8 +175,8 @@ impl ChunkReader {
         format!("{}@{offset}", claim.topic_partition)
     }
 
-    /// Makes the reader return [`ReadStep::FailedBefore`] once, before the record or batch at `offset`. `records` is the
-    /// length with which it has failed.
+    /// Makes the reader return [`ReadStep::FailedBefore`] once, before the record or batch at `offset`.
+    /// `records` is the length with which it has failed.
     pub(crate) fn stop_before(&mut self, offset: i64, records: u32) {
         self.stop_before = offset;
         self.failed_batch = FailedBatch { offset, records };
@@ -185,7 +188,8 @@ impl ChunkReader {
         self.held_batch.as_ref().map_or(1, |batch| batch.end().records)
     }
 
-    /// The offsets of the unacknowledged delivery. This fixes the end of a batch, so its handler must have finished.
+    /// The offsets of the unacknowledged delivery. This fixes the end of a batch, so its handler must have
+    /// finished.
     pub(crate) fn offsets_held(&self) -> Option<Range<i64>> {
         match self.held_record {
             Some(record) => Some(record.offset..record.offset + 1),
@@ -212,8 +216,8 @@ impl ChunkReader {
         self.step_if(decompressor, None, deliver)
     }
 
-    /// Like [`step`](Self::step), but holds back a record that `admit` refuses. A reader that is given `admit` once needs it at
-    /// each step, and has no [fast path](Self::next_usual).
+    /// Like [`step`](Self::step), but holds back a record that `admit` refuses. A reader that is given
+    /// `admit` once needs it at each step, and has no [fast path](Self::next_usual).
     #[inline(always)]
     pub(crate) fn step_if<T>(
         &mut self,
@@ -279,10 +283,12 @@ impl ChunkReader {
         }
     }
 
-    /// The fast path of [`step`](Self::step), after a record that has been acknowledged. Returns `None` unless the next
-    /// record is in the same producer batch, and neither the gate nor the clock has changed; call `step` then.
+    /// The fast path of [`step`](Self::step), after a record that has been acknowledged. Returns `None`
+    /// unless the next record is in the same producer batch, and neither the gate nor the clock has changed;
+    /// call `step` then.
     ///
-    /// The record must also be *usual*: well-formed, of magic 2, and within the limits of [`RecordCursor::next_usual`].
+    /// The record must also be *usual*: well-formed, of magic 2, and within the limits of
+    /// [`RecordCursor::next_usual`].
     #[inline(always)]
     pub(crate) fn next_usual(&mut self) -> Option<Record> {
         let claim = &*self.chunk.partition;
@@ -352,7 +358,8 @@ impl ChunkReader {
         }
     }
 
-    /// Shows a producer batch to the transaction filter, which must see each one. Returns whether it is to be read.
+    /// Shows a producer batch to the transaction filter, which must see each one. Returns whether it is to be
+    /// read.
     fn admit(&mut self, batch: &RecordBatch) -> bool {
         let is_visible = self.filter.as_mut().is_none_or(|filter| filter.admits(batch));
         is_visible && batch.next_offset > self.from
@@ -364,7 +371,8 @@ impl ChunkReader {
         self.chunk.partition.positions.ack(next);
     }
 
-    /// Acknowledges the delivered record, and counts it and its bytes as handled. Returns whether there was one.
+    /// Acknowledges the delivered record, and counts it and its bytes as handled. Returns whether there was
+    /// one.
     #[inline(always)]
     pub(crate) fn ack_record(&mut self) -> bool {
         let Some(record) = self.held_record.take() else { return false };
@@ -434,7 +442,8 @@ impl ChunkReader {
     }
 }
 
-/// Visits a chunk's records at these offsets, without delivering them. Returns their end, or the first unreadable offset.
+/// Visits a chunk's records at these offsets, without delivering them. Returns their end, or the first
+/// unreadable offset.
 pub(crate) fn for_each_record(
     chunk: &FetchedChunk,
     options: &ReadOptions,

@@ -20,8 +20,8 @@ use crate::base::panics::witnessed;
 use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{Detached, HandlerResult, Record};
 
-/// Asks an existing actor to handle the records of one stream. The actor's handler must call [`to`](Self::to); see
-/// [`Subscription::attach_to`](crate::Subscription::attach_to).
+/// Asks an existing actor to handle the records of one stream. The actor's handler must call
+/// [`to`](Self::to); see [`Subscription::attach_to`](crate::Subscription::attach_to).
 #[must_use = "call `to`, or the actor receives no records"]
 pub struct Attach<A: Actor<Context = Context<A>>>(SpawnDriver<A>);
 
@@ -44,7 +44,8 @@ impl<A: Actor<Context = Context<A>>> fmt::Debug for Attach<A> {
     }
 }
 
-/// Creates a driver on the thread of its actor. It is dropped without a call if the actor has ended, or ignores [`Attach`].
+/// Creates a driver on the thread of its actor. It is dropped without a call if the actor has ended, or
+/// ignores [`Attach`].
 pub(crate) type NewDriver = Box<dyn FnOnce() -> Box<dyn RecordDriver> + Send>;
 
 /// An actor that the application has started, with the decoder of its records.
@@ -93,8 +94,8 @@ where
     }
 }
 
-/// A driver in the context of the application's actor, whose task Troupe does not poll. So it must notice an end itself,
-/// and leave time for the thread's other tasks.
+/// A driver in the context of the application's actor, whose task Troupe does not poll. So it must notice an
+/// end itself, and leave time for the thread's other tasks.
 struct Attached {
     /// `None` only while this is dropped.
     driver: Option<Box<dyn RecordDriver>>,
@@ -116,8 +117,8 @@ impl RecordDriver for Attached {
             return Poll::Pending;
         }
 
-        // Only new records need a turn. With eight busy streams, each `await` of a call would otherwise take a round of
-        // 0.8 s, while the call's timeout runs.
+        // Only new records need a turn. With eight busy streams, each `await` of a call would otherwise take
+        // a round of 0.8 s, while the call's timeout runs.
         let has_turn = self.turns.poll(task).is_ready();
         let drive = || {
             if has_turn {
@@ -152,8 +153,8 @@ pub(crate) fn attach(actor: &Arc<dyn ExistingActor>, parts: DriverParts) {
         return;
     }
 
-    // The stand-in gets neither the known failures nor the decoder. Either could make the policy skip a record that no
-    // actor has seen.
+    // The stand-in gets neither the known failures nor the decoder. Either could make the policy skip a
+    // record that no actor has seen.
     let parts = DriverParts { known_failures: KnownFailures::default(), ..parts };
     let stand_in = StandIn { driver: Driver::new(parts, Unit::Record), actor: Arc::clone(actor) };
     let refuse = SharedClosure::new(async |_: Record| HandlerResult::Err(Detached::default().into()));

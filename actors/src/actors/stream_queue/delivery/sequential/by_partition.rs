@@ -1,8 +1,8 @@
 //! Handles several partitions of a stream at once, each through a sequential [`Driver`].
 //!
-//! A *place* is one such driver. It asks the stream for turns like any other, and the stream gives a partition to one
-//! place at a time. Each partition therefore has one call at a time in this stream, even while a call of its earlier claim
-//! still hangs.
+//! A *place* is one such driver. It asks the stream for turns like any other, and the stream gives a
+//! partition to one place at a time. Each partition therefore has one call at a time in this stream, even
+//! while a call of its earlier claim still hangs.
 
 use std::cell::RefCell;
 use std::mem::{swap, take};
@@ -26,7 +26,8 @@ use crate::actors::stream_queue::turns::turn::OwnTurns;
 use crate::actors::stream_queue::{HandlerGone, Handling};
 use crate::data::record::HandlerResult;
 
-/// Delivers a stream's records to one instance of its handler, which has records of up to `max_places` partitions at once.
+/// Delivers a stream's records to one instance of its handler, which has records of up to `max_places`
+/// partitions at once.
 pub(crate) struct ByPartitionDriver {
     /// What a new place is made of. The tally is lent to the place that is being polled.
     parts: DriverParts,
@@ -97,7 +98,8 @@ impl ByPartitionDriver {
         swap(&mut driver.decompressor, &mut self.decompressor);
         swap(&mut driver.commit_tally, &mut self.parts.commit_tally);
 
-        // The stream must halt its partitions before another record starts, so the thread's other tasks run first.
+        // The stream must halt its partitions before another record starts, so the thread's other tasks run
+        // first.
         if take(&mut driver.has_stopped_stream) {
             self.own_turns = OwnTurns::default();
         }
@@ -154,8 +156,8 @@ impl RecordDriver for ByPartitionDriver {
                 }
             }
 
-            // Deliver nothing while the handler is in `ctx.wait` or is stopping. Without tokio's budget, every timer and
-            // socket would be pending.
+            // Deliver nothing while the handler is in `ctx.wait` or is stopping. Without tokio's budget,
+            // every timer and socket would be pending.
             if is_waiting || !has_budget_remaining() {
                 break;
             }
@@ -167,8 +169,8 @@ impl RecordDriver for ByPartitionDriver {
 }
 
 impl Drop for ByPartitionDriver {
-    /// Tells the handler's next instance about the record that has ended this one, and those that have failed before. The
-    /// cancelled calls of other partitions count as no attempts.
+    /// Tells the handler's next instance about the record that has ended this one, and those that have failed
+    /// before. The cancelled calls of other partitions count as no attempts.
     fn drop(&mut self) {
         let places = take(&mut self.places);
         let calls = places.iter().filter(|(_, driver)| driver.is_handling()).count();
@@ -190,7 +192,8 @@ impl Drop for ByPartitionDriver {
     }
 }
 
-/// A handler whose decoder may panic without ending it, because that would cancel the calls of all other partitions.
+/// A handler whose decoder may panic without ending it, because that would cancel the calls of all other
+/// partitions.
 struct SurvivingDecoder<'a>(&'a mut dyn RecordCallee);
 
 impl Callee for SurvivingDecoder<'_> {

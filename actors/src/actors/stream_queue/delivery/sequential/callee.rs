@@ -29,7 +29,8 @@ pub(crate) trait ChunkCallee: Callee {
         wrapped: Option<&Handling>,
     ) -> ReadStep<CallOrDecodeError>;
 
-    /// Delivers up to `left` records that need none of the rarer work of [`step`](Self::step), and counts `left` down.
+    /// Delivers up to `left` records that need none of the rarer work of [`step`](Self::step), and counts
+    /// `left` down.
     fn read_fast_path(&mut self, driver: &mut Driver, left: &mut u32, task: &mut Task<'_>) -> Poll<()>;
 }
 
@@ -41,8 +42,8 @@ pub(crate) enum Unit {
 }
 
 impl Unit {
-    /// Returns the offsets of the last delivery that have failed. If `blamed` names a record of a batch, only that one
-    /// has failed, and the records before it are acknowledged.
+    /// Returns the offsets of the last delivery that have failed. If `blamed` names a record of a batch, only
+    /// that one has failed, and the records before it are acknowledged.
     pub(super) fn fail(self, reader: &mut ChunkReader, blamed: Option<i64>) -> Option<Range<i64>> {
         match self {
             Self::Record => reader.first_held().map(|offset| offset..offset + 1),

@@ -55,8 +55,8 @@ enum DriverState {
     Handling(Later),
     /// The lease has expired and may be renewed.
     Fenced(Delay),
-    /// The partition's actor must end, because a call has settled deferred records and then failed. The actor no longer
-    /// has the results of those records. See [`Driver::end_actor`].
+    /// The partition's actor must end, because a call has settled deferred records and then failed. The actor
+    /// no longer has the results of those records. See [`Driver::end_actor`].
     ActorInvalid,
 }
 
@@ -234,8 +234,8 @@ impl Driver {
 
     /// Fails if the handler has met a decoder that was not ready in the delivered batch.
     ///
-    /// For example, the schema of record 5 is still being looked up. The handler ignores that error item, and returns
-    /// `Ok`. It has never seen record 5, so acknowledging the batch would lose that record.
+    /// For example, the schema of record 5 is still being looked up. The handler ignores that error item, and
+    /// returns `Ok`. It has never seen record 5, so acknowledging the batch would lose that record.
     fn check_decoder_was_ready(&self) -> HandlerResult {
         match self.reader.as_ref().and_then(ChunkReader::not_ready) {
             Some(error) => Err(HandlerError::from(error)),
@@ -277,7 +277,8 @@ impl Driver {
         self.rest(task)
     }
 
-    /// Whether a turn has ended on a thread that other streams share. The stream's own thread may grant the next at once.
+    /// Whether a turn has ended on a thread that other streams share. The stream's own thread may grant the
+    /// next at once.
     #[inline(always)]
     fn must_give_way(&self) -> bool {
         matches!(self.state, DriverState::Asking(_)) && matches!(self.handling.mode, Mode::Attached)
@@ -326,8 +327,9 @@ impl Driver {
         Poll::Ready(NextRead::Checked)
     }
 
-    /// Continues after a record that has succeeded, while records succeed at once and `left` is above zero. Most records
-    /// take this path, which checks the gate and nothing that the previous record has already decided.
+    /// Continues after a record that has succeeded, while records succeed at once and `left` is above zero.
+    /// Most records take this path, which checks the gate and nothing that the previous record has already
+    /// decided.
     ///
     /// This loop is compiled for each handler, so that the decoder and the handler can be inlined into it.
     #[inline(always)]
@@ -393,7 +395,8 @@ impl Driver {
         Poll::Pending
     }
 
-    /// Like [`poll_answer`](Self::poll_answer), for a call with a span, a time limit or a channel, or one that must wait.
+    /// Like [`poll_answer`](Self::poll_answer), for a call with a span, a time limit or a channel, or one
+    /// that must wait.
     #[inline(never)]
     fn poll_unusual_answer(
         &mut self,
@@ -414,8 +417,8 @@ impl Driver {
         Poll::Pending
     }
 
-    /// Runs one step of the state machine, and the records that follow it directly. Each counts against `left`, which is
-    /// what remains of [`RECORDS_PER_POLL`].
+    /// Runs one step of the state machine, and the records that follow it directly. Each counts against
+    /// `left`, which is what remains of [`RECORDS_PER_POLL`].
     fn advance(&mut self, left: &mut u32, callee: &mut dyn ChunkCallee, task: &mut Task<'_>) -> Poll<Flow> {
         *left -= 1;
 
@@ -463,7 +466,8 @@ impl Driver {
         Poll::Ready(Flow::Continue)
     }
 
-    /// Ends this poll. Releases the partition's gate unless the handler is running, so that a drain can finish.
+    /// Ends this poll. Releases the partition's gate unless the handler is running, so that a drain can
+    /// finish.
     fn rest(&mut self, task: &mut Task<'_>) -> Poll<()> {
         self.stopwatch.rest(self.is_handling());
 
@@ -517,7 +521,8 @@ impl Drop for Driver {
         let mut failed = Vec::from_iter(self.failure_at_end(blame));
         failed.extend(self.waiting_failures.borrow().unresolved());
 
-        // Release the partitions before the queue hears of the end: the next instance starts at the unacknowledged record.
+        // Release the partitions before the queue hears of the end: the next instance starts at the
+        // unacknowledged record.
         self.release();
         self.queue.do_send(HandlerGone::new(self.instance, failed));
     }

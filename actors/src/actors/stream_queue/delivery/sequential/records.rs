@@ -1,4 +1,5 @@
-//! Handlers of single records. The sequential driver, the concurrent one and that of a share group can each run one.
+//! Handlers of single records. The sequential driver, the concurrent one and that of a share group can each
+//! run one.
 //!
 //! They are declared here because each includes the sequential driver's fast path, through [`ChunkCallee`].
 
@@ -14,7 +15,8 @@ use crate::data::record::{HandlerError, Record};
 
 /// A running handler of single records, with its decoder.
 pub(crate) trait RecordCallee: ChunkCallee {
-    /// Decodes a clone of the record, and begins its call. `wrapped` is the result of [`wrapping::if_wanted`].
+    /// Decodes a clone of the record, and begins its call. `wrapped` is the result of
+    /// [`wrapping::if_wanted`].
     ///
     /// # Errors
     /// The error or the panic of the decoder. The handler has then not been called.
@@ -26,8 +28,8 @@ pub(crate) trait RecordDriver {
     /// Delivers records until the driver has to wait. Ready when the stream has ended.
     fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()>;
 
-    /// Continues the calls that have begun, and begins no other. Only the drivers of an attached actor need this, while
-    /// they wait for their turn on its thread.
+    /// Continues the calls that have begun, and begins no other. Only the drivers of an attached actor need
+    /// this, while they wait for their turn on its thread.
     fn continue_calls(&mut self, _callee: &mut dyn RecordCallee, _task: &mut Task<'_>) {}
 }
 

@@ -93,8 +93,8 @@ impl Driver {
             return;
         }
 
-        // The earlier failures must outlast the wait for a new actor. Otherwise a record whose call fails and stops the
-        // actor would never use up its retries.
+        // The earlier failures must outlast the wait for a new actor. Otherwise a record whose call fails and
+        // stops the actor would never use up its retries.
         if error.is::<Detached>() {
             self.set_failure_aside();
         }
@@ -104,11 +104,12 @@ impl Driver {
         self.apply_policy(Cause::Error(cause), failed, format!("{error:#}"), Instant::now());
     }
 
-    /// Ends a partition's actor as a panic would. Its successor receives the deferred records again, and applies the failure
-    /// policy when it reaches this one.
+    /// Ends a partition's actor as a panic would. Its successor receives the deferred records again, and
+    /// applies the failure policy when it reaches this one.
     ///
-    /// For example, the call of record 10 emits the total of records 0 to 9, acknowledges them, clears its window and then
-    /// fails. The total is dropped with the call, so a retry in the same actor would leave those records in no total.
+    /// For example, the call of record 10 emits the total of records 0 to 9, acknowledges them, clears its
+    /// window and then fails. The total is dropped with the call, so a retry in the same actor would leave
+    /// those records in no total.
     fn end_actor(&mut self, failed: FailedWith, error: &HandlerError) {
         let mut failed = failed.after(self.failing.as_ref());
         let partition = &failed.claim.topic_partition;
@@ -138,12 +139,12 @@ impl Driver {
         self.state = DriverState::ActorInvalid;
     }
 
-    /// Redelivers the failed batch's records before an undecodable one as a shorter batch. This counts as no attempt.
-    /// Returns `false` if there are no such records.
+    /// Redelivers the failed batch's records before an undecodable one as a shorter batch. This counts as no
+    /// attempt. Returns `false` if there are no such records.
     ///
-    /// For example, a handler decodes the records itself. It collects 0 to 4, and returns the decode error of record 5
-    /// before it has stored them. Acknowledging 0 to 4 would lose them, so the handler must confirm them in a batch of
-    /// their own.
+    /// For example, a handler decodes the records itself. It collects 0 to 4, and returns the decode error of
+    /// record 5 before it has stored them. Acknowledging 0 to 4 would lose them, so the handler must confirm
+    /// them in a batch of their own.
     fn redeliver_before(&mut self, undecodable: i64) -> bool {
         let Some(reader) = &mut self.reader else { return false };
         let Some(held) = reader.offsets_held() else { return false };
@@ -159,8 +160,8 @@ impl Driver {
             return false;
         }
 
-        // The failure carries the shorter length into the partition's next turn. `FailedWith::new` counts one failure,
-        // which is taken back.
+        // The failure carries the shorter length into the partition's next turn. `FailedWith::new` counts one
+        // failure, which is taken back.
         let claim = Arc::clone(reader.claim());
         let failed = FailedWith::new(claim, offset, next, records).after(self.failing.as_ref());
         self.failing = Some(FailedWith { failures: failed.failures - 1, ..failed });
@@ -170,7 +171,8 @@ impl Driver {
         true
     }
 
-    /// Applies the policy to a record that failed in an earlier handler instance, before it is delivered again.
+    /// Applies the policy to a record that failed in an earlier handler instance, before it is delivered
+    /// again.
     #[cold]
     pub(super) fn failed_before(&mut self) {
         let Some(reader) = &mut self.reader else { return };
@@ -201,7 +203,8 @@ impl Driver {
         }
     }
 
-    /// Lets the policy decide on a failure, and then retries, continues after the failed records, or ends the turn.
+    /// Lets the policy decide on a failure, and then retries, continues after the failed records, or ends the
+    /// turn.
     fn apply_policy(&mut self, cause: Cause<'_>, failed: FailedWith, why: String, failed_at: Instant) {
         let FailedWith { ref claim, offset, next, failures, .. } = failed;
         let mut failure = Failure { partition: Arc::clone(claim), offset, why, attempts: failures };
@@ -215,8 +218,8 @@ impl Driver {
             failure.why += &format!("; any record of the batch up to offset {} may be the cause", next - 1);
         }
 
-        // The policy reads the records only if it needs them. That stops early at an unreadable record, which the
-        // reader reports later, so delivery must continue where the reading has ended.
+        // The policy reads the records only if it needs them. That stops early at an unreadable record, which
+        // the reader reports later, so delivery must continue where the reading has ended.
         let Some(reader) = &self.reader else { return };
         let mut records_read = 0;
         let mut read_until = next;

@@ -18,8 +18,8 @@ use crate::actors::stream_queue::turns::turn::Wait;
 /// The delay before a retry. It owns the [`Wait`] of its partition, which gets no turn until the delay ends.
 pub(super) type Backoff = LocalBoxFuture<'static, ()>;
 
-/// What a partition's next turn must know about its failed record or batch. It holds no records, so that the stream
-/// can evict the partition's chunks meanwhile.
+/// What a partition's next turn must know about its failed record or batch. It holds no records, so that the
+/// stream can evict the partition's chunks meanwhile.
 struct UnresolvedFailure {
     failed: FailedWith,
     failed_batch: FailedBatch,

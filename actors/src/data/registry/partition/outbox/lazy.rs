@@ -69,7 +69,8 @@ impl LazyOutbox {
 impl Outbox {
     /// Whether the outbox is the same as a new one at its acknowledged position.
     fn is_blank(&self) -> bool {
-        // The pattern names every field, so that a new one cannot be overlooked and lost when the outbox is freed.
+        // The pattern names every field, so that a new one cannot be overlooked and lost when the outbox is
+        // freed.
         let Self {
             progress,
             output_binding: None,

@@ -1,10 +1,11 @@
-//! A claim's output as the writer and the status see it: who writes it, what it costs, and why it is not stored.
+//! A claim's output as the writer and the status see it: who writes it, what it costs, and why it is not
+//! stored.
 //!
 //! [`Progress`] decides what is written. This file adds what needs a clock or another actor.
 //!
-//! An *input* is the offset of a consumed record. A *number* identifies an output record, in the order of release. A
-//! *letter* is a dead letter or a retry: the output of an input that was given up. A *collector* is the part of a writer
-//! that takes records from outboxes. It may *linger* first, to fill its batches.
+//! An *input* is the offset of a consumed record. A *number* identifies an output record, in the order of
+//! release. A *letter* is a dead letter or a retry: the output of an input that was given up. A *collector*
+//! is the part of a writer that takes records from outboxes. It may *linger* first, to fill its batches.
 
 pub(super) mod lazy;
 mod reports;
@@ -25,12 +26,14 @@ use crate::base::retry::backoff;
 use crate::data::registry::{Credit, Usage};
 use crate::data::traces::OutputSpans;
 
-/// The linger ends once a claim has released this much, which the writer can still read from the processor's cache.
+/// The linger ends once a claim has released this much, which the writer can still read from the processor's
+/// cache.
 const LINGER_MAX_BYTES: usize = 512 << 10;
 /// The argument of [`Binding::announce`] that asks the writer to act at once.
 const NO_LINGER: bool = false;
 
-/// How long a record that has aborted a transaction is kept out of the next ones. Each further abort doubles this.
+/// How long a record that has aborted a transaction is kept out of the next ones. Each further abort doubles
+/// this.
 const FIRST_ABORT_BACKOFF: Duration = Duration::from_secs(2);
 /// The longest time for which a record that has aborted a transaction is kept out of the next ones.
 const MAX_ABORT_BACKOFF: Duration = Duration::from_secs(60);
@@ -71,7 +74,8 @@ pub(crate) struct Outbox {
     pub(crate) progress: Progress,
     /// `None` until the first record is emitted.
     output_binding: Option<Binding>,
-    /// `None` until the first letter. Letters go to the member's own writer, even if output goes to that of another.
+    /// `None` until the first letter. Letters go to the member's own writer, even if output goes to that of
+    /// another.
     letter_binding: Option<Binding>,
     /// The unstored letters, by input.
     letters: OrderedMap<i64, Arc<dyn LetterNote>>,
@@ -80,19 +84,21 @@ pub(crate) struct Outbox {
     pub(crate) letter_waits: LetterWaits,
     /// An operator has given up the rejected totals that hold the commit at this position, or before it.
     totals_discarded_up_to: Option<i64>,
-    /// With transactions: the offset after the last input whose output the writer has taken, from this claim or its originals.
+    /// With transactions: the offset after the last input whose output the writer has taken, from this claim
+    /// or its originals.
     pub(super) output_end: i64,
     /// A rejected total of this claim is left out of its transaction.
     has_discarded_total: bool,
     /// The partition's output leaves no room for more, or cannot be stored.
     is_out_of_room: bool,
-    /// With transactions: the dead letters that replace inputs, by input. Unlike a staged letter, these outlive aborts.
+    /// With transactions: the dead letters that replace inputs, by input. Unlike a staged letter, these
+    /// outlive aborts.
     pub(super) replacements: OrderedMap<i64, Replacement>,
     credit: Arc<Credit>,
     /// What is charged to the stream; `None` once the claim has ended.
     charged: Option<Usage>,
-    /// The memory of the untaken records at the last [`publish`](Self::publish). While this is 0, the next `publish`
-    /// announces any untaken record to the writer.
+    /// The memory of the untaken records at the last [`publish`](Self::publish). While this is 0, the next
+    /// `publish` announces any untaken record to the writer.
     announced_bytes: usize,
     /// The number of the first unstored record.
     first_unstored: Option<Oldest<u64>>,
@@ -127,8 +133,8 @@ pub(crate) struct OutputReport {
 
 /// The earliest output record that has failed and is not stored yet.
 ///
-/// While a cut withholds records because of an [`AbortCause`], a copy of that cause's failure stands in for them. Its
-/// `number` is then that of the first withheld record, which need not be the one that has failed.
+/// While a cut withholds records because of an [`AbortCause`], a copy of that cause's failure stands in for
+/// them. Its `number` is then that of the first withheld record, which need not be the one that has failed.
 #[derive(Clone)]
 pub(super) struct OutputFailure {
     number: u64,
@@ -138,11 +144,14 @@ pub(super) struct OutputFailure {
     pub(super) report: Retried,
     /// Set if the record is a letter.
     pub(super) letter: Option<Arc<dyn LetterNote>>,
-    /// Set if the record is a total: the position at which it holds the commit, which is that of its first input.
+    /// Set if the record is a total: the position at which it holds the commit, which is that of its first
+    /// input.
     pub(super) total_from: Option<i64>,
-    /// The writer must drop the record, because the failure policy has given up its input, or it is a discarded total.
+    /// The writer must drop the record, because the failure policy has given up its input, or it is a
+    /// discarded total.
     pub(super) is_given_up: bool,
-    /// The record belongs to a changelog. Like a total it has no input to blame, but it can never be given up.
+    /// The record belongs to a changelog. Like a total it has no input to blame, but it can never be given
+    /// up.
     is_of_state: bool,
 }
 
@@ -173,9 +182,9 @@ fn can_be_dropped(problem: &OutputProblem) -> bool {
 
 /// A record that could not be stored, and so has aborted the transaction of all partitions.
 ///
-/// A topic rejects the output of input 7. The abort rewinds the partition, and the handler emits that output again. If
-/// each transaction took it, each would abort, and no partition could commit. Cuts therefore stop before input 7 for a
-/// while.
+/// A topic rejects the output of input 7. The abort rewinds the partition, and the handler emits that output
+/// again. If each transaction took it, each would abort, and no partition could commit. Cuts therefore stop
+/// before input 7 for a while.
 #[derive(Clone)]
 struct AbortCause {
     failure: OutputFailure,
@@ -233,7 +242,8 @@ impl Outbox {
         self.output_binding.is_some()
     }
 
-    /// Binds the output to a collector, unless it has one. Returns `false` if it is bound to another collector.
+    /// Binds the output to a collector, unless it has one. Returns `false` if it is bound to another
+    /// collector.
     #[inline]
     pub(crate) fn bind(&mut self, collector: u32, new_binding: impl FnOnce() -> Binding) -> bool {
         if self.output_binding.is_none() {
@@ -270,7 +280,8 @@ impl Outbox {
         self.bindings().find(|binding| binding.collector == collector)
     }
 
-    /// Asks the writers to take the released records. They never linger while later records wait for a letter.
+    /// Asks the writers to take the released records. They never linger while later records wait for a
+    /// letter.
     fn announce(&self, may_linger: bool) {
         let may_linger = may_linger && self.letter_waits.first().is_none();
         for binding in self.bindings() {
@@ -278,8 +289,8 @@ impl Outbox {
         }
     }
 
-    /// See [`Progress::stage_letter`]. Later records wait for a letter that `is_awaited`. Returns `false` if the letter is
-    /// refused.
+    /// See [`Progress::stage_letter`]. Later records wait for a letter that `is_awaited`. Returns `false` if
+    /// the letter is refused.
     pub(crate) fn stage_letter(
         &mut self,
         input: i64,
@@ -314,15 +325,16 @@ impl Outbox {
 
     /// Whether the partition must deliver nothing until a letter is stored or, with transactions, committed.
     ///
-    /// A transaction takes the letter of record 10 only when records 0 to 9 have finished. Those may be deferred until a
-    /// later record arrives, so the partition either forces a flush or continues.
+    /// A transaction takes the letter of record 10 only when records 0 to 9 have finished. Those may be
+    /// deferred until a later record arrives, so the partition either forces a flush or continues.
     #[inline]
     pub(crate) fn awaits_letter(&self) -> bool {
         let can_be_written = |input: i64| !self.is_transactional() || input < self.progress.finished();
         self.letter_waits.barrier().is_some_and(can_be_written) || self.letter_needs_flush()
     }
 
-    /// Whether the partition's actor must finish its deferred records, because an awaited letter follows them.
+    /// Whether the partition's actor must finish its deferred records, because an awaited letter follows
+    /// them.
     #[inline]
     pub(super) fn letter_needs_flush(&self) -> bool {
         let Some(input) = self.letter_waits.barrier() else { return false };
@@ -349,8 +361,8 @@ impl Outbox {
         self.is_out_of_room
     }
 
-    /// Reports the machine's last step to the stream's budget and to the writer. Returns whether the partition must
-    /// deliver nothing for now.
+    /// Reports the machine's last step to the stream's budget and to the writer. Returns whether the
+    /// partition must deliver nothing for now.
     ///
     /// `has_unacked` says that a delivered record is not acknowledged yet.
     #[inline]
@@ -382,13 +394,14 @@ impl Outbox {
             self.announce(untaken < LINGER_MAX_BYTES);
         }
 
-        // Staged output counts only if it can leave without another delivery, because a call is running or a record
-        // is unfinished. Otherwise the partition would wait for room that only its next record can make.
+        // Staged output counts only if it can leave without another delivery, because a call is running or a
+        // record is unfinished. Otherwise the partition would wait for room that only its next record can
+        // make.
         let counts_staged = staged_bytes > 0 && (has_unacked || progress.finished() < progress.acked());
         let own_bytes = if counts_staged { released.memory() + staged_bytes } else { released.memory() };
 
-        // A partition may use as much as its stream has left, so partitions whose output is stuck leave room for
-        // others. Of 16 MiB, the first stuck partition stops at about 8, and the second at about 4.
+        // A partition may use as much as its stream has left, so partitions whose output is stuck leave room
+        // for others. Of 16 MiB, the first stuck partition stops at about 8, and the second at about 4.
         let left_in_stream = binding.max_bytes.saturating_sub(credit.output_bytes());
         self.is_out_of_room = own_bytes > left_in_stream
             || self.lasting_failure().is_some_and(|failure| !failure.is_discarded_total())
@@ -410,8 +423,8 @@ impl Outbox {
 
     /// Hands the released records to a collector, with their sender.
     ///
-    /// If output and letters have different collectors, each takes the records up to the other's next one, and then
-    /// calls the other.
+    /// If output and letters have different collectors, each takes the records up to the other's next one,
+    /// and then calls the other.
     pub(crate) fn take(&mut self, collector: u32) -> Option<TakenOutput> {
         let sender = self.binding_to(collector)?.sender;
 
@@ -432,7 +445,8 @@ impl Outbox {
         Some(TakenOutput { sender, taken })
     }
 
-    /// Makes a cut with the fewest records that reach `bytes`. Returns them with their sender, if there is one.
+    /// Makes a cut with the fewest records that reach `bytes`. Returns them with their sender, if there is
+    /// one.
     ///
     /// The cut stops before a record that has lately aborted a transaction.
     pub(crate) fn cut(&mut self, bytes: usize) -> Option<TakenOutput> {
@@ -442,7 +456,8 @@ impl Outbox {
         let first_beyond_size = released.group_after(bytes);
         let end = first_withheld.into_iter().chain(first_beyond_size).min();
 
-        // The writer does not get withheld records, and so reports no failure. The earlier one stands in for them.
+        // The writer does not get withheld records, and so reports no failure. The earlier one stands in for
+        // them.
         if let Some(cause) = abort_cause
             && let Some(number) = first_withheld
         {
@@ -461,7 +476,8 @@ impl Outbox {
 
     /// Notes that the records with these numbers are stored, and returns the letters among them.
     pub(crate) fn stored(&mut self, numbers: impl Iterator<Item = u64>) -> Vec<Arc<dyn LetterNote>> {
-        // The numbers can be read only once, so the failure of a stored record is cleared while the machine reads them.
+        // The numbers can be read only once, so the failure of a stored record is cleared while the machine
+        // reads them.
         let numbers = numbers.inspect(|number| {
             if self.failure.as_ref().is_some_and(|failure| failure.number == *number) {
                 self.failure = None;
@@ -556,7 +572,8 @@ impl Outbox {
         if self.progress.is_total(number) { self.progress.released().position_of(number) } else { None }
     }
 
-    /// Whether the record with this number is a total that the failure policy or an operator gives up at this problem.
+    /// Whether the record with this number is a total that the failure policy or an operator gives up at this
+    /// problem.
     pub(crate) fn discards(&self, number: u64, problem: &OutputProblem) -> bool {
         let Some(from) = self.total_from(number) else { return false };
 
@@ -567,8 +584,8 @@ impl Outbox {
 
     /// The failure of a total that has aborted a transaction, until a cut has passed its input.
     ///
-    /// The actor may need as long to emit that total again as it did the first time. An operator must be able to discard
-    /// it meanwhile.
+    /// The actor may need as long to emit that total again as it did the first time. An operator must be able
+    /// to discard it meanwhile.
     fn aborted_total(&self) -> Option<&OutputFailure> {
         let failure = &self.abort_cause.as_ref()?.failure;
         let is_ahead = self.progress.last_cut().is_some_and(|cut| cut <= failure.report.offset);
@@ -584,20 +601,21 @@ impl Outbox {
         awaits_operator.then(|| failure.health_report())
     }
 
-    /// Gives up the [rejected total](Self::rejected_total) at `offset`, and any other rejected one that starts no later.
-    /// Returns `false` if there is none.
+    /// Gives up the [rejected total](Self::rejected_total) at `offset`, and any other rejected one that
+    /// starts no later. Returns `false` if there is none.
     pub(crate) fn discard_totals(&mut self, offset: i64) -> bool {
         if self.rejected_total().is_none_or(|total| total.offset != offset) {
             return false;
         }
 
-        // A durable timer fires again at a later position, so that decision lasts until a commit has carried it out.
+        // A durable timer fires again at a later position, so that decision lasts until a commit has carried
+        // it out.
         let has_timers = self.credit.changelog.is_some();
         self.totals_discarded_up_to = Some(if has_timers { i64::MAX } else { offset });
         self.forget_abort_cause();
 
-        // A failure that stands in for withheld records says nothing about the record with its number. The writer
-        // must not drop that record.
+        // A failure that stands in for withheld records says nothing about the record with its number. The
+        // writer must not drop that record.
         self.failure.take_if(|failure| !self.progress.released().is_taken(failure.number));
         if let Some(failure) = &mut self.failure {
             failure.is_given_up = true;
@@ -613,13 +631,14 @@ impl Outbox {
         self.letters.get(input)
     }
 
-    /// Whether the record with the failure's number belongs to the input that the failure reports. That may be false
-    /// for a failure that stands in for withheld records.
+    /// Whether the record with the failure's number belongs to the input that the failure reports. That may
+    /// be false for a failure that stands in for withheld records.
     fn is_of_reported_input(&self, failure: &OutputFailure) -> bool {
         self.progress.released().input_of(failure.number) == Some(failure.report.offset)
     }
 
-    /// Notes an abort. If a record of this outbox has caused it, that record waits, so that other partitions can commit.
+    /// Notes an abort. If a record of this outbox has caused it, that record waits, so that other partitions
+    /// can commit.
     pub(crate) fn aborted(&mut self) {
         if let Some(spans) = self.spans() {
             spans.aborted();
@@ -670,8 +689,8 @@ impl Outbox {
         self.failure.as_deref().filter(|failure| failure.problem.is_lasting())
     }
 
-    /// The report on an input whose output cannot be stored until an operator intervenes, or whose unstored letter makes
-    /// the member fail.
+    /// The report on an input whose output cannot be stored until an operator intervenes, or whose unstored
+    /// letter makes the member fail.
     pub(super) fn refused(&self) -> Option<Retried> {
         if let Some(failure) = self.lasting_failure() {
             // No single input is at fault for a total.

@@ -48,7 +48,8 @@ impl Outbox {
         failure.number == first_unstored && !failure.is_discarded_total()
     }
 
-    /// The report on output that cannot be stored until an operator intervenes, also after it has aborted a transaction.
+    /// The report on output that cannot be stored until an operator intervenes, also after it has aborted a
+    /// transaction.
     pub(crate) fn lasting_report(&self) -> Option<Retried> {
         let failure = match self.failure.as_deref() {
             Some(failure) => failure,
@@ -59,7 +60,8 @@ impl Outbox {
         awaits_operator.then(|| failure.health_report())
     }
 
-    /// Whether the first unstored record is itself the reason why it is not stored, and cannot be discarded alone.
+    /// Whether the first unstored record is itself the reason why it is not stored, and cannot be discarded
+    /// alone.
     pub(crate) fn is_input_rejected(&self) -> bool {
         let Some(failure) = self.lasting_failure() else { return false };
 

@@ -1,8 +1,8 @@
 //! Reports partitions that have work and settle none, whatever the reason.
 //!
-//! Each other check knows one cause, and its timer ends with its claim, its actor or its transaction. This check compares
-//! positions, and keeps its time by partition. It also remembers the last cause that it has seen, which a restart may have
-//! cleared from the status.
+//! Each other check knows one cause, and its timer ends with its claim, its actor or its transaction. This
+//! check compares positions, and keeps its time by partition. It also remembers the last cause that it has
+//! seen, which a restart may have cleared from the status.
 
 mod watch;
 
@@ -33,8 +33,8 @@ use watch::{Sample, Watch};
 
 /// The interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Replaces `troupe.handler.stuck.ms` in a partition's time limit if that is 0. Calls may then take any time, so a running
-/// call does not count towards the limit, unless the partition waits for output.
+/// Replaces `troupe.handler.stuck.ms` in a partition's time limit if that is 0. Calls may then take any time,
+/// so a running call does not count towards the limit, unless the partition waits for output.
 const DEFAULT_CALL_LIMIT: Duration = Duration::from_secs(30);
 /// How long a partition is remembered after it was revoked or lost, in case the rebalance returns it.
 const FORGET_AFTER: Duration = Duration::from_secs(60);
@@ -60,7 +60,8 @@ struct TrackedPartition {
     cause: Option<String>,
     /// The application has received records since then.
     has_delivered: bool,
-    /// When the partition's timers last committed since then. With record time, a record waits for all that precede it.
+    /// When the partition's timers last committed since then. With record time, a record waits for all that
+    /// precede it.
     timers_committed_at: Option<Instant>,
     /// Set while the partition is overdue.
     report: Option<Report>,
@@ -69,7 +70,8 @@ struct TrackedPartition {
 /// Why a partition is overdue.
 struct Report {
     why: String,
-    /// The application does not ask for records. It may pull only when a request arrives, so the member stays ready.
+    /// The application does not ask for records. It may pull only when a request arrives, so the member stays
+    /// ready.
     is_unpulled: bool,
 }
 
@@ -148,8 +150,8 @@ struct WriteFailures {
     error: Option<String>,
 }
 
-/// The position that counts as progress. With transactions it stops at the rewind position, because an abort repeats all
-/// later records.
+/// The position that counts as progress. With transactions it stops at the rewind position, because an abort
+/// repeats all later records.
 fn settled(claim: &OwnedPartition) -> i64 {
     if claim.is_transactional() {
         claim.rewind_position().unwrap_or(NO_OFFSET).min(claim.positions.acked())
@@ -200,7 +202,8 @@ fn failure(claim: &OwnedPartition) -> Option<String> {
 }
 
 impl Parts {
-    /// How long a partition may have work without settling any: the longest that a record can take if nothing fails.
+    /// How long a partition may have work without settling any: the longest that a record can take if nothing
+    /// fails.
     fn settling_limit(&self, claim: &OwnedPartition) -> Duration {
         let config = &self.config;
         let call = if config.handler_stuck.is_zero() { DEFAULT_CALL_LIMIT } else { config.handler_stuck };
@@ -248,7 +251,8 @@ impl TrackedPartition {
         let has_jumped = self.claim.has_jumped(claim);
         let before = std::mem::replace(&mut self.claim, state);
 
-        // a new claim of the same generation comes from a recovery, and one of another generation from a rebalance
+        // a new claim of the same generation comes from a recovery, and one of another generation from a
+        // rebalance
         let has_returned = self.claim.generation != before.generation;
         let has_restarted =
             if is_same_claim { self.claim.actor_restarts != before.actor_restarts } else { !has_returned };
@@ -276,8 +280,8 @@ impl TrackedPartition {
         }
     }
 
-    /// Remembers the most specific failure that is known at a check without progress. The writer's last error may be old,
-    /// so it counts only if the partition waits for output and has no other cause.
+    /// Remembers the most specific failure that is known at a check without progress. The writer's last error
+    /// may be old, so it counts only if the partition waits for output and has no other cause.
     fn note_cause(&mut self, of_claim: Option<String>, writes: &WriteFailures, is_writing: bool) {
         if of_claim.is_some() {
             self.cause = of_claim;
@@ -288,7 +292,8 @@ impl TrackedPartition {
         }
     }
 
-    /// The offset at which the partition stands. `None` if it is gone, is paused, or has moved since the last check.
+    /// The offset at which the partition stands. `None` if it is gone, is paused, or has moved since the last
+    /// check.
     fn unpassed_offset(&self, parts: &Parts, partition: &TopicPartition) -> Option<i64> {
         let claim = parts.registry.get(partition).filter(|claim| !is_paused(claim))?;
         let offset = settled(&claim);
@@ -297,8 +302,8 @@ impl TrackedPartition {
         (!has_moved).then_some(offset)
     }
 
-    /// Whether nothing but the application's loop keeps the partition from progress. A failure that has passed counts only if
-    /// records were delivered in vain, as before an abort.
+    /// Whether nothing but the application's loop keeps the partition from progress. A failure that has
+    /// passed counts only if records were delivered in vain, as before an abort.
     fn is_unpulled(&self, parts: &Parts, claim: &OwnedPartition, stream: &StreamActivity) -> bool {
         let is_idle = stream.calling.is_none() && !self.watch.last().is_writing;
         let has_failed = failure(claim).is_some() || (self.cause.is_some() && self.has_delivered);
@@ -422,7 +427,8 @@ impl Settling {
         let has_failure = failure.is_some();
         sample.stream_still_for = self.stream_moved_at.get(name).map_or(limit, Instant::elapsed);
 
-        // While its stream moves, a partition without a failure may wait for one turn of each partition of that stream.
+        // While its stream moves, a partition without a failure may wait for one turn of each partition of
+        // that stream.
         let is_queued = !has_failure && sample.stream_still_for < limit;
         let turns = if is_queued { stream.partitions } else { 1 };
         let has_handled = sample.acked > tracked.watch.last().acked;
@@ -454,7 +460,14 @@ impl Settling {
         let needs_warning = tracked.report.is_none() && !has_failure;
         // `is_new_cause` drops a warning whose cause was seen lately
         if needs_warning && parts.brokers.is_new_cause("settling", why, RETRY_QUIET_PERIOD) {
-            tracing::warn!(target: log_target::SETTLING, %partition, offset = sample.settled, lag = claim.lag(), why, "partition makes no progress");
+            tracing::warn!(
+                target: log_target::SETTLING,
+                %partition,
+                offset = sample.settled,
+                lag = claim.lag(),
+                why,
+                "partition makes no progress"
+            );
         }
         tracked.report = Some(report);
     }
@@ -507,7 +520,8 @@ struct Overdue {
 }
 
 impl Unsettled {
-    /// Completes a status that has the faults of all other checks. A partition that one of those explains gets no second.
+    /// Completes a status that has the faults of all other checks. A partition that one of those explains
+    /// gets no second.
     pub(super) fn add_to(self, status: &mut Status) {
         status.unpulled = self.unpulled;
         if self.overdue.is_empty() {

@@ -1,4 +1,5 @@
-//! Decides from one partition's positions whether it has had work for too long without settling any. Reads no clock.
+//! Decides from one partition's positions whether it has had work for too long without settling any. Reads no
+//! clock.
 
 use std::time::Duration;
 
@@ -52,8 +53,8 @@ pub(super) struct Watch {
     waited: Duration,
     /// The time for which a partition that defers has handled none of its further records.
     unhandled: Duration,
-    /// The time that was put down to the turns of other partitions since the stream last moved. It is added to `waited` if
-    /// the whole stream stands still for the limit.
+    /// The time that was put down to the turns of other partitions since the stream last moved. It is added
+    /// to `waited` if the whole stream stands still for the limit.
     excused: Duration,
 }
 
@@ -88,8 +89,9 @@ impl Watch {
         self.waited.max(self.unhandled) >= limit
     }
 
-    /// Adds a sample that was taken `elapsed` after the last. `turns` is the number of partitions with which this one shares
-    /// a stream that makes progress, or else 1. Returns whether the partition has made progress.
+    /// Adds a sample that was taken `elapsed` after the last. `turns` is the number of partitions with which
+    /// this one shares a stream that makes progress, or else 1. Returns whether the partition has made
+    /// progress.
     pub(super) fn note(
         &mut self,
         mut sample: Sample,
@@ -102,8 +104,9 @@ impl Watch {
         }
         let last = std::mem::replace(&mut self.last, sample);
 
-        // One repetition is work, as when an actor rebuilds its state. A second one must get further. If the partition goes
-        // back from 5,000 to 0, then 1 is progress. If it goes back again at 20, it must pass 20.
+        // One repetition is work, as when an actor rebuilds its state. A second one must get further. If the
+        // partition goes back from 5,000 to 0, then 1 is progress. If it goes back again at 20, it must
+        // pass 20.
         let has_gone_back = sample.settled < last.settled;
         if has_gone_back && !self.is_repeating && !self.is_overdue(limit) {
             self.to_pass = sample.settled;
@@ -131,7 +134,8 @@ impl Watch {
             self.unhandled = Duration::ZERO;
         }
 
-        // If the stream has not moved, its still time has grown by `elapsed`. Half of that allows for an inexact timer.
+        // If the stream has not moved, its still time has grown by `elapsed`. Half of that allows for an
+        // inexact timer.
         let has_stream_moved = sample.stream_still_for < last.stream_still_for.saturating_add(elapsed / 2);
         if has_stream_moved {
             self.excused = Duration::ZERO;
@@ -160,7 +164,8 @@ impl Watch {
             return;
         }
 
-        // With 10 partitions on the stream, a second counts as 100 ms, and the rest as the turns of the other nine.
+        // With 10 partitions on the stream, a second counts as 100 ms, and the rest as the turns of the other
+        // nine.
         let own_share = elapsed / turns;
         if !sample.is_deferring {
             self.waited += own_share;

@@ -136,9 +136,9 @@ impl Classic {
 
     /// Checks that the sender of a JoinGroup may join, and tracks the member ids that are pending.
     ///
-    /// From version 4 on, a new member without an instance id is first refused with its member id, and must join again with it.
-    /// So a client whose requests keep timing out does not add a member with each of them (KIP-394,
-    /// `GroupCoordinator.doDynamicNewMemberJoinGroup`).
+    /// From version 4 on, a new member without an instance id is first refused with its member id, and must
+    /// join again with it. So a client whose requests keep timing out does not add a member with each of them
+    /// (KIP-394, `GroupCoordinator.doDynamicNewMemberJoinGroup`).
     fn admit(
         &mut self,
         id: &StrBytes,

@@ -1,4 +1,5 @@
-//! The membership of a share group (KIP-932). An assignment takes effect at once, because members revoke nothing.
+//! The membership of a share group (KIP-932). An assignment takes effect at once, because members revoke
+//! nothing.
 
 mod requests;
 

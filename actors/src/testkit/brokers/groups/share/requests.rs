@@ -1,4 +1,5 @@
-//! Responds to ShareGroupHeartbeat 1, ShareGroupDescribe 1 and DescribeShareGroupOffsets 1, which `kafka-protocol` 0.15 lacks.
+//! Responds to ShareGroupHeartbeat 1, ShareGroupDescribe 1 and DescribeShareGroupOffsets 1, which
+//! `kafka-protocol` 0.15 lacks.
 
 use std::sync::Arc;
 

@@ -12,8 +12,8 @@ use kafka_troupe::{Decoder as _, Record};
 
 use super::{Undecoded, compact_json};
 
-/// A decoder of keys or of values in any format. A schema that is unknown or unusable fails like any undecodable record, so
-/// `--skip-message-on-error` applies.
+/// A decoder of keys or of values in any format. A schema that is unknown or unusable fails like any
+/// undecodable record, so `--skip-message-on-error` applies.
 pub struct Registered {
     formats: FormatDetector,
     avro: Avro<Generic>,
@@ -29,7 +29,8 @@ impl Registered {
         }
     }
 
-    /// Decodes `bytes`, which are the record's key or value. Without a `format`, that of the record's schema applies.
+    /// Decodes `bytes`, which are the record's key or value. Without a `format`, that of the record's schema
+    /// applies.
     pub fn decode(&self, record: &Record, bytes: &[u8], format: Option<Format>) -> Result<String, Undecoded> {
         let format = match format {
             Some(format) => format,

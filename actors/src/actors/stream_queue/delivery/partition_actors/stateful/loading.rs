@@ -23,8 +23,8 @@ use crate::services::state::{Restore, Session, State, StateSetup, Timer};
 pub(crate) type LoadState =
     dyn Fn(Session) -> LocalBoxFuture<'static, Result<StartActor, HandlerError>> + Send + Sync;
 
-/// Whether a timeout can end the calls of an actor with records of type `M`. It is of use if at least one kind of call can
-/// be pending, and each such kind can be dropped.
+/// Whether a timeout can end the calls of an actor with records of type `M`. It is of use if at least one
+/// kind of call can be pending, and each such kind can be dropped.
 pub(crate) fn is_cancellable<H, M>() -> bool
 where
     H: Handler<M, Result: 'static> + Handler<Timer, Result: 'static>,
@@ -103,7 +103,8 @@ where
     })
 }
 
-/// Restores the partition's state and runs its actor, in a task of its own. The end of the claim cancels both steps.
+/// Restores the partition's state and runs its actor, in a task of its own. The end of the claim cancels both
+/// steps.
 pub(crate) fn launch(parts: DriverParts, setup: &Arc<StateSetup>, load: &Arc<LoadState>) {
     tasks::spawn_local(restore_and_run(parts, Arc::clone(setup), Arc::clone(load)));
 }

@@ -1,5 +1,5 @@
-//! Drives an actor with durable state: delivers its records through a [`PartitionHost`], fires its timers between two of them, and
-//! seals its work.
+//! Drives an actor with durable state: delivers its records through a [`PartitionHost`], fires its timers
+//! between two of them, and seals its work.
 //!
 //! | Module | Job |
 //! |---|---|
@@ -9,8 +9,8 @@
 //! | `troubles` | Reports a timer that fails or repeats without end |
 //! | `record_time` | Holds a record back until the timers before its timestamp have fired |
 //!
-//! A seal needs neither the actor nor the lease, because it only hands the work of successful calls to the claim's outbox. So
-//! the driver also seals while a call is running, and when its actor ends.
+//! A seal needs neither the actor nor the lease, because it only hands the work of successful calls to the
+//! claim's outbox. So the driver also seals while a call is running, and when its actor ends.
 
 mod attempts;
 mod loading;
@@ -49,7 +49,8 @@ const SEAL_AFTER: Duration = Duration::from_millis(20);
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 /// How many timers fire before records and the actor's mailbox are served.
 const TIMERS_PER_BURST: u32 = 256;
-/// With record time: how often records and the timers between them take turns before the actor's mailbox is served.
+/// With record time: how often records and the timers between them take turns before the actor's mailbox is
+/// served.
 const BURSTS_PER_POLL: u32 = 32;
 
 /// The driver of one partition's actor with durable state.
@@ -70,7 +71,8 @@ struct StateDriver {
     needs_mark: bool,
 }
 
-/// Timers that fire in a row. The burst holds the gate until they are sealed, or have joined the seal of a record.
+/// Timers that fire in a row. The burst holds the gate until they are sealed, or have joined the seal of a
+/// record.
 struct Burst {
     round: Round,
     /// A record is held back for these timers.
@@ -159,7 +161,8 @@ impl StateDriver {
         }
     }
 
-    /// Ends a stop at a call that has failed for lack of room, or of a larger `max.message.bytes`, once that is supplied.
+    /// Ends a stop at a call that has failed for lack of room, or of a larger `max.message.bytes`, once that
+    /// is supplied.
     fn continue_if_supplied(&mut self) {
         let claim = &self.host.claim;
 
@@ -172,12 +175,17 @@ impl StateDriver {
         }
 
         let partition = &claim.topic_partition;
-        tracing::info!(target: log_target::STATEFUL, %partition, "the partition continues, because its write fits now");
+        tracing::info!(
+            target: log_target::STATEFUL,
+            %partition,
+            "the partition continues, because its write fits now"
+        );
         claim.retry();
         self.host.driver.queue().do_send(HaltsChanged(vec![Arc::clone(claim)]));
     }
 
-    /// Whether the input topic has more partitions than the state was restored for, or is a fed topic that has become compacted.
+    /// Whether the input topic has more partitions than the state was restored for, or is a fed topic that
+    /// has become compacted.
     fn has_topic_changed(&self) -> bool {
         let count = self.registry.partition_count(&self.host.claim.topic_partition.topic);
         let has_grown =
@@ -187,7 +195,8 @@ impl StateDriver {
     }
 
     fn deliver(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) -> Poll<()> {
-        // Records follow each burst, or timers that do not answer at once would keep them waiting until the last has fired.
+        // Records follow each burst, or timers that do not answer at once would keep them waiting until the
+        // last has fired.
         let is_turn_of_records = self.burst.is_some();
         ready!(self.finish_burst(callee, task));
 
@@ -411,7 +420,8 @@ impl StateDriver {
 /// The host is dropped after this, which lets a drain finish.
 impl Drop for StateDriver {
     fn drop(&mut self) {
-        // A handler that unwraps the error of an undecodable value or of a full state must not get its record given up either.
+        // A handler that unwraps the error of an undecodable value or of a full state must not get its record
+        // given up either.
         let unusable = self.session.take_undecodable().or_else(|| self.session.lack_of_room());
         if let Some(why) = unusable {
             self.stop(&why);

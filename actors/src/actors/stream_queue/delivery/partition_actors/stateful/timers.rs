@@ -1,10 +1,12 @@
 //! Decides when the timers of a partition may fire.
 //!
-//! A due timer first waits for the input that existed at its time. Suppose that an order times out at 12:00, and its payment
-//! of 11:59 is still in the backlog at 12:05. Without that wait, the payment would lose against the timeout.
+//! A due timer first waits for the input that existed at its time. Suppose that an order times out at 12:00,
+//! and its payment of 11:59 is still in the backlog at 12:05. Without that wait, the payment would lose
+//! against the timeout.
 //!
-//! With record time and a grace of 5 s, that timer fires before the first record of 12:00:05 or later. If none comes, it waits
-//! for the input that existed at 12:00:10, which includes every record that is dated before 12:00:05.
+//! With record time and a grace of 5 s, that timer fires before the first record of 12:00:05 or later. If
+//! none comes, it waits for the input that existed at 12:00:10, which includes every record that is dated
+//! before 12:00:05.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +21,8 @@ use crate::base::clock;
 use crate::data::registry::OwnedPartition;
 use crate::services::state::{Session, Timer};
 
-/// The least time between two waits for the end of the input. It limits the requests, and the timers' precision.
+/// The least time between two waits for the end of the input. It limits the requests, and the timers'
+/// precision.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(500);
 /// How soon a closed gate, a full outbox or an offset reset is checked again.
 const GATE_RETRY: Duration = Duration::from_millis(100);

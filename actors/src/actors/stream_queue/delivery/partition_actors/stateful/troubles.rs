@@ -1,7 +1,8 @@
 //! Reports the timer that keeps a partition's later timers waiting, and lets an operator give it up.
 //!
-//! Such a timer fails, or with record time it is a *chain*: its call sets a timer that is already due, whose call does the same.
-//! For example, a record of 1970 starts a timer that repeats each second, and today's records wait for 1.8 billion calls.
+//! Such a timer fails, or with record time it is a *chain*: its call sets a timer that is already due, whose
+//! call does the same. For example, a record of 1970 starts a timer that repeats each second, and today's
+//! records wait for 1.8 billion calls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,7 +120,8 @@ impl Troubles {
         let Chain { number, ref next, calls, .. } = *chain;
         let due = next.due_millis();
         let why = format!(
-            "{next} keeps setting a timer that is already due, and has reached Unix time {} after {calls} calls",
+            "{next} keeps setting a timer that is already due, and has reached Unix time {} after {calls} \
+             calls",
             due / 1000
         );
 
