@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{in_repository, read};
 
-fn pages() -> Vec<PathBuf> {
+pub(super) fn pages() -> Vec<PathBuf> {
     let docs = in_repository("docs").read_dir().unwrap().map(|file| file.unwrap().path());
     let others = ["README.md", "CHANGELOG.md", "benches/RESULTS.md"].map(in_repository);
     docs.filter(|path| path.extension().is_some_and(|it| it == "md")).chain(others).collect()

@@ -8,6 +8,7 @@ mod guides;
 mod links;
 mod risky_calls;
 mod ways;
+mod width;
 
 use std::path::{Path, PathBuf};
 
