@@ -185,7 +185,13 @@ impl PartitionReader {
                 continue;
             }
             match failure {
-                Some(why) => self.errors.extend(state.fail(Failed::Retriable(why.clone()), &self.options)),
+                Some(cause) => {
+                    let why = format!(
+                        "all its records were read, but no broker has confirmed that the topic was not \
+                         recreated meanwhile: {cause}"
+                    );
+                    self.errors.extend(state.fail(Failed::Retriable(why), &self.options));
+                }
                 None => state.retry.reset(),
             }
         }

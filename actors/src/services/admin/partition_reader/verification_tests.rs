@@ -66,6 +66,7 @@ async fn a_read_by_name_is_reported_as_unavailable_until_a_lookup_succeeds() {
     let results = during(70, &mut read.reader).await;
     assert_eq!(results.len(), 5, "{results:?}");
     assert!(results[4].starts_with("orders-0 is still unavailable"), "{results:?}");
+    assert!(results[4].contains("all its records were read"), "{results:?}");
     assert!(read.brokers.dials() < 200, "no backoff: {} connections", read.brokers.dials());
 
     let unavailable = Vec::from_iter(read.reader.unavailable().map(|(partition, _)| partition.clone()));
