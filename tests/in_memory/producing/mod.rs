@@ -193,3 +193,26 @@ fn output_continues_the_trace_of_its_input() {
         });
     }
 }
+
+#[test]
+fn old_brokers_give_each_record_of_compressed_output_its_own_offset() {
+    for generation in [Generation::Kafka0_9, Generation::Kafka0_10] {
+        for codec in ["gzip", "snappy", "lz4"] {
+            run_pipeline(async |cluster| {
+                cluster.brokers().set_generation(0, generation);
+                let (_member, out) = start_with(cluster, &[("compression.type", codec)], copying).await;
+
+                // Only a value that shrinks is compressed.
+                let values = ["a", "b", "c", "d"].map(|letter| letter.repeat(1_000));
+                for together in values.chunks(2) {
+                    let send = |value: &String| out.send(Outgoing::to(OUT).partition(0).value(value.clone()));
+                    tokio::try_join!(send(&together[0]), send(&together[1])).unwrap();
+                }
+
+                let records = cluster.records(OUT);
+                assert_eq!(Vec::from_iter(records.iter().map(|record| record.offset)), [0, 1, 2, 3]);
+                assert_eq!(output(cluster), values);
+            });
+        }
+    }
+}

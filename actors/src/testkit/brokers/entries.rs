@@ -1,17 +1,20 @@
 //! Reads and patches the headers of encoded log entries.
 //!
 //! An *entry* is a record batch (magic 2, `DefaultRecordBatch`) or a message of an older format. Both have
-//! their offset, length and magic byte at the same positions. The other fields here exist only in a batch.
+//! their offset, length and magic byte at the same positions. The other fields belong to one format.
 
 use std::ops::Range;
 
 use bytes::{Buf, Bytes};
+use kafka_troupe_proto::kafka::compression::{Compression, Decompressor, Lz4Header};
 
 const BASE_OFFSET: Range<usize> = 0..8;
 /// The number of bytes that follow this field.
 pub(super) const LENGTH: Range<usize> = 8..12;
 const LEADER_EPOCH: Range<usize> = 12..16;
 pub(super) const MAGIC: usize = 16;
+/// The attributes of a message, which hold its codec.
+const MESSAGE_ATTRIBUTES: usize = 17;
 /// The second byte of the attributes, which holds all their flags.
 const FLAGS: usize = 22;
 const LAST_OFFSET_DELTA: Range<usize> = 23..27;
@@ -66,7 +69,32 @@ pub(super) fn is_batch(entry: &[u8]) -> bool {
     entry[MAGIC] == BATCH_MAGIC
 }
 
-/// The number of offsets that an entry takes. A message takes one, even if it wraps compressed messages.
+/// The messages inside a compressed message of an older format. Any other entry stands for itself. Returns
+/// `None` if the compressed message is damaged.
+pub(super) fn unwrapped(entry: Bytes) -> Option<Vec<Bytes>> {
+    if is_batch(&entry) {
+        return Some(vec![entry]);
+    }
+    let codec = Compression::from_attributes(i16::from(*entry.get(MESSAGE_ATTRIBUTES)?)).ok()?;
+    if codec == Compression::None {
+        return Some(vec![entry]);
+    }
+
+    // The attributes are followed by a timestamp from magic 1 on, the key and the value.
+    let timestamp_bytes = if entry[MAGIC] == 0 { 0 } else { size_of::<i64>() };
+    let mut fields = entry.get(MESSAGE_ATTRIBUTES + 1 + timestamp_bytes..)?;
+    let key_bytes = fields.try_get_i32().ok()?.max(0) as usize;
+    let value = entry.slice_ref(fields.get(key_bytes + size_of::<i32>()..)?);
+
+    let mut inner_set = Decompressor::default().decompress(codec, &value, Lz4Header::KafkaLegacy).ok()?;
+    let mut messages = Vec::new();
+    while !inner_set.is_empty() {
+        messages.push(take_first(&mut inner_set)?);
+    }
+    Some(messages)
+}
+
+/// The number of offsets that an entry takes. A compressed message must be [`unwrapped`] first.
 pub(super) fn offset_count(entry: &[u8]) -> i64 {
     match entry.get(LAST_OFFSET_DELTA) {
         Some(mut delta) if is_batch(entry) => i64::from(delta.get_i32()) + 1,

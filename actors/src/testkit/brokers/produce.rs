@@ -182,7 +182,12 @@ impl State {
             if let Some(producer) = transactional_producer {
                 partition.log.continue_transaction(producer.id);
             }
-            partition.log.append_entry(&entry, partition.epoch);
+
+            // Each compressed message gets its own offset (`LogValidator`). A real broker then stores them
+            // compressed, unless the topic has `compression.type=uncompressed`.
+            for entry in entries::unwrapped(entry).ok_or(ErrorCode::CorruptMessage.code())? {
+                partition.log.append_entry(&entry, partition.epoch);
+            }
         }
         Ok(base_offset)
     }
