@@ -164,3 +164,17 @@ async fn a_zookeeper_outage_does_not_cost_one_timeout_per_partition() {
     let (view, ()) = tokio::join!(world.admin.view("g", Some(&world.kafka)), going);
     assert!(view.is_err() && begun.elapsed() < 4 * PATIENCE, "{:?}", begun.elapsed());
 }
+
+#[actix_macros::test(system = "Paused")]
+async fn a_zookeeper_that_no_broker_uses_does_not_know_whether_a_partition_exists() {
+    let zookeeper = MemoryZooKeeper::default();
+    zookeeper.put("/consumers/g/offsets/orders/0", b"7");
+    let admin = admin(&zookeeper).await;
+
+    let view = admin.view("g", None).await.unwrap();
+    assert_eq!(view.partitions[0].exists, None);
+
+    zookeeper.put("/brokers/topics", b"");
+    let view = admin.view("g", None).await.unwrap();
+    assert_eq!(view.partitions[0].exists, Some(false));
+}

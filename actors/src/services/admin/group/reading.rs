@@ -85,6 +85,17 @@ impl Known {
         keys.iter().filter(|key| self.exists(key) == Some(true)).cloned().collect()
     }
 
+    /// Whether no topic is known to exist.
+    pub(crate) fn has_no_topic(&self) -> bool {
+        self.topics.values().all(Vec::is_empty)
+    }
+
+    /// Makes it unknown whether any topic exists.
+    pub(crate) fn forget_topics(&mut self) {
+        self.topics.clear();
+        self.is_complete = false;
+    }
+
     /// Whether any member subscribes to the partition's topic.
     pub(crate) fn is_wanted(&self, key: &TopicPartition) -> bool {
         self.wanted.contains(&key.topic)

@@ -48,6 +48,12 @@ impl ZooKeeperAdmin {
         let (mut found, mut known) = read.map_err(|why| AdminError::Unreadable { why })?;
         found.errors.splice(0..0, errors);
 
+        // Beside a KRaft cluster, ZooKeeper holds only the groups, so a missing topic node proves nothing.
+        let has_found_no_node = matches!(reading.topics_from, TopicsFrom::ZooKeeper) && known.has_no_topic();
+        if has_found_no_node && self.client.stat(paths::BROKER_TOPICS).await?.is_none() {
+            known.forget_topics();
+        }
+
         if let Some(brokers) = brokers {
             if let Err(error) = brokers.check_access(known.omitted(&found.partitions)).await {
                 found.errors.push(error.to_string());
