@@ -32,7 +32,7 @@ pub enum AdminError {
         why: String,
     },
     /// No broker that is registered in ZooKeeper has a listener for the security protocol.
-    #[error("no broker in ZooKeeper can be reached over {protocol}: {why}; check security.protocol")]
+    #[error("no broker in ZooKeeper can be reached over {protocol}: {why}; {}", advice_on_listeners(why))]
     NoListener {
         /// The required security protocol, such as `PLAINTEXT`.
         protocol: String,
@@ -164,6 +164,17 @@ pub enum AdminError {
         /// The group id.
         group: String,
     },
+}
+
+/// The reason of [`AdminError::NoListener`] if ZooKeeper has no broker at all.
+pub(super) const NONE_IS_REGISTERED: &str = "none is registered in /brokers/ids";
+
+fn advice_on_listeners(why: &str) -> &'static str {
+    if why == NONE_IS_REGISTERED {
+        "start a broker, or name the bootstrap servers of a KRaft cluster"
+    } else {
+        "check security.protocol"
+    }
 }
 
 /// Formats the end of a message, such as `: a, b`. It is empty if there are no items.

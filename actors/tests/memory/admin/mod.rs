@@ -85,3 +85,16 @@ async fn partitions_are_listed_in_order() {
     let bad = admin.partitions("bad").await.unwrap_err();
     assert!(bad.to_string().contains("/brokers/topics/bad"), "{bad}");
 }
+
+#[actix_macros::test(system = "Paused")]
+async fn without_a_registered_broker_the_advice_is_not_about_the_protocol() {
+    let zookeeper = MemoryZooKeeper::default();
+    let admin = admin(&zookeeper).await;
+
+    let error = admin.brokers(SecurityProtocol::Plaintext).await.unwrap_err().to_string();
+    assert!(error.contains("start a broker") && !error.contains("security.protocol"), "{error}");
+
+    zookeeper.put("/brokers/ids/1", br#"{"version":4,"endpoints":["SASL_SSL://one:9093"]}"#);
+    let error = admin.brokers(SecurityProtocol::Plaintext).await.unwrap_err().to_string();
+    assert!(error.ends_with("check security.protocol"), "{error}");
+}

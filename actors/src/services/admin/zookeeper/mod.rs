@@ -20,6 +20,7 @@ use kafka_troupe_proto::zk::paths::{self, GroupPaths};
 use kafka_troupe_proto::zk::topic;
 
 use super::AdminError;
+use super::error::NONE_IS_REGISTERED;
 use crate::base::tasks::with_runtime;
 use crate::clients::brokers::BrokerAddress;
 use crate::clients::zookeeper::port::{ConnectSpec, ZkConnector};
@@ -157,11 +158,7 @@ impl ZooKeeperAdmin {
         }
 
         if brokers.is_empty() {
-            let why = if warnings.is_empty() {
-                format!("none is registered in {}", paths::BROKER_IDS)
-            } else {
-                warnings.join("; ")
-            };
+            let why = if warnings.is_empty() { NONE_IS_REGISTERED.to_owned() } else { warnings.join("; ") };
             return Err(AdminError::NoListener { protocol: protocol.to_string(), why });
         }
         Ok((brokers, warnings))
