@@ -118,6 +118,20 @@ async fn a_token_is_requested_through_a_proxy() {
     assert!(error.contains("HTTP 407; check the user and password") && !error.contains("hunter"), "{error}");
 }
 
+#[test]
+fn a_failing_token_endpoint_is_not_blamed_on_the_brokers() {
+    let server = Server::responding(|_| response("500 Internal Server Error", ""));
+    let url = format!("http://{}/token", server.address);
+    let file = client_file(&url, &format!(r#"clientId=billing clientSecret="{PASSWORD}""#));
+
+    let output = tool_command(&file, "groups list").output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+
+    assert_eq!(output.status.code(), Some(3), "{error}");
+    assert!(error.contains("HTTP 500") && error.contains("check the token endpoint"), "{error}");
+    assert!(!error.contains("brokers are running"), "{error}");
+}
+
 #[actix::test]
 async fn a_token_file_must_exist_and_hold_a_valid_token() {
     let (cluster, keys) = (SecureCluster::shared(), Keys::shared());

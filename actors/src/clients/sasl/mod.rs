@@ -29,6 +29,7 @@ use tokio::time::Instant;
 
 use crate::base::sync::lock;
 use mechanisms::{Login, ScramKeys};
+pub(crate) use token_endpoint::NO_TOKEN;
 pub(crate) use tokens::Tokens;
 
 /// The bounds of the pause after a failed login or token request. Directories lock accounts that fail too

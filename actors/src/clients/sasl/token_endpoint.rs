@@ -15,6 +15,9 @@ use serde_json::Value;
 use super::LoginError;
 use crate::clients::http::{HttpError, HttpServer, Limits, Timeout};
 
+/// The words with which each error of a token request begins.
+pub(crate) const NO_TOKEN: &str = "cannot obtain a token";
+
 /// The name of the property that holds the URL of the token endpoint, or of a token file, for brokers.
 pub(super) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
@@ -123,7 +126,7 @@ impl Endpoint {
     fn describe(&self, why: impl Display) -> String {
         // The query may hold an API key.
         let url = self.config.url.split('?').next().unwrap_or_default();
-        format!("cannot obtain a token from {url} ({}): {why}", self.setting)
+        format!("{NO_TOKEN} from {url} ({}): {why}", self.setting)
     }
 }
 

@@ -92,10 +92,7 @@ pub enum AdminError {
         group_type: String,
     },
     /// No broker could be reached.
-    #[error(
-        "no broker answers: {why}; check that the brokers are running and that the addresses match their \
-         listeners"
-    )]
+    #[error("no broker answers: {why}; {}", advice_on_reaching(why))]
     Unreachable {
         /// The error for each broker.
         why: String,
@@ -174,6 +171,15 @@ fn advice_on_listeners(why: &str) -> &'static str {
         "start a broker, or name the bootstrap servers of a KRaft cluster"
     } else {
         "check security.protocol"
+    }
+}
+
+/// [`AdminError::Unreachable`] has only a text, so a failed token request is recognized by its words.
+fn advice_on_reaching(why: &str) -> &'static str {
+    match why {
+        #[cfg(feature = "sasl")]
+        _ if why.contains(crate::clients::sasl::NO_TOKEN) => "check the token endpoint",
+        _ => "check that the brokers are running and that the addresses match their listeners",
     }
 }
 
