@@ -318,8 +318,9 @@ fn check_no_other_commit(
         let stored_before = before.get(key).map(|committed| committed.offset);
 
         if stored != Some(*own_offset) && stored != stored_before {
+            let stored = stored.map_or("no offset".to_owned(), |offset| offset.to_string());
             let why = format!(
-                "another client has committed {stored:?} for {key} meanwhile; check the offsets before you \
+                "another client has committed {stored} for {key} meanwhile; check the offsets before you \
                  retry"
             );
             return Err(AttemptError::Permanent(why));

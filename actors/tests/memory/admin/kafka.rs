@@ -109,3 +109,11 @@ async fn a_retry_waits_for_the_configured_backoff() {
     assert!(tokio::join!(admin.log_offsets(&partition, LATEST), elect).0[&partition[0]].is_ok());
     assert_eq!(began.elapsed().as_secs(), 7);
 }
+
+#[actix_macros::test(system = "Paused")]
+async fn the_offset_of_a_newer_commit_is_named_as_a_plain_number() {
+    let (_, committed) = after_a_lost_answer(Some(200)).await;
+
+    let why = committed.unwrap_err().to_string();
+    assert!(why.contains("has committed 200 for orders-0"), "{why}");
+}
