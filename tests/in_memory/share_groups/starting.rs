@@ -196,3 +196,19 @@ fn a_share_group_takes_no_commit_after_its_members_have_left() {
         assert!(refusal.contains("GroupIdNotFound"), "{refusal}");
     });
 }
+
+#[test]
+fn a_consumer_that_joins_a_share_group_is_told_its_coordination() {
+    for protocol in ["classic", "consumer"] {
+        run(async |cluster| {
+            let first = plain(builder(cluster, "a", &[])).start().await.unwrap();
+            first.shutdown().await;
+
+            let as_consumer = [("troupe.coordination", "kafka"), ("group.protocol", protocol)];
+            let refused = refusal(plain(builder(cluster, "b", &as_consumer))).await;
+            assert_mentions(&refused, &["share group", "troupe.coordination=share"]);
+
+            plain(builder(cluster, "b", &[("troupe.coordination", "share")])).start().await.unwrap();
+        });
+    }
+}

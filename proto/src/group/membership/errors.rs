@@ -6,6 +6,9 @@ use crate::config::GroupProtocol;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::join_group::JoinGroupRequest;
 
+/// A share group refuses a consumer with the same errors as a consumer group of the other protocol.
+const IF_SHARE_GROUP: &str = "if it is a share group, set troupe.coordination=share";
+
 /// What a member does about an error of the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reaction {
@@ -69,7 +72,7 @@ impl Settings {
                 let names: Vec<_> = self.assignors.iter().map(|assignor| assignor.protocol_name()).collect();
                 format!(
                     "partition.assignment.strategy={} must include an assignor that all other members list, \
-                     and the group must accept group.protocol=classic",
+                     and the group must accept group.protocol=classic; {IF_SHARE_GROUP}",
                     names.join(",")
                 )
             }
@@ -92,7 +95,7 @@ impl Settings {
             }
             ErrorCode::GroupIdNotFound | ErrorCode::InconsistentGroupProtocol => format!(
                 "group.id={group} is not available with group.protocol=consumer: check the broker's \
-                 group.consumer.migration.policy, or set group.protocol=classic"
+                 group.consumer.migration.policy, or set group.protocol=classic; {IF_SHARE_GROUP}"
             ),
             ErrorCode::InvalidRequest => {
                 "check group.id, group.instance.id, group.protocol and max.poll.interval.ms".to_owned()
