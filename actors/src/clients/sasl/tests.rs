@@ -175,3 +175,13 @@ async fn failures_of_the_token_endpoint_are_classified_and_never_quoted() {
         assert!(error.contains(token_endpoint::URL) && !error.contains("hunter2"), "{head}: {error}");
     }
 }
+
+#[test]
+fn the_documented_timeouts_of_the_token_endpoint_are_those_in_use() {
+    for key in ["sasl.login.connect.timeout.ms", "sasl.login.read.timeout.ms"] {
+        let mut properties = kafka_troupe_proto::config::security_properties();
+        let documented = properties.find(|property| property.key == key).unwrap().default;
+
+        assert_eq!(documented, token_endpoint::TIMEOUT.as_millis().to_string(), "{key}");
+    }
+}

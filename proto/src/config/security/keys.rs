@@ -112,9 +112,9 @@ applied! {
         "SASL extensions, in addition to the JAAS options `extension_<name>`."
     "sasl.oauthbearer.header.urlencode", "true or false", default "false";
         "URL-encodes the client id and secret in the request for a token."
-    "sasl.login.connect.timeout.ms", "milliseconds", default "none";
+    "sasl.login.connect.timeout.ms", "milliseconds", default "10000";
         "The connect timeout for the token endpoint."
-    "sasl.login.read.timeout.ms", "milliseconds", default "none";
+    "sasl.login.read.timeout.ms", "milliseconds", default "10000";
         "The read timeout for the token endpoint."
     "troupe.sasl.oauthbearer.proxy", "URL or env", default "none";
         "The HTTP proxy for the token endpoint, as `http://user:password@host:port` with optional \
