@@ -117,6 +117,7 @@ impl Connection {
         &mut self,
         key: &CoordinatorKey,
     ) -> Result<Result<BrokerAddress, ErrorCode>, ConnectionError> {
+        // `Extended` stands for the versions from 1 on.
         let has_only_version_0 = self.version_of::<Extended<CoordinatorKey>>().is_err();
         let found = match key {
             CoordinatorKey::Group(group) if has_only_version_0 => {
@@ -125,8 +126,12 @@ impl Connection {
             _ => self.call(&Extended(key.clone())).await?,
         };
 
+        if !found.error.is_ok() {
+            return Ok(Err(found.error));
+        }
+
         let broker = BrokerAddress::advertised(found.id, &found.host, found.port);
-        Ok(found.error.ok().and(broker.ok_or(ErrorCode::CoordinatorNotAvailable)))
+        Ok(broker.ok_or(ErrorCode::CoordinatorNotAvailable))
     }
 }
 
@@ -153,12 +158,12 @@ impl ClusterClient {
 
         let named = Some(&topics);
         // This is the first Kafka 0.8 broker that has listed no brokers.
-        let without_topics = &OnceLock::new();
+        let empty_0_8_broker = &OnceLock::new();
         let request = |mut connection: Connection| async move {
             let is_old = connection.version_of::<MetadataRequest>()? == 0;
             let response = connection.metadata(named).await;
             if is_old && let Err(ConnectionError { problem: ConnectionProblem::NoMetadata, .. }) = &response {
-                without_topics.get_or_init(|| connection.broker.clone());
+                empty_0_8_broker.get_or_init(|| connection.broker.clone());
             }
             response
         };
@@ -166,7 +171,7 @@ impl ClusterClient {
         let (source, response) = match self.ask_any(brokers, request).erased().await {
             Ok(answer) => answer,
             Err(errors) => {
-                let source = without_topics.get().ok_or(errors)?;
+                let source = empty_0_8_broker.get().ok_or(errors)?;
                 return Ok(Arc::new(Leaders::none(source.clone())));
             }
         };
@@ -206,8 +211,8 @@ impl ClusterClient {
             Coordinator::Current(BrokerAddress { id, .. }) | Coordinator::Former(id) => *id,
         });
         let mut brokers = self.candidates();
-        // An isolated former coordinator keeps naming itself, and a seed may be an alias of it. So the other
-        // brokers are asked first, then the last coordinator, and then the seeds.
+        // An isolated former coordinator keeps naming itself, and a bootstrap server may be an alias of it.
+        // So the other brokers are asked first, then the last coordinator, and then the bootstrap servers.
         brokers.shared_sort_by_key(|broker| {
             let may_be_alias = last_id.is_some() && broker.is_bootstrap_server();
             let is_last_coordinator = Some(broker.id) == last_id;
@@ -215,7 +220,8 @@ impl ClusterClient {
         });
 
         let request = |mut connection: Connection| async move { connection.coordinator(key).await };
-        let (source, found) = self.race(brokers, SHORT_WAIT * 2, request).erased().await?;
+        let wait_before_next_broker = SHORT_WAIT * 2;
+        let (source, found) = self.race(brokers, wait_before_next_broker, request).erased().await?;
         self.rotate();
 
         found.map_err(|error| {

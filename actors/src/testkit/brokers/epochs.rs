@@ -29,6 +29,9 @@ impl MemoryBrokers {
     /// Keeps only the batches that lie entirely before `offset`, as an unclean leader election does, and
     /// raises the leader epoch if the partition has one. Returns the new log end offset, or `None` if the
     /// partition does not exist.
+    ///
+    /// A transaction that loses only its abort marker is open again. One that loses only its commit marker
+    /// stays committed, whereas Kafka would reopen it too.
     pub fn truncate(&self, partition: &TopicPartition, offset: i64) -> Option<i64> {
         let end = self.with(partition, |stored| {
             stored.log.truncate(offset);

@@ -60,8 +60,8 @@ pub const ALIASES: &[(&str, &str)] = &[
     ("retry.backoff.ms", "refresh.leader.backoff.ms"),
 ];
 
-/// The defaults without ZooKeeper that differ from those in the property table, as `check_file` shows them.
-/// The builder does not read these texts.
+/// The defaults without ZooKeeper that differ from those in the property table. They are texts for
+/// `check_file` to show, and set no value.
 pub const DEFAULTS: &[(&str, &str)] = &[
     (ZOOKEEPER_CONNECT, "none"),
     ("bootstrap.servers", "required"),
@@ -78,7 +78,8 @@ pub const BRIDGE_DEFAULTS: &[(&str, &str)] = &[("bootstrap.servers", "required")
 /// The default `client.id` of a member without a group.
 pub const CLIENT_ID_WITHOUT_GROUP: &str = "troupe";
 
-/// The keys of the Java consumer and librdkafka that Kafka coordination ignores, grouped by the reason.
+/// The keys of the Java consumer and librdkafka that Kafka coordination ignores, grouped by the reason. Each
+/// entry has its keys, separated by spaces, and then the reason.
 const IGNORED: &[(&str, &str)] = &[
     ("key.deserializer value.deserializer", "set a decoder on the subscription"),
     (

@@ -126,9 +126,11 @@ pub(super) async fn list(
     let requests = |connection| async {
         let mut leader = LeaderConnection { connection, read_committed };
 
+        // Of this response, only the offsets at the requested times are needed.
+        let at_times = leader.list_ends(&time_queries).await?.asked;
+
         // The last stable offsets are read after the high watermarks. Both only grow, so in the other order a
         // record that arrives between the two requests would seem to be behind an open transaction.
-        let at_times = leader.list_ends(&time_queries).await?.asked;
         let [log_starts, high_watermarks] = leader.bounds(&keys).await?;
         let last_stable_offsets = leader.list(stable_queries.clone()).await?;
 
@@ -176,6 +178,8 @@ pub(super) async fn fetch(
         if connection.version_of::<FetchRequest>()? < FIRST_LIMITING_VERSION {
             wanted.truncate(MAX_PARTITIONS);
         }
+
+        // In these cases `fetch_by_id` falls back to names.
         let is_by_name = topic_ids.is_none() || connection.version_of::<FetchByIdRequest<'_>>().is_err();
 
         let sent = Instant::now();
