@@ -6,8 +6,8 @@
 //!
 //! A *lookup* is a Metadata request for the leaders. It also reports topic ids, so it *verifies* the fetches
 //! before it: an unchanged id shows that the topic was not recreated meanwhile. A read therefore ends only
-//! after a lookup has followed the last fetch of a topic with an id. If that lookup fails, it is repeated
-//! only for partitions that were fetched by name.
+//! after a lookup has followed the last fetch of a topic with an id. If that lookup fails or lacks the
+//! topic, it is repeated only for partitions that were fetched by name.
 //!
 //! | Module | Job |
 //! |---|---|

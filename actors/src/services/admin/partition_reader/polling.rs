@@ -142,7 +142,7 @@ impl PartitionReader {
         self.looked_up_at = Instant::now();
 
         if std::mem::take(&mut self.is_verifying) {
-            self.end_verification(lookup.as_ref().err());
+            self.end_verification(&lookup);
         }
 
         // A recreated topic is reported even for a partition that has reached its end.
@@ -169,16 +169,22 @@ impl PartitionReader {
         }
     }
 
-    /// Ends a lookup that verifies earlier fetches. After a `failure`, the partitions that were fetched by
-    /// name need another lookup.
+    /// Ends a lookup that verifies earlier fetches. A partition that was fetched by name needs another
+    /// lookup if this one has failed, or has only an error for its topic.
     ///
     /// Suppose that offsets 0 to 2 are read, the topic is recreated, and a fetch by name returns 3 and 4 of
     /// the new one. Without a lookup, the read would end as if it had returned one whole log.
-    fn end_verification(&mut self, failure: Option<&String>) {
+    fn end_verification(&mut self, lookup: &Result<Arc<Leaders>, String>) {
+        // A fetch that has returned during this lookup needs a later one too.
+        let has_fetched_since = self.is_unverified;
+
         for state in self.partitions.values_mut().filter(|state| state.needs_verification()) {
-            self.is_unverified |= failure.is_some();
-            // A fetch that has returned during this lookup needs a later one too.
-            state.lineage.needs_verification = self.is_unverified;
+            let failure = match lookup {
+                Ok(leaders) => leaders.refusal(&state.key.topic).map(|error| error.to_string()),
+                Err(cause) => Some(cause.clone()),
+            };
+            state.lineage.needs_verification = has_fetched_since || failure.is_some();
+            self.is_unverified |= state.lineage.needs_verification;
 
             // Until a partition has reached its end, its fetches decide whether it is available.
             if !state.is_over(self.options.until) {

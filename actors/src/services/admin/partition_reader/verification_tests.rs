@@ -93,3 +93,21 @@ async fn a_read_by_id_ends_although_a_lookup_has_failed() {
     let results = timeout(Duration::from_secs(10), rest(&mut read.reader)).await.unwrap();
     assert_eq!(results, ["b@1", "c@2", "d@3", "e@4"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_that_lacks_the_topic_does_not_end_a_read_by_name() {
+    let mut read = Read::start(Generation::Kafka3_0).await;
+    read.brokers.delete_topic("orders");
+    read.brokers.create_topic("orders", 2);
+    read.brokers.append(&orders(0), &["new"; 7]);
+    assert_eq!(during(20, &mut read.reader).await, ["b@1", "c@2", "new@3", "new@4"]);
+
+    // A broker that has heard of the deletion, but not of the creation, answers like this.
+    read.brokers.delete_topic("orders");
+    read.restore_metadata();
+    assert!(during(20, &mut read.reader).await.is_empty());
+
+    read.brokers.create_topic("orders", 2);
+    let recreated = PartitionReadError::Recreated { partition: orders(0) };
+    assert_eq!(rest(&mut read.reader).await, [recreated.to_string()]);
+}
