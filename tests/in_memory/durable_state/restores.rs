@@ -248,3 +248,37 @@ fn a_changelog_that_is_recreated_under_a_running_actor_is_reported_and_stops_its
         assert_mentions(&failure(&successor, FaultKind::StateUnusable).await, &["has lost data"]);
     });
 }
+
+#[test]
+fn a_restore_by_name_waits_until_a_broker_confirms_its_changelog_and_shows_that() {
+    in_each(protocols(), async |cluster| {
+        create_topics(cluster, 1);
+        prepare(cluster, &["add a; add b"]).await;
+        cluster.brokers().set_generation(0, Generation::Kafka3_0);
+
+        // Metadata is lost from the first fetch of the changelog on.
+        let has_fetched = AtomicBool::new(false);
+        cluster.brokers().set_script(move |request| {
+            let names_changelog = String::from_utf8_lossy(&request.body).contains(CHANGELOG);
+            if request.api == ApiKey::Fetch.code() && names_changelog {
+                has_fetched.store(true, SeqCst);
+            }
+
+            let is_lost = request.api == ApiKey::Metadata.code() && has_fetched.load(SeqCst);
+            if is_lost && names_changelog { Fate::Close } else { Fate::Respond }
+        });
+
+        let member = keeper(cluster, "a").await;
+        produce(cluster, &["add a"]);
+        until_async("the member names the cause", async || {
+            let faults = member.status().await.unwrap().faults;
+            faults.iter().any(|fault| fault.cause.contains("no broker has confirmed"))
+        })
+        .await;
+        assert_eq!(committed(cluster, 0), Some(1));
+
+        cluster.brokers().set_script(|_| Fate::Respond);
+        assert_eq!(counts(&member, 0).await, "a=2 b=1");
+        until_healthy(&member).await;
+    });
+}
