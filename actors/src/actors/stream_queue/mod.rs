@@ -408,6 +408,9 @@ impl Handler<Clear> for StreamQueue {
 
     fn handle(&mut self, Clear(partitions): Clear, ctx: &mut Self::Context) {
         self.drop_stale();
+        if self.has_partition_actors() {
+            self.queues.remove_empty();
+        }
         self.divide_bytes_soon(ctx);
 
         for partition in partitions {

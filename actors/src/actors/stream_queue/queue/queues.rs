@@ -98,6 +98,13 @@ impl Queues {
         if is_ready { queue.pop_front() } else { None }
     }
 
+    /// Removes the queues without chunks. [`next`](Self::next) does that as it passes them, but
+    /// [`next_of`](Self::next_of) never visits a partition that has left.
+    pub(crate) fn remove_empty(&mut self) {
+        self.queues.retain(|_, queue| !queue.is_empty());
+        self.order.retain(|partition| self.queues.contains_key(partition));
+    }
+
     /// Whether no partition outside a turn has a queue. A queue may outlast its chunks.
     pub(crate) fn is_empty(&self) -> bool {
         self.order.is_empty()
