@@ -60,6 +60,7 @@ impl Core {
         let existing = self.topics.iter().filter(|(_, topic)| topic.exists);
         let identities = existing.map(|(name, topic)| (Arc::clone(name), topic.identity));
         self.parts.registry.history.set_topics(identities);
+        self.forget_old_topics();
 
         let counts = &self.parts.registry.partition_counts;
         counts.retain(|name, _| self.topics.contains_key(name));
@@ -74,6 +75,15 @@ impl Core {
         for claim in &self.parts.registry.unflushed() {
             self.suppress_final_commit_if_deleted(claim);
         }
+    }
+
+    fn forget_old_topics(&self) {
+        let registry = &self.parts.registry;
+        registry.drop_ended_claims();
+
+        let Some(remembered) = registry.remembered_topics() else { return };
+        registry.retain_topics(&remembered);
+        self.parts.client.cluster.offset_refusals.retain_topics(&remembered);
     }
 
     /// Checks for recreated topics during a shutdown. A leaving member no longer reads its group, but its

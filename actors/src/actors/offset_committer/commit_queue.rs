@@ -26,6 +26,7 @@ use crate::data::registry::{OwnedPartition, TopicRegistry};
 pub(super) struct CommitQueue {
     pub(super) stores: Stores,
     inherited: Arc<Inherited>,
+    registry: Arc<TopicRegistry>,
     lost: Inbox<PartitionsLost>,
     last_error: Mutex<Option<String>>,
     /// The current failure of each partition, so that a repeated error is logged only once.
@@ -33,8 +34,13 @@ pub(super) struct CommitQueue {
 }
 
 impl CommitQueue {
-    pub(super) fn new(stores: Stores, lost: Inbox<PartitionsLost>, inherited: Arc<Inherited>) -> Self {
-        Self { stores, inherited, lost, last_error: Mutex::default(), failing: Mutex::default() }
+    pub(super) fn new(
+        stores: Stores,
+        registry: Arc<TopicRegistry>,
+        lost: Inbox<PartitionsLost>,
+        inherited: Arc<Inherited>,
+    ) -> Self {
+        Self { stores, inherited, registry, lost, last_error: Mutex::default(), failing: Mutex::default() }
     }
 
     fn commit_lock(&self) -> &CommitLock {
@@ -169,12 +175,24 @@ impl CommitQueue {
             results.push((claim.topic_partition.clone(), result));
         }
         let outcome = CommitOutcome::from_iter(results);
+        self.forget_old_failures();
 
         let written = outcome.written_count();
         self.inherited.totals.commits.add(written as u64);
         tracing::debug!(written, why, "offsets committed");
 
         outcome
+    }
+
+    /// No later success ends the failure of a partition whose topic is deleted.
+    fn forget_old_failures(&self) {
+        if self.failing().is_empty() {
+            return;
+        }
+
+        if let Some(remembered) = self.registry.remembered_topics() {
+            self.failing().retain(|partition, _| remembered.contains(&partition.topic));
+        }
     }
 
     fn record_success(&self, claim: &OwnedPartition) {

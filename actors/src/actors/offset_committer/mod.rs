@@ -244,7 +244,12 @@ impl OffsetCommitter {
             Some(memory) => Stores::in_memory(memory),
             None => Stores::new(zookeeper, channel.clone(), transactor_handle, dual, totals),
         };
-        let queue = Arc::new(CommitQueue::new(stores, Arc::clone(&setup.lost), Arc::clone(inherited)));
+        let queue = Arc::new(CommitQueue::new(
+            stores,
+            Arc::clone(&setup.registry),
+            Arc::clone(&setup.lost),
+            Arc::clone(inherited),
+        ));
         let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&setup.registry)));
 
         let mut tasks = Vec::from_iter(channel_task.map(FutureExt::boxed_local));

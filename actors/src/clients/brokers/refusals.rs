@@ -7,6 +7,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 
 use crate::base::sync::lock;
+use crate::data::registry::RememberedTopics;
 
 /// What was asked of an offset store. Each has its own ACL, so one's success does not end the other's
 /// refusal.
@@ -32,6 +33,10 @@ impl OffsetRefusals {
             Some(why) => lock(&self.0).insert(key, why.to_owned()),
             None => lock(&self.0).remove(&key),
         };
+    }
+
+    pub(crate) fn retain_topics(&self, remembered: &RememberedTopics) {
+        lock(&self.0).retain(|(partition, _), _| remembered.contains(&partition.topic));
     }
 
     pub(crate) fn by_partition(&self) -> OrderedMap<TopicPartition, String> {

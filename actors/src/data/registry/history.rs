@@ -23,7 +23,7 @@ use crate::base::sync::lock;
 const REJOIN_GRACE: Duration = Duration::from_secs(30);
 
 /// How many deleted topics are remembered. A filter can match any number of temporary topics.
-const MAX_DELETED_TOPICS: usize = 1_000;
+pub(super) const MAX_DELETED_TOPICS: usize = 1_000;
 
 /// What the member knows about a partition that it claims without a stored offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +59,8 @@ struct HistoryState {
     topics: OrderedMap<Arc<str>, TopicHistory>,
     /// The topics that have disappeared, oldest first.
     deleted: VecDeque<DeletedTopic>,
+    /// Whether `deleted` has ever overflowed.
+    has_forgotten_topics: bool,
     /// A claim with a committed offset was lost, and no partition has been claimed since.
     is_rejoining: bool,
     /// The end of the [`REJOIN_GRACE`], which begins with the first claim after a loss.
@@ -112,6 +114,18 @@ impl History {
         }
         let excess = state.deleted.len().saturating_sub(MAX_DELETED_TOPICS);
         state.deleted.drain(..excess);
+        state.has_forgotten_topics |= excess > 0;
+    }
+
+    /// The topics that exist, and the latest that were deleted. `None` until one has been forgotten.
+    pub(super) fn remaining_topics(&self) -> Option<Vec<Arc<str>>> {
+        let state = self.state();
+        if !state.has_forgotten_topics {
+            return None;
+        }
+
+        let deleted = state.deleted.iter().map(|topic| &topic.name);
+        Some(state.topics.keys().chain(deleted).cloned().collect())
     }
 
     /// Records that a topic was recreated since the last call of [`set_topics`](Self::set_topics).

@@ -13,6 +13,7 @@
 mod chunk;
 mod claim;
 mod credit;
+mod forgetting;
 mod history;
 mod partition;
 mod pausing;
@@ -20,7 +21,7 @@ mod puller;
 mod unit_limit;
 
 use std::num::NonZeroU32;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use dashmap::DashMap;
 use kafka_troupe_proto::TopicPartition;
@@ -28,12 +29,14 @@ use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::group::start::TopicIdentity;
 
 use crate::base::clock;
+use crate::base::sync::lock;
 use crate::data::traces::SpanDeferral;
 pub use chunk::FetchedChunk;
 pub use claim::{Claim, Position};
 pub(crate) use credit::QueueLoad;
 use credit::Usage;
 pub use credit::{Credit, CreditGranted};
+pub(crate) use forgetting::RememberedTopics;
 use history::History;
 pub(crate) use history::{Recalled, Resume};
 #[cfg(feature = "state")]
@@ -76,6 +79,8 @@ pub struct TopicRegistry {
     pub(crate) history: History,
     /// Records and bytes delivered under claims that have ended, so that counters never restart.
     past_deliveries: DashMap<TopicPartition, Deliveries>,
+    /// The sum of the entries that have left `past_deliveries` with their topics.
+    forgotten_deliveries: Mutex<Deliveries>,
     /// The number of partitions of each topic that the member has read, 0 if it does not exist.
     pub(crate) partition_counts: DashMap<Arc<str>, u32>,
     /// With `troupe.exactly.once`, identifies the writer whose transactions all claims take part in.
@@ -94,6 +99,7 @@ impl Default for TopicRegistry {
             give_up_counts: Arc::default(),
             history: History::default(),
             past_deliveries: DashMap::with_shard_amount(SCANNED_SHARDS),
+            forgotten_deliveries: Mutex::default(),
             partition_counts: DashMap::new(),
             transactional_writer: OnceLock::new(),
         }
@@ -289,7 +295,10 @@ impl TopicRegistry {
 
     /// The records and bytes delivered since the member started.
     pub fn counted(&self) -> (u64, u64) {
-        let mut total = Deliveries::default();
+        // Without this lock, an entry that is being forgotten could be missing from the total.
+        let forgotten = lock(&self.forgotten_deliveries);
+
+        let mut total = *forgotten;
         for past in &self.past_deliveries {
             total.add(*past);
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 
-use super::{Halt, HaltReason, ListenerStart, OwnedPartition, TopicRegistry};
+use super::{Halt, HaltReason, ListenerStart, OwnedPartition, RememberedTopics, TopicRegistry};
 use crate::data::lease::SessionEpoch;
 use crate::data::traces::{DeferringGuard, lock_deferring_spans};
 
@@ -56,6 +56,10 @@ impl Pauses {
     /// Clears the pause of a partition that is [`LOST`] or [`RELEASED`].
     pub(super) fn forget(&self, partition: &TopicPartition, cause: &str) {
         self.lock().end(partition, cause);
+    }
+
+    pub(super) fn retain_warnings(&self, remembered: &RememberedTopics) {
+        self.lock().ended.retain(|partition, _| remembered.contains(&partition.topic));
     }
 }
 

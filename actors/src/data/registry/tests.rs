@@ -8,7 +8,8 @@ use kafka_troupe_proto::group::start::InKafka;
 use kafka_troupe_proto::group::{Generation, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 
-use super::{Claim, Gate, Joint, OwnedPartition, Position, TopicRegistry};
+use super::history::MAX_DELETED_TOPICS;
+use super::{BY_OPERATOR, Claim, Gate, Joint, OwnedPartition, Position, TopicRegistry};
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};
 use crate::data::registry::{Credit, NO_EPOCH};
 
@@ -207,6 +208,35 @@ fn counters_continue_across_claims() {
     let renewed = Arc::new(second.renewed());
     assert!(registry.renew(&second, Arc::clone(&renewed)));
     assert_eq!((registry.counted_of(&renewed), registry.counted()), ((3, 35), (3, 35)));
+}
+
+#[test]
+fn a_deleted_topic_keeps_its_counters_and_warnings_until_it_is_forgotten() {
+    let registry = TopicRegistry::default();
+    let set_topic = |name: &str| {
+        registry.history.set_topics([(name.into(), None)].into_iter());
+        if let Some(remembered) = registry.remembered_topics() {
+            registry.retain_topics(&remembered);
+        }
+    };
+
+    set_topic("t");
+    let (lost, _) = claim(Some(0));
+    registry.insert(Arc::clone(&lost));
+    lost.positions.count(10);
+    registry.pause(&lost.topic_partition, BY_OPERATOR);
+    registry.retire(&lost.topic_partition);
+    registry.forget(&lost.topic_partition);
+
+    let (recreated, _) = claim(Some(0));
+    (0..MAX_DELETED_TOPICS).for_each(|number| set_topic(&number.to_string()));
+    assert_eq!(registry.counted_of(&recreated), (1, 10));
+    assert_eq!(registry.ended_pauses().len(), 1);
+
+    set_topic("one more");
+    assert_eq!(registry.counted_of(&recreated), (0, 0));
+    assert_eq!(registry.ended_pauses().len(), 0);
+    assert_eq!(registry.counted(), (1, 10), "the member's total never decreases");
 }
 
 #[test]

@@ -128,6 +128,7 @@ impl ZooKeeperGroup {
                 let machine = &core.machine;
                 let partitions = Vec::from_iter(machine.held().chain(machine.plan().keys()));
                 self.znodes.retain_owner_watches(&partitions);
+                self.surveys.forget_old_topics(&core.parts.registry);
 
                 core.run(effect, ctx);
             }

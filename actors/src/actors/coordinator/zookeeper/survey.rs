@@ -17,6 +17,7 @@ use crate::actors::coordinator::starting::BridgeGrant;
 use crate::actors::coordinator::{CoordinatorParts, Core, Ctx, SharedReads};
 use crate::actors::zk_session::NO_WATCH;
 use crate::clients::zookeeper::ZkError;
+use crate::data::registry::TopicRegistry;
 use crate::services::admin::KafkaAdmin;
 
 /// How long a member that stores offsets in ZooKeeper waits to learn whether Kafka has some, so that it can
@@ -31,6 +32,14 @@ pub(super) struct Surveys {
     topics: SharedReads<Arc<str>, GroupTopicNodes>,
     /// The topics whose node this member has checked for a stamp.
     stamp_checked: BTreeSet<Arc<str>>,
+}
+
+impl Surveys {
+    pub(super) fn forget_old_topics(&mut self, registry: &TopicRegistry) {
+        if let Some(remembered) = registry.remembered_topics() {
+            self.stamp_checked.retain(|topic| remembered.contains(topic));
+        }
+    }
 }
 
 /// The group's nodes for one topic.

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::outbox::Replacement;
 use super::{HaltReason, OwnedPartition, Retried};
 use crate::base::sync::lock;
+use crate::data::registry::RememberedTopics;
 
 /// How many named records of a partition are remembered.
 const MAX_REMEMBERED: usize = 16;
@@ -95,6 +96,10 @@ impl NamedInput {
 impl NamedInputs {
     pub(crate) fn forget(&self, partition: &TopicPartition) {
         lock(&self.0).remove(partition);
+    }
+
+    pub(crate) fn retain_topics(&self, remembered: &RememberedTopics) {
+        lock(&self.0).retain(|partition, _| remembered.contains(&partition.topic));
     }
 
     fn remember(&self, partition: &TopicPartition, input: BlockingInput) {

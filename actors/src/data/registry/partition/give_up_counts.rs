@@ -9,6 +9,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 
 use crate::base::sync::lock;
+use crate::data::registry::RememberedTopics;
 
 /// A partition remembers this many times as many offsets as its limit allows. It needs more than the limit,
 /// because retry topics give up older offsets beside the current ones.
@@ -93,6 +94,12 @@ impl GiveUpCounts {
     /// Whether the limit has refused the partition's last delivery.
     pub(crate) fn has_refused(&self, reader: &TopicPartition) -> bool {
         matches!(lock(&self.0).limited.get(reader), Some(LimitState::Refused(_)))
+    }
+
+    pub(crate) fn retain_topics(&self, remembered: &RememberedTopics) {
+        let Counts { given_up, limited } = &mut *lock(&self.0);
+        given_up.retain(|origin, _| remembered.contains(&origin.topic));
+        limited.retain(|reader, _| remembered.contains(&reader.topic));
     }
 
     /// Begins the count again, if it has stopped this partition.

@@ -69,6 +69,10 @@ impl Handler<KeyMapped> for ConsumerSystem {
             return;
         }
 
+        if let Some(remembered) = self.parts.registry.remembered_topics() {
+            self.key_sampling.by_topic.retain(|topic, _| remembered.contains(topic));
+        }
+
         // this also keeps further questions from starting a sample while this one is read
         let retry = NextSample::From(Instant::now() + RETRY_INTERVAL);
         self.key_sampling.by_topic.insert(Arc::clone(&topic), retry);
