@@ -1,6 +1,6 @@
 //! Keeps the current session's client outside the actor, so that a restarted actor can take it over. A new
 //! session would conflict with the old session's ephemeral nodes.
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -18,6 +18,9 @@ use crate::data::lease::{BootInstant, Lease, SessionEpoch};
 
 /// The `ephemeral_owner` of a persistent node.
 pub(super) const NO_OWNER: i64 = 0;
+/// How many earlier sessions are remembered. A session's nodes last for at most one timeout after its end, in
+/// which far fewer sessions can be opened.
+const MAX_PAST_SESSIONS: usize = 128;
 
 /// Holds the current session's client, the requested watches and the lease. Create one per consumer and pass
 /// it to each instance of its [`ZkSession`]. Dropping the last handle ends the client.
@@ -39,8 +42,8 @@ struct Inner {
     live: Option<Arc<LiveSession>>,
     /// The running actor. The reference is weak because the actor owns this holder.
     actor: Option<WeakAddress<ZkSession>>,
-    /// Ids of our earlier sessions: their nodes are not ours any more.
-    past_ids: BTreeSet<i64>,
+    /// Ids of our latest earlier sessions, oldest first: their nodes are not ours any more.
+    past_ids: VecDeque<i64>,
 }
 
 impl ClientHolder {
@@ -98,7 +101,8 @@ impl ClientHolder {
         opened: BootInstant,
         client: Arc<dyn ZkClient>,
     ) {
-        let live = Arc::new(LiveSession::new(session, client, self.inner().past_ids.clone()));
+        let past_ids = self.inner().past_ids.iter().copied().collect();
+        let live = Arc::new(LiveSession::new(session, client, past_ids));
         self.inner().live = Some(live.clone());
 
         let beat = heartbeat::beat(live.clone(), opened, Arc::downgrade(self));
@@ -112,6 +116,10 @@ impl ClientHolder {
         let mut inner = self.inner();
         let live = inner.live.take_if(|live| live.session == session)?;
         inner.past_ids.extend(live.id());
+        if inner.past_ids.len() > MAX_PAST_SESSIONS {
+            inner.past_ids.pop_front();
+        }
+
         Some(live)
     }
 
