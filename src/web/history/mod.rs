@@ -102,7 +102,19 @@ struct Watched {
     silent: bool,
 }
 
+/// The source of the samples' times.
+enum Clock {
+    Wall,
+    /// A test's paused clock, which continues from the wall clock's time `began_ms`. By the wall clock,
+    /// hours of samples would fall into one window of a few seconds, which would keep them all.
+    Paused {
+        began: Instant,
+        began_ms: i64,
+    },
+}
+
 pub(super) struct History {
+    clock: Clock,
     systems: Vec<Watched>,
     /// The history of each group, by its key in the picture.
     memory: BTreeMap<String, Memory>,
@@ -134,6 +146,7 @@ impl History {
     pub(super) fn new(sources: Vec<Source>, process: Arc<str>) -> Self {
         let watched = |source| Watched { source, last: None, ended: None, silent: false };
         Self {
+            clock: Clock::Wall,
             systems: sources.into_iter().map(watched).collect(),
             memory: BTreeMap::new(),
             keys: Keys::new(),
@@ -154,8 +167,9 @@ impl History {
 
     /// Starts the actor on a thread of its own. If a test has paused the calling thread's clock, the actor
     /// runs on that thread instead, because a paused clock would not wait for another one.
-    pub(super) fn spawn(self) -> Addr<Self> {
+    pub(super) fn spawn(mut self) -> Addr<Self> {
         if System::is_registered() && is_clock_paused() {
+            self.clock = Clock::Paused { began: Instant::now(), began_ms: wall_clock_ms() };
             return self.start();
         }
 
@@ -213,7 +227,7 @@ impl History {
     fn note(&mut self, answers: Vec<Answer>) {
         self.is_sampling = false;
         self.sampled_at = Some(Instant::now());
-        let now = now_ms();
+        let now = self.clock.now_ms();
 
         for (system, answer) in self.systems.iter_mut().zip(answers) {
             system.silent = matches!(answer, Answer::Silent);
@@ -404,6 +418,16 @@ impl Watched {
     }
 }
 
+impl Clock {
+    /// The time in epoch milliseconds.
+    fn now_ms(&self) -> i64 {
+        match self {
+            Self::Wall => wall_clock_ms(),
+            Self::Paused { began, began_ms } => began_ms + began.elapsed().as_millis() as i64,
+        }
+    }
+}
+
 /// Whether tokio's clock stands still on this thread while the real one advances.
 fn is_clock_paused() -> bool {
     let before = Instant::now();
@@ -426,7 +450,7 @@ pub(super) fn event(name: &str, data: &Value) -> Bytes {
     format!("event: {name}\ndata: {data}\n\n").into()
 }
 
-pub(super) fn now_ms() -> i64 {
+fn wall_clock_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
