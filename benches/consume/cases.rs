@@ -13,13 +13,17 @@ use crate::contender::Contender::{self, *};
 use crate::orders::Format;
 
 /// The clients that are compared at every distance, tuned and with their defaults.
-const PEERS: [Contender; 10] = [
+const PEERS: [Contender; 14] = [
     Rdkafka,
     RdkafkaDefaults,
     Rskafka,
     RskafkaDefaults,
     Krafka,
     KrafkaDefaults,
+    Kacrab,
+    KacrabDefaults,
+    Partitionline,
+    PartitionlineDefaults,
     FranzGo,
     FranzGoDefaults,
     Java,
@@ -55,11 +59,18 @@ const HANDLERS: &[Contender] = &[
     RdkafkaWaiting,
     Rskafka,
     RskafkaWaiting,
+    Kacrab,
+    KacrabWaiting,
+    Partitionline,
+    PartitionlineWaiting,
 ];
 
 /// The jobs of sinks, and the contenders that do each.
 const SINKS: [(&str, &[Contender]); 3] = [
-    ("500 records or 100 ms", &[Gathered, RdkafkaGathered, FranzGoGathered]),
+    (
+        "500 records or 100 ms",
+        &[Gathered, RdkafkaGathered, KacrabGathered, PartitionlineGathered, FranzGoGathered],
+    ),
     ("256 calls by key", &[ByKey, ByKeyWaiting, ParallelConsumer]),
     ("inserts of 50 ms", &[OneInsert, FourInserts]),
 ];
@@ -389,7 +400,8 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                     _ => 640_000,
                 };
                 // a JVM would need a longer topic for its warm-up
-                let base = new(1000, records, 6000, &[Handler, Rdkafka, Rskafka, FranzGo]);
+                let base =
+                    new(1000, records, 6000, &[Handler, Rdkafka, Rskafka, Kacrab, Partitionline, FranzGo]);
                 let all = [FAR, Distance { mbit: 1000, ..FAR }];
                 distance(&base, if partitions == 8 { &all } else { &[FAR] }, arguments)
             }
@@ -453,8 +465,8 @@ fn cost(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
                     [&[Async, Batches, Pull, SendTo], &PEERS[..], &[Scala, ScalaDefaults]].concat()
                 }
                 Codec::None => [&[Async], &PEERS[..]].concat(),
-                Codec::Lz4 => vec![Rdkafka, Rskafka, FranzGo, Java],
-                Codec::Zstd => vec![FranzGo, Java],
+                Codec::Lz4 => vec![Rdkafka, Rskafka, Kacrab, Partitionline, FranzGo, Java],
+                Codec::Zstd => vec![Kacrab, FranzGo, Java],
             });
             all.push(workload);
         }

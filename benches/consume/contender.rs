@@ -75,6 +75,14 @@ pub enum Contender {
     RskafkaWaiting,
     Krafka,
     KrafkaDefaults,
+    Kacrab,
+    KacrabDefaults,
+    KacrabWaiting,
+    KacrabGathered,
+    Partitionline,
+    PartitionlineDefaults,
+    PartitionlineWaiting,
+    PartitionlineGathered,
     FranzGo,
     FranzGoDefaults,
     FranzGoGathered,
@@ -139,6 +147,12 @@ impl Contender {
             Self::Rskafka | Self::RskafkaDefaults => "rskafka",
             Self::RskafkaWaiting => "rskafka, waiting",
             Self::Krafka | Self::KrafkaDefaults => "krafka",
+            Self::Kacrab | Self::KacrabDefaults | Self::KacrabGathered => "kacrab",
+            Self::KacrabWaiting => "kacrab, waiting",
+            Self::Partitionline | Self::PartitionlineDefaults | Self::PartitionlineGathered => {
+                "partitionline"
+            }
+            Self::PartitionlineWaiting => "partitionline, waiting",
             Self::FranzGo | Self::FranzGoDefaults | Self::FranzGoGathered => "franz-go",
             Self::Java | Self::JavaDefaults => "Java consumer",
             Self::JavaPipeline | Self::JavaPipelineDefaults => "Java consumer and producer",
@@ -167,6 +181,13 @@ impl Contender {
             }
             Self::Rskafka | Self::RskafkaDefaults | Self::RskafkaWaiting => Program::Rust("rskafka"),
             Self::Krafka | Self::KrafkaDefaults => Program::Rust("krafka"),
+            Self::Kacrab | Self::KacrabDefaults | Self::KacrabWaiting | Self::KacrabGathered => {
+                Program::Rust("kacrab")
+            }
+            Self::Partitionline
+            | Self::PartitionlineDefaults
+            | Self::PartitionlineWaiting
+            | Self::PartitionlineGathered => Program::Rust("partitionline"),
             Self::FranzGo | Self::FranzGoDefaults | Self::FranzGoGathered => Program::Go,
             Self::Java | Self::JavaDefaults => {
                 Program::Java("JavaConsumer", Jars::Kafka(KafkaVersion::V3_9_1))

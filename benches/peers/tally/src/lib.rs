@@ -5,6 +5,7 @@
 //! `cpu` (us per record), `p50` and `p99` (ms), `idle` (percent of a core), and `commits` and `aborts`.
 
 mod job;
+mod sequence;
 mod source;
 
 use std::sync::{Mutex, OnceLock};
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 pub use job::{Job, Task};
 use rustix::time::{ClockId, clock_gettime};
+pub use sequence::Sequence;
 pub use source::Source;
 
 pub type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
