@@ -21,6 +21,20 @@ type Convert<T> = fn(&Arc<Reading>, &[u8]) -> Result<T, avro::Error>;
 /// A record's partition waits while its schema is being fetched, even through an outage of the registry, and
 /// stops if the registry does not know the id. Only a record that does not match its schema, the reader's or
 /// `T` is undecodable.
+///
+/// # Enums for unions
+/// A variant takes the branch that it names. One that names no branch takes the branch in its own position,
+/// unless the enum is inside an `Option`, or a name contradicts that order. Suppose that the union is
+/// `[Deposit, Withdrawal]`:
+///
+/// - `enum { Withdrawal(..), Other(..) }` reads a `Withdrawal` by name. A `Deposit` is undecodable, because
+///   the variant in its position names the other branch.
+/// - With `enum { In(Withdrawal), Out(Deposit) }`, both are undecodable, because each struct names the other
+///   branch.
+///
+/// For decoders and encoders alike, a variant without data in the position of `null` means null if it is
+/// called `None`, `Nil` or `Nothing`. In a union of three or more branches, `Empty`, `Absent` and `Missing`
+/// do too, and any name does if no branch is an `enum`. A symbol never means null.
 pub struct Avro<T> {
     writers: WriterSchemas<Arc<Reading>>,
     /// The schema to which each record is resolved, if the application has given one.
@@ -31,7 +45,8 @@ pub struct Avro<T> {
 impl<T: DeserializeOwned + 'static> Avro<T> {
     /// Creates a decoder of values into `T`. Fields are matched by name: `T` may omit any, and one that a
     /// writer lacks must be an `Option`, have `#[serde(default)]`, or have a default in the
-    /// [reader's schema](Self::reader_schema).
+    /// [reader's schema](Self::reader_schema). Without a reader's schema, a field that `T` omits is skipped
+    /// without being built.
     pub fn new(registry: &Registry) -> Self {
         Self::with(registry, |reading, payload| reading.reader.read(payload))
     }
@@ -61,7 +76,8 @@ impl<T> Avro<T> {
         self
     }
 
-    /// Resolves each record to this schema, with its defaults, aliases and promotions.
+    /// Resolves each record to this schema, with its defaults, aliases, promotions, enum defaults and unions.
+    /// As in Java, the names of records matter only in the reader's unions.
     ///
     /// # Errors
     /// [`AvroError::Schema`] if the text is not a valid schema.

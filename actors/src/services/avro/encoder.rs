@@ -32,6 +32,9 @@ impl Encoder {
     /// [`key`](kafka_troupe_proto::Outgoing::key). Fields, branches and symbols are matched by name, and a
     /// field that is missing takes its default.
     ///
+    /// A variant that names no branch of a union is matched by its position. The encoder logs one warning if
+    /// it has chosen among several records in that way.
+    ///
     /// # Errors
     /// [`AvroError::Value`] with the field's path if the schema cannot hold the value unchanged.
     pub fn encode(&self, value: &impl Serialize) -> Result<Vec<u8>, AvroError> {

@@ -13,6 +13,24 @@ use crate::services::schema_registry::subject::{EncodingSchema, Opened, Subject,
 use crate::services::schema_registry::{Flaw, Format, ParsedSchema, RegistryError, Sources};
 
 /// A subject whose schema is a JSON Schema, from [`Subject::json`].
+///
+/// A schema has draft 7, unless its `$schema` names draft 4, 6, 2019-09 or 2020-12. `format` is checked up to
+/// draft 7. Apicurio 2.3 refuses to register a schema without `$schema`.
+///
+/// Like Confluent's server, the encoder accepts `[\w-.]` and `\<` in a pattern, a `$ref` such as
+/// `#/definitions/Größe`, and a relative `$ref` under an `$id` such as `urn:shop:order`.
+///
+/// # Limits
+/// A schema is checked against these limits, and those of every format, before it is compiled. Of these, a
+/// decoder has only the limit on the nesting of a value.
+///
+/// | What | Limit |
+/// |---|---|
+/// | Nesting of a schema or a value | 127 levels |
+/// | Subschemas, including those of references | 20,000 |
+/// | A chain of subschemas that apply to one value, as through `$ref` or `allOf` | 32. Recursion into a member or an item does not count. |
+/// | The levels of a value, times its schema's longest such chain | 1,024. With a chain of 16, a value may have 64 levels. |
+/// | Finding the path of an error | 50,000 applications of a subschema, and 4 for each byte of the value. Beyond that, the value is refused without a path. |
 #[derive(Clone, Debug)]
 #[must_use = "call look_up, register or latest to get an encoder"]
 pub struct JsonSubject {
@@ -118,7 +136,7 @@ impl JsonEncoder {
     ///
     /// # Errors
     /// [`RegistryError::Value`] if the schema does not accept the value. It has the path of the invalid part,
-    /// such as `/lines/1/count`, but none of its data.
+    /// such as `/lines/1/count`, and the names of members, but no other data.
     pub fn encode(&self, value: &impl Serialize) -> Result<Vec<u8>, RegistryError> {
         let prefix = prefix(self.id);
         let mut bytes = Vec::with_capacity(128);

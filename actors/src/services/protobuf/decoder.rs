@@ -30,6 +30,8 @@ type Fallback<T> = Box<dyn Fn(&str) -> T + Send + Sync>;
 /// A message of another type is undecodable, and the error names both types. A record's partition waits while
 /// its schema is being fetched, even through an outage of the registry, and stops if the registry does not
 /// know the id.
+///
+/// A file that is only an `import public` has the messages of the imported one.
 pub struct CheckedProtobuf<T> {
     writers: WriterSchemas<Writer>,
     cases: Vec<Case<T>>,
@@ -166,7 +168,7 @@ impl<T> CheckedProtobuf<T> {
 
     /// Like [`optional_indexes`](Self::optional_indexes), and reads such frames as the case that was added
     /// last, whenever their file defines it. Several cases may be marked, but a record is undecodable if its
-    /// file defines two of those.
+    /// file defines two of those. Several types therefore need a file each.
     ///
     /// # Panics
     /// If the decoder has no case yet.

@@ -8,6 +8,17 @@ use crate::services::schema_registry::Part;
 /// Each `map` has a hidden nested message. Confluent's Java client does not count it, and its Go client does.
 /// In `message Event { map<string, string> labels = 1; message Placed {} message Refunded {} }`, the indexes
 /// `[0, 1]` mean `Refunded` to Java, and `Placed` to Go. They always agree on a message that is not nested.
+/// There is also no difference if the registry has a descriptor instead of a text.
+///
+/// | The other client | Choose |
+/// |---|---|
+/// | Uses Java | `Java` |
+/// | Writes with Java and `normalize.schemas=true`, through Karapace or Apicurio | `NormalizingJava` |
+/// | Reads with Go | `Go` |
+/// | Writes with Go, and its own `.proto` file declares the maps before the nested messages | `Go` |
+/// | Writes with Go, and declares the maps after them | `Java`, because Go counts in the order of that file |
+/// | Writes with Go, and declares a map between them | No choice is right, and Go misreads these records itself. Move the messages to the top level. |
+/// | Writes through Confluent's server, which normalizes for Python, or for a Java client that has not asked for it | As for a writer in Go |
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum IndexCounting {

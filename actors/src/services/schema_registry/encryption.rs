@@ -14,12 +14,12 @@ const PAYLOAD: &str = "ENCRYPT_PAYLOAD";
 ///
 /// Troupe does not decrypt, and cannot tell ciphertext from data that a gateway has already decrypted. Unless
 /// the choice is [`Stop`](Self::Stop), the handler gets each record that can be decoded, and the decoder logs
-/// one warning for each rule.
+/// one warning for each rule and topic. A rule counts only if it is enabled for clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnEncryption {
     /// A payload that cannot be decoded stops its partition, so that the failure policy does not take the
-    /// whole topic.
+    /// whole topic. That also holds under `as_value`.
     #[default]
     StopIfUndecodable,
     /// Every such record stops its partition, so that no handler gets ciphertext.

@@ -1,6 +1,8 @@
 //! The error of a registry's settings, a schema or an encoder.
 
 /// The error of a schema registry's settings, of a schema or of an encoder. The text contains no secret.
+///
+/// `avro::AvroError` and `schema_registry::RegistryError` are the same type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RegistryError {

@@ -40,6 +40,11 @@ const CONCURRENT_LOOKUPS: usize = 8;
 /// Concurrent lookups of one schema are merged. They run on a thread of their own, so a handler that blocks
 /// its stream delays no other stream's schema. The thread ends when the last clone and the last decoder are
 /// dropped.
+///
+/// Up to 8 lookups run at a time. One that fails is retried after 0.1 to 5 s, or after the seconds in
+/// `Retry-After`, up to 20. An id counts as unknown once the registry has denied it six times in a row, which
+/// takes 3 s. The cache holds `max.schemas.per.subject` schemas, and each stream of each decoder keeps up to
+/// as many of its own.
 #[derive(Clone)]
 pub struct Registry(pub(super) Arc<Shared>);
 
@@ -160,8 +165,13 @@ impl Registry {
     /// Creates a client from `schema.registry.url` and the other properties of Confluent's clients. It sends
     /// no request yet.
     ///
+    /// Each of the other properties may also have the prefix `schema.registry.`, which those for TLS need.
+    /// The client follows no redirect. A token endpoint that is inherited from the brokers' login uses
+    /// `troupe.sasl.oauthbearer.proxy`, and not the registry's `proxy`.
+    ///
     /// # Errors
     /// [`RegistryError::Config`] if the URL is missing, or if one of the registry's properties is invalid.
+    /// Building the configuration does not fail for those.
     pub fn from_config(config: &ConsumerConfig) -> Result<Self, RegistryError> {
         let config = config.registry().map_err(|error| RegistryError::Config(error.to_string()))?;
         let client = RegistryClient::new(config).map_err(RegistryError::Config)?;

@@ -16,7 +16,15 @@ const NORMALIZED: &str = "?normalize=true";
 ///
 /// The async methods try again for some seconds while the registry is down or busy, so call them when the
 /// application starts. Troupe cannot encrypt, so they fail with [`RegistryError::Schema`] if the subject has
-/// an encryption rule.
+/// an encryption rule. That applies to the rules of the chosen version and, if the client may read it, of the
+/// latest one. A rule that is added later does not affect an existing encoder.
+///
+/// A request is repeated up to three times while the registry is unreachable or answers with HTTP 408, 429,
+/// 500, 502, 503 or 504. The pauses add up to 7 s, or follow `Retry-After` for up to 20 s each. The method
+/// then fails with [`RegistryError::Unavailable`].
+///
+/// Avro and JSON Schema are sent without white space, and Avro without comments, unless the subject already
+/// has the text as you wrote it.
 #[derive(Clone, Debug)]
 #[must_use = "call look_up, register or latest to get an encoder"]
 pub struct Subject {
