@@ -66,27 +66,8 @@
 //!
 //! # Features
 //!
-//! | Feature | Adds |
-//! |---|---|
-//! | `json` (default) | The `Json` decoder |
-//! | `registry` | The module `schema_registry`: the client, and a JSON decoder that checks each record's schema. The next three include it. |
-//! | `avro` | The module `avro`: Avro keys and values |
-//! | `protobuf` | Protobuf keys and values with a schema registry. The plain `Protobuf` decoder needs no feature. |
-//! | `json-schema` | An encoder of JSON that validates each value |
-//! | `share` | Share groups: `troupe.coordination=share` |
-//! | `state` | The module `state`: maps and timers that survive crashes |
-//! | `tls` (default) | TLS for brokers |
-//! | `tls-pem` | The part of `tls` that reads PEM files with unencrypted keys, which builds faster |
-//! | `tls-ring` | TLS by ring, for processors that the default provider does not support |
-//! | `sasl` (default) | SASL for brokers: PLAIN, SCRAM and OAUTHBEARER |
-//! | `kerberos` | SASL/GSSAPI, through the system's library |
-//! | `zookeeper-secure` | TLS and SASL for ZooKeeper |
-//! | `metrics` | The module `metrics`: Prometheus text |
-//! | `opentelemetry` | [Traces](guide::tracing) that continue through records, with OpenTelemetry |
-//! | `web` | The module `web`: health, metrics, status and a dashboard for an actix-web app |
-//! | `axum` | The module `web` for an axum app, without actix-web |
-//! | `cli` | The program `troupe`; in the library only `avro`, `protobuf`, `share` and `state` |
-//! | `testkit` | The module `testkit`: in-memory servers and a simulation of faults, for your application's tests |
+//! The default features are `json`, `sasl` and `tls`. The manual lists
+//! [all Cargo features](crate::guide::configuration#cargo-features).
 //!
 //! # Design and stability
 //!

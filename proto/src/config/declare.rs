@@ -23,6 +23,9 @@ macro_rules! declare {
         ///
         /// Create one with [`ConsumerConfig::builder`], [`ConsumerConfig::from_env`],
         /// [`ConsumerConfig::from_properties`] or [`ConsumerConfig::from_pairs`].
+        ///
+        /// Without ZooKeeper, the field `zookeeper_connect` holds a placeholder, and
+        /// `ConsumerConfig::zookeeper` returns `None`.
         #[derive(Clone, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub struct ConsumerConfig { $(

@@ -62,8 +62,7 @@ declare! {
         zookeeper_connect: ConnectString {
             "zookeeper.connect", "host:port,host:port/chroot",
             default "required" => parse_default("localhost");
-            "The ZooKeeper ensemble of the Kafka cluster. The chroot must exist. Without ZooKeeper, the \
-             field holds a placeholder and `ConsumerConfig::zookeeper` returns `None`."
+            "The ZooKeeper ensemble of the Kafka cluster. The chroot must exist."
         }
         group_id: String {
             "group.id", "name", default "required" => String::new(), check checks::group_id(coordination);
@@ -260,11 +259,12 @@ declare! {
         dead_letters_wait: Option<bool>, set by bool {
             "troupe.dead.letters.wait", "true or false",
             default "true, or false with troupe.exactly.once" => None;
-            "Whether later records wait until a dead letter or a retry is stored, or with exactly once until \
-             it is committed. Set `true` if the application stores offsets itself. `false` is faster. \
-             Without exactly once, `false` has no effect with a partition's actor, rebalance closures, a \
-             listener, manual commits or no group. If unset, a partition also waits with exactly once after \
-             `on_assigned` or a listener has chosen its start."
+            "Whether later records wait until a dead letter or a retry is stored and, with exactly once, \
+             committed. Set `true` if the application stores offsets itself, so that no such offset passes \
+             a dead letter that a crash could still lose. `false` is faster. Without exactly once, records \
+             wait despite `false` if the member has a partition's actor, rebalance closures, a listener, \
+             manual commits or no group. With exactly once, if the property is not set, records wait only \
+             in a partition whose start was chosen by `on_assigned` or a listener."
         }
         handler_stuck: Duration {
             "troupe.handler.stuck.ms", "milliseconds", default "30000", check checks::millis::<0>;
@@ -299,12 +299,13 @@ declare! {
              the number that your loop collects."
         }
         share_max_records: Option<u32>, set by u32 {
-            "troupe.share.max.records", "count", default "adapts to the jobs" => None,
+            "troupe.share.max.records", "count", default "adapts to the handler" => None,
             check checks::optional_count;
-            "The most records that a subscription of a share group holds, other than failing ones. The \
-             default begins at twice the calls that run at once, or 8 if that is more, and grows while jobs \
-             are quick; the member returns the jobs that it then cannot begin. With a fixed limit, it \
-             returns none. From 2,000 per fetch, the brokers add the rest of a batch."
+            "The most records that a subscription of a share group holds, other than failing ones. By \
+             default, the limit begins at twice the number of concurrent calls, or 8 if that is more, and \
+             grows while the calls are quick. The member then returns to the brokers any records that it \
+             cannot begin in time. With a fixed limit, it returns none. If a fetch asks for 2,000 records \
+             or more, the brokers add the rest of the last batch."
         }
 
         // ---- Transactions ----

@@ -61,6 +61,9 @@ impl ProducerConfigBuilder {
     }
 
     /// Sets a property by its name in Java's producer, librdkafka or Troupe, such as `compression.type`.
+    ///
+    /// `delivery.timeout.ms`, `max.block.ms` and sizes under Java's or librdkafka's names are lowered to at
+    /// most 2147483647.
     pub fn property(self, key: &str, value: &str) -> Self {
         Self(self.0.property(key, value))
     }

@@ -92,6 +92,7 @@ impl ConsumerConfigBuilder {
     /// Only `bootstrap.servers` is required, or else `zookeeper.connect`, where the producer then looks up
     /// the brokers. The producer properties of Java and librdkafka apply. A group's properties are skipped,
     /// even in [strict](Self::strict) mode, so a member and a producer can share a file or an environment.
+    /// Of those properties, only `troupe.exactly.once` causes a warning.
     pub fn build_producer(mut self) -> Result<ProducerConfig, ConfigErrors> {
         // `without_group` drops this setting, so it is read first for the warning at the end.
         self.apply(EXACTLY_ONCE, EXACTLY_ONCE);
