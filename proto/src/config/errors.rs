@@ -107,6 +107,12 @@ impl std::error::Error for ConfigErrors {}
 #[non_exhaustive]
 pub enum PropertyNotice {
     /// An unknown key. The message starts with the old consumer's words, and suggests the nearest known key.
+    ///
+    /// No message shows the value of an unknown key. A line that may be part of a secret counts as an unknown
+    /// key, and is shown as `[hidden]`. That applies to a word without a value, to a key with unusual
+    /// characters, and to most unknown keys directly after a secret. In a file, it also applies to the line
+    /// after a comment such as `#sasl.password=`. Elsewhere, a password of the form `word=word` looks like a
+    /// property, and its first word is shown.
     NotValid {
         /// The key as given, or `[hidden]` if it may be part of a secret.
         key: String,

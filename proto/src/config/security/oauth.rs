@@ -16,6 +16,13 @@ use crate::secrets::sets_a_secret;
 pub(super) const ENDPOINT_PROPERTY: &str = "sasl.oauthbearer.token.endpoint.url";
 
 /// The settings of `OAUTHBEARER`.
+///
+/// A member's connections share one token. The first login after 80% of its lifetime, or after a broker has
+/// rejected it, obtains the next one. The lifetime comes from `expires_in` or the `exp` claim, and is
+/// otherwise 60 s.
+///
+/// While the source fails, the old token is used until it expires. An unreachable endpoint or a failing
+/// callback is retried, and does not stop the start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OAuthConfig {
@@ -27,7 +34,7 @@ pub struct OAuthConfig {
 
 impl OAuthConfig {
     /// Obtains tokens from `callback`, which is called again before a token expires. The callback must not
-    /// block.
+    /// block, and must return within 10 s.
     pub fn callback<F>(callback: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<OAuthToken, Box<dyn Error + Send + Sync>>> + Send + 'static,
@@ -107,6 +114,8 @@ pub enum TokenSource {
 }
 
 /// An OAuth token endpoint and the client's credentials for it.
+///
+/// Requests to the endpoint follow no redirect, and read at most 512 KiB.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TokenEndpoint {
@@ -166,6 +175,10 @@ impl TokenEndpoint {
 
     /// Sends requests through the proxy at `http://[user:password@]host:port`. With `env`, the variables
     /// `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` choose the proxy.
+    ///
+    /// Write special characters of the credentials as percent escapes. Requests to an `https:` endpoint stay
+    /// encrypted, but the proxy's password does not. SOCKS and TLS to the proxy are not supported, and
+    /// connections to brokers never use it.
     pub fn proxy(self, url: impl Into<Secret>) -> Self {
         Self { proxy: Some(url.into()), ..self }
     }

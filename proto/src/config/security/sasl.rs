@@ -5,6 +5,14 @@ use std::path::PathBuf;
 use super::{Credentials, OAuthConfig, Secret};
 
 /// The SASL mechanism and credentials for brokers.
+///
+/// - SCRAM verifies the broker's signature, and accepts 4,096 to 1,000,000 iterations. As in Kafka, passwords
+///   are not normalized.
+/// - A rejected login is retried for each broker after 250 ms. That delay doubles up to 10 s.
+/// - After 85% of the broker's session lifetime, a connection logs in again before its next request. A broker
+///   refuses that for another principal, which a new token can name, and Troupe then reconnects at once.
+/// - The locks of a share group would end with such a connection. With OAUTHBEARER, a member therefore moves
+///   them to a new connection instead of logging in again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SaslConfig {
@@ -94,6 +102,9 @@ impl KerberosConfig {
     }
 
     /// Obtains tickets for `principal` with the keytab at `path`.
+    ///
+    /// Unless `KRB5_CLIENT_KTNAME` names the same keytab, Troupe runs `kinit` at the first login and after
+    /// 80% of the ticket's lifetime. It refuses to overwrite a valid ticket of another principal.
     pub fn keytab(
         service_name: impl Into<String>,
         principal: impl Into<String>,

@@ -6,6 +6,18 @@ use super::Secret;
 
 /// TLS settings. The default trusts the system's roots, verifies the host name and presents no client
 /// certificate.
+///
+/// For brokers, certificates are treated as follows:
+///
+/// - As in Java, a configured trust store may hold the broker's own certificate, and the common name counts
+///   if a certificate has no DNS names.
+/// - An X.509 version 1 certificate needs its direct issuer in the trust store.
+/// - Unlike Java, rustls refuses a certificate with SHA-1, a NULL parameter in ECDSA, `CA:TRUE`, a critical
+///   extension such as `certificatePolicies`, or a wildcard before a single label, such as
+///   `*.kafka-headless`.
+/// - The client's certificate is sent even if the broker does not list its issuer, where Java would connect
+///   anonymously.
+/// - A JKS or PKCS12 key store without a key causes a warning, and the client connects without a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsConfig {
@@ -92,6 +104,13 @@ pub enum TlsVersion {
 }
 
 /// Certificates or a private key in PEM, PKCS12 or JKS. The format is detected from the content.
+///
+/// A file may have up to 16 MiB. While a changed file is unusable, Troupe logs a warning and keeps the
+/// previous certificates. PEM may have any line breaks. OpenSSL's `TRUSTED CERTIFICATE` sections count unless
+/// their trust settings exclude `serverAuth`.
+///
+/// With the feature `tls-pem` instead of `tls`, a JKS store, a PKCS12 store or an encrypted key fails the
+/// start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Store {

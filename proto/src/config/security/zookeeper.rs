@@ -4,6 +4,9 @@ use super::{Credentials, Secret, TlsConfig};
 use crate::config::ConfigError;
 
 /// Security settings for ZooKeeper. The default is an anonymous plain connection that creates open nodes.
+///
+/// After each reconnect, the client logs in before any other request. With TLS or SASL, a login that takes
+/// more than a second pauses delivery until it completes. A server's first TLS handshakes can take that long.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ZooKeeperSecurity {
@@ -31,11 +34,20 @@ impl ZooKeeperSecurity {
     }
 
     /// Connects over TLS. Needs the `zookeeper-secure` feature.
+    ///
+    /// - Certificates must be X.509 version 3. The server's needs subject alternative names, and a CA in the
+    ///   trust store.
+    /// - Only the server can require TLS 1.3.
+    /// - A name with several addresses leads to the first that accepts connections, so list each server in
+    ///   `zookeeper.connect`.
     pub fn tls(self, tls: TlsConfig) -> Self {
         Self { tls: Some(TlsConfig { prefix: "zookeeper.ssl.", ..tls }), ..self }
     }
 
     /// Authenticates with SASL. Needs the `zookeeper-secure` feature.
+    ///
+    /// A server that ignores SASL fails the start, unless a client certificate already gives the connection
+    /// an identity.
     pub fn sasl(self, sasl: ZooKeeperSasl) -> Self {
         Self { sasl: Some(sasl), ..self }
     }
