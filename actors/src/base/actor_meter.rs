@@ -20,7 +20,8 @@ use crate::base::sync::lock;
 /// instances.
 ///
 /// Only [`waiting`](Self::waiting) can fall. Each duration includes what is still in progress, so it keeps
-/// growing while the actor hangs. Requests for the status are not counted.
+/// growing while the actor hangs. Requests for the status, such as probes and scrapes, are not counted.
+/// Neither are the application's own messages, whether to its actors or to `ConsumerHandle::address`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ActorMetrics {
@@ -31,12 +32,18 @@ pub struct ActorMetrics {
     pub messages: u64,
     /// The messages that Troupe has sent to the actor, and that it has not taken yet. For a handler, the
     /// fetched records that it has not received yet, estimated from their offsets.
+    ///
+    /// That estimate is made once per turn, and is too high for a compacted topic. It omits the records that
+    /// wait for their key or in a gathering batch. In a share group, each stream shows an equal part.
+    ///
+    /// A handler that blocks its thread also holds up its `stream-queue`, whose messages then wait although
+    /// it is not busy.
     pub waiting: u64,
     /// The sum of the time that all messages have waited. Divide it by [`messages`](Self::messages) for the
     /// mean.
     pub mailbox_time: Duration,
     /// The time for which the actor has run on its thread. For a handler, the time for which it has had a
-    /// call in progress.
+    /// call in progress. With `send_to`, a call includes its wait in the actor's mailbox.
     pub busy_time: Duration,
     /// The requests that the actor has sent to ZooKeeper or to a broker.
     pub server_requests: u64,

@@ -111,6 +111,9 @@ impl Subscription {
     /// `createMessageStreamsByFilter`. All matching topics share the streams. A topic created while the
     /// member runs is read from its beginning. Internal topics are excluded unless `exclude.internal.topics`
     /// is false.
+    ///
+    /// A member has at most one filter, and finds new topics within `troupe.filter.max.age.ms`. Outside a
+    /// ZooKeeper group, it can also have named topics and retry topics, which the filter leaves out.
     pub fn matching(filter: TopicFilter) -> Self {
         Self::of(Topics::Matching(filter))
     }
@@ -175,7 +178,8 @@ impl<D: Decoder> Subscription<D> {
     /// rebalance, a shutdown nor other partitions.
     ///
     /// A record without a timestamp, as before Kafka 0.10, or dated in the future waits one delay from when
-    /// its partition's owner first saw it. The topic's `retention.ms` must be well above the delay.
+    /// its partition's owner first saw it, and up to 5 s and a sixteenth of the delay more. The topic's
+    /// `retention.ms` must be well above the delay.
     ///
     /// The start refuses a delay above 365 days, in a share group, with `handle_state`, in a source of
     /// `fed_by`, and with [`pull`](Self::pull) or [`pull_with_acks`](Self::pull_with_acks).
@@ -187,6 +191,15 @@ impl<D: Decoder> Subscription<D> {
     /// let signups =
     ///     Subscription::topic("signups").delay(Duration::from_secs(900)).handle_async(send_welcome);
     /// ```
+    ///
+    /// - If the writer's clock was 10 s behind, its record comes 10 s early.
+    /// - A job and `caught_up` wait for a delayed record, and `Status::delayed` has the time that is left.
+    ///   The record counts in the lag in records at once, but in the lag in seconds and the alert
+    ///   `TroupeRecordsLate` only from when it is due.
+    /// - Each partition waits with its next batch in memory. If those batches exceed
+    ///   `troupe.queued.max.bytes`, some are dropped and fetched again when they are due.
+    /// - In a test, give a `TestRecord` the timestamp -1, so that it waits one delay from when it is
+    ///   produced.
     pub fn delay(mut self, age: Duration) -> Self {
         self.handling.delay = Some(age);
         self
@@ -235,6 +248,11 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// A pull waits while `troupe.pull.max.open.records` are unacknowledged, so keep that property at or
     /// above the number of records that the loop collects.
+    ///
+    /// [`pull`](Self::pull) with `enable.auto.offset.store=false` is no substitute. Until its loop has called
+    /// `ack` or taken a token, the member's seeks and offset resets acknowledge the open records. So do its
+    /// pulls at `troupe.pull.max.open.records`, or with exactly once at `troupe.output.max.bytes`. The member
+    /// warns of such a loop after 10 s or 1,000 open records, and at the shutdown.
     pub fn pull_with_acks(self) -> Subscribed {
         Subscribed { needs_acks: true, ..self.pull() }
     }
@@ -248,6 +266,11 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// Records bypass the actor's mailbox, which keeps delivery cheap. Other messages in the mailbox are
     /// processed every 256 records or 100 ms, and whenever the handler awaits.
+    ///
+    /// A panic is a failed attempt at its record, with the reason `the handler panicked: <message>`, and the
+    /// actor is replaced at once. An end during the actor's only call
+    /// counts against that call. If the actor keeps ending outside its concurrent calls, their records begin
+    /// to run alone after `troupe.handler.stuck.ms`, so that the cause is found.
     pub fn handle<H>(
         self,
         make: impl Fn() -> H + Send + Sync + 'static, // creates an actor; for a function, use `handle_async`
@@ -325,8 +348,8 @@ impl<D: Decoder> Subscription<D> {
 
     /// Gathers the records of all partitions of a stream into batches, and handles them with actors created
     /// as in [`handle`](Self::handle). The handler has one batch, or [several](Gather::in_flight), while the
-    /// next gathers. A revocation or a shutdown delivers the gathered records at once, within
-    /// `troupe.drain.timeout.ms`.
+    /// next gathers. A revocation, a seek or a shutdown delivers the gathered records at once, within
+    /// `troupe.drain.timeout.ms`. Those of a lost or paused partition are fetched again.
     ///
     /// `Ok` acknowledges the whole batch. After an error nothing is acknowledged, so store a batch in one
     /// transaction, or in a way that tolerates repeats.
@@ -383,9 +406,9 @@ impl<D: Decoder> Subscription<D> {
     /// failure policy. Each stream sends the actor one [`Attach`] message, and another after a restart by an
     /// actix `Supervisor`.
     ///
-    /// The streams take turns of 100 ms, between which the actor's thread runs its timers and sockets. A
-    /// panic or a stop inside a call is a failed attempt at that record alone, and the other streams' calls
-    /// are repeated.
+    /// The streams of all attached actors on a thread share turns of 100 ms, between which that thread runs
+    /// its timers and sockets, and continues the calls that await. A panic or a stop inside a call is a
+    /// failed attempt at that record alone, and the other streams' calls are repeated.
     ///
     /// Troupe neither stops nor restarts the actor. If it ends, its streams stop, no further record is
     /// acknowledged, and the partitions are reported as failed, until
@@ -424,6 +447,10 @@ impl<D: Decoder> Subscription<D> {
     /// let orders = Subscription::topic("orders").attach_to(counter.clone());
     /// # });
     /// ```
+    ///
+    /// An end outside all calls, as in `ctx.spawn`, counts against no record. A record whose call it cancels
+    /// is retried as after a transient error: with a backoff, without a limit, and named by health if that
+    /// lasts. From the third such end, the record runs alone.
     pub fn attach_to<A>(self, actor: Addr<A>) -> Subscribed
     where
         A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
@@ -450,6 +477,18 @@ impl<D: Decoder> Subscription<D> {
     /// [`replace_recipient`](crate::ConsumerHandle::replace_recipient) gives them a new one. An actix
     /// `Supervisor` restarts an actor after `ctx.stop()`, but not after a panic, which also ends the
     /// supervisor and closes the mailbox.
+    ///
+    /// The streams let the mailbox run empty whenever the other work of the actor's thread has waited.
+    ///
+    /// # Finding the record that ends the actor
+    /// Troupe sees only that messages have no reply, and Rust prints the panic to standard error. The
+    /// unanswered records then run alone, and another end counts against the record that is running. The log
+    /// has a warning once other calls have waited 5 s for that. They do not wait for a record that is skipped
+    /// or revoked.
+    ///
+    /// If an end has cancelled several calls, their records first run once more as usual, so an actor that
+    /// restarts now and then stays concurrent. For an actor that must be replaced, that applies from nine
+    /// calls on. More than eight records are narrowed down in groups before they run alone.
     pub fn send_to(mut self, recipient: Recipient<Record<D::Output>>) -> Subscribed
     where
         D::Output: Send,

@@ -81,12 +81,16 @@ impl ConsumerHandle {
     /// Troupe cannot see why such an actor has ended. The new actor therefore receives each unanswered record
     /// alone. If it ends then too, that counts as a failed attempt at the record. When the retries are used
     /// up, the failure policy gives the record up as after a [permanent](crate::HandlerError::permanent)
-    /// error.
+    /// error, so it passes through no retry topic.
     ///
     /// An actor that still runs can be replaced once it has dropped a record without a reply, as a
     /// `SyncArbiter` does when a panic ends one of its threads.
     /// [`SharedActorMetrics::unanswered`](crate::consumer_system::SharedActorMetrics::unanswered) counts such
-    /// records. The old actor finishes the records that it already has.
+    /// records, and the log has a warning. The old actor finishes the records that it already has.
+    ///
+    /// Behind a mailbox that stays open, a record's first panic also counts as an attempt if it has cancelled
+    /// no other call, and the record has since panicked twice alone. A bad record under `retry(2)` then costs
+    /// a pool three threads.
     ///
     /// # Errors
     /// See [`replace_actor`](Self::replace_actor).

@@ -230,6 +230,12 @@ impl Builder {
     /// The member then uses the range assignor, and the start refuses a setting that selects another. If the
     /// topics' partition counts differ or the group separates their partitions, the member logs an error and
     /// is failing after 15 s, but keeps delivering. The topics' retry topics belong to the set.
+    ///
+    /// | Group | The start refuses |
+    /// |---|---|
+    /// | Classic protocol | A `partition.assignment.strategy` that does not begin with `range` |
+    /// | KIP-848 | Another `group.remote.assignor` than `range` |
+    /// | ZooKeeper | `roundrobin`, unequal numbers of streams, and a bridge |
     pub fn co_partitioned(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.co_partitioned.push(CoPartitioned::new(topics.into_iter().map(Into::into).collect()));
         self
@@ -253,7 +259,8 @@ impl Builder {
     }
 
     /// Sets how long new partitions wait for the rebalance listener (default 30 s) before they start anyway,
-    /// with a warning. A longer timeout leaves more time to load state, but lets a hung listener block the
+    /// with a warning. The member is then failing, and a job and `caught_up` wait until the listener has
+    /// answered. A longer timeout leaves more time to load state, but lets a hung listener block the
     /// partitions for longer. Releases use `troupe.drain.timeout.ms` instead, because other members wait for
     /// them.
     ///

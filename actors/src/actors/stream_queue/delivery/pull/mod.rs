@@ -54,6 +54,12 @@ const QUEUE_RESTART_DELAY: Duration = Duration::from_millis(20);
 /// To retry a record, [`seek`](Self::seek) to it. Use [`blocking`](Self::blocking) on threads without a
 /// runtime, and [`next_batch`](Self::next_batch) for throughput.
 ///
+/// A revocation or a shutdown waits up to `troupe.drain.timeout.ms` for the record that the loop holds, even
+/// if that record is committed. `ConsumerHandle::seek` waits for it only if it is not. The next pull, `ack`
+/// or dropping the stream ends the wait. If only committed records remain at the timeout, the member warns,
+/// and the shutdown's outcome is complete. With `pull_with_acks`, the member waits for tokens, and for a loop
+/// that is between two pulls. The outcome lists the records that stay open, in `open_records`.
+///
 /// # Cancel safety
 /// `next()` and `next_batch` are safe to use in `select!` or under a timeout. Dropping their future loses no
 /// record, and acknowledges only records returned earlier. Dropping the stream itself does not acknowledge
