@@ -27,8 +27,8 @@ pub struct Cell {
 
 pub fn cells() -> Vec<Cell> {
     let page = include_str!("../../../../docs/ways-to-consume.md");
-    let rows =
-        page.lines().skip_while(|line| !line.starts_with("| Job |")).take_while(|line| line.starts_with('|'));
+    let rows = page.lines().skip_while(|line| !line.starts_with('|'));
+    let rows = rows.take_while(|line| line.starts_with('|'));
     let rows: Vec<Vec<_>> =
         rows.map(|row| row.trim_matches('|').split('|').map(str::trim).collect()).collect();
     let mut cells = Vec::new();
@@ -36,7 +36,7 @@ pub fn cells() -> Vec<Cell> {
         for mode in row[1].split(", ") {
             let way = Way::ALL.into_iter().find(|way| name_in_manual(*way) == mode).expect(mode);
 
-            // the features follow the job, the modes and the cost
+            // the features follow the purpose, the modes and the cost
             for (&feature, &verdict) in rows[0].iter().zip(row).skip(3) {
                 let worker =
                     Worker { hangs: feature == "`timeout`" && verdict == "Yes", ..Worker::default() };
