@@ -25,7 +25,8 @@ use crate::system::consumer_system::{ConsumerSystem, Offsets};
 ///
 /// Use it with `enable.auto.commit=false`, and give every buffer of the member such a handle. Keep the handle
 /// with its buffer: when both are dropped, as by a panic of their actor, the next flush of any buffer has the
-/// unstored records delivered again. Clones stand for the same buffer.
+/// unstored records delivered again. Until that redelivery has caught up, a seek skips none of its records,
+/// unless one of them is failing. Clones stand for the same buffer.
 #[derive(Clone, Debug)]
 pub struct BufferOffsets {
     offsets: Offsets,
