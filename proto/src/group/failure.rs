@@ -29,6 +29,10 @@ pub enum Then {
     Skip,
     /// Write the record, its origin and the error to this topic. No commit passes the record until that is
     /// stored.
+    ///
+    /// A dead letter that is too large is tried with gzip, and then with its error cut to 128 bytes and an
+    /// envelope's key replaced by `topic-partition@offset`. After that, [`FailurePolicy::rejected_output`]
+    /// applies, which can name a topic with a higher limit.
     DeadLetter(Arc<str>),
 }
 
@@ -206,7 +210,10 @@ impl FailurePolicy {
     ///
     /// Without transactions, the record's other output can still be stored. A batch handler or a partition's
     /// actor, and any handler with transactions, receives the partition's other uncommitted records again. A
-    /// missing topic or ACL is no fault of a record, and always makes the partition wait.
+    /// missing topic, partition or ACL is no fault of a record, and always makes the partition wait.
+    ///
+    /// Each partition gives up one record at a time. With transactions, output that is too large is first
+    /// tried with gzip.
     ///
     /// This never applies to a total, which is the output of several records. See
     /// [`discard_rejected_totals`](Self::discard_rejected_totals).
@@ -215,9 +222,9 @@ impl FailurePolicy {
         self
     }
 
-    /// Drops a total that its topic rejects, and logs and counts it. **The records in that total are
-    /// committed without it.** By default the partition waits, until the topic accepts the total or an
-    /// operator discards it.
+    /// Drops a total that its topic rejects, logs that as an error, and counts it in
+    /// `troupe_output_discarded_records_total`. **The records in that total are committed without it.** By
+    /// default the partition waits, until the topic accepts the total or an operator discards it.
     ///
     /// A total is output of `PartitionClaim::emit` or `Output::emit_total`, or other output of a partition's
     /// actor that may be the result of several deferred records. Other totals of the same window are still
@@ -232,8 +239,10 @@ impl FailurePolicy {
     /// letters. There is no limit by default. The start refuses a limit unless `records` is at least 1 and
     /// below `of`.
     ///
-    /// A record of a retry topic counts in the partition from which it came. Each member keeps its own count,
-    /// which begins again when the stopped partition is resumed.
+    /// The count includes undecodable records, records with rejected output, and each record of a failed
+    /// batch. A record of a retry topic counts in the partition from which it came. Each member keeps its own
+    /// count, which begins again after a restart, with a new owner, and when the stopped partition is
+    /// resumed.
     pub fn give_up_at_most(mut self, records: u32, of: u32) -> Self {
         self.limit = Some((records, of));
         self
@@ -243,9 +252,16 @@ impl FailurePolicy {
     /// partition continues. **Later records overtake it**, even those with the same key. If their order
     /// matters, mark the error with `.transient()`, which retries the record in place.
     ///
-    /// The member reads the topics with the same decoder, handler and retries. [`then`](Self::then) applies
-    /// after the last topic, and at once to a permanent error. The topics must exist, belong to this
-    /// subscription and group alone, and keep records for longer than their delay. They need Kafka 0.11.
+    /// The member reads the topics with the same decoder, handler, retries and number of streams, always from
+    /// their beginning and as `read_committed`. [`then`](Self::then) applies after the last topic, and at
+    /// once to a permanent error.
+    ///
+    /// The topics must exist, belong to this subscription and group alone, and keep records for longer than
+    /// their delay. They need Kafka 0.11. The start logs an error for a topic that is compacted or whose
+    /// `retention.ms` is too short. A record of another group is skipped, logged as an error and counted.
+    ///
+    /// A record waits as with `Subscription::delay`, so it holds up neither health, a rebalance nor a
+    /// shutdown. Rebalance listeners, `pause_topic` and `seek` treat a retry topic like any other.
     pub fn retry_topics<T: Into<Arc<str>>>(
         mut self,
         topics: impl IntoIterator<Item = (T, Duration)>,

@@ -26,8 +26,8 @@ impl ErrorKind {
 /// `anyhow::Error` or their own error type.
 ///
 /// The failure policy finds the mark anywhere in an error's chain of causes, so the mark survives
-/// `.context(..)` and `#[from]`. It does not survive a conversion to text. If the chain has several marks,
-/// the outermost applies.
+/// `.context(..)`, `#[from]` and [`HandlerError::at`]. It does not survive a conversion to text. If the chain
+/// has several marks, the outermost applies.
 #[derive(Debug)]
 pub struct MarkedError(Mark);
 

@@ -83,19 +83,21 @@ struct Skip {
 impl ConsumerHandle {
     /// Gives up the record at `offset`, and resumes its partition. The record must have failed, have output
     /// that its topic refuses, be too large to fetch, or be delivered and unacknowledged. It is logged, and
-    /// counts among its stream's skipped records.
+    /// counts among its stream's skipped records. If a batch has failed as a whole, any of its records can be
+    /// skipped.
     ///
     /// No other record is lost. The call waits up to `troupe.drain.timeout.ms` for running handlers, and
     /// delivery then restarts at the first record that could not be committed, so later ones can repeat. A
     /// partition's actor is recreated, and does not receive the record even if it starts at an earlier
-    /// offset.
+    /// offset. A skip cancels a hung call only in a partition's actor, so other handlers need a `timeout`.
     ///
     /// Only this member knows of the skip. If the partition moves before a commit has passed the record, or
     /// if the next owner's actor starts before it, the record is delivered again.
     ///
     /// # Errors
     /// Returns [`SkipError`] if this member does not own the partition, or the record does not hold it up. A
-    /// repeated call therefore changes nothing.
+    /// repeated call therefore changes nothing. A record that has succeeded holds up nothing, even if no
+    /// commit has passed it yet.
     pub async fn skip(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SkipError> {
         let partition = TopicPartition::new(topic, partition);
         let skip = Skip { partition: partition.clone(), offset };

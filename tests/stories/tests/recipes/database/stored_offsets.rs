@@ -248,7 +248,7 @@ recipe! {
 }
 
 recipe! {
-    /// failures.md, "Waiting for a dead letter": with `on_assigned`, a partition waits even if the property is `false`.
+    /// configuration.md, `troupe.dead.letters.wait`: with `on_assigned`, a partition waits even if that is `false`.
     not_waiting_for_letters,
     Recipe {
         simulation: |group| Sink::NotWaitingForLetters.simulation(group),

@@ -106,7 +106,7 @@ mistake! {
 }
 
 mistake! {
-    /// exactly-once.md, "What is not covered": with transactions, later records do not wait for a letter by default.
+    /// failures.md, "Waiting for a dead letter": with transactions, later records do not wait for a letter by default.
     an_offset_that_passes_an_aborted_letter,
     Mistake {
         wrong: storing(TRANSACTIONS, Offsets::Undeclared, Group::Cooperative),
