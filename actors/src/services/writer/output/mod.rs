@@ -30,6 +30,10 @@ use crate::data::traces::{Conventions, SendSpan};
 ///     }))
 /// }
 /// ```
+///
+/// Partitions that are added to a topic are used within a minute, and a batch that exceeds its topic's limit
+/// is split. A broker that refuses compression gets uncompressed batches, and one that refuses a new producer
+/// epoch gets a new producer id. All this holds for a `Producer` too.
 #[derive(Clone)]
 pub struct Output(Arc<Shared>);
 
@@ -62,6 +66,9 @@ impl Output {
     /// trace unless it has a `traceparent` header. With `troupe.exactly.once`, the record and `input`'s
     /// offset are committed in one transaction. In a share group, `input` is accepted once the record is
     /// stored.
+    ///
+    /// A rebalance, a seek and a shutdown wait for the record within `troupe.drain.timeout.ms`, and a commit
+    /// that you request waits up to 30 s.
     ///
     /// # Errors
     /// Fails if the record is invalid or exceeds `troupe.output.record.max.bytes`, if `input` is already

@@ -163,7 +163,7 @@ mistake! {
 }
 
 mistake! {
-    /// database.md, "What both need": tell a bad record from an outage.
+    /// database.md, "What all need": tell a bad record from an outage.
     blaming_errors,
     Mistake {
         wrong: Sink::BlamingErrors.simulation(Group::Consumer),
@@ -175,7 +175,7 @@ mistake! {
 }
 
 mistake! {
-    /// database.md, "What both need": blame no record for a timeout.
+    /// database.md, "What all need": blame no record for a timeout.
     blaming_timeouts,
     Mistake {
         wrong: Sink::BlamingTimeouts.simulation(Group::Cooperative),
@@ -187,7 +187,7 @@ mistake! {
 }
 
 mistake! {
-    /// database.md, "If the topic is recreated": start a new table for the unique keys.
+    /// database.md, "If offsets are used again": start a new table for the unique keys.
     table_of_deleted_topic,
     Mistake {
         wrong: Sink::WithTableOfDeletedTopic.simulation(Group::Cooperative),
