@@ -1,7 +1,7 @@
 //! The name, type, labels and help text of every series.
 //!
-//! A value can only be emitted for a constant of this file, so no series lacks its help text. The tables of
-//! `docs/metrics.md` are generated from it.
+//! A value can only be emitted for a constant of this file, so no series lacks its help text. The rows of
+//! `docs/metrics.md` are generated from it. That page groups them by subject, so add a new series' row there.
 
 /// What Prometheus and the metrics page say about one series.
 #[derive(Clone, Copy)]
@@ -30,9 +30,9 @@ pub(super) struct Gauge(pub(super) Series);
 
 pub(super) struct Histogram(pub(super) Series);
 
-/// The series of one table of the metrics page, in its order.
+/// A named part of the catalog.
 pub(super) struct Table {
-    /// The name by which the page refers to the table.
+    /// The name by which the test of the metrics page refers to the table.
     #[cfg_attr(not(test), expect(dead_code, reason = "only the metrics page needs it"))]
     pub(super) name: &'static str,
     pub(super) series: &'static [Series],
@@ -41,13 +41,13 @@ pub(super) struct Table {
 /// Declares a typed constant for each series, and [`TABLES`] with all of them.
 ///
 /// ```text
-/// "name of a table on the metrics page" {
+/// "name of a table" {
 ///     CONSTANT: Kind "name_of_the_series" [label, label]
 ///         "Help text";
 /// }
 /// ```
 ///
-/// `Kind` is `Counter`, `Gauge` or `Histogram`. The order of the entries is that of the page.
+/// `Kind` is `Counter`, `Gauge` or `Histogram`.
 macro_rules! catalog {
     ($(
         $table:literal {$(
@@ -374,7 +374,7 @@ catalog! {
     }
 }
 
-/// Every series, in the order of the metrics page.
+/// Every series, in the order of the catalog.
 pub(super) fn all() -> impl Iterator<Item = &'static Series> {
     TABLES.iter().flat_map(|table| table.series)
 }

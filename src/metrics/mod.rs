@@ -59,7 +59,8 @@ pub async fn scrape_with_producers(
     render_with(&snapshots, &details, producers, &[])
 }
 
-/// Records a status, including its added members, with the current recorder of the `metrics` crate.
+/// Records a status, including its added members, with the current recorder of the `metrics` crate. A
+/// histogram's `_bucket` and `_count` are recorded as counters, and its `_sum` as a gauge.
 pub fn emit_status(status: &Status) {
     record(from_ref(&status.snapshot), from_ref(status), Backslashes::Kept);
 

@@ -1,34 +1,51 @@
-//! Generates the tables of `docs/metrics.md` from the catalog.
+//! Generates the rows of `docs/metrics.md` from the catalog. The page itself decides where each row stands.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::catalog::{self, Table};
+use super::catalog::{self, Series};
 
-const END_MARK: &str = "<!-- end of the generated part -->";
+/// The name of the series whose row this line is.
+fn name_in(line: &str) -> Option<&str> {
+    let name = line.strip_prefix("| `")?.split('`').next()?;
+    name.starts_with("troupe_").then_some(name)
+}
 
-fn markdown(table: &Table) -> String {
-    let mut text = "| Series | Type | Labels | Help |\n|---|---|---|---|\n".to_owned();
+fn row(series: &Series) -> String {
+    let kind = format!("{:?}", series.kind).to_lowercase();
+    let labels = Vec::from_iter(series.labels.iter().map(|label| format!("`{label}`"))).join(", ");
 
-    for series in table.series {
-        let kind = format!("{:?}", series.kind).to_lowercase();
-        let labels = Vec::from_iter(series.labels.iter().map(|label| format!("`{label}`"))).join(", ");
-        text += &format!("| `{}` | {kind} | {labels} | {} |\n", series.name, series.help);
+    format!("| `{}` | {kind} | {labels} | {} |", series.name, series.help)
+}
+
+/// Returns the page with the catalog's text in each row of a series.
+fn with_current_rows(page: &str) -> String {
+    let mut current = String::new();
+
+    for line in page.lines() {
+        match name_in(line) {
+            Some(name) => {
+                let series = catalog::all().find(|series| series.name == name);
+                current += &row(series.unwrap_or_else(|| panic!("the catalog has no series {name}")));
+            }
+            None => current += line,
+        }
+        current.push('\n');
     }
 
-    text
+    current
 }
 
 #[test]
 fn the_metrics_page_lists_the_catalog() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/metrics.md");
-    let mut page = std::fs::read_to_string(&path).unwrap();
+    let page = with_current_rows(&std::fs::read_to_string(&path).unwrap());
 
     for table in catalog::TABLES {
-        let mark = format!("<!-- generated from the catalog: {} -->\n", table.name);
-        let start = page.find(&mark).expect(&mark) + mark.len();
-        let end = start + page[start..].find(END_MARK).unwrap();
-        page.replace_range(start..end, &format!("\n{}\n", markdown(table)));
+        for series in table.series {
+            let rows = page.lines().filter(|line| name_in(line) == Some(series.name)).count();
+            assert_eq!(rows, 1, "docs/metrics.md needs this {} series once:\n{}", table.name, row(series));
+        }
     }
 
     if std::env::var_os("TROUPE_UPDATE_DOCS").is_some() {

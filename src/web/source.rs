@@ -43,7 +43,9 @@ pub struct Observation {
 
 impl Observation {
     /// Creates an observation from a snapshot alone. The dashboard then does not show the age of the lag, and
-    /// does not recognise a member without ZooKeeper in the group view.
+    /// does not recognise a member without ZooKeeper in the group view. `/metrics` lacks the series that need
+    /// the other fields of a [`Status`], such as those of faults, handler calls, the lag in seconds, offset
+    /// resets, broker and share groups, actors' mailboxes, output, tables and durable state.
     pub fn new(status: StatusSnapshot, group: Option<GroupView>) -> Self {
         Self { status, group, details: Vec::new() }
     }
