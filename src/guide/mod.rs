@@ -28,7 +28,7 @@
 //! | For | Read |
 //! |---|---|
 //! | Handlers | [Ways to consume](self::ways_to_consume) · [Compiler errors](self::compiler_errors) |
-//! | Kinds of group | [ZooKeeper groups](self::zookeeper_groups) · [Broker groups](self::broker_groups) |
+//! | Groups | [Kinds of group](self::kinds_of_group) · [ZooKeeper groups](self::zookeeper_groups) · [Broker groups](self::broker_groups) |
 //! | Settings | [Configuration](self::configuration) · [Input files](self::input_files) |
 //! | Production | [Operations](self::operations) · [Metrics](self::metrics) · [Tools](self::tools) · [Replacing Kafka's scripts](self::old_scripts) |
 //! | Terms | [Glossary](self::glossary) |
@@ -100,6 +100,8 @@ guides! {
     input_files: "input-files.md",
     /// JSON keys and values that are checked against the schemas of a registry.
     json_schema: "json-schema.md",
+    /// Which kind of group to choose, with the features of each and the brokers that it needs.
+    kinds_of_group: "kinds-of-group.md",
     /// Every Prometheus series.
     metrics: "metrics.md",
     /// Moving a group between consumers, offset stores and clusters.

@@ -14,6 +14,7 @@ mod guarantees;
 mod handlers;
 mod harness;
 mod json_schema;
+mod kinds_of_group;
 mod metrics;
 mod migration;
 mod operations;

@@ -7,6 +7,8 @@ use super::AssignmentStrategy;
 const JAVA_PACKAGE: &str = "org.apache.kafka.clients.consumer.";
 
 /// How the leader of a broker group assigns partitions: an entry of `partition.assignment.strategy`.
+///
+/// `Range` and `RoundRobin` give the same results as Java's. No assignor considers racks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Assignor {
@@ -15,7 +17,7 @@ pub enum Assignor {
     /// `roundrobin`, Java's `RoundRobinAssignor`: assigns all partitions of all topics in turn.
     RoundRobin,
     /// `cooperative-sticky`, Java's `CooperativeStickyAssignor`: moves few partitions, while the others keep
-    /// flowing.
+    /// flowing. Its result is at least as even as Java's, and it moves more partitions only to be more even.
     CooperativeSticky,
 }
 

@@ -68,6 +68,10 @@ choice! {
         /// `classic`: one member assigns the partitions, through JoinGroup and SyncGroup.
         Classic = "classic",
         /// `consumer`: the broker assigns the partitions (KIP-848). Requires Kafka 4.0 or later.
+        ///
+        /// A coordinator of Kafka 4.1 refuses a member that rejoins (error 110 or 111) until its old session
+        /// has expired there. A long outage of the coordinator can therefore pause the group for one more
+        /// session timeout.
         Consumer = "consumer",
     }
 }

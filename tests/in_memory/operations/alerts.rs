@@ -4,7 +4,7 @@ use kafka_troupe::state::{Changelog, State, Timer};
 use kafka_troupe::{Flush, Outgoing, Output, metrics};
 
 use crate::harness::*;
-use crate::zookeeper_groups::features::{cluster_of, columns};
+use crate::kinds_of_group::{cluster_of, columns};
 
 const RULES: &str = include_str!("../../../docs/alerts.yml");
 

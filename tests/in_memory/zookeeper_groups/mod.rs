@@ -1,7 +1,6 @@
 //! Groups that ZooKeeper coordinates.
 
-pub mod features;
 mod kafka_offsets;
+mod members;
 mod metadata_mode;
-mod old_brokers;
 mod scale;

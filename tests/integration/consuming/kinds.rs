@@ -1,6 +1,6 @@
 //! The manual's table of features by kind of group, for ZooKeeper groups on real old brokers.
 
-#[path = "../../in_memory/zookeeper_groups/features/table.rs"]
+#[path = "../../in_memory/kinds_of_group/table.rs"]
 mod table;
 
 use futures_util::StreamExt as _;

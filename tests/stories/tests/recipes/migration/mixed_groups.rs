@@ -1,4 +1,4 @@
-//! migration.md and broker-groups.md: a group whose members have two configurations.
+//! migration.md and kinds-of-group.md: a group whose members have two configurations.
 
 use kafka_troupe::testkit::{Fault, Simulation, TestCluster};
 use kafka_troupe::{Subscription, TopicPartition};
@@ -133,7 +133,7 @@ mistake! {
 }
 
 mistake! {
-    /// broker-groups.md: a ZooKeeper group and a broker group of the same name each read every partition.
+    /// kinds-of-group.md: a ZooKeeper group and a broker group of the same name each read every partition.
     a_member_that_leaves_zookeeper_without_a_bridge,
     Mistake {
         wrong: with_clean_stops([STEP_1, BROKER_GROUP]),
@@ -145,7 +145,8 @@ mistake! {
 }
 
 mistake! {
-    /// migration.md, "Limits of a move": a client that joins the broker group too early reads partitions twice.
+    /// migration.md, "Limits of a move": a client that joins the broker group too early reads partitions
+    /// twice.
     a_client_that_joins_before_the_switch,
     Mistake {
         wrong: with_clean_stops([BRIDGE, BROKER_GROUP]),
@@ -169,7 +170,8 @@ mistake! {
 }
 
 mistake! {
-    /// migration.md, the check for 3 to 2, and zookeeper-groups.md, "Resets": larger offsets in ZooKeeper undo a reset.
+    /// migration.md, the check for 3 to 2, and zookeeper-groups.md, "Resets": larger offsets in ZooKeeper
+    /// undo a reset.
     larger_offsets_in_zookeeper,
     Mistake {
         wrong: mixed_group([STEP_2, STEP_2], Stops::Clean, Leftovers::InZooKeeper),

@@ -1,5 +1,6 @@
-//! The manual's table of features by kind of group.
+//! The manual's table of features by kind of group, and brokers before Kafka 0.11.
 
+mod old_brokers;
 mod table;
 
 use std::collections::BTreeSet;

@@ -40,7 +40,7 @@ pub struct Cell {
 }
 
 pub fn cells() -> Vec<Cell> {
-    let page = include_str!("../../../../docs/zookeeper-groups.md");
+    let page = include_str!("../../../docs/kinds-of-group.md");
     let lines = page.lines().skip_while(|line| !line.starts_with("| Feature |"));
     let lines = lines.take_while(|line| line.starts_with('|'));
     let rows =
