@@ -29,6 +29,10 @@ pub struct SharePartitionStatus {
     /// Whether the partition is assigned to the member now.
     pub is_assigned: bool,
     /// The records whose locks the member holds now.
+    ///
+    /// In a compacted topic, they can exceed the member's limit. To cross a gap of empty offsets, the member
+    /// asks for more records, and gets them if another member has crossed the gap first. For a gap of 800,
+    /// that is up to 100 more records, or 800 if the member believed that it was alone.
     pub locked: u64,
     /// The records that the whole group has yet to finish, read every 10 s; `None` while it is unknown.
     pub lag: Option<u64>,
@@ -46,6 +50,11 @@ pub struct SharePartitionStatus {
     pub released: u64,
     /// The records that the member has left to other members, because its handlers could not begin them in
     /// time. This uses up their first delivery. They are not among the `released` ones.
+    ///
+    /// A member returns records within a second, the lowest offsets first. It returns only first deliveries
+    /// that no handler has had, and none of a paused or stopped partition except at a shutdown. It returns at
+    /// most a 32nd of what it has finished. From 2,000 records per fetch, the brokers add the rest of a
+    /// batch, which the member can return too.
     pub returned: u64,
     /// The renewals that the broker has confirmed, counted per record.
     pub renewed: u64,

@@ -101,7 +101,8 @@ impl MoveStep {
 pub enum MoveBlocker {
     /// Bridges have used the group, but this ZooKeeper does not have it.
     OtherZooKeeper,
-    /// A member in ZooKeeper is not a bridge.
+    /// A member in ZooKeeper is not a bridge. After the switch to the brokers, such a Troupe member keeps its
+    /// partitions and claims no more, and a Scala member releases them.
     NotBridge {
         /// The consumer id.
         member: String,
@@ -113,12 +114,13 @@ pub enum MoveBlocker {
         /// The member's `client.id`.
         client_id: String,
     },
-    /// A bridge has not confirmed that it follows the brokers' assignment.
+    /// A bridge has not confirmed that it follows the brokers' assignment. It keeps reading, but takes no
+    /// further partitions. Its health has the cause.
     NotJoined {
         /// The consumer id.
         member: String,
     },
-    /// A bridge has not left the broker group.
+    /// A bridge has not left the broker group. It keeps reading, but takes no further partitions.
     NotLeft {
         /// The consumer id.
         member: String,
@@ -129,6 +131,7 @@ pub enum MoveBlocker {
         partition: TopicPartition,
     },
     /// No bridge subscribes to the partition, and the move would change the offset from which it resumes.
+    /// This blocks the move of an empty group, and is only a warning in a running one.
     OffsetsDiffer {
         /// The partition.
         partition: TopicPartition,
@@ -140,7 +143,9 @@ pub enum MoveBlocker {
 }
 
 impl MoveBlocker {
-    /// The machine-readable name of the variant, in snake case.
+    /// The machine-readable name of the variant, which is the `reason` in the JSON of `troupe groups move`:
+    /// `other_zookeeper`, `not_bridge`, `outsider`, `not_joined`, `not_left`, `not_committed` or
+    /// `offsets_differ`.
     pub fn name(&self) -> &'static str {
         match self {
             Self::OtherZooKeeper => "other_zookeeper",

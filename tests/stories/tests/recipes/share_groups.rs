@@ -115,7 +115,8 @@ mistake! {
     }
 }
 
-/// The bad job ends its process at each delivery. Any other fault could cost a good job, so the stories have none.
+/// The bad job ends its process at each delivery. Any other fault could cost a good job, so the stories have
+/// none.
 fn crashing(delivery_limit: &'static str, group: Group) -> Simulation {
     let simulation = Simulation::new(async move |run| {
         let cluster = run.cluster(group.cluster(3).topic("jobs", 1).topic("jobs.dead", 1));
@@ -144,7 +145,8 @@ fn crashing(delivery_limit: &'static str, group: Group) -> Simulation {
 }
 
 recipe! {
-    /// share-groups.md, "A job that crashes its worker": the good jobs succeed, and the broker drops only the fatal one.
+    /// share-groups.md, "A record that crashes its worker": the good jobs succeed, and the broker drops only
+    /// the fatal one.
     a_job_that_crashes_its_worker,
     Recipe {
         simulation: |group| crashing("5", group),
@@ -154,7 +156,8 @@ recipe! {
 }
 
 mistake! {
-    /// share-groups.md, "A job that crashes its worker": with a limit of 2, the jobs behind the fatal one are dropped.
+    /// share-groups.md, "A record that crashes its worker": with a limit of 2, the jobs behind the fatal one
+    /// are dropped.
     a_limit_of_two_deliveries,
     Mistake {
         wrong: crashing("2", Group::Share),
@@ -165,7 +168,7 @@ mistake! {
     }
 }
 
-/// share-groups.md, "A job that crashes its worker": the fatal job waits while a good one is retried.
+/// share-groups.md, "A record that crashes its worker": the fatal job waits while a good one is retried.
 #[test]
 fn a_short_outage_does_not_let_the_fatal_job_take_a_good_one_with_it() {
     let outage: String = (1..=6).map(|ordinal| format!(" failed-effect/before/finish/4/{ordinal}")).collect();

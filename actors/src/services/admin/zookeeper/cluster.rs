@@ -21,6 +21,18 @@ impl ZooKeeperAdmin {
     /// Checks that `kafka` reaches the cluster that the group's offsets refer to. Call it before you write
     /// offsets that are derived from those brokers.
     ///
+    /// Members make the same check. The group's cluster id is in `/consumers/<group>/cluster`, where members
+    /// with `bootstrap.servers` record it, or else in Kafka's `/cluster/id`. A group without a recorded id
+    /// gets one from the first member that finds one of its topics. Until then, the brokers are accepted if
+    /// they have a topic id that the group has recorded. Otherwise they are refused in these cases, until
+    /// [`set_cluster`](Self::set_cluster) confirms them:
+    ///
+    /// | Evidence | Other possible cause |
+    /// |---|---|
+    /// | The group has read the topic under another topic id (Kafka 2.8 and later). | The topic was recreated, so reset the offsets. |
+    /// | The group is stored in the ZooKeeper of another cluster that has the topic, and has never read it from these brokers (Kafka 2.8 and later). | That ZooKeeper is shared. |
+    /// | An offset in ZooKeeper lies beyond the end of the log. | The log was truncated. |
+    ///
     /// # Errors
     /// [`AdminError::OtherCluster`]; ZooKeeper or the brokers do not respond; the group name is invalid.
     pub async fn check_cluster(&self, group: &str, kafka: &KafkaAdmin) -> Result<(), AdminError> {
