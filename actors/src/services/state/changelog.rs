@@ -10,6 +10,10 @@ const DEFAULT_MAX_BYTES: usize = 256 << 20;
 ///
 /// Troupe does not create the topic. It needs `cleanup.policy=compact`, at least as many partitions as the
 /// input, and the ACLs Read, Write and DescribeConfigs. Nothing else may write to it.
+///
+/// The restores of a subscription share one thread. A member keeps the state of a partition that has moved
+/// for ten minutes, while there is room. If the partition returns, and after an abort, it reads only the
+/// records that its copy lacks, unless that copy is older than the topic's `delete.retention.ms`.
 #[derive(Clone, Debug)]
 #[must_use = "pass the changelog to Subscription::handle_state"]
 pub struct Changelog {
@@ -31,7 +35,11 @@ impl Changelog {
     ///
     /// A write past the limit fails, and its record is retried until there is room. Leave room for the
     /// partitions of a member that has crashed: a partition that does not fit is stopped until it does.
-    /// During restores, the member may hold twice the limit.
+    ///
+    /// During restores, the member may hold twice the limit. At that bound the oldest restore continues, and
+    /// the others discard their work and wait. A state that was once larger than that is read in several
+    /// passes. At most 20 restores fetch at once, 2 MiB each. All these sizes are estimates, so allow three
+    /// times the limit.
     pub fn max_bytes(mut self, bytes: usize) -> Self {
         self.max_bytes = bytes;
         self
@@ -44,16 +52,27 @@ impl Changelog {
     /// - [`State::now`](super::State::now) is the record's timestamp, or the timer's time.
     /// - Before a record, all timers and expiries up to its timestamp minus `grace` fire. The record waits
     ///   while one fails.
-    /// - Without further input, a timer fires twice the `grace` after its time.
-    /// - A call does not see a value that has expired by its `now`.
+    /// - Without further input, a timer fires twice the `grace` after its time, once the input that existed
+    ///   then is handled.
+    /// - A call does not see a value that has expired by its `now`. The factory and the actor's other
+    ///   messages get the wall clock, and see a value until it is deleted.
     ///
     /// With a grace of 5 s and a timer at 12:00:00, a record of 11:59:59 always comes first, and one of
     /// 12:00:05 always comes later. One of 12:00:02 may come first, so store the deadline, and compare it
     /// with `now`.
     ///
     /// A record without a timestamp, or dated more than `grace` ahead, gets the wall clock, fires nothing and
-    /// sees all values. The member logs and counts it. An existing changelog can switch to record time, and
-    /// keeps its deadlines.
+    /// sees all values. The member logs it, and counts it in `troupe_state_untimed_records_total`. Once its
+    /// date has passed, as after downtime, nothing shows that it was ahead, and it fires the timers of all
+    /// keys up to that date. In both cases, results can depend on downtime.
+    ///
+    /// Records also wait for a timer that keeps setting one that is already due, as after a record of 1970 or
+    /// with a delay of zero. Health names that timer after 15 s, and `ConsumerHandle::skip_timer` ends it.
+    ///
+    /// Output has the wall clock's timestamp. If a second stage reads it with record time, set
+    /// `Outgoing::timestamp` to `now`, and let that stage's grace cover the downtime of the first.
+    ///
+    /// An existing changelog can switch to record time, and keeps its deadlines.
     pub fn record_time(mut self, grace: Duration) -> Self {
         self.grace = Some(i64::try_from(grace.as_millis()).unwrap_or(i64::MAX));
         self

@@ -7,8 +7,8 @@ use crate::data::record::decoder::Json;
 use crate::data::record::decoder::{Protobuf, Utf8};
 
 /// Turns the values of a [`Map`](super::Map) into bytes and back. `decoder::Json`, `decoder::Protobuf` and
-/// `decoder::Utf8` are codecs. `Json` refuses a value that it could not read again, such as an infinite
-/// `f64`.
+/// `decoder::Utf8` are codecs. `Json` refuses a value that it could not read again, such as an infinite `f64`
+/// or a nesting beyond 127 levels.
 ///
 /// The bytes outlive your program, so its later versions must read what earlier ones have written.
 ///

@@ -27,7 +27,8 @@ pub enum StateError {
     InvalidName(usize),
     /// The write would exceed [`Changelog::max_bytes`](super::Changelog::max_bytes). Its record is retried,
     /// whatever the failure policy says, until you raise the limit or add members. Without record time, the
-    /// partition's expiries wait for that record.
+    /// partition's timers and expiries wait for that record, and so make no room. If the handler panics
+    /// instead of returning this error, the partition stops.
     #[error(
         "the member's durable state has reached its limit of {max_bytes} bytes; raise Changelog::max_bytes, \
          or add members"
@@ -37,8 +38,10 @@ pub enum StateError {
         /// The limit.
         max_bytes: usize,
     },
-    /// The changelog would refuse the entry. If the failure policy stops the partition for this, it continues
-    /// by itself once the changelog's `max.message.bytes` is high enough.
+    /// The key and its value do not fit one record, because they exceed the changelog's `max.message.bytes`
+    /// or `troupe.output.record.max.bytes`. If the failure policy stops the partition for this, it continues
+    /// by itself once the changelog's `max.message.bytes` is high enough. A higher value takes effect within
+    /// seconds.
     #[error(
         "{entry} has {bytes} bytes, and only {limit} fit a record of the changelog; store less under one \
          key, or raise {setting}"

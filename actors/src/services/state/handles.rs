@@ -270,6 +270,9 @@ impl<K: Key, V: 'static> Map<K, V> {
     ///
     /// If the keys are pairs that begin with text or bytes, any other prefix is a whole first part:
     /// `scan("page1")` yields `("page1", 7)`, and not `("page10", 7)`.
+    ///
+    /// With record time, a scan has to pass over the expired values that are not deleted yet. If the map has
+    /// many, use a [`range`](Self::range) that begins after them.
     pub fn scan(&self, prefix: impl AsRef<[u8]>) -> Scan<K, V> {
         let mut encoded = Vec::new();
         let is_leading = false;

@@ -25,7 +25,7 @@ impl<D: Decoder> Subscription<D> {
     ///   which may read the state.
     ///
     /// The start refuses a member without `troupe.exactly.once` or with a rebalance listener, and a
-    /// subscription of several topics or with retry topics.
+    /// subscription with several topics, a topic filter or retry topics.
     pub fn handle_state<H, E: Into<HandlerError>>(
         self,
         changelog: Changelog,
@@ -51,14 +51,26 @@ impl<D: Decoder> Subscription<D> {
     /// A timer or an expiry then fires only after the actor has handled what was forwarded from all records
     /// that the sources held at its time, whichever member reads them. So a payment of 11:59 still prevents a
     /// timeout at 12:00 if the group was down until 12:05. One stopped or paused partition of a source holds
-    /// up every timer.
+    /// up every timer. So does a missing source, whatever `troupe.allow.missing.topics` says.
     ///
-    /// This topic starts at its beginning, whatever `auto.offset.reset` says, and must not be compacted. A
-    /// job ends only after the actor has handled what was forwarded.
+    /// Without a backlog, a timer fires within 2 s. A source with a steady lag delays it by up to about twice
+    /// that lag. While a timer is due, the member reads the group's offsets and the ends of the sources up to
+    /// four times a second, however many partitions and timers it has.
+    ///
+    /// This topic starts at its beginning, whatever `auto.offset.reset` says, and must not be compacted. Its
+    /// partitions stop if it is, or if the member lacks the ACL DescribeConfigs to check that. A job ends
+    /// only after the actor has handled what was forwarded. The waits of `ask_key` cover only this topic, and
+    /// not its sources.
+    ///
+    /// In the classic protocol, the group's leader divides this topic evenly among the members. Under
+    /// KIP-848, the brokers' default assignor can give one member all state and another all sources, so the
+    /// member asks for `group.remote.assignor=range` unless you set that property.
     ///
     /// The start refuses any other handler than `handle_state`, [record time](Changelog::record_time) and a
     /// cycle. It also refuses a source that the member does not subscribe to by name, or that has retry
-    /// topics, a delay or `handle_partitions`.
+    /// topics, a delay or `handle_partitions`, which can defer records. Even `spawn` first asks the brokers
+    /// for the group's offsets of the sources. Like any member with exactly once, a join cannot have
+    /// `isolation.level=read_uncommitted`.
     pub fn fed_by(mut self, sources: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.handling.sources = Some(sources.into_iter().map(|source| Arc::from(source.into())).collect());
         self
