@@ -14,8 +14,8 @@ impl<D: Decoder> Subscription<D> {
     /// `kafka_troupe::guide::state` has an example.
     ///
     /// - `load` creates the actor after the partition is claimed, and may choose the
-    ///   [start offset](PartitionClaim::start_at). If it fails, it is called again after a backoff, for as
-    ///   long as it takes.
+    ///   [start offset](PartitionClaim::start_at). If it fails, it is called again after a backoff of up to
+    ///   5 s, for as long as it takes.
     /// - The actor receives its partition's records in order, under the failure policy. It can
     ///   [defer](PartitionClaim::defer) their acknowledgements.
     /// - Before the final commit or a seek, the actor receives [`Flush`] and then stops. If its partition is
@@ -24,7 +24,16 @@ impl<D: Decoder> Subscription<D> {
     ///   again.
     /// - [`ConsumerHandle::ask_key`](crate::ConsumerHandle::ask_key) sends it the application's messages.
     ///
-    /// The actors of a stream share its thread. While one of them awaits, the others run.
+    /// The actors of a stream share its thread. While one of them awaits, the others run. So that hung actors
+    /// cannot starve the others, each of a stream's *n* partitions fetches at most 1/(4 *n*) of
+    /// `troupe.queued.max.bytes` at a time. Each busy actor can also hold one decompressed batch. Deferred
+    /// records hold no fetched data.
+    ///
+    /// The status lists a failing load or flush under `retried`, and health reports it like a retried record.
+    ///
+    /// An actor that refuses to stop, or hangs in `ctx.wait`, is terminated `troupe.drain.timeout.ms` after
+    /// it has lost its partition, with a warning and a call of `stopped`. The next owner does not wait for
+    /// that. Neither does a shutdown, which drops such an actor without `stopped`.
     pub fn handle_partitions<H, E: Into<HandlerError>>(
         self,
         load: impl AsyncFn(PartitionClaim) -> Result<H, E> + Send + Sync + 'static,

@@ -101,7 +101,8 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
 
     /// Treats a topic that has never existed as an error, even if the configuration has
     /// `troupe.allow.missing.topics=true`. Otherwise that property makes such a table empty, so that a
-    /// mistyped name answers every lookup with `None`.
+    /// mistyped name answers every lookup with `None`. The table then only warns. A table that has seen its
+    /// topic is always [blocked](TableProblem::Blocked) while that is missing.
     pub fn require_topic(mut self) -> Self {
         self.config.allow_missing_topics = false;
         self

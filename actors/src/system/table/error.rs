@@ -13,11 +13,17 @@ pub enum TableProblem {
     Loading,
     /// The table is further behind than [`max_staleness`](super::TableBuilder::max_staleness) allows.
     Stale,
-    /// The table cannot follow its topic at present: a record is undecodable or unreadable, the topic is
-    /// missing, or loads outlast the topic's tombstones.
+    /// The table cannot follow its topic at present: a record is undecodable or unreadable, the topic has
+    /// been missing for 15 s, or two loads have outlasted both a minute and the topic's
+    /// `delete.retention.ms`. The health of the table's member says how to continue.
+    ///
+    /// If you skip an undecodable record, each later load meets it again. With `as_value()` on the decoder,
+    /// its key holds the decode error instead. Under an encryption rule of the schema registry, that also
+    /// needs `OnEncryption::ApplyFailurePolicy`.
     Blocked,
     /// The table has exceeded [`max_bytes`](super::TableBuilder::max_bytes) or
-    /// [`max_load_bytes`](super::TableBuilder::max_load_bytes), and has stopped for good.
+    /// [`max_load_bytes`](super::TableBuilder::max_load_bytes), and has stopped for good. Raise the limit,
+    /// and start the table again.
     Full,
     /// The table could not start, or was shut down.
     Ended,

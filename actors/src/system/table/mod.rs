@@ -49,7 +49,15 @@ use served::Served;
 /// ```
 ///
 /// A tombstone deletes its key. After a recreation, a truncation, or an outage that may have outlasted
-/// tombstones, the table loads a new map, and answers from the old one until the new one has caught up.
+/// tombstones, the table loads a new map, and answers from the old one until the new one has caught up. An
+/// outage counts if the table was behind for longer than `delete.retention.ms`, and the log has gaps. The
+/// table also loads again if retention deletes records that it has not read. Detecting a quick recreation
+/// needs Kafka 2.8, and a truncation Kafka 2.4, unless the new log is shorter than the old one.
+///
+/// - A record without a key is ignored, with one warning.
+/// - The records of a transaction are applied one by one, so a lookup can see a part of them.
+/// - If a key is in two partitions, as after partitions were added, the record with the later timestamp wins.
+/// - A key whose record is deleted by retention stays until the next load.
 pub struct Table<K, V>(Arc<Running<K, V>>);
 
 /// What all clones of a table share. It is dropped with the last of them, which shuts the member down.

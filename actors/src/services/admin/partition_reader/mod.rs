@@ -79,6 +79,15 @@ use walk::{Chunk, Walk};
 /// # Ok(())
 /// # }
 /// ```
+///
+/// The reader does not read added partitions, and resets no position. A recreation, a truncation or an offset
+/// out of range stops the partition with an error, whose [`resume_at`](PartitionReadError::resume_at) is the
+/// offset to [`seek`](Self::seek) to.
+///
+/// With Kafka 3.1 or later, the reader fetches by topic id while all its topics have ids; brokers with an
+/// `inter.broker.protocol.version` below 2.8 have none. Otherwise it fetches by name, and records of a
+/// recreated topic can precede the error by up to 5 s. Such a read ends only once a broker has confirmed the
+/// topic's id, and its partitions are unavailable until then.
 pub struct PartitionReader {
     options: PartitionReadOptions,
     client: ClusterClient,
@@ -107,8 +116,8 @@ pub struct PartitionReader {
 
 impl KafkaAdmin {
     /// Reads all partitions of a topic, from their start to their current
-    /// [high watermarks](ReadUntil::HighWatermark). To look up the keys of a compacted topic, use a
-    /// [`Table`](crate::Table).
+    /// [high watermarks](ReadUntil::HighWatermark), with the client's `isolation.level`. To look up the keys
+    /// of a compacted topic, use a [`Table`](crate::Table).
     ///
     /// # Errors
     /// [`AdminError::Refused`] if the topic does not exist or is denied; [`AdminError::TimedOut`] if no

@@ -66,6 +66,25 @@ impl ConsumerHandle {
 /// # Ok(())
 /// # }
 /// ```
+///
+/// - A pulled stream ends with the job. With `pull_with_acks`, the job first waits until the loop has
+///   acknowledged its last records.
+/// - Deferred records are flushed at the shutdown. Windows that stay open are left to the next run.
+/// - With durable state, each member commits the timers and expiries of its partitions that could fire at its
+///   start, and waits until a dead member has lost its partitions. If the group has static members, that
+///   takes one session timeout, so give the job the same timeout as them.
+/// - With `fed_by`, the job finishes the sources first, and then what they have forwarded. If a source is
+///   missing, or the job's own partition of it is stopped or blocked, the job handles what was forwarded and
+///   fails. It also fails if the join's state stays full.
+///
+/// A fault that needs an operator ends the job with a [`CatchUpError`]. The job waits while servers are
+/// unreachable, replicas are missing, a partition stalls or cannot be claimed, or an actor restarts. It also
+/// waits while a handler cannot start, and while a call, a decoder, a listener or `on_assigned` is late or is
+/// retried. It handles the records of co-partitioned topics that are separated, as a service does.
+///
+/// A member cannot commit up to the end of its partitions if it defers records, or if a log ends in a gap.
+/// Two such members would wait for each other for ever. Such a member therefore waits for the others for only
+/// two session timeouts, and then ends with a warning. The others finish the work.
 #[must_use = "call `run`"]
 pub struct Job {
     member: ConsumerHandle,

@@ -68,7 +68,8 @@ pub enum CatchUpError {
     /// The partition is not assigned to this member.
     #[error("{0} is not assigned to this member; wait for it on its owner")]
     NotOwned(TopicPartition),
-    /// The member failed to start, or a signal or a shutdown ended it first. The text gives the cause.
+    /// The member failed to start, the group coordinator refused it, or a signal or a shutdown ended it
+    /// first. The text gives the cause.
     #[error("the member ended before it had caught up: {0}")]
     Ended(String),
     /// A job has handled its records, but the last flush or commit did not finish. The next run repeats those
@@ -87,7 +88,15 @@ pub enum CatchUpError {
     )]
     ShareGroup,
     /// A job cannot finish a partition until an operator acts, for example by creating a topic, granting an
-    /// ACL or skipping a timer that keeps failing.
+    /// ACL or skipping a timer that keeps failing. The job ends with this error after 15 s, or the time of
+    /// [`Job::wait_for_operator`], if:
+    ///
+    /// - Output or a dead letter is refused, because its topic is missing, an ACL denies it, or the record is
+    ///   rejected.
+    /// - A partition cannot be read, because an ACL denies it or its changelog, a message is too large, a
+    ///   reset is forbidden, or a listener has panicked before it chose the start.
+    /// - An ACL denies reading or committing offsets, or other clients use the group's name.
+    /// - A timer that the job must commit keeps failing.
     #[error("{partition} cannot be finished: {why}")]
     #[non_exhaustive]
     Blocked {
@@ -100,7 +109,8 @@ pub enum CatchUpError {
     #[error("the job has reached its deadline: {0}")]
     Deadline(String),
     /// A job has handled its records, but `on_revoked` or a listener could not store its state at the
-    /// shutdown.
+    /// shutdown, because it failed, panicked or was late. If that has prevented a commit, the error is
+    /// [`NotCommitted`](Self::NotCommitted) instead.
     #[error("the job has handled its records, but {0}")]
     ReleaseFailed(String),
 }
@@ -109,7 +119,8 @@ impl ConsumerHandle {
     /// Waits until this member and its [added](Self::subscribe) members have handled every record that their
     /// partitions hold now, and have stored its output. A record that was skipped, dead-lettered or moved to
     /// a retry topic counts as handled. A topic with `fed_by` follows its sources, so what this member has
-    /// forwarded to its own partitions is handled too.
+    /// forwarded to its own partitions is handled too. Only the topics that the member has discovered so far
+    /// count.
     ///
     /// The wait outlasts the first join, rebalances, pauses and outages, so wrap it in a timeout if you need
     /// a limit. With `read_committed` it also outlasts the transactions that are open now. Other members'

@@ -130,9 +130,12 @@ impl ConsumerHandle {
     }
 
     /// Like [`ask_partition`](Self::ask_partition), for the partition to which producers send `key`. Declare
-    /// how they hash keys in the property `troupe.input.partitioners`; otherwise `partitioner` applies. The
-    /// member logs a warning if a sample of the topic's recent keys contradicts that mapping. Adding
-    /// partitions to a topic moves its keys.
+    /// how they hash keys in the property `troupe.input.partitioners`; otherwise `partitioner` applies.
+    /// Adding partitions to a topic moves its keys.
+    ///
+    /// After a question, the member reads the last 16 records of up to four partitions in the background, and
+    /// logs one warning per topic if their keys contradict the mapping. While questions arrive, it repeats
+    /// this every 10 minutes, or every minute until it finds a key.
     pub fn ask_key<A>(&self, topic: &str, key: impl AsRef<[u8]>) -> Ask<A> {
         self.ask(topic, Target::Key(key.as_ref().to_vec()))
     }

@@ -87,6 +87,11 @@ impl PartitionClaim {
     /// With `troupe.exactly.once`, the committed offset stays. The records before [`offset`](Self::offset)
     /// that the log still has are delivered again, but their output is dropped, and a later offset is
     /// ignored.
+    ///
+    /// After a recreation, the member trusts your offsets again once an actor has flushed records of the new
+    /// partition, or a new owner finds a committed offset above 0. It remembers the last 1,000 deleted
+    /// topics. An owner that has seen a truncation also ignores your offsets, until an actor has flushed. The
+    /// next owner trusts them at once.
     pub fn start_at(&self, offset: i64) {
         *lock(&self.start) = Some(offset);
     }
@@ -123,6 +128,10 @@ impl PartitionClaim {
     /// Closes a window: [emits](Self::emit) its totals, and then [acknowledges](Receipt::acknowledge) its
     /// records up to that of `last`. Prefer this to the two calls, because in the other order a commit can
     /// pass a window whose totals are lost.
+    ///
+    /// In the call for a record, this takes effect only if the call succeeds, and a failed call still counts
+    /// for the failure policy. In a timer, another message's handler or a spawned task, it takes effect at
+    /// once.
     ///
     /// # Errors
     /// Fails like [`emit`](Self::emit), and then acknowledges nothing. Totals before the failed one have been
@@ -217,6 +226,10 @@ pub struct Flush {
     /// Whether the partition cannot continue while records stay deferred: a seek or an offset reset waits for
     /// them, or with `troupe.exactly.once` their output or an awaited dead letter does. The actor must not
     /// [keep them open](Self::keep_open) then.
+    ///
+    /// The output of deferred records forces a flush if it has reached the memory limit, or if it comes from
+    /// `Output::emit` and holds back the commit of acknowledged records. A flush is also forced if their
+    /// topic is deleted.
     pub is_forced: bool,
     is_kept_open: Arc<AtomicBool>,
 }
