@@ -137,7 +137,7 @@ impl TestCluster {
     /// partitions are assigned in the lexicographic order of the names.
     ///
     /// The first member of a share group gives the group its `auto.offset.reset` and `isolation.level`,
-    /// unless the test has set them on the group.
+    /// unless the test has set them with `MemoryBrokers::set_group_config`.
     pub fn builder(&self, mut config: ConsumerConfig) -> Builder {
         let name = self.name_member(&mut config);
 
@@ -264,7 +264,8 @@ impl TestCluster {
         admin.with_read_committed(is_read_committed)
     }
 
-    /// Appends a record to a topic and returns its partition and offset.
+    /// Appends a record to a topic and returns its partition and offset. Its key selects the partition
+    /// according to this cluster's properties `troupe.input.partitioners` and `partitioner`.
     ///
     /// # Panics
     /// Panics if the topic or partition does not exist.
@@ -314,7 +315,7 @@ impl TestCluster {
         declarations.get(topic).or(of_output).unwrap_or_default()
     }
 
-    /// Returns all records of a topic, including dead letters, ordered by partition and offset.
+    /// Returns all committed records of a topic, including dead letters, ordered by partition and offset.
     ///
     /// # Panics
     /// Panics if the topic does not exist or contains a damaged record.
@@ -384,7 +385,10 @@ impl TestCluster {
     ///
     /// Unlike after a real kill, destructors, `Actor::stopped` and the tasks of `tokio::spawn` still run. The
     /// test's own actors and loops also keep running, unless [`start_process`](Self::start_process) has
-    /// started them.
+    /// started them. In a simulation, code that still runs can start no effect.
+    ///
+    /// In a share group, a kill uses up a delivery of each of the member's records, and
+    /// [`stop_broker`](Self::stop_broker) does not.
     ///
     /// # Panics
     /// Panics if the member has shut down.

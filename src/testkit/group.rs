@@ -71,7 +71,7 @@ impl TestGroup {
     }
 
     /// Returns a partition's committed offset (the next one to consume): the larger of ZooKeeper's and
-    /// Kafka's.
+    /// Kafka's. A share group has none.
     pub fn committed(&self, topic: &str, partition: i32) -> Option<i64> {
         let partition = TopicPartition::new(topic, partition);
         let in_zookeeper = self.text(&self.paths.offset(&partition)).and_then(|text| text.parse().ok());
@@ -199,9 +199,9 @@ impl TestGroup {
     }
 
     /// Waits until every record of a topic is handled, skipped, or moved to a retry or dead-letter topic, and
-    /// its output is stored. In a retry topic, the time until a record is due does not count toward the limit
-    /// below. In a share group, a record that the broker has dropped at the delivery limit also counts as
-    /// handled.
+    /// its output is stored. With retry topics, call this for each of them in order. In a retry topic, the
+    /// time until a record is due does not count toward the limit below. In a share group, a record that the
+    /// broker has dropped at the delivery limit also counts as handled.
     ///
     /// # Panics
     /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending

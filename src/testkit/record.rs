@@ -47,6 +47,9 @@ impl TestRecord {
     }
 
     /// Sets the timestamp, in milliseconds since the Unix epoch. The default is 0.
+    ///
+    /// The test's clock starts at one second after the epoch. So for `Changelog::record_time`, pass 1,000
+    /// plus the milliseconds since the test began.
     pub fn timestamp(mut self, milliseconds: i64) -> Self {
         self.timestamp = milliseconds;
         self

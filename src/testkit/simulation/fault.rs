@@ -3,6 +3,9 @@
 /// A kind of fault that a [`Simulation`](super::Simulation) injects. Each story has a few of those that apply
 /// to its members.
 ///
+/// Faults that are not aimed at an effect begin within the first 12 s, while the inputs arrive. If the
+/// application needs longer to finish, as with a window, some also fall into that wait.
+///
 /// Write it as `testkit::Fault` after `use kafka_troupe::*`, which imports another `Fault`: that of a
 /// member's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,13 +53,18 @@ pub enum Fault {
     /// Disabling [`LateEffect`](Self::LateEffect) also disables this fault.
     HungEffects,
     /// An effect is delayed until the group commits a record of its process. The process is then killed, and
-    /// the effect is never applied. If no such commit comes within the commit interval and 10 s, the effect
-    /// is applied late.
+    /// the effect is never applied. If no such commit comes within the commit interval and 10 s, or at most
+    /// 70 s, the effect is applied late. That happens if the handler awaits it.
     ///
     /// Disabling [`Kill`](Self::Kill) or [`LateEffect`](Self::LateEffect) also disables this fault.
     DroppedEffect,
     /// Like [`DroppedEffect`](Self::DroppedEffect), for the records that a process gives to a
     /// [`Producer`](crate::Producer).
+    ///
+    /// If all processes share one producer, no kill ends it. Only this fault then loses its records, and only
+    /// those that are not enqueued in a task of `tokio::spawn`. No built-in fault makes `Producer::send`
+    /// fail. To test its errors, call `MemoryBrokers::refuse_produce` with `TopicAuthorizationFailed` for
+    /// some seconds in a `Run::fault`.
     ///
     /// Disabling [`Kill`](Self::Kill) also disables this fault.
     DroppedProduce,

@@ -104,6 +104,12 @@ pub mod internals {
 /// ```
 ///
 /// The guide to [testing](crate::guide::testing) shows a failure and its fix.
+///
+/// A printed story also tells what Troupe has decided: each commit, each offset reset that passes an input,
+/// and each record that is skipped, is sent to a dead-letter or retry topic, or stops its partition. It names
+/// the input of an effect, unless that effect comes from a flush, a timer, a spawned task, the actor of
+/// `send_to` or an `AtomicResponse`. Faults hit those effects too, but their stories may keep more inputs.
+/// Shrinking ends after 300 runs, or sooner with thousands of inputs, and the failure then says so.
 #[derive(Clone)]
 #[must_use = "call `check` to run the stories"]
 pub struct Simulation {
@@ -135,7 +141,15 @@ impl Simulation {
     }
 
     /// Sets the number of stories (default 100). The first has no faults, and shows at which effects the
-    /// others can aim.
+    /// others can aim. An effect that occurs only after an error is therefore not aimed at, although an
+    /// outage of all effects can hit it.
+    ///
+    /// Up to story 60, the stories follow a plan that searches for lost records:
+    ///
+    /// - Every other story has a long outage. First all effects fail, then those of each name, and then those
+    ///   of each name hang. Twenty stories cover four names, and the whole plan covers 14.
+    /// - The stories between them drop a write for which a commit might not wait: one outside a handler's
+    ///   call, a record of `enqueue`, or any write if you commit yourself.
     ///
     /// # Panics
     /// Panics if `count` is 0.

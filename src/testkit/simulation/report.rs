@@ -106,7 +106,8 @@ pub enum Cause {
     Panic,
     /// Records stay uncommitted although every fault has ended, or the application blocks its thread.
     Stall,
-    /// A process could not start or has ended with an error, although no fault had occurred.
+    /// A process could not start or has ended with an error, although no fault had occurred. A job that the
+    /// story has shut down does not count.
     Exit,
     /// The same story has run in two different ways.
     Unrepeatable,
