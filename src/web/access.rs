@@ -50,6 +50,8 @@ impl Dashboard {
     ///
     /// Without this call those routes do not exist. Call it before the routes are mounted.
     ///
+    /// A preview has up to 256 bytes of the key, 2 KiB of the value, and 32 headers of 256 bytes.
+    ///
     /// # Errors
     /// The token is empty, is not printable ASCII, or is that of [`with_token`](Self::with_token).
     pub fn with_actions(mut self, token: impl Into<Secret>) -> io::Result<Self> {

@@ -10,7 +10,8 @@ use super::response::Body;
 use super::routes::{self, Mounted, Request};
 
 /// Builds the routes for axum under `path`, such as `/troupe`, or `""` for the server's root. Add them to
-/// your own router with [`Router::merge`].
+/// your own router with [`Router::merge`]. That router answers other paths and methods, without the
+/// dashboard's access control.
 ///
 /// The router also works under [`Router::nest`]. If `path` is then empty, axum does not route the prefix with
 /// a trailing slash, so the prefix redirects to `index.html` below it.

@@ -63,6 +63,14 @@ pub use source::{Observation, Source};
 
 /// The state behind the routes: the systems and 30 minutes of their history. Create one per process and clone
 /// it.
+///
+/// It reads the group every 2 s while a page is open, and otherwise every 30 s and after a rebalance. The
+/// history takes at most 6 MB per group: 30 minutes of totals, 10 minutes of lag for 2,000 partitions, 300
+/// rebalances, 300 membership changes and 200 errors.
+///
+/// The page loads no external resources, and works under any path. It calls itself stale after 8 s without an
+/// event or 3 s without its connection, and recovers by itself. After a shutdown, it looks for a new process
+/// every 10 s.
 #[derive(Clone)]
 pub struct Dashboard {
     history: Addr<History>,
@@ -99,8 +107,8 @@ impl Dashboard {
         Self::new::<Source>([]).with_producers(producers)
     }
 
-    /// Adds `producers` to the probes and the metrics. The dashboard keeps their handles, so end them with
-    /// [`Producer::close`].
+    /// Adds `producers` to the probes and the metrics, but not to the page. The dashboard keeps their
+    /// handles, so end them with [`Producer::close`].
     #[must_use]
     pub fn with_producers(self, producers: impl IntoIterator<Item = Producer>) -> Self {
         Self { producers: self.producers.iter().cloned().chain(producers).collect(), ..self }
@@ -108,6 +116,8 @@ impl Dashboard {
 
     /// Stops sampling and disconnects open pages. Call this before you stop the server, which would wait for
     /// them.
+    ///
+    /// Pages are also disconnected when all members have shut down or, on Linux, at SIGINT or SIGTERM.
     pub fn close(&self) {
         self.history.do_send(Close);
     }

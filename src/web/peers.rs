@@ -35,6 +35,9 @@ const MAX_ACTION_BYTES: usize = 256 << 10;
 ///
 /// Each URL leads to a dashboard's page, such as `http://billing-1:8080/troupe`. This process may be among
 /// them, so all replicas can have the same setting.
+///
+/// Addresses come only from this setting. Redirects are not followed, and an action is passed on at most
+/// once, to an owner that checks its token again.
 #[derive(Clone, Debug)]
 pub struct Peers {
     addresses: Addresses,
@@ -85,6 +88,11 @@ impl Dashboard {
     /// page is open, and for an action. Probes and metrics still describe this process alone. Call this
     /// before the routes are mounted. Clones of a dashboard share one picture, so the page of an earlier
     /// clone may show the peers too.
+    ///
+    /// No peer delays the page. If one is down, takes over 2 s to respond or runs an older release, the page
+    /// says so, and shows its members as it would without peers. A peer's report has at most 2 MiB. Past
+    /// that, it leaves out partitions, the active ones first, and they show as unknown. The plots of handlers
+    /// remain those of this process.
     ///
     /// # Errors
     /// A URL is invalid, or a list has more than 200.

@@ -226,7 +226,11 @@ impl ConsumerHandle {
     /// [`start`](crate::system::consumer_system::Builder::start) does. Later calls return the same result at
     /// once. Dropping the future does not affect the member.
     ///
-    /// While this method waits, an outage of the servers fails the join, as it fails `start`.
+    /// While this method waits, an outage of the servers fails the join, as it fails `start`. Otherwise the
+    /// member logs an error and keeps trying. The error of a join that nobody waits for is logged too.
+    ///
+    /// A member that stops before it learns its member id can delay the group's next rebalance by a session
+    /// timeout. It learns the id after one round trip, or on brokers before 2.2 when the join completes.
     ///
     /// # Errors
     /// Returns the error that `start` would have returned, or [`StartError::Group`] if the member was shut

@@ -33,7 +33,8 @@ pub struct Status {
     /// The member's id.
     pub consumer_id: String,
     /// The part of the status that has a Protobuf and a JSON form: session, partitions, streams, actors and
-    /// rebalances.
+    /// rebalances. It has the sentences of the faults without their kinds, and its `health` says what a
+    /// suspended member lacks.
     pub snapshot: StatusSnapshot,
     /// Why this member is failing; empty if it is not. An added member has its own: see
     /// [`members`](Self::members).

@@ -11,6 +11,9 @@ use crate::actors::zk_session::{SessionState, SessionStatus};
 use crate::data::lease::Lease;
 
 /// A member's place in a broker group. Part of [`Status`](crate::system::consumer_system::Status).
+///
+/// In such a group, the snapshot's `session` is the session with the group coordinator, and its `id` is 0. A
+/// bridge reports its ZooKeeper session there instead, with an expired lease if either lease has expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMembership {
@@ -25,9 +28,11 @@ pub struct GroupMembership {
     pub member_id: Option<String>,
     /// The member's `group.instance.id`.
     pub instance_id: Option<String>,
-    /// The generation of a classic group, or the member epoch under KIP-848.
+    /// The generation of a classic group, or the member epoch under KIP-848. The snapshot's `generation`
+    /// counts the member's own rebalances instead.
     pub generation: Option<i32>,
-    /// The assignor that a classic group has selected, or `group.remote.assignor` under KIP-848.
+    /// The assignor that a classic group has selected, or `group.remote.assignor` under KIP-848. If that
+    /// property is not set, `troupe groups describe --state` shows the broker's choice.
     pub assignor: Option<String>,
     /// The group coordinator's `host:port`, while it is known.
     pub coordinator: Option<String>,
