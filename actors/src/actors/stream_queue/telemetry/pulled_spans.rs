@@ -21,7 +21,9 @@ impl<T> Record<T> {
     ///
     /// Use it for a pulled record, for a record of a batch, and with `send_to` or `pull_with_replies`. Each
     /// use creates a span, except while a handler's call with this record is running under
-    /// `troupe.opentelemetry.conventions`. Then it returns the span of that call.
+    /// `troupe.opentelemetry.conventions`. Then it returns the span of that call, which gets the result of
+    /// your reply. To mark a new span as failed, log an `error` inside it. The span of one record of a batch
+    /// is in that record's trace, and links to the current span.
     ///
     /// ```no_run
     /// use futures_util::StreamExt as _;
@@ -41,6 +43,9 @@ impl<T> Record<T> {
 impl<T: 'static> RecordBatch<T> {
     /// Returns the span in which to process this batch, after a pull or with `send_batches_to`. It links to
     /// the traces of up to 128 records. Otherwise this works like [`Record::process_span`].
+    ///
+    /// Each link of a batch's span names its record's topic, partition and offset. If an undecodable record
+    /// ends a fetched batch early, the links and the count still include the records after it.
     pub fn process_span(&self) -> Span {
         process_span(self, self.source().map(|(claim, _)| claim))
     }
