@@ -5,6 +5,11 @@
 TREE is a disposable checkout of that commit, with the git history. The check passes if the tests that fail,
 or no longer compile, are exactly those that TREE's differences.toml lists. That file may name the releases
 in the environment variable TESTED_RELEASES.
+
+The tests are built as a package of their own, package.toml, so today's tests can move. Tests that read the
+manual get their own release's. The ignored tests of tests/in_memory run too, and the other ignored tests are
+only compiled. If an item no longer compiles, the check leaves out that item and its users, and runs the other
+tests.
 """
 
 import json

@@ -1,5 +1,18 @@
 //! `cargo chaos`: five member processes consume from real servers under faults, while this process audits their
-//! journals, their output and the offset stores. `docs/contributing.md` lists the checks, and `--help` the faults.
+//! journals, their output and the offset stores. The three brokers are 100 ms away. The faults, which
+//! `--help` lists, occur one at a time, in shuffled rounds.
+//!
+//! | Check | Fails if |
+//! |---|---|
+//! | No silent skip | A record is out of order, or is never handled and committed. The "Limits of the evidence" in `docs/guarantees.md` are exempt. |
+//! | One reader | A member gets a second record after its successor got one. |
+//! | Commits | A fenced commit lowers an offset in the store's own log, except after a truncation or a recreation. |
+//! | Output | A commit passes a record before Java's consumer can find its output, or a failed call has output. |
+//! | Exactly once | Java's consumer finds an output twice, or out of its key's order. |
+//! | Durable state | A count in the changelog is not that of the input, a timer is lost or has fired twice, or the log cleaner has not run. With record time, also if expiries or timers have not followed the timestamps. |
+//! | Recovery | A partition or a member has not caught up 90 s after a fault, or while a member or a broker is down. |
+//! | Memory, fetches | A process grows by over 8 MiB after its first 20 s, or no fetch has grown. |
+//! | Share groups | A record has neither output nor a dead letter, lag remains, a good record is dead-lettered, the brokers give up a tenth, or no slow record succeeds in one delivery. |
 
 mod changes;
 mod faults;

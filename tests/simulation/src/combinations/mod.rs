@@ -2,6 +2,19 @@
 //!
 //! The other seeds check each delivery and commit against the group's state. Replays, transactions and retry topics
 //! reorder those events, so these runs are judged by their results: see `journal`.
+//!
+//! A combination has a way to consume, a failure policy, features and faults, and an operator who does what
+//! health advises. Those from `ALL_CHOICES` on draw every way to consume, and every kind of group but share
+//! groups. `cargo sim combinations` lists the pairs of choices that never met.
+//!
+//! A run fails on a lost record, and also on:
+//!
+//! - output of a failed attempt, or a repeat without a cause that "Redelivery" in `docs/guarantees.md` lists;
+//! - exceeded memory, unfinished work, wrong health, or a wrong answer of a job or a table;
+//! - with durable state, an input whose write, timer and output have not taken effect together and once;
+//! - with record time, a record that has overtaken a timer.
+//!
+//! `existing` has the further checks of an actor that the application has started.
 
 mod application;
 mod choices;

@@ -2,6 +2,10 @@
 //!
 //! The brokers keep every lock of every record. After the run, `journal` compares those locks with the handlers' calls,
 //! the stored output and the injected faults.
+//!
+//! Each delivery that a record has used needs its own fault, or is a return that the member has earned. A
+//! record that ends its process may take no other with it, records that must run alone never overlap, and no
+//! member may hoard slow records.
 
 mod application;
 mod fairness;

@@ -3,6 +3,28 @@
 //! Such an application ignores a record that lies before its stored offset, so a redelivery cannot repair a loss. The
 //! runs are therefore judged by what the store and the topics hold at the end.
 //!
+//! | Recipe | The application |
+//! |---|---|
+//! | Unique key | Writes a row whose key is the record's `id()` |
+//! | Offset with the result | Stores both in one transaction, and ignores the records before that offset |
+//! | Seeking listener | Does the same, and `on_assigned` or a listener chooses the stored offset |
+//! | Buffer | Collects records, which a timer and `on_revoked` or a listener store and then commit. With two streams, each has its own buffer. |
+//! | Snapshots | Stores the state of a partition's actor with its offset, and restores both with `start_at` |
+//! | Windows | Defers records, emits a total for each key, and acknowledges the last receipt |
+//!
+//! Each seed picks one of these recipes of the manual, the kind of group, transactions, manual commits and
+//! faults. The store is slow, or down for up to 50 s. Listeners are late or panic, calls fail after a
+//! receipt, dead letters are delayed, totals are rejected, and members join, leave and are killed. An
+//! operator does what health advises. From seed 10,000 on, each recipe can also emit, have two streams and
+//! run as a job. Writes are then refused during shutdowns too, and the input can be recreated beside a broker
+//! that misses that. A run fails if:
+//!
+//! - an input has neither its result and output nor its dead letter, and nobody has chosen to give it up;
+//! - a job has returned `Ok` before that holds for its inputs;
+//! - a good input has a dead letter, or health advises skipping it;
+//! - a result or an output counts twice, although the recipe rules that out;
+//! - a record stays uncommitted, or a member stays unready.
+//!
 //! | Purpose | Modules |
 //! |---|---|
 //! | What a seed chooses | `plan`, `input` |

@@ -1,5 +1,18 @@
 //! A handler actor that the application starts itself, and replaces some time after it has ended.
 //!
+//! In one combination of six, two to four streams share it, through `attach_to`, `send_to` or
+//! `send_batches_to`. `cargo sim combinations --with SharedActor --seeds 1000` runs those. The seed picks the
+//! actor's type of response, a `Supervisor`, and whether an ended actor is replaced at once. One record
+//! always panics or stops the actor, and with `UnrelatedEnds` it also ends outside any call.
+//!
+//! | Check | Fails if |
+//! |---|---|
+//! | `good record given up` | A record is skipped, gets a letter or stops its partition before its own failures have used up its retries. |
+//! | `endless ends` | The record that always ends the actor has done so 50 times without meeting the failure policy. |
+//!
+//! A record's own failures are the errors, timeouts, panics and stops of its calls. `calls` has the one
+//! exception.
+//!
 //! | File | Has |
 //! |---|---|
 //! | `actor` | The actor, with each type of response |
