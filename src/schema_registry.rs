@@ -33,6 +33,19 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # How a record's schema is found
+//! The schema id, a number or a GUID, is in a prefix of the data, or in the last header `__value_schema_id`
+//! or `__key_schema_id`. If a record has both, Avro and the console consumer's decoder `registry` take the
+//! header, because Avro data can start like a prefix. Protobuf and JSON take the prefix, unless what follows
+//! it is malformed and the header's schema has an `ENCRYPT_PAYLOAD` rule.
+//!
+//! Any junk that starts with a byte 1 looks like a GUID. A record with a GUID in its prefix is therefore
+//! undecodable as soon as the registry denies that GUID once, also with HTTP 400, 403 or 405.
+//!
+//! With a number, Troupe sends the subject `<topic>-value` or `<topic>-key`, by which the registry finds the
+//! context. In a retry topic or a Spring dead letter, the original topic applies. If that subject lacks the
+//! id or the client may not read it, the default context applies.
 
 #[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
 pub use kafka_troupe_actors::schema_registry::Subject;

@@ -32,6 +32,9 @@ type Fallback<T> = Box<dyn Fn(&str) -> T + Send + Sync>;
 /// know the id.
 ///
 /// A file that is only an `import public` has the messages of the imported one.
+///
+/// The text of a file may have blocks nested 64 deep, options of any depth, and names of 1,024 bytes, within
+/// the limits of a [`Registry`]. Enums do not count in the indexes of a message.
 pub struct CheckedProtobuf<T> {
     writers: WriterSchemas<Writer>,
     cases: Vec<Case<T>>,

@@ -16,6 +16,11 @@ use crate::services::schema_registry::{Flaw, Format, ParsedSchema, RegistryError
 ///
 /// A schema is the text of a `.proto` file, or its `FileDescriptorProto` in Base64. `M` must be defined in
 /// that file, and not in one that it imports, unless the file is only an `import public`.
+///
+/// The limits of `CheckedProtobuf` apply to the text of a file.
+///
+/// If Confluent's Python deserializer reads through Apicurio 2.3, register the descriptor instead of the
+/// text. That deserializer reads nothing else, and Apicurio returns a schema as it was registered.
 #[must_use = "call look_up, register or latest to get an encoder"]
 pub struct ProtobufSubject<M> {
     subject: Subject,

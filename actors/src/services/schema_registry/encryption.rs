@@ -15,6 +15,10 @@ const PAYLOAD: &str = "ENCRYPT_PAYLOAD";
 /// Troupe does not decrypt, and cannot tell ciphertext from data that a gateway has already decrypted. Unless
 /// the choice is [`Stop`](Self::Stop), the handler gets each record that can be decoded, and the decoder logs
 /// one warning for each rule and topic. A rule counts only if it is enabled for clients.
+///
+/// A payload that is all ciphertext can be valid by chance, usually as an empty Protobuf message. If a record
+/// has stopped its partition, its schema stays cached, so `resume` stops it again, and `skip` gives up the
+/// record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnEncryption {

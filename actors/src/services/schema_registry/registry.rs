@@ -45,6 +45,12 @@ const CONCURRENT_LOOKUPS: usize = 8;
 /// `Retry-After`, up to 20. An id counts as unknown once the registry has denied it six times in a row, which
 /// takes 3 s. The cache holds `max.schemas.per.subject` schemas, and each stream of each decoder keeps up to
 /// as many of its own.
+///
+/// With a decoder's `unknown_schemas_are_undecodable`, each distinct unknown id delays its partition by those
+/// 3 s.
+///
+/// A schema with its references may take up to 4 MiB. It may have 256 references, of which 32 may form a
+/// chain. A defect of a schema stops a partition only if it is in a part that the decoder needs.
 #[derive(Clone)]
 pub struct Registry(pub(super) Arc<Shared>);
 

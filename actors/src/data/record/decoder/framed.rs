@@ -33,6 +33,9 @@ impl<D> Framed<D> {
 impl<M> Framed<Protobuf<M>> {
     /// Also accepts a message that follows its schema id directly, without the indexes of its type. kafkajs
     /// writes such frames. Frames with indexes are still recognized.
+    ///
+    /// Without this call, such a frame is undecodable, and so is one that could be read in both ways with
+    /// different results.
     pub fn optional_indexes(mut self) -> Self {
         self.has_optional_indexes = true;
         self
