@@ -6,6 +6,27 @@ use std::time::Duration;
 use kafka_troupe_proto::TopicPartition;
 
 /// The locks and acknowledgements of a member with `troupe.coordination=share`.
+///
+/// # How many records a subscription locks
+/// It locks one record for each concurrent call. If its handlers have finished more than that in the last
+/// 200 ms, it locks that many, up to its limit. With distant brokers, that period grows to at most a second.
+/// Failing records do not count, but a partition waits while as many of its records are failing as there are
+/// concurrent calls.
+///
+/// Unless `troupe.share.max.records` fixes it, the limit adapts:
+///
+/// - It begins at twice the concurrent calls, and at least 8.
+/// - It grows to a 32nd of the records that the member has finished since the limit last fell, and to at most
+///   100,000. That needs a group that allows five or more deliveries, and a member that may read this
+///   setting.
+/// - It falls to its first value when the member gets a redelivered record, loses a lock or meets a quota.
+///   After a crash, the members therefore handle the repeated records more slowly.
+/// - It also falls when a record has waited for three of those periods, so about 600 ms. The member then
+///   [returns](SharePartitionStatus::returned) the records beyond the limit. The failure policy does not see
+///   that.
+///
+/// Slow records can still gather in one member. A member keeps as many as its first limit. Another member
+/// whose limit is still high can take most of the returned ones, and cannot return them again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShareStatus {

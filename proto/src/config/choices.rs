@@ -34,17 +34,82 @@ choice! {
     /// What coordinates the group: `troupe.coordination`.
     Coordination {
         /// `zookeeper`: members register and claim partitions in ZooKeeper, like the old Scala consumer.
+        ///
+        /// # Load on ZooKeeper
+        /// - A partition that moves in a rebalance costs three reads, and usually one more if the new owner
+        ///   has to wait for it. A partition that stays costs nothing.
+        /// - Concurrent writes share transactions of up to 128 nodes and about 32 KiB, far below the default
+        ///   `jute.maxbuffer`. With TLS or SASL, each new node is a request of its own.
+        /// - Before each connect, a member opens and closes another session to learn the server's session
+        ///   timeout. A table, a producer or another client without a group opens a short session at its
+        ///   start, and at most every 2 s while no broker responds.
         Zookeeper = "zookeeper",
         /// `kafka`: a broker coordinates the group, as for the Java consumer. Requires Kafka 0.9 or later.
+        ///
+        /// # The lease
+        /// A member delivers only while all three of these proofs are recent. Each counts from the time at
+        /// which its request was sent.
+        ///
+        /// | Proof | Lasts for | By default | Without it, the member might |
+        /// |---|---|---|---|
+        /// | An accepted heartbeat | 2/3 of the session timeout | 30 s | Have been evicted by the session timeout |
+        /// | A response that demands no rejoin or revocation | 2/3 of `max.poll.interval.ms` | 200 s | Have been evicted by the rebalance timeout |
+        /// | A commit that the same broker accepted | 2/3 of the session timeout | 30 s | Be talking to a former group coordinator |
+        ///
+        /// For the third proof, a member rewrites one stored offset whenever a sixth of the session timeout
+        /// passes without a commit.
         Kafka = "kafka",
         /// `bridge`: the member uses both, so that a running group can move between ZooKeeper and the
         /// brokers.
+        ///
+        /// During a switch, brokers refuse the commits of bridges outside their group. ZooKeeper keeps those
+        /// offsets, but seeks and resets need both stores and are delayed or fail. After a bridge is killed,
+        /// this can last for `session.timeout.ms`.
+        ///
+        /// Brokers balance the members over all topics, so the switch leaves all partitions in place only if
+        /// the group is already balanced. The switch back restores the assignment of
+        /// `partition.assignment.strategy`.
         Bridge = "bridge",
         /// `none`: the member has no group. It reads every partition itself, and keeps its positions in
         /// memory.
         None = "none",
         /// `share`: members of a share group take records from the same partitions, in no order. Requires
         /// Kafka 4.2 or later, and the feature `share`.
+        ///
+        /// `kafka_troupe::guide::share_groups` has an example, and explains *isolated* and *overdue* records.
+        ///
+        /// # Refusals
+        /// - The start refuses whatever needs order, a whole partition or offsets, such as
+        ///   `InFlight::by_key`, batches, `co_partitioned`, exactly once, `commit_after` and
+        ///   `enable.auto.commit=false`. Commits, seeks, `caught_up` and `run_to_end` return errors.
+        /// - It refuses an `auto.offset.reset` or `isolation.level` that differs from the group's, and a
+        ///   group with `share.renew.acknowledge.enable=false`. If the group's settings change later, the
+        ///   member is failing. Without the ACL to read them, a member warns, assumes five deliveries, and
+        ///   refuses both properties.
+        /// - It refuses a cluster with too few brokers to create `__share_group_state`. A spawned member
+        ///   waits for them.
+        ///
+        /// # Redelivered records
+        /// | Delivery, if the group allows 5 | If it allows 3 | If it allows 2 | The member |
+        /// |---|---|---|---|
+        /// | 3 | 2 | | Fetches one record at a time, until each partition has delivered a record with fewer deliveries, or none. A new member starts that way too. |
+        /// | 4 and 5 | 3 | 2 | Also isolates the record |
+        ///
+        /// # Waits
+        /// - Without a timeout and with `troupe.handler.stuck.ms=0`, a call is overdue after ten minutes.
+        /// - If a fetch beside an overdue record brings another isolated one, the member waits longer before
+        ///   its next fetch. Without a timeout, it doubles that time twice, so that all records continue
+        ///   after 210 s by default. Each last delivery that waits doubles the time, without a limit. The log
+        ///   warns, and a skip ends the wait.
+        /// - An isolated record waits for ordinary calls for at most `troupe.handler.stuck.ms`, or 30 s if
+        ///   that is 0. Behind the call or the limited retries of another isolated record, it waits until
+        ///   that is finished, stopped or skipped, or is overdue and has lost its lock. It can block its
+        ///   partition meanwhile, and the log warns of that.
+        /// - If a skipped call hangs and no other call is possible, the skip releases the waiting records to
+        ///   the other members, except for last deliveries.
+        /// - Records also wait while `troupe.output.max.bytes` of output for each stream are not stored.
+        ///   After a quota, a fetch waits for at most 20 s, or for a longer time that the broker names.
+        /// - A shutdown runs all waiting records at once.
         Share = "share",
     }
 }
@@ -89,6 +154,11 @@ choice! {
 
 choice! {
     /// How partitions are assigned: `partition.assignment.strategy`. All members must use the same strategy.
+    ///
+    /// If the owners still differ from the assignment after `rebalance.max.retries` backoffs, a member of a
+    /// ZooKeeper group reports the other member in its log and in `StatusSnapshot::peers`. While every
+    /// partition has an owner, it checks only the first and the last partition of each member. A wrong owner
+    /// of any other partition is reported only by the Troupe member that waits for it.
     AssignmentStrategy {
         /// `range`: assigns consecutive ranges of each topic's partitions.
         Range = "range",

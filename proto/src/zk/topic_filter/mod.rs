@@ -20,6 +20,10 @@ pub const INTERNAL_BEFORE_0_11: &[&str] = &["__consumer_offsets"];
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
 /// A compiled whitelist or blacklist.
+///
+/// Troupe rejects a filter that it would interpret differently from Java, and does not join a ZooKeeper group
+/// in which another member uses one. If such a member joins later, the Troupe member keeps its partitions,
+/// claims no more, and is failing until that member leaves.
 #[derive(Clone, Debug)]
 pub struct TopicFilter {
     kind: Kind,
