@@ -17,7 +17,7 @@
 //! }
 //! ```
 //!
-//! The guide to [operations](crate::guide::operations) explains each state and each fault.
+//! The guide to [operations](crate::guide::operations) explains each state, and [`FaultKind`] each fault.
 
 pub use kafka_troupe_actors::consumer_system::{
     ActorMetrics, ActorPanic, DueTimer, GroupMembership, HandlerStatus, RebalanceEvents,

@@ -59,8 +59,9 @@ impl Dashboard {
         Ok(self)
     }
 
-    /// Serves only requests whose `Host` is one of `hosts`, which prevents DNS rebinding. A host without a
-    /// port matches any port. Other requests get 403, except that probes respond without details.
+    /// Serves only requests whose `Host` is one of `hosts`, which prevents DNS rebinding, also on 127.0.0.1.
+    /// A host without a port matches any port, and forwarding headers are ignored. Other requests get 403,
+    /// except that probes respond without details.
     ///
     /// # Errors
     /// An entry is not of the form `name`, `name:port` or `[IPv6 address]`.

@@ -71,6 +71,26 @@ pub use source::{Observation, Source};
 /// The page loads no external resources, and works under any path. It calls itself stale after 8 s without an
 /// event or 3 s without its connection, and recovers by itself. After a shutdown, it looks for a new process
 /// every 10 s.
+///
+/// # What the page shows
+///
+/// For a member in this process or of a [peer](Self::with_peers), the lag counts from the acknowledged
+/// position, and is at most 10 s old. Trend and throughput come from a sample every 2 s. Only for such a
+/// member does the page have the actors, and the age of the first unacknowledged record.
+///
+/// A lag *lasts* if the partition has not reached the end that its log had 10 s ago. The page names the first
+/// cause that applies: the partition's state; a saturated handler or shared actor, or a restarting one;
+/// records that are delivered and not acknowledged; slow pulling; a quota that has throttled a fetch in the
+/// last 10 s; a saturated fetcher or a slow broker.
+///
+/// Another member's partition is at a *standstill* if it has lag while its commit, or in a share group its
+/// start offset, does not move. The page waits for twice the usual interval between its commits, at least
+/// 10 s and at most 90 s, and for 90 s if the interval is unknown. A member that never commits to Kafka or
+/// ZooKeeper is always flagged. The times of a lasting lag and of a standstill both grow by the delay of a
+/// retry topic or a delayed topic.
+///
+/// The members' labels A, B and C follow the order of their ids. They are the same on all replicas, but can
+/// change when a member joins or leaves.
 #[derive(Clone)]
 pub struct Dashboard {
     history: Addr<History>,

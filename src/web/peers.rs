@@ -84,10 +84,13 @@ impl Dashboard {
     /// # }
     /// ```
     ///
-    /// All replicas need the same tokens, which are sent to these addresses. Peers are asked only while a
-    /// page is open, and for an action. Probes and metrics still describe this process alone. Call this
-    /// before the routes are mounted. Clones of a dashboard share one picture, so the page of an earlier
-    /// clone may show the peers too.
+    /// All replicas need the same tokens. The reader's token is sent to every address, and an operator's
+    /// token to the owner. With [`with_allowed_hosts`](Self::with_allowed_hosts), list the hosts of the URLs.
+    /// Probes and metrics still describe this process alone. Call this before the routes are mounted. Clones
+    /// of a dashboard share one picture, so the page of an earlier clone may show the peers too.
+    ///
+    /// Peers are asked only for an action, and every 2 s while this process serves any number of pages. If
+    /// many people watch a large group, let the load balancer send them to one replica.
     ///
     /// No peer delays the page. If one is down, takes over 2 s to respond or runs an older release, the page
     /// says so, and shows its members as it would without peers. A peer's report has at most 2 MiB. Past

@@ -4,6 +4,18 @@
 macro_rules! fault_kinds {
     ($($(#[$doc:meta])* $kind:ident = $name:literal,)*) => {
         /// What is wrong in a [`Fault`](super::Fault). Later releases add kinds.
+        ///
+        /// | The member fails | For |
+        /// |---|---|
+        /// | At once | A stop by the failure policy; an unreadable record; a write that needs an operator; a refusal by the group coordinator; an overdue or panicked rebalance listener; a failed or overdue `on_assigned`; a full, blocked or stale table; unusable durable state; without a group, a missing listed partition |
+        /// | After 1 s | An overloaded, hung or restarting actor of Troupe |
+        /// | After `rebalance.max.retries` × `rebalance.backoff.ms` | An assigned partition that cannot be claimed or started |
+        /// | After 10 s | An unreachable group coordinator |
+        /// | After 15 s | Failing fetches, writes, commits (two attempts) or metadata requests; a missing topic; a handler that cannot start; a decoder that waits; a failing timer; separated co-partitioned topics; an open transaction that holds up a job or a table's first load |
+        /// | After 15 s + `fetch.wait.max.ms` | A stalled partition that is not waiting for its turn on a slow link |
+        /// | After 30 s | A restore of durable state that stands still |
+        /// | After `troupe.handler.stuck.ms` | A stuck handler; a record that keeps being retried; a pulled record that stays open, unless its loop is collecting more |
+        /// | After `troupe.handler.stuck.ms` + 15 s | A partition without progress; in a share group with `read_committed`, one that an aborted transaction may have blocked |
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[non_exhaustive]
         pub enum FaultKind {
@@ -30,6 +42,11 @@ fault_kinds! {
     /// The member cannot get, claim or start its partitions.
     Assignment = "assignment",
     /// A subscribed topic does not exist, or an ACL hides it.
+    ///
+    /// A member also watches its retry and dead-letter topics, and checks an output topic at its first
+    /// record. It reports a missing topic in the log, the dashboard and `troupe_topic_missing`. It stays
+    /// ready with `troupe.allow.missing.topics=true`, or if only a dead-letter topic is missing and no dead
+    /// letter waits.
     MissingTopic = "missing_topic",
     /// Records of co-partitioned topics that have the same key do not reach the same member.
     SeparatedTopics = "separated_topics",
@@ -80,6 +97,14 @@ fault_kinds! {
     /// A record's dead letter or retry is not stored, for a cause in the letter itself, such as its size.
     LetterRejected = "letter_rejected",
     /// The partition has work and finishes none, and no other fault explains that.
+    ///
+    /// The limit is `troupe.handler.stuck.ms` + 15 s. It grows by `troupe.output.linger.ms`, the interval of
+    /// transactions and the wait of a gathered batch, and is *n* times as long if *n* partitions share a busy
+    /// stream. With `troupe.handler.stuck.ms=0`, it is 45 s, and the time of a call does not count.
+    ///
+    /// The time does not count while the partition is paused, its handler defers its records, its retry is
+    /// not due, or the member has no lease. An actor's restart, an aborted transaction and a new claim do not
+    /// restart it.
     NoProgress = "no_progress",
     /// Offsets or, in a share group, acknowledgements are not stored.
     CommitFailed = "commit_failed",
@@ -92,7 +117,9 @@ fault_kinds! {
     /// The partition restores its durable state. That makes the member fail only if the restore stands still
     /// for 30 s.
     StateRestoring = "state_restoring",
-    /// The partition is stopped, because its changelog or a value of its durable state cannot be used.
+    /// The partition is stopped, because its changelog or a value of its durable state cannot be used. The
+    /// cause names the remedy. Once a topic's partitions or settings are corrected, the partition continues
+    /// within seconds.
     StateUnusable = "state_unusable",
     /// The call of a durable timer keeps failing, or with record time keeps setting a timer that is already
     /// due. The partition's later timers wait, and with record time its later records too.
@@ -101,9 +128,11 @@ fault_kinds! {
     /// changelog. This does not make the member fail.
     FormerGroup = "former_group",
     /// The changelog was deleted or recreated, so the partition's durable state exists only in memory. The
-    /// member still works, and so does not fail, but a restart loses that state.
+    /// member still works, and so does not fail, but a restart loses that state. The member notices this
+    /// within `metadata.max.age.ms`, but brokers before 2.8 do not reveal a recreation.
     ChangelogLost = "changelog_lost",
     /// The timers of a topic with `fed_by` wait for a source that has made no progress for 15 s. This does
-    /// not make the member fail, because the source may belong to another.
+    /// not make the member fail, because the source may belong to another. The log names the source's owner,
+    /// or the open transaction that holds it up.
     SourceStalled = "source_stalled",
 }
