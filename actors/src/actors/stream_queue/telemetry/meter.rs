@@ -26,6 +26,13 @@ const BRIEF_NANOS: u64 = 10_000;
 const COARSE_POLLS: u8 = 15;
 
 /// The calls of one stream's handler since the member started. A call handles one record or one batch.
+///
+/// A call counts when it ends, even if it fails or is dropped, and its time can include decoding the record.
+/// A call that panics before its first wait counts only as an error.
+///
+/// The count and the mean are right, but quantiles below 10 ms may not be, because some calls are timed with
+/// the kernel's coarse clock, which ticks every 1 to 10 ms. That applies to calls that run one at a time,
+/// until they first wait, and to 15 of every 16 calls that take under 10 µs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HandlerStatus {

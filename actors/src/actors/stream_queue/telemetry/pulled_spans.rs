@@ -25,6 +25,10 @@ impl<T> Record<T> {
     /// your reply. To mark a new span as failed, log an `error` inside it. The span of one record of a batch
     /// is in that record's trace, and links to the current span.
     ///
+    /// With the feature `opentelemetry`, the span follows the conventions even without that property, and
+    /// reads the record's context with the global propagator. A malformed header is ignored, even if the
+    /// propagator panics at it, and so is a value above 8,192 bytes.
+    ///
     /// ```no_run
     /// use futures_util::StreamExt as _;
     /// use tracing::Instrument as _;
