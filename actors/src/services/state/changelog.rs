@@ -30,8 +30,8 @@ impl Changelog {
     }
 
     /// Limits the memory for the state of all partitions that this member owns (default 256 MiB). An entry
-    /// counts with its name, key and value, and about 80 bytes more; a timer or an expiry adds its key and
-    /// about 50.
+    /// counts with its name, key and value, and about 80 bytes more. A lifetime adds the name and the key
+    /// again, and about 50 bytes. A timer counts like an empty value with a lifetime.
     ///
     /// A write past the limit fails, and its record is retried until there is room. Leave room for the
     /// partitions of a member that has crashed: a partition that does not fit is stopped until it does.

@@ -68,9 +68,13 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// The start refuses any other handler than `handle_state`, [record time](Changelog::record_time) and a
     /// cycle. It also refuses a source that the member does not subscribe to by name, or that has retry
-    /// topics, a delay or `handle_partitions`, which can defer records. Even `spawn` first asks the brokers
-    /// for the group's offsets of the sources. Like any member with exactly once, a join cannot have
-    /// `isolation.level=read_uncommitted`.
+    /// topics, a delay or `handle_partitions`, which can defer records. Like any member with exactly once, a
+    /// join cannot have `isolation.level=read_uncommitted`.
+    ///
+    /// Even `spawn` first asks the brokers for the group's offsets of the sources. Once this topic has had
+    /// records, the start refuses a group that has no offset of any source. If only some partitions lack one,
+    /// as when you add a source, it just warns. It also refuses a group that is behind its former group, or
+    /// whose changelog belongs to another group.
     pub fn fed_by(mut self, sources: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.handling.sources = Some(sources.into_iter().map(|source| Arc::from(source.into())).collect());
         self

@@ -15,7 +15,7 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// - `load` creates the actor after the partition is claimed, and may choose the
     ///   [start offset](PartitionClaim::start_at). If it fails, it is called again after a backoff of up to
-    ///   5 s, for as long as it takes.
+    ///   5 s, for as long as it takes. Other partitions continue meanwhile.
     /// - The actor receives its partition's records in order, under the failure policy. It can
     ///   [defer](PartitionClaim::defer) their acknowledgements.
     /// - Before the final commit or a seek, the actor receives [`Flush`] and then stops. If its partition is
@@ -23,6 +23,7 @@ impl<D: Decoder> Subscription<D> {
     /// - An actor that panics, stops or fails to flush is loaded again, and receives its deferred records
     ///   again.
     /// - [`ConsumerHandle::ask_key`](crate::ConsumerHandle::ask_key) sends it the application's messages.
+    /// - While its partition is paused or stopped, the actor stays, flushes when that is due, and answers.
     ///
     /// The actors of a stream share its thread. While one of them awaits, the others run. So that hung actors
     /// cannot starve the others, each of a stream's *n* partitions fetches at most 1/(4 *n*) of

@@ -216,12 +216,16 @@ impl fmt::Debug for Receipt {
 /// After an error they stay uncommitted, and the actor is dropped: its
 /// successor, here or on another member, receives the uncommitted records again. The subscription's
 /// [timeout](crate::Subscription::timeout) also applies to a flush.
+///
+/// The final flush has `troupe.drain.timeout.ms`. The actor then stops, and the member commits. If that flush
+/// fails or is late, or if rejected output prevents it, the final commit stores no progress, and a seek that
+/// would skip deferred records fails.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Flush {
-    /// Whether the actor stops afterwards, because of a revocation, a seek or a shutdown. Otherwise records
-    /// have been deferred for the time that [`Subscription::flush_after`](crate::Subscription::flush_after)
-    /// sets.
+    /// Whether the actor stops afterwards, because of a revocation, a seek, a skip or a shutdown. Otherwise
+    /// records have been deferred for the time that
+    /// [`Subscription::flush_after`](crate::Subscription::flush_after) sets.
     pub is_final: bool,
     /// Whether the partition cannot continue while records stay deferred: a seek or an offset reset waits for
     /// them, or with `troupe.exactly.once` their output or an awaited dead letter does. The actor must not
