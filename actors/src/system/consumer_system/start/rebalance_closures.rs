@@ -42,9 +42,10 @@ impl Builder {
     /// **If the offsets are stored ones and the handlers emit**, also call
     /// [`emits_for_repeats`](Self::emits_for_repeats), or a crash can lose output.
     ///
-    /// The three rebalance closures share a thread, and their futures need not be `Send`. They work under
-    /// tokio and actix, and use the member's [`stream_runtime`](Self::stream_runtime). The start refuses them
-    /// in a share group, and beside a [`rebalance_listener`](Self::rebalance_listener). An
+    /// The three rebalance closures share a thread, and their futures need not be `Send`. Their calls for one
+    /// partition never overlap. They work under tokio and actix, and use the member's
+    /// [`stream_runtime`](Self::stream_runtime). The start refuses them in a share group, and beside a
+    /// [`rebalance_listener`](Self::rebalance_listener). An
     /// [added](crate::system::consumer_system::ConsumerHandle::subscribe) member does not inherit them.
     pub fn on_assigned<O: Into<StartOffsets>, E>(
         mut self,
@@ -58,8 +59,8 @@ impl Builder {
     }
 
     /// Sets an async closure that runs when partitions are revoked, also at a shutdown. Periodic commits do
-    /// not wait for it, so store a buffer with [`flush_and_commit`](crate::Offsets::flush_and_commit) instead
-    /// of them.
+    /// not wait for it. If handlers buffer records, turn those commits off, and store the buffer with
+    /// [`flush_and_commit`](crate::Offsets::flush_and_commit).
     ///
     /// The handlers have finished or timed out by then, and the final commit follows. The closure hears only
     /// of partitions for which [`on_assigned`](Self::on_assigned) has succeeded, if that is set.
@@ -68,9 +69,12 @@ impl Builder {
     /// has passed since the revocation. It gets at least a quarter of that time.
     ///
     /// **After an error, a panic or that timeout, the final commit is omitted**, so the next owners start at
-    /// the last commit. If only this closure stores what the handlers have acknowledged, also set
-    /// `enable.auto.commit=false`, and commit after each write. Such a failure during a shutdown makes its
-    /// [outcome](crate::ShutdownOutcome) incomplete, and fails a job.
+    /// the last commit. Such a failure during a shutdown makes its [outcome](crate::ShutdownOutcome)
+    /// incomplete, and fails a job.
+    ///
+    /// If only this closure stores what the handlers have acknowledged, set `enable.auto.commit=false`, and
+    /// make each write through `flush_and_commit`. A plain `commit` after a write would also pass the records
+    /// that have reached the buffer meanwhile.
     pub fn on_revoked<E>(
         mut self,
         closure: impl AsyncFn(BeforeReleasingPartitions) -> Result<(), E> + Send + Sync + 'static,
@@ -84,9 +88,10 @@ impl Builder {
 
     /// Sets an async closure that runs instead of [`on_revoked`](Self::on_revoked) when partitions are lost,
     /// as after an expired session. Another member may own them already, so the closure should discard their
-    /// state, and store nothing. A handler may still be running with one of their records.
+    /// state, and store nothing. A handler may still be running with one of their records. Like `on_revoked`,
+    /// it hears only of partitions for which `on_assigned` has succeeded, if that is set.
     ///
-    /// An error is logged and counted. The call is not repeated, and is dropped after
+    /// An error or a panic is logged and counted. The call is not repeated, and is dropped after
     /// `troupe.drain.timeout.ms`. If a partition returns sooner, its [`on_assigned`](Self::on_assigned) waits
     /// for the call.
     pub fn on_lost<E>(
