@@ -21,7 +21,9 @@ use crate::base::sync::lock;
 ///
 /// Only [`waiting`](Self::waiting) can fall. Each duration includes what is still in progress, so it keeps
 /// growing while the actor hangs. Requests for the status, such as probes and scrapes, are not counted.
-/// Neither are the application's own messages, whether to its actors or to `ConsumerHandle::address`.
+/// Neither are the application's own messages, whether to its actors or to `ConsumerHandle::address`, because
+/// actix does not expose the length of a mailbox. A pulled stream's loop, rebalance closures, a listener and
+/// a stand-alone `Producer` have no figures.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ActorMetrics {

@@ -1,7 +1,7 @@
 //! The combinations that can lose records, and that a member can see. It warns of each once, and names the
 //! safe call.
 //!
-//! `docs/guarantees.md` lists them. A combination that correct programs use too belongs only in the manual.
+//! A combination that correct programs use too belongs only in the manual.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 

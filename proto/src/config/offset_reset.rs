@@ -10,6 +10,15 @@ const BY_DURATION: &str = "by_duration:";
 const TO_TIME: &str = "to_time:";
 
 /// Where to start without a valid committed offset: `auto.offset.reset`, `troupe.new.partitions.reset`.
+///
+/// A reset that skips records is logged as a warning before it is stored, unless the group is new: it has no
+/// offsets and, with automatic commits, no trace of an earlier member. If the offset was beyond the log's
+/// end, all records before the new position count as skipped.
+///
+/// A broker with stale metadata can report the id of a deleted topic, so a changed id counts as a recreation
+/// only once a leader serves it. If the topic had that id earlier, the member also waits for a minute, and
+/// until all brokers that respond agree. Meanwhile it resets no offset and starts no partition of the topic,
+/// which health reports after 15 s. It then continues at the position that belongs to the confirmed id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum OffsetReset {

@@ -30,6 +30,10 @@ pub enum Then {
     /// Write the record, its origin and the error to this topic. No commit passes the record until that is
     /// stored.
     ///
+    /// `troupe.dead.letters.wait` decides whether later records wait too. With `InFlight::by_key`, only those
+    /// of the same key do. With `window` none does, but the failed record still counts towards its
+    /// partition's limit.
+    ///
     /// A dead letter that is too large is tried with gzip, and then with its error cut to 128 bytes and an
     /// envelope's key replaced by `topic-partition@offset`. After that, [`FailurePolicy::rejected_output`]
     /// applies, which can name a topic with a higher limit.
@@ -98,6 +102,10 @@ pub enum Remedy {
 ///
 /// A handler can mark an error as permanent, which is not retried, or as transient, which is retried without
 /// a limit.
+///
+/// A new actor that starts before a record that was given up does not get it again. The member remembers up
+/// to 65,536 such records for each partition, and about the last 1,000 of those that can already be
+/// committed. A record that it has forgotten is delivered again.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FailurePolicy {
     /// `None` means unlimited.
@@ -209,8 +217,9 @@ impl FailurePolicy {
     /// start refuses [`Then::StopStream`].
     ///
     /// Without transactions, the record's other output can still be stored. A batch handler or a partition's
-    /// actor, and any handler with transactions, receives the partition's other uncommitted records again. A
-    /// missing topic, partition or ACL is no fault of a record, and always makes the partition wait.
+    /// actor, and any handler with transactions, receives the partition's other records again, from the first
+    /// one that cannot be committed yet. Without transactions, their stored output is then written a second
+    /// time. A missing topic, partition or ACL is no fault of a record, and always makes the partition wait.
     ///
     /// Each partition gives up one record at a time. With transactions, output that is too large is first
     /// tried with gzip.
@@ -226,9 +235,12 @@ impl FailurePolicy {
     /// `troupe_output_discarded_records_total`. **The records in that total are committed without it.** By
     /// default the partition waits, until the topic accepts the total or an operator discards it.
     ///
-    /// A total is output of `PartitionClaim::emit` or `Output::emit_total`, or other output of a partition's
-    /// actor that may be the result of several deferred records. Other totals of the same window are still
-    /// stored.
+    /// The window's other totals are still stored. A total is any of these:
+    ///
+    /// - Output of `PartitionClaim::emit` or `Output::emit_total`.
+    /// - Output of `Output::emit` for a deferred record, while other records are deferred too.
+    /// - Output of `Output::emit` for the current record, if the same call acknowledges earlier deferred
+    ///   records and emits nothing for them.
     pub fn discard_rejected_totals(mut self) -> Self {
         self.discards_rejected_totals = true;
         self

@@ -28,6 +28,10 @@ use crate::data::registry::OwnedPartition;
 /// handler fails there, the failure policy applies to that record alone. A decode error never acknowledges
 /// other records.
 ///
+/// If the handler decodes records itself, as with `decode_with` or `as_value`, keep the decode error as your
+/// error's cause or in its message. If record 7 is undecodable, the handler then gets 0 to 6 again as a
+/// shorter batch, and the policy applies only to 7. Without the decode error, it applies to the whole batch.
+///
 /// ```
 /// use actix::prelude::*;
 /// use kafka_troupe::{HandlerResult, RecordBatch};

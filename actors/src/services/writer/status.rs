@@ -41,6 +41,31 @@ impl OutputStatus {
 }
 
 /// The transactions of a member with `troupe.exactly.once`.
+///
+/// The member aborts a transaction that times out or is fenced, that includes a lost partition, or whose
+/// offsets get no response. If a coordinator moves, loads or is busy, or a rebalance outdates the generation,
+/// it only retries.
+///
+/// | Event | The member |
+/// |---|---|
+/// | A record cannot be stored | Aborts the transaction. If the record is output of input 105, the next transaction commits offset 105, and only that partition waits. Each further attempt aborts another transaction, after a delay that grows from 2 s to a minute. |
+/// | The commit gets no response | Repeats it until the transaction timeout, and then reads the group's offsets to learn the outcome |
+/// | The transaction coordinator is unavailable | Retries, and names the cause in health. Delivery pauses when the lease ends, because only a transaction can renew it. |
+/// | The transactional id is denied, the timeout is refused, or the brokers are too old | Fails its start, or shuts down with that cause |
+///
+/// The group coordinator refuses the commit of a former owner, and the next owner waits until that
+/// transaction has ended.
+///
+/// # The size of a transaction
+/// A member begins with at most 256 KiB of unstored output, and raises that limit while the brokers keep up.
+///
+/// The output of one batch, receipt, token or `ack()` commits together. If writing it takes longer than
+/// `transaction.timeout.ms`, the stream gets smaller batches and earlier flushes for ten minutes. The output
+/// of a single input or `ack()` cannot be divided, so health then names the input and asks you to raise the
+/// timeout.
+///
+/// With a backlog, the member saves a round trip by adding its busy output partitions to the next transaction
+/// in advance. Such a partition gets a commit marker even if no record follows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TransactionStatus {

@@ -73,7 +73,8 @@ use subscribed::Topics;
 /// and pass the result to [`Builder::subscription`](crate::consumer_system::Builder::subscription).
 ///
 /// One or more *streams* read the topics. Each stream is a consumer thread that delivers whole partitions in
-/// order.
+/// order. Its partitions take turns of 100 ms, so a backlog or a retry in one does not hold up the others.
+/// The end of a turn never interrupts a call, so choose batches that finish quickly.
 #[must_use = "a subscription is incomplete until it has a handler or is pulled"]
 pub struct Subscription<D = Undecoded> {
     topics: Topics,
@@ -178,8 +179,12 @@ impl<D: Decoder> Subscription<D> {
     /// rebalance, a shutdown nor other partitions.
     ///
     /// A record without a timestamp, as before Kafka 0.10, or dated in the future waits one delay from when
-    /// its partition's owner first saw it, and up to 5 s and a sixteenth of the delay more. The topic's
-    /// `retention.ms` must be well above the delay.
+    /// its partition's owner first saw it, and up to 5 s and a sixteenth of the delay more. A restart, a
+    /// revocation or a seek begins that wait anew, so **such a record is never delivered if the delay is
+    /// longer than the time between those events**.
+    ///
+    /// The topic needs a `retention.ms` well above the delay, and no compaction. Otherwise records can be
+    /// deleted while they wait, and the member logs an error.
     ///
     /// The start refuses a delay above 365 days, in a share group, with `handle_state`, in a source of
     /// `fed_by`, and with [`pull`](Self::pull) or [`pull_with_acks`](Self::pull_with_acks).
@@ -247,7 +252,8 @@ impl<D: Decoder> Subscription<D> {
     /// whatever `enable.auto.offset.store` says.
     ///
     /// A pull waits while `troupe.pull.max.open.records` are unacknowledged, so keep that property at or
-    /// above the number of records that the loop collects.
+    /// above the number of records that the loop collects. An offset reset waits until its partition has no
+    /// open records, so a loop that acknowledges only every 500 records must also acknowledge on a timer.
     ///
     /// [`pull`](Self::pull) with `enable.auto.offset.store=false` is no substitute. Until its loop has called
     /// `ack` or taken a token, the member's seeks and offset resets acknowledge the open records. So do its
@@ -265,12 +271,18 @@ impl<D: Decoder> Subscription<D> {
     /// `ResponseFuture` or `ResponseActFuture`. By default, the next record is delivered only then.
     ///
     /// Records bypass the actor's mailbox, which keeps delivery cheap. Other messages in the mailbox are
-    /// processed every 256 records or 100 ms, and whenever the handler awaits.
+    /// processed every 256 records or 100 ms, and whenever the handler awaits. While the actor is in
+    /// `ctx.wait`, it receives no records.
     ///
     /// A panic is a failed attempt at its record, with the reason `the handler panicked: <message>`, and the
-    /// actor is replaced at once. An end during the actor's only call
-    /// counts against that call. If the actor keeps ending outside its concurrent calls, their records begin
-    /// to run alone after `troupe.handler.stuck.ms`, so that the cause is found.
+    /// actor is replaced at once. If no record has caused an end, the delay of the restart grows from 100 ms
+    /// to 5 s, and health reports a handler that keeps ending.
+    ///
+    /// Troupe sees the cause if the actor ends in `Handler::handle`, or in a `ResponseFuture` or a
+    /// `ResponseActFuture`. With other responses, it searches for the record as for
+    /// [`send_to`](Self::send_to). An end during the actor's only call counts against that call. If the actor
+    /// keeps ending outside its concurrent calls, their records begin to run alone after
+    /// `troupe.handler.stuck.ms`, so that the cause is found.
     pub fn handle<H>(
         self,
         make: impl Fn() -> H + Send + Sync + 'static, // creates an actor; for a function, use `handle_async`
@@ -361,8 +373,8 @@ impl<D: Decoder> Subscription<D> {
     /// | another error, a timeout or a panic | The batch is halved until one record fails alone and meets the policy. |
     ///
     /// While a record waits for a retry or a dead letter, so do the later records of its partition, and the
-    /// other partitions continue. A record that cannot be decoded ends the batch before it, and meets the
-    /// policy alone.
+    /// other partitions continue. That also holds after a transient error, if it names a record or the batch
+    /// has only one. A record that cannot be decoded ends the batch before it, and meets the policy alone.
     pub fn handle_gathered<H>(
         self,
         gather: Gather,
@@ -407,8 +419,12 @@ impl<D: Decoder> Subscription<D> {
     /// actix `Supervisor`.
     ///
     /// The streams of all attached actors on a thread share turns of 100 ms, between which that thread runs
-    /// its timers and sockets, and continues the calls that await. A panic or a stop inside a call is a
-    /// failed attempt at that record alone, and the other streams' calls are repeated.
+    /// its timers and sockets, and continues the calls that await. That work, a shutdown and each `await` of
+    /// a call can wait for about 0.2 s plus one call. Ten round trips can therefore take a second or more of
+    /// a call's timeout.
+    ///
+    /// A panic or a stop inside a call is a failed attempt at that record
+    /// alone, and the other streams' calls are repeated.
     ///
     /// Troupe neither stops nor restarts the actor. If it ends, its streams stop, no further record is
     /// acknowledged, and the partitions are reported as failed, until
@@ -448,9 +464,10 @@ impl<D: Decoder> Subscription<D> {
     /// # });
     /// ```
     ///
-    /// An end outside all calls, as in `ctx.spawn`, counts against no record. A record whose call it cancels
-    /// is retried as after a transient error: with a backoff, without a limit, and named by health if that
-    /// lasts. From the third such end, the record runs alone.
+    /// An end outside all calls, as in `ctx.spawn` or in another message's handler, counts against no record.
+    /// A record whose call it cancels is retried as after a transient error: with a backoff, without a limit,
+    /// and named by health if that lasts. From the third such end, the record runs alone. To avoid that, keep
+    /// a record's work inside its response.
     pub fn attach_to<A>(self, actor: Addr<A>) -> Subscribed
     where
         A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
@@ -478,13 +495,23 @@ impl<D: Decoder> Subscription<D> {
     /// `Supervisor` restarts an actor after `ctx.stop()`, but not after a panic, which also ends the
     /// supervisor and closes the mailbox.
     ///
-    /// The streams let the mailbox run empty whenever the other work of the actor's thread has waited.
+    /// The streams let the mailbox run empty whenever the other work of the actor's thread has waited. That
+    /// work, a shutdown and each `await` of a call can still wait for all records in flight: eight streams
+    /// with batches of 500 have 4,000, which take 4 s at 1 ms each.
     ///
     /// # Finding the record that ends the actor
     /// Troupe sees only that messages have no reply, and Rust prints the panic to standard error. The
     /// unanswered records then run alone, and another end counts against the record that is running. The log
     /// has a warning once other calls have waited 5 s for that. They do not wait for a record that is skipped
-    /// or revoked.
+    /// or revoked. With `send_batches_to`, whole batches run alone, so `Then::Skip` skips the batch that has
+    /// the record.
+    ///
+    /// Keep `troupe.handler.stuck.ms` above your longest call. The streams wait no longer than that, so a
+    /// slower record that ends the actor may never reach the failure policy.
+    ///
+    /// If the actor also stops by itself, allow retries, because any end counts against the record that is
+    /// running alone. Between two stops, let it run for several times as long as its longest call, or the
+    /// search limits it to one call at a time.
     ///
     /// If an end has cancelled several calls, their records first run once more as usual, so an actor that
     /// restarts now and then stays concurrent. For an actor that must be replaced, that applies from nine

@@ -32,8 +32,9 @@ pub use tracker::OffsetTracker;
 /// A call that hangs occupies one place of the window. With `by_key`, the later records of a hung or hot key
 /// wait in memory while the other keys continue. A stream's unfinished records take up to twice
 /// `troupe.queued.max.bytes`; each counts with 512 bytes more than its size. One partition's waiting records
-/// take at most half of `troupe.queued.max.bytes`. A partition that has used up its room is not read until
-/// some of its records finish, and every other partition keeps a share of its own.
+/// take at most half of `troupe.queued.max.bytes`, which by default is about 13,000 records of 100 bytes. A
+/// partition that has used up its room is not read until some of its records finish, and every other
+/// partition keeps a share of its own.
 ///
 /// Only the subscription's `timeout` ends a hung call. After a seek or a rebalance, its key still waits for
 /// it.

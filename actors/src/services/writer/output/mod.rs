@@ -58,7 +58,7 @@ impl fmt::Debug for Output {
 
 impl Output {
     /// Emits `record` as a result of `input`, without waiting. Call this while `input` is being handled or is
-    /// deferred.
+    /// deferred, or until a pulled `input` is acknowledged.
     ///
     /// The record is sent once the call that emits it has succeeded, and dropped if that call fails. No
     /// commit of `input`'s partition passes `input` until all in-sync replicas have the record. A failed
@@ -68,7 +68,15 @@ impl Output {
     /// stored.
     ///
     /// A rebalance, a seek and a shutdown wait for the record within `troupe.drain.timeout.ms`, and a commit
-    /// that you request waits up to 30 s.
+    /// that you request waits up to 30 s. With `troupe.exactly.once`, `commit_record` commits what its record
+    /// has emitted so far, and a later `emit` for that record or an earlier one fails.
+    ///
+    /// With `troupe.exactly.once`, emit a window's total with `PartitionClaim::close_window` instead. Suppose
+    /// that the call for record 7 emits the total of 0 to 6 here, acknowledges those, and defers 7. Troupe
+    /// cannot tell whether that output belongs to 7, so the committed offset stays at 0 until 7 is
+    /// acknowledged. If 7 is still deferred at the next periodic flush, that flush is forced, and closes the
+    /// new window early. If the total comes from `close_window`, or from `PartitionClaim::emit` before the
+    /// acknowledgement, offset 7 can be committed.
     ///
     /// # Errors
     /// Fails if the record is invalid or exceeds `troupe.output.record.max.bytes`, if `input` is already

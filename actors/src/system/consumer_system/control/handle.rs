@@ -299,6 +299,10 @@ impl ConsumerHandle {
     /// [unreadable](crate::ConsumeError) batch. If that record has succeeded meanwhile and an earlier one has
     /// not, the seek gives up nothing. [`seek_exactly`](Self::seek_exactly) always moves.
     ///
+    /// A member also remembers for ten minutes which record its health has reported. If that was 57 and the
+    /// partition is then rewound to 40, a seek to 58 gives up only 57. On a new owner, the same call drops 40
+    /// to 57.
+    ///
     /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled.
     ///
     /// With automatic commits the new position is committed at once, otherwise by your next commit. The

@@ -61,7 +61,8 @@ struct TargetReplaced(Arc<dyn AnyTarget>);
 
 impl ConsumerHandle {
     /// Gives the [`attach_to`](crate::Subscription::attach_to) subscription of `topic` a new actor, after its
-    /// previous one has ended. For a topic filter, name any of its topics.
+    /// previous one has ended. For a topic filter, name any of its topics. If several subscriptions share the
+    /// actor, make one call for each.
     ///
     /// All streams of the subscription continue at their first unacknowledged record, without a rebalance. If
     /// that record has made the previous actor panic, the panic counts as a failed attempt, and the failure

@@ -231,6 +231,10 @@ impl Builder {
     /// topics' partition counts differ or the group separates their partitions, the member logs an error and
     /// is failing after 15 s, but keeps delivering. The topics' retry topics belong to the set.
     ///
+    /// In the classic protocol, each rebalance then revokes all partitions. A classic group selects `range`
+    /// only when all members offer it, so first roll out
+    /// `partition.assignment.strategy=range,cooperative-sticky`.
+    ///
     /// | Group | The start refuses |
     /// |---|---|
     /// | Classic protocol | A `partition.assignment.strategy` that does not begin with `range` |
@@ -321,6 +325,11 @@ impl Builder {
     /// [added](ConsumerHandle::subscribe) member inherits the wait, but needs its own declaration for the
     /// refusals.
     ///
+    /// With `troupe.exactly.once`, that wait commits the transaction at once, which must include the earlier
+    /// records. If records 7 to 9 are deferred and 10 is dead-lettered, it therefore forces a flush, which
+    /// also closes an open window. Without the wait, the partition continues, and the dead letter commits
+    /// after the next flush.
+    ///
     /// A partition waits for a rebalance listener that is late or has failed, unless the partition has an
     /// actor of its own. With `troupe.exactly.once`, an offset from [`on_assigned`](Self::on_assigned) or a
     /// listener never moves a partition beyond its committed offset. If the handlers also emit, call
@@ -336,9 +345,13 @@ impl Builder {
     /// Only the committed offset shows which output is safe. Suppose that it is 100, and that
     /// [`on_assigned`](Self::on_assigned) or a listener has this offset from the store:
     ///
-    /// - **130.** The partition starts at 100, because a crash may have lost the output of 100 to 129.
+    /// - **130.** The partition starts at 100, because a crash may have lost the output of 100 to 129. If
+    ///   retention has deleted record 100, it starts at the log's beginning, with a warning. If record 130 is
+    ///   deleted too, `auto.offset.reset` applies.
     /// - **70.** The partition starts at 70. With `troupe.exactly.once`, the committed offset stays, and the
-    ///   output of 70 to 99 is dropped.
+    ///   output of 70 to 99 is dropped with a warning.
+    /// - **99**, because that record was given up. The partition starts at 99. If the record succeeds now, it
+    ///   is stored and has its output. Otherwise it is given up again.
     ///
     /// Without a committed offset, the stored one is committed before the first record is delivered. A
     /// deliberate [`seek`](ConsumerHandle::seek) moves as usual, and overrules a stored offset that is still
@@ -391,6 +404,8 @@ impl Builder {
     /// If that runtime ends first (`System::stop`, or its main future returns), the member leaves its group
     /// as in [`ConsumerHandle::shutdown`], and the runtime waits up to `troupe.shutdown.timeout.ms` for it.
     /// `std::process::exit` and unhandled signals bypass this; see [`ConsumerHandle::run_until_terminated`].
+    /// If handlers depend on that runtime, await `shutdown()` before it ends. Otherwise they hang until the
+    /// drain timeout, and their records are redelivered.
     ///
     /// If the start fails or its future is dropped, for example by a timeout, the member leaves its group and
     /// nothing is left running. In a broker group the start waits for a rebalance in progress, which can take
