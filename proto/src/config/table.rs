@@ -333,7 +333,7 @@ declare! {
             "isolation.level", "read_uncommitted or read_committed", default "read_uncommitted"
                 => if exactly_once { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted };
             "`read_committed` omits aborted records, and waits at the first open transaction. It is the \
-             default with `troupe.exactly.once`."
+             default with `troupe.exactly.once`, which refuses `read_uncommitted`."
         }
 
         // ---- Decoding of batches ----
