@@ -25,6 +25,8 @@ use kafka_troupe_proto::input::InputError;
 ///
 /// # Errors
 /// The file cannot be read or decoded, exceeds 1 MiB or 10,000 properties, or is not a properties file.
+/// A file counts as another format if no line looks like a property, or if more than 10 lines and more than
+/// half of the file do not.
 pub fn read_properties(path: impl AsRef<Path>) -> io::Result<String> {
     let bytes = read(&path, FileKind::Properties)?;
     java_properties::decode(&bytes).map_err(|error| with_path(path.as_ref(), &invalid(error)))

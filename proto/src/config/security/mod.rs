@@ -41,6 +41,32 @@ use crate::zk::broker::SecurityProtocol;
 ///     .sasl(SaslConfig::scram_sha_512("billing", "a password"));
 /// assert_eq!(security.protocol().to_string(), "SASL_SSL");
 /// ```
+///
+/// # Properties that are ignored or refused
+///
+/// These are ignored, with a warning: `ssl.*` or `sasl.*` that `security.protocol` does not turn on, a
+/// password without its store, and the settings for `kinit`, token refresh or token validation.
+///
+/// These are refused, without printing a secret:
+///
+/// - Unsupported features of TLS, OAuth assertions, and turning off verification.
+/// - Two names of one property with different values, and a private key whose lines lack the closing `\`.
+/// - A spelling such as `KAFKA_SECURITY_PROTOCOL` or `consumer.security.protocol`, if it asks for security
+///   that is not on.
+/// - A prefix such as `SASL_SSL://` in `bootstrap.servers`, if `security.protocol` provides less security. A
+///   custom listener name needs a protocol other than `PLAINTEXT`.
+/// - A reference to an unknown provider, where Java would send the reference itself.
+/// - Any Java class except Strimzi's login handler and Kafka's own classes, which may be shaded.
+///   `OAuthConfig::callback` replaces a custom token handler.
+///
+/// # The check at the start
+///
+/// Before a member joins, it loads the stores and tries the brokers. If one refuses the settings and none
+/// accepts them, the start returns `StartError::Security` within 5 s.
+///
+/// A port that closes the connection during the TLS handshake may be a plaintext listener, or its broker may
+/// be down or have a P-521 key. To recognize a plaintext listener, the check asks for the port's API versions
+/// in plain text. That request contains nothing from the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SecurityConfig {

@@ -10,7 +10,8 @@ use super::{Credentials, OAuthConfig, Secret};
 ///   are not normalized.
 /// - A rejected login is retried for each broker after 250 ms. That delay doubles up to 10 s.
 /// - After 85% of the broker's session lifetime, a connection logs in again before its next request. A broker
-///   refuses that for another principal, which a new token can name, and Troupe then reconnects at once.
+///   refuses that for another principal, which a new token can name, and Troupe then reconnects at once,
+///   without an error or a rebalance.
 /// - The locks of a share group would end with such a connection. With OAUTHBEARER, a member therefore moves
 ///   them to a new connection instead of logging in again.
 #[derive(Clone, Debug, PartialEq, Eq)]

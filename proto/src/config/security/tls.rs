@@ -18,6 +18,17 @@ use super::Secret;
 /// - The client's certificate is sent even if the broker does not list its issuer, where Java would connect
 ///   anonymously.
 /// - A JKS or PKCS12 key store without a key causes a warning, and the client connects without a certificate.
+///
+/// # Cryptography
+///
+/// The cipher suites use ECDHE with AES-GCM or ChaCha20. CBC, DHE and RSA key exchange, and revocation checks
+/// are not supported. The first of these providers applies:
+///
+/// 1. The default provider of rustls, if the application has installed one.
+/// 2. ring, with the feature `tls-ring`. An application that also links aws-lc must then install a default
+///    for its own use of rustls.
+/// 3. Graviola, which does not affect the application's rustls. It needs x86-64 with AES, AVX2 and ADX, or
+///    AArch64 with AES and SHA-2. On other processors the start fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsConfig {
@@ -104,6 +115,13 @@ pub enum TlsVersion {
 }
 
 /// Certificates or a private key in PEM, PKCS12 or JKS. The format is detected from the content.
+///
+/// | | Supported | Not supported |
+/// |---|---|---|
+/// | Trust stores | PEM, a directory of PEM files, DER, PKCS12, JKS | JCEKS, BCFKS, PKCS11 |
+/// | Key stores | PEM, PKCS12, JKS | PKCS12 in BER encoding or with a separate key password |
+/// | Keys | RSA with 2048 to 4096 bits, P-256, P-384, Ed25519 | DSA, P-521 |
+/// | Encrypted PEM keys | PKCS8 with PBES2 or PBE-SHA1-3DES | `Proc-Type: 4,ENCRYPTED`; convert with `openssl pkcs8 -topk8 -v2 aes256` |
 ///
 /// A file may have up to 16 MiB. While a changed file is unusable, Troupe logs a warning and keeps the
 /// previous certificates. PEM may have any line breaks. OpenSSL's `TRUSTED CERTIFICATE` sections count unless

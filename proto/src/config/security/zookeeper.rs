@@ -7,6 +7,14 @@ use crate::config::ConfigError;
 ///
 /// After each reconnect, the client logs in before any other request. With TLS or SASL, a login that takes
 /// more than a second pauses delivery until it completes. A server's first TLS handshakes can take that long.
+/// A denied registration fails the start, and a running member retries it.
+///
+/// Without TLS and SASL, the client reaches ZooKeeper through a relay on a loopback port. The relay adds no
+/// credentials to any connection, and drops those that lack the id and password of the member's session.
+///
+/// The feature `zookeeper-secure` builds aws-lc. The first TLS connection to ZooKeeper makes that the default
+/// provider of rustls, unless the application has installed one. An application that also enables rustls's
+/// `ring` must install a default before its own use of rustls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ZooKeeperSecurity {
@@ -28,7 +36,7 @@ impl ZooKeeperSecurity {
     }
 
     /// Lets only this client's identity change the nodes that it creates. All members then need that
-    /// identity.
+    /// identity. Like Kafka, Troupe leaves `/consumers` itself open if it creates that node.
     pub fn set_acl(self, set_acl: bool) -> Self {
         Self { set_acl, ..self }
     }
