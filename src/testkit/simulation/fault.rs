@@ -6,6 +6,21 @@
 /// Faults that are not aimed at an effect begin within the first 12 s, while the inputs arrive. If the
 /// application needs longer to finish, as with a window, some also fall into that wait.
 ///
+/// | Fault | It exposes a handler that |
+/// |---|---|
+/// | `Kill` | Adds to a total, or marks a record as done before it writes |
+/// | `FailedEffect` | Ignores the error, or has already changed its own state |
+/// | `LostEffectResponse` | Takes an error to mean that nothing was written |
+/// | `LateEffect` | Retries after a timeout |
+/// | `EffectOutage` | Lets an outage use up its retries, or gives up after a few attempts |
+/// | `HungEffects` | Has a `timeout` without `transient_timeouts()` |
+/// | `DroppedEffect` | Spawns its write, or passes it to another actor, and returns `Ok` |
+/// | `DroppedProduce` | Returns `Ok` after `enqueue` |
+/// | `Zombie` | Overwrites a newer value, even after `is_fenced` was false |
+/// | `Join`, `Leave`, `Isolation` | Keeps results only in memory |
+/// | `AbortedTransaction`, `LostCommitResponse`, `BrokerOutage`, `CoordinatorMove` | Relies on exactly once outside Kafka |
+/// | `Truncation`, `Retention` | Expects every offset |
+///
 /// Write it as `testkit::Fault` after `use kafka_troupe::*`, which imports another `Fault`: that of a
 /// member's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
