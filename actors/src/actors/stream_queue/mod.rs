@@ -39,6 +39,24 @@
 //!   consumer runs out of records. A fetch that has grown for a distant broker raises the number of chunks in
 //!   proportion, but not the bytes. A chunk cannot be evicted during its turn, so partitions that have turns
 //!   at the same time always keep to their shares.
+//!
+//! # Parts
+//! Each part imports only those below it, which `layer_tests.rs` checks. The one exception is that any part
+//! may hold the address of the `StreamQueue`. A message to it is therefore declared in the part that sends
+//! it.
+//!
+//! | Part | Contains |
+//! |---|---|
+//! | `mod.rs`, `queue` | The `StreamQueue` actor: it grants turns, stops partitions and recreates handlers |
+//! | `delivery/factory` | The choice of a driver for a subscription |
+//! | `delivery/{pull,partition_actors,gathering,concurrent,sequential}` | The drivers, from the top |
+//! | The rest of `delivery` | What drivers share: their inputs, two ways to read a chunk, and the calls of a handler |
+//! | `failure` | The failure policy's `Executor`, dead letters and retries, and the failures that outlive a handler |
+//! | `turns` | The consumer's side of turns, waits and the gate |
+//! | `handling`, `mode` | A subscription's settings |
+//! | `telemetry` | The status, the meter and the spans |
+//! | `shared_actor` | What the streams of one actor share: its life, its thread's turns, its meter, and the blame for its end |
+//! | `errors` | Descriptions of a failed record, a timeout and a panic |
 
 mod delivery;
 mod errors;
