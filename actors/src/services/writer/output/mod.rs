@@ -261,10 +261,9 @@ impl Output {
         Err(OutputProblem::Invalid { why })
     }
 
-    /// Writes a record that belongs to no input, and waits until all in-sync replicas have it. The future
-    /// needs a tokio runtime. Records are queued in the order in which their futures are first polled, and
-    /// concurrent ones share batches. If the future is dropped, the record may or may not be stored. It is
-    /// never part of a transaction.
+    /// Writes a record that belongs to no input, and waits until all in-sync replicas have it. Records are
+    /// queued in the order in which their futures are first polled, and concurrent ones share batches. If the
+    /// future is dropped, the record may or may not be stored. It is never part of a transaction.
     ///
     /// # Errors
     /// Fails promptly if the record is refused, the topic is missing, an ACL is missing or the member is not
