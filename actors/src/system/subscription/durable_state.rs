@@ -62,9 +62,10 @@ impl<D: Decoder> Subscription<D> {
     /// only after the actor has handled what was forwarded. The waits of `ask_key` cover only this topic, and
     /// not its sources.
     ///
-    /// In the classic protocol, the group's leader divides this topic evenly among the members. Under
-    /// KIP-848, the brokers' default assignor can give one member all state and another all sources, so the
-    /// member asks for `group.remote.assignor=range` unless you set that property.
+    /// Further members add room for the state only if they get partitions of this topic. In the classic
+    /// protocol, the group's leader divides it evenly among the members. Under KIP-848, the brokers' default
+    /// assignor can give one member all state and another all sources, so the member asks for
+    /// `group.remote.assignor=range` unless you set that property.
     ///
     /// The start refuses any other handler than `handle_state`, [record time](Changelog::record_time) and a
     /// cycle. It also refuses a source that the member does not subscribe to by name, or that has retry

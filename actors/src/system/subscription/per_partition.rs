@@ -25,10 +25,10 @@ impl<D: Decoder> Subscription<D> {
     /// - [`ConsumerHandle::ask_key`](crate::ConsumerHandle::ask_key) sends it the application's messages.
     /// - While its partition is paused or stopped, the actor stays, flushes when that is due, and answers.
     ///
-    /// The actors of a stream share its thread. While one of them awaits, the others run. So that hung actors
-    /// cannot starve the others, each of a stream's *n* partitions fetches at most 1/(4 *n*) of
-    /// `troupe.queued.max.bytes` at a time. Each busy actor can also hold one decompressed batch. Deferred
-    /// records hold no fetched data.
+    /// The actors of a stream, and their calls of `load`, share its thread. While one of them awaits, the
+    /// others run. So that hung actors cannot starve the others, each of a stream's *n* partitions fetches at
+    /// most 1/(4 *n*) of `troupe.queued.max.bytes` at a time. Each busy actor can also hold one decompressed
+    /// batch. Deferred records hold no fetched data.
     ///
     /// The status lists a failing load or flush under `retried`, and health reports it like a retried record.
     ///
