@@ -21,8 +21,8 @@ use crate::services::schema_registry::{Flaw, Format, ParsedSchema, RegistryError
 /// `#/definitions/Größe`, and a relative `$ref` under an `$id` such as `urn:shop:order`.
 ///
 /// # Limits
-/// A schema is checked against these limits, and those of every format, before it is compiled. Of these, a
-/// decoder has only the limit on the nesting of a value.
+/// Before a schema is compiled, it is checked against the limits of a `Registry` and those below. Of those
+/// below, only the limit on the nesting of a value also applies to a decoder.
 ///
 /// | What | Limit |
 /// |---|---|
