@@ -68,8 +68,9 @@ pub enum Fault {
     /// Disabling [`LateEffect`](Self::LateEffect) also disables this fault.
     HungEffects,
     /// An effect is delayed until the group commits a record of its process. The process is then killed, and
-    /// the effect is never applied. If no such commit comes within the commit interval and 10 s, or at most
-    /// 70 s, the effect is applied late. That happens if the handler awaits it.
+    /// the effect is never applied. The effect waits for at most the commit interval plus 10 s, and never for
+    /// more than 70 s. If no such commit comes by then, as when the handler awaits the effect, it is applied
+    /// late.
     ///
     /// Disabling [`Kill`](Self::Kill) or [`LateEffect`](Self::LateEffect) also disables this fault.
     DroppedEffect,

@@ -275,8 +275,9 @@ impl<D: Decoder> Subscription<D> {
     /// `ctx.wait`, it receives no records.
     ///
     /// A panic is a failed attempt at its record, with the reason `the handler panicked: <message>`, and the
-    /// actor is replaced at once. If no record has caused an end, the delay of the restart grows from 100 ms
-    /// to 5 s, and health reports a handler that keeps ending.
+    /// actor is replaced at once, because the failure policy supplies the backoff. If no record has caused an
+    /// end, the delay of the restart grows from 100 ms to 5 s, and health reports a handler that keeps
+    /// ending.
     ///
     /// Troupe sees the cause if the actor ends in `Handler::handle`, or in a `ResponseFuture` or a
     /// `ResponseActFuture`. With other responses, it searches for the record as for
@@ -423,8 +424,8 @@ impl<D: Decoder> Subscription<D> {
     /// a call can wait for about 0.2 s plus one call. Ten round trips can therefore take a second or more of
     /// a call's timeout.
     ///
-    /// A panic or a stop inside a call is a failed attempt at that record
-    /// alone, and the other streams' calls are repeated.
+    /// A panic or a stop inside a call is a failed attempt at that record alone, and the other streams' calls
+    /// are repeated.
     ///
     /// Troupe neither stops nor restarts the actor. If it ends, its streams stop, no further record is
     /// acknowledged, and the partitions are reported as failed, until
@@ -466,8 +467,8 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// An end outside all calls, as in `ctx.spawn` or in another message's handler, counts against no record.
     /// A record whose call it cancels is retried as after a transient error: with a backoff, without a limit,
-    /// and named by health if that lasts. From the third such end, the record runs alone. To avoid that, keep
-    /// a record's work inside its response.
+    /// and named by health if that lasts. From the third such end, the record runs alone. So keep a record's
+    /// work inside its response, where a panic reaches the failure policy.
     pub fn attach_to<A>(self, actor: Addr<A>) -> Subscribed
     where
         A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
@@ -495,16 +496,17 @@ impl<D: Decoder> Subscription<D> {
     /// `Supervisor` restarts an actor after `ctx.stop()`, but not after a panic, which also ends the
     /// supervisor and closes the mailbox.
     ///
-    /// The streams let the mailbox run empty whenever the other work of the actor's thread has waited. That
-    /// work, a shutdown and each `await` of a call can still wait for all records in flight: eight streams
-    /// with batches of 500 have 4,000, which take 4 s at 1 ms each.
+    /// During a backlog, the streams let the mailbox run empty now and then, so that the actor's thread can
+    /// run its timers and sockets. That work, a shutdown and each `await` of a call can still wait for about
+    /// 0.2 s plus all records in flight: eight streams with batches of 500 have 4,000, which take 4 s at 1 ms
+    /// each.
     ///
     /// # Finding the record that ends the actor
-    /// Troupe sees only that messages have no reply, and Rust prints the panic to standard error. The
-    /// unanswered records then run alone, and another end counts against the record that is running. The log
-    /// has a warning once other calls have waited 5 s for that. They do not wait for a record that is skipped
-    /// or revoked. With `send_batches_to`, whole batches run alone, so `Then::Skip` skips the batch that has
-    /// the record.
+    /// Troupe sees only that messages have no reply, and Rust prints the panic to standard error. Each
+    /// unanswered record then runs alone: all streams of the actor wait for the calls that are still running,
+    /// and then for that record. If the actor ends again, that counts against the record. The log has a
+    /// warning once calls have waited for 5 s. They do not wait for a record that is skipped or revoked. With
+    /// `send_batches_to`, whole batches run alone, so `Then::Skip` skips the batch that has the record.
     ///
     /// Keep `troupe.handler.stuck.ms` above your longest call. The streams wait no longer than that, so a
     /// slower record that ends the actor may never reach the failure policy.
@@ -515,7 +517,7 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// If an end has cancelled several calls, their records first run once more as usual, so an actor that
     /// restarts now and then stays concurrent. For an actor that must be replaced, that applies from nine
-    /// calls on. More than eight records are narrowed down in groups before they run alone.
+    /// calls on. More than eight records run in groups of an eighth of their number, until they are alone.
     pub fn send_to(mut self, recipient: Recipient<Record<D::Output>>) -> Subscribed
     where
         D::Output: Send,

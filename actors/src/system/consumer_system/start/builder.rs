@@ -238,7 +238,7 @@ impl Builder {
     /// | Group | The start refuses |
     /// |---|---|
     /// | Classic protocol | A `partition.assignment.strategy` that does not begin with `range` |
-    /// | KIP-848 | Another `group.remote.assignor` than `range` |
+    /// | KIP-848 | A `group.remote.assignor` other than `range` |
     /// | ZooKeeper | `roundrobin`, unequal numbers of streams, and a bridge |
     pub fn co_partitioned(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.co_partitioned.push(CoPartitioned::new(topics.into_iter().map(Into::into).collect()));

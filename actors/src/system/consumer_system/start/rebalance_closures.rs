@@ -27,9 +27,10 @@ impl Builder {
     /// ```
     ///
     /// **The partitions of a call wait until it succeeds.** After an error or a panic it is repeated, with a
-    /// backoff from 100 ms to 5 s, and health shows the cause. The member stays in its group, and its other
-    /// partitions continue. A call has no time limit, so give its requests timeouts; health reports it after
-    /// the [listener's timeout](Self::rebalance_listener_timeout).
+    /// backoff from 100 ms to 5 s, and health shows the cause. The member stays in its group, and the
+    /// partitions that it has kept continue. In the classic protocol, an eager assignor such as `range` keeps
+    /// none. A call has no time limit, so give its requests timeouts; health reports it after the
+    /// [listener's timeout](Self::rebalance_listener_timeout).
     ///
     /// One rebalance can make several calls at once, for different partitions. If one of a call's partitions
     /// is revoked or lost meanwhile, the call is dropped, and repeated for the others. So the closure must

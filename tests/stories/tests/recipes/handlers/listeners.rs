@@ -105,7 +105,8 @@ impl Variant for Commits {
 }
 
 recipe! {
-    /// handlers.md: if only the listener stores your state, turn off automatic commits, and commit after each flush.
+    /// handlers.md: if only the listener stores your state, turn off automatic commits. This listener commits
+    /// only the released partitions, whose handlers have finished.
     recipe,
     Recipe {
         simulation: |group| Commits::OfReleasedPartitions.simulation(group),
