@@ -89,8 +89,9 @@ impl Dashboard {
     /// Probes and metrics still describe this process alone. Call this before the routes are mounted. Clones
     /// of a dashboard share one picture, so the page of an earlier clone may show the peers too.
     ///
-    /// Peers are asked only for an action, and every 2 s while this process serves any number of pages. If
-    /// many people watch a large group, let the load balancer send them to one replica.
+    /// While this process serves at least one open page, it asks each peer once in 2 s, however many pages
+    /// are open. Otherwise only an action asks them. If many people watch a large group, let the load
+    /// balancer send them to one replica.
     ///
     /// No peer delays the page. If one is down, takes over 2 s to respond or runs an older release, the page
     /// says so, and shows its members as it would without peers. A peer's report has at most 2 MiB. Past

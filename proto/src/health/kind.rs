@@ -5,17 +5,8 @@ macro_rules! fault_kinds {
     ($($(#[$doc:meta])* $kind:ident = $name:literal,)*) => {
         /// What is wrong in a [`Fault`](super::Fault). Later releases add kinds.
         ///
-        /// | The member fails | For |
-        /// |---|---|
-        /// | At once | A stop by the failure policy; an unreadable record; a write that needs an operator; a refusal by the group coordinator; an overdue or panicked rebalance listener; a failed or overdue `on_assigned`; a full, blocked or stale table; unusable durable state; without a group, a missing listed partition |
-        /// | After 1 s | An overloaded, hung or restarting actor of Troupe |
-        /// | After `rebalance.max.retries` × `rebalance.backoff.ms` | An assigned partition that cannot be claimed or started |
-        /// | After 10 s | An unreachable group coordinator |
-        /// | After 15 s | Failing fetches, writes, commits (two attempts) or metadata requests; a missing topic; a handler that cannot start; a decoder that waits; a failing timer; separated co-partitioned topics; an open transaction that holds up a job or a table's first load |
-        /// | After 15 s + `fetch.wait.max.ms` | A stalled partition that is not waiting for its turn on a slow link |
-        /// | After 30 s | A restore of durable state that stands still |
-        /// | After `troupe.handler.stuck.ms` | A stuck handler; a record that keeps being retried; a pulled record that stays open, unless its loop is collecting more |
-        /// | After `troupe.handler.stuck.ms` + 15 s | A partition without progress; in a share group with `read_committed`, one that an aborted transaction may have blocked |
+        /// The operations guide (`kafka_troupe::guide::operations`) says how soon each fault makes a member
+        /// fail.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[non_exhaustive]
         pub enum FaultKind {
@@ -104,7 +95,7 @@ fault_kinds! {
     ///
     /// The time does not count while the partition is paused, its handler defers its records, its retry is
     /// not due, or the member has no lease. An actor's restart, an aborted transaction and a new claim do not
-    /// restart it.
+    /// reset the time.
     NoProgress = "no_progress",
     /// Offsets or, in a share group, acknowledgements are not stored.
     CommitFailed = "commit_failed",

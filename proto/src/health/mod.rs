@@ -1,7 +1,7 @@
 //! A member's [`Health`], and the [`Fault`]s that make it fail.
 //!
-//! The operations guide (`kafka_troupe::guide::operations`) lists the states and their effect on liveness and
-//! readiness probes. [`FaultKind`] lists the faults, and when each makes a member fail.
+//! The operations guide (`kafka_troupe::guide::operations`) lists the states, the faults
+//! that make a member fail, and their effect on liveness and readiness probes.
 
 mod fault;
 mod kind;
