@@ -32,8 +32,8 @@ pub(super) struct Histogram(pub(super) Series);
 
 /// A named part of the catalog.
 pub(super) struct Table {
-    /// The name by which the test of the metrics page refers to the table.
-    #[cfg_attr(not(test), expect(dead_code, reason = "only the metrics page needs it"))]
+    /// The name by which tests refer to the table.
+    #[cfg_attr(not(test), expect(dead_code, reason = "only tests need it"))]
     pub(super) name: &'static str,
     pub(super) series: &'static [Series],
 }

@@ -157,6 +157,13 @@ fn snapshot_of<'a>(status: &Status, snapshots: &'a [StatusSnapshot]) -> Option<&
     own.or_else(|| snapshots.iter().find_map(|snapshot| snapshot_of(status, &snapshot.added)))
 }
 
+/// The names of the series in one table of the catalog, in its order.
+#[cfg(all(test, any(feature = "web", feature = "axum")))]
+pub(crate) fn series_in_table(name: &str) -> Vec<&'static str> {
+    let table = catalog::TABLES.iter().find(|table| table.name == name).expect(name);
+    table.series.iter().map(|series| series.name).collect()
+}
+
 /// Registers the help texts.
 fn describe() {
     for series in catalog::all() {

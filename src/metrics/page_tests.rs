@@ -5,6 +5,8 @@ use std::path::Path;
 
 use super::catalog::{self, Series};
 
+const TABLE_HEAD: &str = "| Series | Type | Labels | Help |\n|---|---|---|---|\n";
+
 /// The name of the series whose row this line is.
 fn name_in(line: &str) -> Option<&str> {
     let name = line.strip_prefix("| `")?.split('`').next()?;
@@ -45,6 +47,12 @@ fn the_metrics_page_lists_the_catalog() {
         for series in table.series {
             let rows = page.lines().filter(|line| name_in(line) == Some(series.name)).count();
             assert_eq!(rows, 1, "docs/metrics.md needs this {} series once:\n{}", table.name, row(series));
+        }
+    }
+
+    for paragraph in page.split("\n\n") {
+        if let Some(name) = paragraph.lines().find_map(name_in) {
+            assert!(paragraph.starts_with(TABLE_HEAD), "the row of {name} is not in a table of series");
         }
     }
 

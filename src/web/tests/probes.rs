@@ -46,22 +46,13 @@ fn probes_wait_for_no_server_and_metrics_show_skipped_records_and_the_age_of_the
         sleep(Duration::from_secs(20)).await;
         let text = String::from_utf8(test::read_body(get!(app, "/metrics")).await.to_vec()).unwrap();
         let page = include_str!("../../../docs/metrics.md");
-        let names = [
-            "troupe_handler_duration_seconds",
-            "troupe_handler_errors_total",
-            "troupe_handler_retries_total",
-            "troupe_partition_lag_seconds",
-            "troupe_partition_lag_age_seconds",
-            "troupe_skipping_resets_total",
-            "troupe_reset_skipped_records_total",
-        ];
-        let values = names.map(|name| {
+        let values = crate::metrics::series_in_table("status").into_iter().map(|name| {
             let row = page.lines().find(|line| line.starts_with(&format!("| `{name}` |"))).expect(name);
             assert!(text.contains(&format!("# HELP {name}{}", row.split('|').nth(4).unwrap().trim_end())));
             let series = text.lines().find(|line| line.starts_with(name)).expect(name);
             series.rsplit(' ').next().unwrap().parse::<f64>().unwrap().round()
         });
-        assert_eq!(values, [0.0, 0.0, 0.0, 0.0, 20.0, 1.0, 3.0]);
+        assert_eq!(values.collect::<Vec<_>>(), [0.0, 0.0, 0.0, 0.0, 20.0, 1.0, 3.0]);
 
         zookeeper.set_pace(Arc::new(|| Duration::from_secs(3600)));
         for path in PROMPT.into_iter().cycle().take(60) {

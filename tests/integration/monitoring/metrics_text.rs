@@ -119,6 +119,18 @@ fn full(group: &str, id: &str, topic: &str) -> StatusSnapshot {
     snapshot
 }
 
+/// The sorted names in the catalog's table "snapshot". The catalog is private, so this reads its source.
+fn series_of_a_snapshot() -> Vec<&'static str> {
+    let catalog = include_str!("../../../src/metrics/catalog.rs");
+    let (_, rest) = catalog.split_once("\n    \"snapshot\" {\n").unwrap();
+    let (table, _) = rest.split_once("\n    }\n").unwrap();
+
+    let is_name = |text: &&str| text.starts_with("troupe_") && !text.contains(' ');
+    let mut names = Vec::from_iter(table.split('"').filter(is_name));
+    names.sort_unstable();
+    names
+}
+
 #[test]
 fn every_family_is_exported_as_documented() {
     let text = Exposition::of(&render(&[full("g", "g_a", "t")]));
@@ -127,7 +139,7 @@ fn every_family_is_exported_as_documented() {
         .filter(|line| line.starts_with("| `troupe_"))
         .map(|line| line.split('|').map(|cell| cell.trim().trim_matches('`')).skip(1).collect())
         .collect();
-    assert_eq!(text.types.len(), 55, "one family for each series in the catalog's table \"snapshot\"");
+    assert_eq!(Vec::from_iter(text.types.keys().map(String::as_str)), series_of_a_snapshot());
     for family in text.types.keys() {
         let row = documented.iter().find(|row| row[0] == family.as_str()).expect(family);
         let (name, kind, labels, help) = (row[0], row[1], row[2], row[3]);
