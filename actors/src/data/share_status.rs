@@ -26,7 +26,8 @@ use kafka_troupe_proto::TopicPartition;
 ///   that.
 ///
 /// Slow records can still gather in one member. A member keeps as many as its first limit. Another member
-/// whose limit is still high can take most of the returned ones, and cannot return them again.
+/// whose limit is still high can take most of the returned ones, and cannot return them again. To make that
+/// rare, a member returns its first records in small portions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShareStatus {

@@ -37,9 +37,11 @@ choice! {
         ///
         /// # Load on ZooKeeper
         /// - A partition that moves in a rebalance costs three reads, and usually one more if the new owner
-        ///   has to wait for it. A partition that stays costs nothing.
+        ///   has to wait for it. A partition that stays costs nothing. In a group of eight or more, a
+        ///   member reads only the new registrations, and checks the others with one transaction.
         /// - Concurrent writes share transactions of up to 128 nodes and about 32 KiB, far below the default
-        ///   `jute.maxbuffer`. With TLS or SASL, each new node is a request of its own.
+        ///   `jute.maxbuffer` of 1 MiB. A conflict on one node fails no other partition. With TLS or SASL,
+        ///   each new node is a request of its own.
         /// - Before each connect, a member opens and closes another session to learn the server's session
         ///   timeout. A table, a producer or another client without a group opens a short session at its
         ///   start, and at most every 2 s while no broker responds.
@@ -58,6 +60,9 @@ choice! {
         ///
         /// For the third proof, a member rewrites one stored offset whenever a sixth of the session timeout
         /// passes without a commit.
+        ///
+        /// After a cooperative round, or a join with KIP-848, heartbeats start 100 ms apart, so that the
+        /// member receives revoked partitions sooner.
         Kafka = "kafka",
         /// `bridge`: the member uses both, so that a running group can move between ZooKeeper and the
         /// brokers.
@@ -101,14 +106,20 @@ choice! {
         ///   its next fetch. Without a timeout, it doubles that time twice, so that all records continue
         ///   after 210 s by default. Each last delivery that waits doubles the time, without a limit. The log
         ///   warns, and a skip ends the wait.
-        /// - An isolated record waits for ordinary calls for at most `troupe.handler.stuck.ms`, or 30 s if
-        ///   that is 0. Behind the call or the limited retries of another isolated record, it waits until
-        ///   that is finished, stopped or skipped, or is overdue and has lost its lock. It can block its
-        ///   partition meanwhile, and the log warns of that.
+        /// - An isolated record waits for ordinary calls and for fetches for at most
+        ///   `troupe.handler.stuck.ms`, or 30 s if that is 0. Calls that have outlasted that time delay no
+        ///   further record. The same limit applies behind another isolated record that has no call, because
+        ///   it is retried without a limit, or waits for its decoder, its output or the broker's
+        ///   confirmation. Ordinary records wait until the isolated one has run.
+        /// - Behind the call or the limited retries of another isolated record, an isolated record waits
+        ///   until the other is finished, stopped or skipped, or is overdue and has lost its lock. It can
+        ///   block its partition meanwhile, and the log warns of that.
         /// - If a skipped call hangs and no other call is possible, the skip releases the waiting records to
         ///   the other members, except for last deliveries.
         /// - Records also wait while `troupe.output.max.bytes` of output for each stream are not stored.
-        ///   After a quota, a fetch waits for at most 20 s, or for a longer time that the broker names.
+        ///   After a quota, a fetch waits for at most 20 s, or for a longer time that the broker names. A
+        ///   fetch from a silent broker keeps its share of the member's limit until a second after its
+        ///   response was due.
         /// - A shutdown runs all waiting records at once.
         Share = "share",
     }

@@ -111,8 +111,8 @@ pub enum PropertyNotice {
     /// No message shows the value of an unknown key. A line that may be part of a secret counts as an unknown
     /// key, and is shown as `[hidden]`. That applies to a word without a value, to a key with unusual
     /// characters, and to most unknown keys directly after a secret. In a file, it also applies to the line
-    /// after a comment such as `#sasl.password=`. Elsewhere, a password of the form `word=word` looks like a
-    /// property, and its first word is shown.
+    /// after a comment such as `#sasl.password=`. In any other position, a password of the form `word=word`
+    /// looks like a property, and its first word is shown.
     NotValid {
         /// The key as given, or `[hidden]` if it may be part of a secret.
         key: String,

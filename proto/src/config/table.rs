@@ -264,7 +264,8 @@ declare! {
              a dead letter that a crash could still lose. `false` is faster. Without exactly once, records \
              wait despite `false` if the member has a partition's actor, rebalance closures, a listener, \
              manual commits or no group. With exactly once, if the property is not set, records wait only \
-             in a partition whose start was chosen by `on_assigned` or a listener."
+             in a partition whose start was chosen by `on_assigned` or a listener. `stores_offsets` and \
+             `emits_for_repeats` imply `true`."
         }
         handler_stuck: Duration {
             "troupe.handler.stuck.ms", "milliseconds", default "30000", check checks::millis::<0>;
