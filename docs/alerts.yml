@@ -14,7 +14,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The member has no session or no lease, and delivers nothing.
+          summary: The member lacks its session or lease, or is loading a table or its state. /readyz says which.
       - alert: TroupeTopicMissing
         expr: max by (group, topic) (troupe_topic_missing) == 1
         for: 1m

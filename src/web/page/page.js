@@ -221,7 +221,7 @@ function drawTiles({ group, members, partitions, isStale }) {
 
 /** The caption for each health state. */
 const HEALTH = {
-  healthy: 'no fault', rebalancing: 'partitions are being reassigned', suspended: 'the session may have expired', silent: 'a member does not respond', leaving: 'shutting down', ended: 'shut down',
+  healthy: 'no fault', rebalancing: 'partitions are being reassigned', suspended: 'without a session, or still loading', silent: 'a member does not respond', leaving: 'shutting down', ended: 'shut down',
 };
 
 function startTheme() {

@@ -24,7 +24,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, group: g, consumer_id: a}
             exp_annotations:
-              summary: The member has no session or no lease, and delivers nothing.
+              summary: The member lacks its session or lease, or is loading a table or its state. /readyz says which.
   - interval: 1m
     input_series:
       - series: 'troupe_partition_lag_seconds{group="g",consumer_id="a",topic="t"}'

@@ -529,9 +529,9 @@ impl ShareFetcher {
         if !has_suggested {
             tracing::info!(
                 group = config.group_id,
-                "the handlers are quick, but the member takes few records at a time, so that slow jobs \
+                "the handlers are quick, but the member takes few records at a time, so that slow calls \
                  spread over the group; it takes more only if it can return them, which needs a delivery \
-                 limit that it can read and that is 5 or more; if all jobs are quick, set \
+                 limit that it can read and that is 5 or more; if all calls are quick, set \
                  troupe.share.max.records=100000 for a higher rate"
             );
         }
