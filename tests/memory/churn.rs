@@ -107,7 +107,7 @@ impl Churn {
 
         let zookeeper = self.cluster.zookeeper();
         for topic in deleted {
-            for folder in ["offsets", "owners"] {
+            for folder in ["offsets", "owners", "topics"] {
                 let path = format!("/consumers/{GROUP}/{folder}/{topic}");
                 for partition in zookeeper.children(&path) {
                     zookeeper.remove(&format!("{path}/{partition}"));
