@@ -169,7 +169,7 @@ recipe! {
 }
 
 recipe! {
-    /// tables.md, "A deadline and manual commits": a plain `commit` is safe only while the buffer is locked.
+    /// The control of `unlocking_before_commit`: while the buffer is locked, no record can overtake a `commit`.
     storing_then_committing,
     Recipe {
         simulation: |group| Export::StoringThenCommitting.simulation(group),
