@@ -60,7 +60,8 @@ pub fn print(results: &[Measured]) {
         let results: Vec<_> = results.iter().filter(|it| it.workload.case == case).collect();
         println!("\n## {case:?}, Kafka {}", results[0].workload.setup.kafka);
         match case {
-            Case::Cost | Case::Handlers | Case::Groups => cost(&results, Contender::Floor),
+            Case::Cost | Case::Groups => cost(&results, Contender::Floor),
+            Case::Handlers => cost(&results, Contender::Handler),
             Case::Sinks => sinks(&results),
             Case::Postgres => postgres(&results),
             Case::Avro => cost(&results, Contender::AvroLibrary),
