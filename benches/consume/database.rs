@@ -36,7 +36,8 @@ pub fn prepare<'a>(
 ) -> Result<&'a Postgres> {
     let database = servers.database.as_ref().ok_or("the setup has no database")?;
 
-    database.query(&format!("drop table if exists invoices, kafka_offsets, keyed_invoices;\n{SCHEMA}"))?;
+    database.query("drop schema public cascade; create schema public")?;
+    database.query(SCHEMA)?;
     // or one would begin during a later run
     database.query("checkpoint")?;
 
