@@ -10,9 +10,10 @@ enum Cells {
 use Cells::{Column, Row};
 
 /// Each case's label, the heading of its table, its cells there, and the start of Troupe's name among them.
-const CASES: [(&str, &str, Cells, &str); 12] = [
+const CASES: [(&str, &str, Cells, &str); 13] = [
     ("Read a backlog of 100 B", "CPU per record", Column("100 B"), "Troupe, `handle`"),
     ("Read a backlog of 1000 B", "CPU per record", Column("1000 B"), "Troupe, `handle`"),
+    ("Wait, one record at a time", "Handlers that wait", Column("CPU"), "Troupe, `handle_async`"),
     ("Wait, 256 calls by key", "Handlers that wait", Column("CPU"), "Troupe, `by_key"),
     ("Wait, each partition in order", "Handlers that wait", Column("CPU"), "Troupe, `by_partition`"),
     ("Gather batches and commit", "Sinks, with commits", Column("CPU"), "Troupe"),

@@ -49,11 +49,12 @@ const BENCHMARKS: [&[(&str, &str)]; 13] = [
     &[(OTHER_THREAD, "`pull_with_replies`")],
 ];
 
-fn measured_cpu(heading: &str, contender: &str) -> f64 {
+/// The CPU time of a contender, as a multiple of that of `handle`.
+fn measured_cost(heading: &str, contender: &str) -> f64 {
     let table = Table::of_benchmark(heading);
     let name = format!("Troupe, {contender}");
 
-    let cells = table.column("CPU");
+    let cells = table.column("x handle");
     let (_, cell) = cells.iter().find(|(row, _)| row.starts_with(&name)).expect(&name);
     median(cell).unwrap()
 }
@@ -64,11 +65,10 @@ fn each_cost_is_that_of_the_benchmarks() {
     let costs = table.column("CPU per record");
     assert_eq!(costs.len(), BENCHMARKS.len(), "each row needs a benchmark");
 
-    let actor = measured_cpu(SAME_THREAD, "`handle`");
     for ((job, cost), benchmarks) in costs.into_iter().zip(BENCHMARKS) {
         let stated: Vec<f64> = cost.split([' ', ',']).filter_map(|word| word.parse().ok()).collect();
         let measured: Vec<f64> =
-            benchmarks.iter().map(|(heading, name)| (measured_cpu(heading, name) / actor).round()).collect();
+            benchmarks.iter().map(|(heading, name)| measured_cost(heading, name).round()).collect();
         assert_eq!(stated, measured, "{job}");
     }
 }
