@@ -20,6 +20,7 @@
 //! - `jars`: fetches a generation's jars once, into a cache under the target folder.
 //! - `debian`: programs that are installed where they are missing.
 //! - `starts`: how many servers may start at the same time.
+//! - `open_files`: raises the process's limit on file descriptors.
 //! - `keeper`: one process and the shell that ends it when we end, however we end.
 //! - [`ZooKeeper`], [`Broker`], [`JavaChild`]: what runs in a keeper.
 //! - [`Process`]: any other child process, such as a member. [`audit`]: the checks of what members deliver.
@@ -74,6 +75,7 @@ mod java_reader;
 mod jvm;
 mod keeper;
 mod metadata;
+mod open_files;
 mod poll;
 mod port;
 mod postgres;

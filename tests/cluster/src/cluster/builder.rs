@@ -1,6 +1,7 @@
 //! Configures and starts a cluster.
 
 use super::*;
+use crate::open_files;
 
 /// What to start; see [`Cluster::builder`].
 #[derive(Debug, Clone)]
@@ -172,6 +173,7 @@ impl ClusterBuilder {
 
         // after the downloads, which must not hold up other clusters
         let _permit = StartPermit::wait_for(self.brokers.max(self.zookeepers));
+        open_files::raise_limit()?;
         let scratch = Arc::new(Scratch::create()?);
         let ensemble = Arc::new(Ensemble::start(&scratch, &self)?);
         let ids: Vec<i32> = (0..).take(self.brokers).collect();

@@ -80,6 +80,25 @@ fn nothing_outlives_a_process_that_is_killed() -> Result {
     Ok(())
 }
 
+/// A login shell of Debian has this limit, which a chaos run exceeds.
+#[test]
+fn a_soft_limit_of_1024_open_files_is_raised() -> Result {
+    let folder = tempfile::tempdir()?;
+    let mut up = Command::new("prlimit");
+    up.args(["--nofile=1024:", env!("CARGO_BIN_EXE_cluster"), "--state"]).arg(folder.path().join("running"));
+    up.args(["up", "--kafka", "1.1.1", "--any-ports"]).stdout(Stdio::piped());
+
+    let mut process = Process::spawn(&mut up)?;
+    let mut endpoints = BufReader::new(process.stdout.take().ok_or("no stdout")?).lines();
+    endpoints.next().ok_or("no endpoint")??;
+
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", process.pid()))?;
+    let open_files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).ok_or("no limit")?;
+    let soft_and_hard = Vec::from_iter(open_files.split_whitespace().take(2));
+    assert_eq!(soft_and_hard[0], soft_and_hard[1]);
+    Ok(())
+}
+
 #[test]
 fn commands_act_on_the_running_cluster() -> Result {
     // topics of 0.8 are changed in ZooKeeper, whose address only the state file has
