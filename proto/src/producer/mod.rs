@@ -59,6 +59,10 @@ const LONGEST_BACKOFF_MS: u64 = 2_000;
 /// How long after the cluster has refused a producer id the producer does without one, before it may ask
 /// again.
 const ID_REFUSAL_MS: u64 = 60_000;
+/// A transactional producer counts a topic as idle after this time without a record.
+const IDLE_TOPIC_MS: u64 = 60_000;
+/// The most idle topics that a transactional producer keeps, because forgetting them costs a new epoch.
+const MAX_IDLE_TOPICS: usize = 64;
 
 /// Identifies a record to whoever sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -293,7 +297,7 @@ impl Producer {
         self.shared.now = now;
 
         // A transactional producer cannot begin a new epoch by itself, so it keeps the sequences of idle
-        // topics.
+        // topics. `has_too_many_idle_topics` tells the caller when to begin one.
         if self.shared.transaction.is_some() {
             return;
         }
@@ -326,6 +330,7 @@ impl Producer {
                         .or_insert_with_key(|name| Topic::new(Arc::clone(name), seed))
                 }
             };
+            topic.used_at = self.shared.now;
 
             let mut rest = records;
             while let Some(record) = Encoded::take(&mut rest)
@@ -543,6 +548,16 @@ impl Producer {
     /// Begins the next transaction of the same epoch.
     pub fn next_transaction(&mut self) {
         self.shared.transaction = Some(TransactionPartitions::default());
+    }
+
+    /// Whether the caller should begin a new epoch, in which the producer can forget its topics.
+    ///
+    /// Within an epoch, it must keep even a deleted topic, because the metadata may be stale. If it sent
+    /// sequence 0 again, a leader that has stored sequence 0 would confirm the batch without storing it.
+    #[doc(hidden)]
+    pub fn has_too_many_idle_topics(&self) -> bool {
+        let idle = self.topics.values().filter(|topic| self.shared.now >= topic.used_at + IDLE_TOPIC_MS);
+        idle.count() > MAX_IDLE_TOPICS
     }
 
     /// The partitions that must be added to the transaction, in order.

@@ -24,6 +24,8 @@ pub(super) struct Topic {
     /// Delays the next lookup for the unrouted records.
     backoff: Backoff,
     refresh_at: u64,
+    /// When the topic got its last record.
+    pub(super) used_at: u64,
     pub(super) is_looking_up: bool,
     sticky: StickyPartition,
 }
@@ -43,6 +45,7 @@ impl Topic {
             unrouted: Batches::default(),
             backoff: Backoff::default(),
             refresh_at: 0,
+            used_at: 0,
             is_looking_up: false,
             sticky: StickyPartition { index: seed.into(), bytes_left: 0 },
         }

@@ -69,8 +69,8 @@ pub struct Transaction {
     phase: Phase,
     /// AddOffsetsToTxn has succeeded in this transaction.
     has_group: bool,
-    /// A request of this epoch got no response.
-    has_unanswered_request: bool,
+    /// A request of this epoch got no response, or the caller wants to [end the epoch](Self::end_epoch).
+    is_last_of_epoch: bool,
 }
 
 /// What the caller knows of the current transaction.
@@ -92,7 +92,7 @@ impl Default for Transaction {
 
 impl Transaction {
     fn at(phase: Phase) -> Self {
-        Self { phase, has_group: false, has_unanswered_request: false }
+        Self { phase, has_group: false, is_last_of_epoch: false }
     }
 
     /// Whether output and offsets may be added.
@@ -115,6 +115,12 @@ impl Transaction {
         if self.is_open() {
             self.phase = Phase::Sealed;
         }
+    }
+
+    /// Makes a new epoch follow the commit of the current transaction.
+    #[doc(hidden)]
+    pub fn end_epoch(&mut self) {
+        self.is_last_of_epoch = true;
     }
 
     /// Ends the current transaction without a confirmed commit. No step may be in progress.
@@ -156,7 +162,7 @@ impl Transaction {
             // transaction.
             (Step::SendOffsets, Setback::Silent) | (_, Setback::Abortable) => false,
             (_, Setback::Silent) => {
-                self.has_unanswered_request = true;
+                self.is_last_of_epoch = true;
                 true
             }
         }
@@ -165,8 +171,8 @@ impl Transaction {
     fn succeeded(&mut self, step: Step) {
         match step {
             Step::Fence if self.is_in_doubt() => self.phase = Phase::Resolving,
-            // The next transaction needs a new epoch, which fences the unanswered requests.
-            Step::End if self.has_unanswered_request => *self = Self::default(),
+            // The next transaction needs a new epoch, which fences any unanswered request.
+            Step::End if self.is_last_of_epoch => *self = Self::default(),
             Step::Fence | Step::Resolve | Step::End => *self = Self::at(Phase::Open),
             Step::AddGroup => self.has_group = true,
             Step::SendOffsets => self.phase = Phase::Offered,

@@ -22,7 +22,7 @@ fn on_three_brokers(kinds: Vec<Group>, test: impl AsyncFn(&TestCluster)) {
 }
 
 /// Records the topics that later Metadata requests name. A request for all topics is recorded as `*`.
-fn requested_topics(cluster: &TestCluster) -> impl Fn() -> Vec<String> + use<> {
+pub fn requested_topics(cluster: &TestCluster) -> impl Fn() -> Vec<String> + use<> {
     let (names, sink) = Recorder::pair();
     cluster.brokers().set_script(move |request| {
         if request.api == ApiKey::Metadata.code() {

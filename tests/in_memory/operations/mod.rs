@@ -3,7 +3,7 @@
 mod actions;
 mod alerts;
 mod broker_status;
-mod connections;
+pub mod connections;
 mod fetching;
 mod health;
 mod idle;

@@ -311,6 +311,9 @@ impl Transactor {
     /// Applies the success of a step. The writer's state stays locked throughout, because the writer may add
     /// to the transaction as soon as it is open again.
     fn advance(&mut self, step: Step, writer: &mut WriterState, open: &mut OpenTransaction) {
+        if step == Step::End && writer.producer.has_too_many_idle_topics() {
+            open.machine.end_epoch();
+        }
         let _ = open.machine.answered(step, Ok(()));
 
         match step {
