@@ -515,12 +515,16 @@ impl Partition {
         }
     }
 
-    /// The records of a partition that no longer exists.
-    pub(super) fn into_batches(mut self, shared: &mut Shared) -> Batches {
-        self.take_back(shared);
+    /// Takes the records of a partition that no longer exists.
+    pub(super) fn retire(&mut self, shared: &mut Shared) -> Batches {
+        if !self.window.is_empty() {
+            self.take_back(shared);
+        }
+        self.backoff = Backoff::default();
+
         // At the end of time, all parked records are due.
         self.tick(u64::MAX);
-        self.unsent
+        std::mem::take(&mut self.unsent)
     }
 }
 

@@ -200,3 +200,113 @@ fn giving_up_the_first_records_reads_and_moves_no_others() {
     assert_eq!((asked.get(), addresses(&producer)), (10, before));
     assert!(producer.batches().flat_map(Batch::tickets).map(|ticket| ticket.number).eq(10..10_000));
 }
+
+/// A transactional producer whose topic `t` has as many partitions as its last lookup has shown.
+struct Resizing {
+    producer: Producer,
+    now: u64,
+    next: Ticket,
+    partitions_in_metadata: usize,
+    /// The leader refuses the next batch.
+    refuses_once: bool,
+    /// The partition and the first sequence of each stored batch.
+    stored: Vec<(i32, i32)>,
+}
+
+impl Resizing {
+    fn new(partitions: usize) -> Self {
+        let mut producer = Producer::new(Partitioner::Murmur2, Compression::None, 100);
+        producer.transactional();
+        producer.identified(Ok(Some((1, 0))));
+
+        Self {
+            producer,
+            now: 0,
+            next: Ticket { sender: 0, number: 0 },
+            partitions_in_metadata: partitions,
+            refuses_once: false,
+            stored: Vec::new(),
+        }
+    }
+
+    /// Writes a record whose partition is `number` modulo the count of partitions.
+    fn write(&mut self, number: i32) {
+        let mut record = Vec::new();
+        Outgoing::to("t").value("x").partition_modulo(number).encode(&mut record);
+        self.producer.push(&mut self.next, &record, 0);
+        self.wait_seconds(1);
+    }
+
+    fn wait_seconds(&mut self, seconds: u64) {
+        for _ in 0..seconds * 10 {
+            self.now += 100;
+            self.producer.set_time(self.now);
+
+            for partition in self.producer.wanted() {
+                self.producer.added(partition, Ok(()));
+            }
+            for effect in self.producer.poll().0 {
+                self.perform(effect);
+            }
+        }
+    }
+
+    fn perform(&mut self, effect: Effect) {
+        match effect {
+            Effect::LookUp(topic) => {
+                self.producer.looked_up(&topic, Ok(vec![Ok(0); self.partitions_in_metadata]));
+            }
+            Effect::Produce { .. } if std::mem::take(&mut self.refuses_once) => {
+                let problem = OutputProblem::refused("", ErrorCode::NotLeaderOrFollower);
+                self.producer.answered(0, [Outcome::Failed(problem)]);
+            }
+            Effect::Produce { batches, .. } => {
+                self.stored.push((batches[0].partition.partition, batches[0].sequence.unwrap().base));
+                self.producer.answered(0, [Outcome::Stored(None)]);
+            }
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn fewer_partitions_are_believed_once_two_refreshes_in_a_row_have_shown_them() {
+    let mut world = Resizing::new(4);
+    world.write(5);
+
+    // One stale broker moves no key.
+    world.partitions_in_metadata = 3;
+    world.wait_seconds(35);
+    world.write(5);
+    world.partitions_in_metadata = 4;
+    world.wait_seconds(30);
+    world.partitions_in_metadata = 3;
+    world.wait_seconds(30);
+    world.write(5);
+
+    world.wait_seconds(30);
+    world.write(5);
+    assert_eq!(world.stored, [(1, 0), (1, 1), (1, 2), (2, 0)]);
+}
+
+/// With sequence 0 again, the leader of partition 3 would confirm the last batch without storing it.
+#[test]
+fn a_partition_that_stale_metadata_has_hidden_continues_its_sequence() {
+    for has_failure in [true, false] {
+        let mut world = Resizing::new(4);
+        world.write(3);
+
+        world.partitions_in_metadata = 2;
+        if has_failure {
+            world.refuses_once = true;
+        } else {
+            world.wait_seconds(70);
+        }
+        world.write(3);
+
+        world.partitions_in_metadata = 4;
+        world.wait_seconds(35);
+        world.write(3);
+        assert_eq!(world.stored, [(3, 0), (1, 0), (3, 1)], "has_failure: {has_failure}");
+    }
+}

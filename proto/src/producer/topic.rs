@@ -18,6 +18,14 @@ const STICKY_BYTES: usize = 16 << 10;
 pub(super) struct Topic {
     name: Arc<str>,
     pub(super) partitions: Vec<Partition>,
+    /// The partitions that the topic no longer has, the lowest last. They have no records, but keep their
+    /// sequences.
+    ///
+    /// If stale metadata has hidden partition 3, that partition returns. At sequence 0 of the same epoch, its
+    /// leader could take a new batch for a duplicate of the first, and confirm it without storing it.
+    retired: Vec<Partition>,
+    /// Since when each successful lookup has shown fewer partitions than `partitions` has.
+    fewer_since: Option<u64>,
 
     /// Records that wait for the topic or for their partition to be found.
     unrouted: Batches,
@@ -42,6 +50,8 @@ impl Topic {
         Self {
             name,
             partitions: Vec::new(),
+            retired: Vec::new(),
+            fewer_since: None,
             unrouted: Batches::default(),
             backoff: Backoff::default(),
             refresh_at: 0,
@@ -179,19 +189,22 @@ impl Topic {
     fn resize(&mut self, leaders: &[Result<i32, String>], shared: &mut Shared) {
         let mut to_route = Vec::new();
 
-        // If the topic had 8 partitions and the metadata shows 4, that may be stale. It is believed only once
-        // one of the partitions 4 to 7 has failed, which means that the topic was recreated.
-        let surplus = self.partitions.get(leaders.len()..).unwrap_or_default();
-        let has_shrunk = surplus.iter().any(|partition| partition.backoff.failures > 0);
-        if has_shrunk && surplus.iter().all(|partition| partition.awaited_broker().is_none()) {
-            for partition in self.partitions.drain(leaders.len()..) {
-                to_route.push(partition.into_batches(shared));
-            }
+        let has_fewer = leaders.len() < self.partitions.len();
+        self.fewer_since = has_fewer.then(|| self.fewer_since.unwrap_or(shared.now));
+
+        if self.has_shrunk_to(leaders.len(), shared.now) {
+            let mut surplus = self.partitions.split_off(leaders.len());
+            to_route.extend(surplus.iter_mut().map(|partition| partition.retire(shared)));
+            self.retired.extend(surplus.into_iter().rev());
+            self.fewer_since = None;
         }
 
         for index in self.partitions.len()..leaders.len() {
-            let key = TopicPartition::new(Arc::clone(&self.name), index as i32);
-            self.partitions.push(Partition::new(key, shared.batch_bytes));
+            let partition = self.retired.pop().unwrap_or_else(|| {
+                let key = TopicPartition::new(Arc::clone(&self.name), index as i32);
+                Partition::new(key, shared.batch_bytes)
+            });
+            self.partitions.push(partition);
         }
         for (partition, leader) in self.partitions.iter_mut().zip(leaders) {
             partition.leader = leader.as_ref().ok().copied();
@@ -201,6 +214,18 @@ impl Topic {
         for mut batches in to_route {
             batches.rebuild(|_, record| self.push(record, shared.partitioner));
         }
+    }
+
+    /// Whether to believe metadata that shows only `count` partitions.
+    ///
+    /// If the topic had 8 partitions and the metadata shows 4, that may be stale. The topic counts as
+    /// recreated once one of the partitions 4 to 7 has failed, or the next refresh has shown fewer too.
+    fn has_shrunk_to(&self, count: usize, now: u64) -> bool {
+        let surplus = self.partitions.get(count..).unwrap_or_default();
+        let has_failed = surplus.iter().any(|partition| partition.backoff.failures > 0);
+        let has_lasted = self.fewer_since.is_some_and(|since| now >= since + REFRESH_MS);
+
+        (has_failed || has_lasted) && surplus.iter().all(|partition| partition.awaited_broker().is_none())
     }
 
     pub(super) fn drop_rejected(&mut self, ticket: Ticket) -> bool {
