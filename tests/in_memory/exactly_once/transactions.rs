@@ -276,6 +276,40 @@ fn an_error_of_the_transaction_coordinator_does_not_blame_the_group_coordinator(
     }
 }
 
+/// A broker gives this error if it verifies a Produce request of the same transaction at the same time.
+#[test]
+fn offsets_whose_verification_was_displaced_are_sent_again_at_once() {
+    const LOADING: Fate = Fate::Refuse(ErrorCode::CoordinatorLoadInProgress.code());
+
+    run_exactly_once(async |cluster| {
+        let (handle, _) = owning(cluster, &[ON]).await;
+        group(cluster).until_committed("orders").await;
+
+        once(cluster, ApiKey::TxnOffsetCommit, LOADING);
+        produce(cluster, &["0"]);
+        sleep(millis(500)).await;
+        assert_eq!(committed(cluster, 0), Some(1));
+
+        // A group coordinator that really is loading gets few requests.
+        let (attempts, sink) = Recorder::pair();
+        cluster.brokers().set_script(move |request| {
+            if request.api != ApiKey::TxnOffsetCommit.code() {
+                return Fate::Respond;
+            }
+            sink.push(());
+            LOADING
+        });
+        produce(cluster, &["1"]);
+        sleep(millis(2_500)).await;
+        assert_eq!(attempts.count(), 8);
+
+        cluster.brokers().set_script(|_| Fate::Respond);
+        group(cluster).until_committed("orders").await;
+        assert_eq!(output(cluster), ["0", "1"]);
+        assert_eq!(transactions(&handle).await.aborted, 0);
+    });
+}
+
 #[test]
 fn a_delayed_end_cannot_commit_half_of_a_later_transaction() {
     run_exactly_once(async |cluster| {

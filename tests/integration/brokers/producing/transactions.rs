@@ -4,6 +4,7 @@ use super::*;
 
 on_versions!([V3_9_1], long [V2_8_2, V4_4_0]: output_is_committed_once_through_hand_overs_aborts_and_split_batches);
 on_versions!([V3_9_1], long [V4_4_0]: a_backlog_is_committed_under_a_produce_quota);
+on_versions!([V3_9_1], long [V4_4_0]: offsets_that_overlap_output_do_not_wait_for_the_backoff);
 
 fn output_is_committed_once_through_hand_overs_aborts_and_split_batches(version: KafkaVersion) {
     let protocol = if version.is_kraft() { KIP_848 } else { STICKY };
@@ -43,6 +44,26 @@ fn a_backlog_is_committed_under_a_produce_quota(version: KafkaVersion) {
     for count in [2_000, 4_000, 6_000] {
         until_value(&format!("{count} committed records"), progress, |(committed, _)| *committed >= count);
     }
+    assert!(member.0.shutdown().wait().is_complete());
+    assert_copied_once(&group, &target);
+}
+
+/// A broker verifies one request of a transaction at a time, and fails the earlier of two that overlap. With
+/// this backoff, a transaction whose offsets waited for it would time out.
+fn offsets_that_overlap_output_do_not_wait_for_the_backoff(version: KafkaVersion) {
+    let properties =
+        ["troupe.exactly.once=true", "troupe.transaction.interval.ms=1", "offsets.channel.backoff.ms=60000"];
+    let group = Group::shared(version, "overlaps", 4).on_brokers(&properties);
+    let target = group.on("overlaps-copy").create(4).topic;
+    let member = copy_as(&group, "overlapping", &target, &[]);
+    let transactions = || output_of(&member).transactions.unwrap();
+
+    group.start_load_every(Duration::from_millis(5), 1);
+    until_value("300 commits", transactions, |status| status.committed >= 300 || status.aborted > 0);
+    group.stop_load();
+
+    assert_eq!(transactions().last_abort, None);
+    group.wait_for_ends(Group::in_kafka);
     assert!(member.0.shutdown().wait().is_complete());
     assert_copied_once(&group, &target);
 }

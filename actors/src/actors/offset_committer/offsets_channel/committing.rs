@@ -88,7 +88,8 @@ impl Task {
         self.commits.settle(jobs, policy, |job| {
             let Err(mut failure) = result_of(&job.partition) else { return Ok(WriteOutcome::Written) };
 
-            let may_be_stored = is_unanswered || (is_sent && failure.retry == Retry::Later);
+            let is_transient = matches!(failure.retry, Retry::Later | Retry::Loading);
+            let may_be_stored = is_unanswered || (is_sent && is_transient);
             if may_be_stored && let Some(transaction) = &job.detail.transaction {
                 transaction.is_in_doubt.store(true, Relaxed);
 
@@ -117,7 +118,7 @@ impl Task {
 
         let (Some(identity), Some(member)) = (role.identity(), self.member.clone()) else {
             let response = self.ask_while_allowed(&request, jobs, self.settings.timeout()).await?;
-            return Ok(requests::committed(response, role));
+            return Ok(requests::committed(response, jobs, role));
         };
 
         // A response that took longer than this could not renew the lease.
@@ -133,7 +134,7 @@ impl Task {
             }
             None => self.ask_while_allowed(&request, jobs, limit).await?,
         };
-        let outcomes = requests::committed(response, role);
+        let outcomes = requests::committed(response, jobs, role);
 
         if let (Some(error), Some(connection)) = (outcomes.membership_error(), self.coordinator.connection())
         {

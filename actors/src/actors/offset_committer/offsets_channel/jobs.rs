@@ -30,6 +30,9 @@ const UNSTABLE_WAIT: Duration = Duration::from_secs(25);
 /// The shortest delay before a read that has met an open transaction is repeated.
 const MIN_UNSTABLE_BACKOFF: Duration = Duration::from_millis(10);
 
+/// The delays before the first repeats of a commit that is [`Retry::Loading`].
+const DISPLACED_BACKOFFS_MS: [u64; 5] = [2, 4, 8, 16, 32];
+
 /// The transaction that offsets are committed in.
 pub(in crate::actors::offset_committer) struct InTransaction {
     pub(crate) producer: TxnProducer,
@@ -202,6 +205,8 @@ pub(super) struct Job<D, T> {
     reply: oneshot::Sender<Result<T, CommitError>>,
     /// The failed attempts that count towards the retry limit.
     failures: u32,
+    /// The attempts that were repeated after one of [`DISPLACED_BACKOFFS_MS`].
+    quick_repeats: usize,
     /// The earliest time of the next attempt.
     due: Instant,
     /// Set while the job waits for a rebalance, a join or the end of an open transaction: when that wait
@@ -240,6 +245,13 @@ pub(super) enum Retry {
     /// An open transaction has an offset for the partition. The read is repeated soon, and for as long as a
     /// crashed member's transaction can last with default settings; these attempts are not counted.
     Unstable,
+    /// The group coordinator has answered a transactional commit with `COORDINATOR_LOAD_IN_PROGRESS`. The
+    /// first repeats are quick and not counted, and then this is like `Later`.
+    ///
+    /// A healthy broker gives that error too. It verifies one request of a transaction at a time, so a
+    /// Produce request displaces a commit that still waits for its turn. See `addTxnData` in Kafka's
+    /// `AddPartitionsToTxnManager`.
+    Loading,
 }
 
 impl FailedAttempt {
@@ -282,6 +294,7 @@ impl<D, T> Job<D, T> {
             detail,
             reply,
             failures: 0,
+            quick_repeats: 0,
             due: Instant::now(),
             refused_since: None,
             last_error: String::new(),
@@ -408,7 +421,12 @@ impl<D, T> Queue<D, T> {
                 job.due = end.min(now + policy.backoff);
                 job.last_error = why;
             }
-            Retry::Later | Retry::GroupIsActive | Retry::UnknownTopic => {
+            Retry::Loading if job.quick_repeats < DISPLACED_BACKOFFS_MS.len() => {
+                job.due = now + Duration::from_millis(DISPLACED_BACKOFFS_MS[job.quick_repeats]);
+                job.quick_repeats += 1;
+                job.last_error = why;
+            }
+            Retry::Later | Retry::Loading | Retry::GroupIsActive | Retry::UnknownTopic => {
                 job.refused_since = (retry == Retry::GroupIsActive).then_some(now);
                 job.failures += 1;
                 job.due = now + policy.backoff;

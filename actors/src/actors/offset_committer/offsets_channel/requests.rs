@@ -35,6 +35,8 @@ pub(super) struct Outcomes<T> {
     acl: Acl,
     /// How to retry errors that are caused by the state of the broker group.
     on_rebalance: Retry,
+    /// How to retry `COORDINATOR_LOAD_IN_PROGRESS`.
+    on_loading: Retry,
 }
 
 impl<T> Outcomes<T> {
@@ -112,6 +114,7 @@ impl<T> Outcomes<T> {
             (Disposition::Rebalance, Retry::Rebalanced(_)) if is_evicted => Retry::Never,
             (Disposition::Rebalance, retry) => retry,
             _ if error == ErrorCode::UnknownTopicOrPartition => Retry::UnknownTopic,
+            _ if error == ErrorCode::CoordinatorLoadInProgress => self.on_loading,
             _ => Retry::Later,
         }
     }
@@ -183,8 +186,10 @@ pub(super) fn commit(
     }
 }
 
-/// Splits the response to a commit that was sent under `role`.
-pub(super) fn committed(response: OffsetCommitResponse, role: &Role) -> Outcomes<()> {
+/// Splits the response to the commit of `jobs` that was sent under `role`.
+pub(super) fn committed(response: OffsetCommitResponse, jobs: &[CommitJob], role: &Role) -> Outcomes<()> {
+    let is_transactional = jobs.iter().any(|job| job.detail.transaction.is_some());
+    let on_loading = if is_transactional { Retry::Loading } else { Retry::Later };
     let on_rebalance = match (role.identity(), role) {
         (Some(identity), _) => Retry::Rebalanced(identity.session_timeout),
         (None, Role::Bridge(_)) => Retry::GroupIsActive,
@@ -199,7 +204,13 @@ pub(super) fn committed(response: OffsetCommitResponse, role: &Role) -> Outcomes
             .map(move |(partition, error)| (TopicPartition::new(Arc::clone(&name), partition), error.ok()))
     });
 
-    Outcomes { by_partition: outcomes.collect_tree(), error: ErrorCode::None, acl: Acl::Read, on_rebalance }
+    Outcomes {
+        by_partition: outcomes.collect_tree(),
+        error: ErrorCode::None,
+        acl: Acl::Read,
+        on_rebalance,
+        on_loading,
+    }
 }
 
 /// Builds an OffsetFetch request.
@@ -229,5 +240,6 @@ pub(super) fn fetched(response: OffsetFetchResponse) -> Outcomes<InKafka> {
         error: response.error,
         acl: Acl::Describe,
         on_rebalance: Retry::Later,
+        on_loading: Retry::Later,
     }
 }
