@@ -42,13 +42,13 @@ impl Load {
         let handler = SyncWay { batch_size: 5, in_flight, ..SyncWay::new(way) };
         let subscribed = handler.subscribe(topic().on_failure(policy), Arc::clone(&work));
 
-        // the heartbeat shares the blocked thread here
+        // the heartbeat and the requests of a transaction share the blocked thread here
         let session = if group_for(way).is_broker_group() {
             "session.timeout.ms"
         } else {
             "zookeeper.session.timeout.ms"
         };
-        let usual = [(session, "40000")];
+        let usual = [(session, "40000"), ("transaction.timeout.ms", "40000")];
         let handle = start(cluster, &[&usual, more].concat(), subscribed).await;
         handler.pull_from(&handle, work);
         handle
