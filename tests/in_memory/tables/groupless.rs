@@ -207,6 +207,34 @@ fn a_truncation_is_found_across_a_restart_of_the_coordinator() {
 }
 
 #[test]
+fn a_late_response_of_the_former_leader_does_not_end_a_wait_for_the_new_log() {
+    for millis_before_election in (0..900).step_by(100) {
+        run_in(Group::None, async |cluster| {
+            cluster.brokers().set_leader_epoch(&orders(0), 1);
+            produce(cluster, &["kept"]);
+            let (member, seen) = record_all(builder(cluster, "a", &[])).await;
+
+            cluster.brokers().set_script(|request| {
+                if request.api == ApiKey::Fetch.code() {
+                    Fate::RespondLate(millis(300))
+                } else {
+                    Fate::Respond
+                }
+            });
+            sleep(secs(2)).await;
+
+            produce(cluster, &["lost"]);
+            sleep(millis(millis_before_election)).await;
+            cluster.brokers().truncate(&orders(0), 1);
+            produce(cluster, &["new"]);
+
+            let values = caught_up(&member, &seen).await;
+            assert!(values.contains(&"new".to_owned()), "{values:?} after {millis_before_election} ms");
+        });
+    }
+}
+
+#[test]
 fn a_filter_a_decoder_output_and_dead_letters_work_as_in_a_group() {
     run_in(Group::None, async |cluster| {
         ["out", "dead"].into_iter().for_each(|topic| cluster.create_topic(topic, 1));

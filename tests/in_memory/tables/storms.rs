@@ -187,8 +187,12 @@ fn storm(seed: u64) {
 
 #[test]
 fn a_table_equals_its_topic_after_any_faults() {
-    // in the last seed, an outage begins just after a recreation, and the cleaner empties a partition
-    (0..5).chain([309_108_712]).for_each(storm);
+    (0..5).for_each(storm);
+
+    // An outage begins just after a recreation, and the cleaner empties a partition.
+    storm(309_108_712);
+    // A fetch response of the former leader arrives after a truncation.
+    storm(20_270_333);
 }
 
 #[test]

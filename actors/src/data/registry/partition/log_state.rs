@@ -116,6 +116,12 @@ impl LogState {
         self.leader_epoch.load(Acquire)
     }
 
+    /// Whether the partition is fetched under a known leader epoch that is earlier than `epoch`.
+    pub(crate) fn follows_leader_before(&self, epoch: i32) -> bool {
+        let own = self.leader_epoch();
+        own != NO_EPOCH && own < epoch
+    }
+
     pub(crate) fn set_leader_epoch(&self, epoch: i32) {
         self.leader_epoch.store(epoch, Release);
     }

@@ -411,11 +411,22 @@ impl Goal {
         }
 
         let Some(last_fetch) = claim.log.last_fetch() else { return false };
-        if last_fetch > self.began {
+        if last_fetch > self.began && !self.has_new_leader(claim) {
             return true;
         }
 
         claim.gate.is_halted() || claim.positions.has_unhandled() || claim.due_in().is_some()
+    }
+
+    /// Whether the last listing is from a later leader than the claim's fetches.
+    ///
+    /// A late response of the former leader can bring a claim to offset 13, while the new leader has replaced
+    /// record 12. Both logs end at 13, but the claim has not caught up.
+    fn has_new_leader(&self, claim: &OwnedPartition) -> bool {
+        let Ok(listing) = &self.listing else { return false };
+
+        let epoch = listing.new_leaders.get(&claim.topic_partition);
+        epoch.is_some_and(|epoch| claim.log.follows_leader_before(*epoch))
     }
 }
 

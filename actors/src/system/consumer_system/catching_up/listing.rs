@@ -48,6 +48,8 @@ pub(super) struct Listing {
     /// For each log that ends in a gap, the offsets whose batches the cleaner has removed. No position will
     /// pass them.
     pub(super) tails: OrderedMap<TopicPartition, Range<i64>>,
+    /// The leader epoch of each log whose claim has validated its position only with an earlier leader.
+    pub(super) new_leaders: OrderedMap<TopicPartition, i32>,
     /// A topic or a partition that the application has named, and that does not exist.
     pub(super) missing: Option<String>,
     /// Why the offsets of partitions cannot be read or committed until an operator acts.
@@ -132,7 +134,13 @@ pub(super) async fn list(
     let mut by_leader = OrderedMap::new();
     for key in keys {
         match check_topic_id(parts, &leaders, &key).and_then(|()| leaders.broker_of(&key)) {
-            Ok((_, leader)) => {
+            Ok((led, leader)) => {
+                if let Some(epoch) = led.epoch
+                    && parts.registry.get(&key).is_some_and(|claim| claim.log.follows_leader_before(epoch))
+                {
+                    listing.new_leaders.insert(key.clone(), epoch);
+                }
+
                 let request =
                     by_leader.entry(leader.id).or_insert(LeaderRequest { leader, keys: Vec::new() });
                 request.keys.push(key);
