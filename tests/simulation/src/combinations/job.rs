@@ -15,6 +15,7 @@ pub async fn run(run: &Run, scene: &Scene) -> Result<(), String> {
     run.set_restarts(false);
 
     partitions().for_each(|key| scene.produce(&key, 3));
+    let needs_operator = scene.has(RejectedWrites) && !scene.has(SettledRejections);
     let jobs = members.iter().map(async |started| {
         let outcome = started.handle.run_to_end().await;
         scene.trace.log(format_args!("the job of {} has ended: {outcome:?}", started.name()));
@@ -26,6 +27,10 @@ pub async fn run(run: &Run, scene: &Scene) -> Result<(), String> {
             Err(CatchUpError::Stopped { .. }) => Ok(false),
             // the output of deferred records may be written, and rejected, only at the last flush
             Err(CatchUpError::NotCommitted(_)) if scene.has(Deferral) && scene.has(RejectedWrites) => {
+                Ok(false)
+            }
+            // behind a backlog, the job meets the rejected record, and may end before the operator has skipped it
+            Err(CatchUpError::Blocked { why, .. }) if needs_operator && why.contains("too large") => {
                 Ok(false)
             }
             Err(error) => Err(format!("failed job: {error}")),

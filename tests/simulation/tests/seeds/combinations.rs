@@ -106,6 +106,19 @@ fn a_job_reports_a_failed_last_flush_and_a_stop_is_no_false_alarm() {
 }
 
 #[test]
+fn a_job_ends_as_blocked_if_it_meets_rejected_output_behind_a_backlog() {
+    let seed = ALL_CHOICES + 20_272_080;
+    check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), "has ended: Err(Blocked");
+}
+
+/// The records that keep arriving in a delayed topic are not due, while earlier ones fail and the stream restarts.
+#[test]
+fn later_records_that_are_not_due_hide_no_stall() {
+    let seed = ALL_CHOICES + 20_270_776;
+    check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), "the stall is Some(OutageWithRestarts)");
+}
+
+#[test]
 fn an_application_replaces_its_ended_actors_and_loses_no_record() {
     let line = "v1 seed=120000057195 members=1 inputs= own:records/at/2912/6131";
     check_story(57195, Story::Line(line), "replaces its Attached actor: Ok");

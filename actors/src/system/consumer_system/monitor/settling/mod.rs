@@ -264,14 +264,18 @@ impl TrackedPartition {
             self.timers_committed_at.is_some_and(|time| time.elapsed() < DEFAULT_CALL_LIMIT);
 
         let finished = claim.positions.finished();
+        let is_writing = positions.settled < finished;
+
+        // Under steady traffic, a delayed topic always has a record that is not due. If record 90 waits for
+        // its time, that does not explain why record 80 is unfinished.
+        let has_earlier_work = is_writing || claim.retried().is_some() || is_with_handler(claim);
+        let has_nothing_due = claim.due_in().is_some() && !has_earlier_work;
+
         Sample {
-            is_writing: positions.settled < finished,
+            is_writing,
             // the application has not asked for the deferrals of durable state, so they excuse nothing
             is_deferring: finished < positions.acked && !claim.has_state(),
-            is_resting: is_paused(claim)
-                || claim.due_in().is_some()
-                || !claim.gate.is_leased()
-                || is_firing_timers,
+            is_resting: is_paused(claim) || has_nothing_due || !claim.gate.is_leased() || is_firing_timers,
             is_fetching: stalls.is_waiting_without_stall(&claim.topic_partition),
             has_restarted,
             has_returned,
