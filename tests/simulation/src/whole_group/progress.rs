@@ -37,6 +37,8 @@ struct Followed {
     /// What is expected, the records handled, and the acknowledged offset, which skipped records advance too.
     state: (Expected, u64, i64),
     since: Instant,
+    /// The number of partitions whose records were withheld at the last check.
+    withheld: usize,
     /// The true end offsets of the last [`LAG_AGE`].
     ends: VecDeque<(Instant, i64)>,
 }
@@ -135,7 +137,7 @@ impl Seen<'_> {
 
 impl Followed {
     fn new() -> Self {
-        Self { state: (Expected::Nothing, 0, 0), since: Instant::now(), ends: VecDeque::new() }
+        Self { state: (Expected::Nothing, 0, 0), since: Instant::now(), withheld: 0, ends: VecDeque::new() }
     }
 
     fn check_lag(&mut self, Seen { owned, partition, end, .. }: &Seen<'_>) -> Option<String> {
@@ -153,7 +155,13 @@ impl Followed {
         // a pause restarts the wait for a stall report, even one that falls between two checks
         let pauses = if expected == Expected::StallReport { seen.world.history.counted("pauses") } else { 0 };
         let state = (expected, seen.owned.records + pauses, seen.owned.acked);
-        if state != self.state {
+
+        // When a broker releases the records of another partition, this one may come closer to its turn on their
+        // connection. That counts as progress, so it restarts the wait too.
+        let withheld = seen.world.load.targets().withheld.len();
+        let has_fewer_withheld = withheld < std::mem::replace(&mut self.withheld, withheld);
+
+        if state != self.state || (has_fewer_withheld && expected == Expected::StallReport) {
             (self.state, self.since) = (state, Instant::now());
         }
         match state.0 {

@@ -215,6 +215,11 @@ fn a_withheld_partition_is_reported_on_a_fast_link() {
     check(283_455_100);
 }
 
+#[test]
+fn a_withheld_partition_may_move_up_when_another_gets_its_records() {
+    check(SERVICE_SEEDS + 20_270_115);
+}
+
 /// The coordinator panics while a final commit is queued. Its replacement must read the offset after that commit.
 #[test]
 fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
