@@ -122,7 +122,7 @@ mistake! {
         wrong: service(Variant::WithoutUniqueKey, Group::Static),
         corrected: service(Variant::ExactlyOnce, Group::Static),
         damage: Damage::Repeated,
-        trigger: Trigger::OneOf(&["kill", "lost-effect-response", "aborted-transaction", "zombie"]),
+        trigger: Trigger::OneOf(&["kill", "lost-effect-response", "aborted-transaction", "isolation", "zombie"]),
         line: "v1 seed=264548409 members=1 inputs=11 kill/after/book/11/1",
     }
 }
