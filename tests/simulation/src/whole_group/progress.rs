@@ -39,6 +39,10 @@ struct Followed {
     since: Instant,
     /// The number of partitions whose records were withheld at the last check.
     withheld: usize,
+    /// When a broker last released the records of any partition.
+    released_at: Option<Instant>,
+    /// Health has named the partition at the last check.
+    was_named: bool,
     /// The true end offsets of the last [`LAG_AGE`].
     ends: VecDeque<(Instant, i64)>,
 }
@@ -126,18 +130,29 @@ impl Seen<'_> {
         }
     }
 
+    fn is_named_by_health(&self) -> bool {
+        let mut why = self.status.health.iter().flat_map(|health| &health.why);
+        why.any(|why| why.starts_with(&format!("{} ", self.partition)))
+    }
+
     fn unreported_stall(&self) -> Option<String> {
         let Self { partition, status, .. } = self;
-        let mut why = status.health.iter().flat_map(|health| &health.why);
         self.world.history.count("checks of stalls");
-        let is_named = why.any(|why| why.starts_with(&format!("{partition} ")));
-        (!is_named).then(|| format!("silent stall: the health of {} omits {partition}", status.consumer_id))
+        (!self.is_named_by_health())
+            .then(|| format!("silent stall: the health of {} omits {partition}", status.consumer_id))
     }
 }
 
 impl Followed {
     fn new() -> Self {
-        Self { state: (Expected::Nothing, 0, 0), since: Instant::now(), withheld: 0, ends: VecDeque::new() }
+        Self {
+            state: (Expected::Nothing, 0, 0),
+            since: Instant::now(),
+            withheld: 0,
+            released_at: None,
+            was_named: false,
+            ends: VecDeque::new(),
+        }
     }
 
     fn check_lag(&mut self, Seen { owned, partition, end, .. }: &Seen<'_>) -> Option<String> {
@@ -150,18 +165,31 @@ impl Followed {
         })
     }
 
+    /// Returns whether a report of the partition has just ended, after a broker has released other records.
+    ///
+    /// When those arrive, the partition comes closer to its turn on their connection. That counts as progress, so
+    /// the wait for a report begins again.
+    fn follow_report(&mut self, seen: &Seen<'_>) -> bool {
+        let withheld = seen.world.load.targets().withheld.len();
+        if withheld < self.withheld {
+            self.released_at = Some(Instant::now());
+        }
+        self.withheld = withheld;
+
+        let is_named = seen.is_named_by_health();
+        let has_report_ended = self.was_named && !is_named;
+        self.was_named = is_named;
+
+        has_report_ended && self.released_at.is_some_and(|at| at.elapsed() <= 2 * LONGEST_FETCH)
+    }
+
     fn check_progress(&mut self, seen: &Seen<'_>) -> Option<String> {
         let expected = seen.expected();
         // a pause restarts the wait for a stall report, even one that falls between two checks
         let pauses = if expected == Expected::StallReport { seen.world.history.counted("pauses") } else { 0 };
         let state = (expected, seen.owned.records + pauses, seen.owned.acked);
-
-        // When a broker releases the records of another partition, this one may come closer to its turn on their
-        // connection. That counts as progress, so it restarts the wait too.
-        let withheld = seen.world.load.targets().withheld.len();
-        let has_fewer_withheld = withheld < std::mem::replace(&mut self.withheld, withheld);
-
-        if state != self.state || (has_fewer_withheld && expected == Expected::StallReport) {
+        let may_have_moved_up = self.follow_report(seen) && expected == Expected::StallReport;
+        if state != self.state || may_have_moved_up {
             (self.state, self.since) = (state, Instant::now());
         }
         match state.0 {
