@@ -136,7 +136,10 @@ pub fn check(scene: &Scene) -> Result<(), String> {
         if settled > 0 && !journal.failed.contains(&id) && !journal.lettered_by_operator.contains(&id) {
             return Err(format!("innocent: the policy has settled {id}, which has never failed"));
         }
-        if scene.has(Transactions) && outputs + letters > 1 && !journal.rewound.contains(&id) {
+        // an operator can dead-letter a record that fails in a replay, although its output is committed
+        let is_lettered_in_replay = scene.has(StartAt) && journal.lettered_by_operator.contains(&id);
+        let results = if is_lettered_in_replay { outputs } else { outputs + letters };
+        if scene.has(Transactions) && results > 1 && !journal.rewound.contains(&id) {
             return Err(format!("committed twice: {id} has {outputs} outputs and {letters} dead letters"));
         }
         if settled > 1 && !has_lost_progress {

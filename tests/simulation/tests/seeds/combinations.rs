@@ -111,6 +111,16 @@ fn a_job_ends_as_blocked_if_it_meets_rejected_output_behind_a_backlog() {
     check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), "has ended: Err(Blocked");
 }
 
+#[test]
+fn an_operator_dead_letters_a_replayed_record_whose_output_is_committed() {
+    let seed = ALL_CHOICES + 20_271_317;
+    check_story(
+        seed,
+        Story::Drawn(COMBINATION_SEEDS + seed),
+        "the operator's DeadLetter(3) on orders-1: [Ok",
+    );
+}
+
 /// The records that keep arriving in a delayed topic are not due, while earlier ones fail and the stream restarts.
 #[test]
 fn later_records_that_are_not_due_hide_no_stall() {
