@@ -235,6 +235,53 @@ fn a_late_response_of_the_former_leader_does_not_end_a_wait_for_the_new_log() {
 }
 
 #[test]
+fn a_paused_partition_has_not_caught_up_with_records_that_an_election_has_replaced() {
+    run_in(Group::None, async |cluster| {
+        cluster.brokers().set_leader_epoch(&orders(0), 1);
+        produce(cluster, &["kept", "lost"]);
+        let (member, seen) = record_all(builder(cluster, "a", &[])).await;
+        caught_up(&member, &seen).await;
+
+        member.pause([orders(0)]).await.unwrap();
+        sleep(secs(2)).await;
+
+        // a clean election changes nothing
+        cluster.brokers().set_leader_epoch(&orders(0), 2);
+        assert!(caught_up(&member, &seen).await.is_empty());
+
+        cluster.brokers().truncate(&orders(0), 1);
+        produce(cluster, &["new"]);
+        assert!(timeout(secs(5), member.caught_up()).await.is_err(), "offset 1 is not handled yet");
+
+        member.resume([orders(0)]).await.unwrap();
+        assert_eq!(caught_up(&member, &seen).await, ["new"]);
+    });
+}
+
+#[test]
+fn a_backlog_from_the_former_leader_does_not_end_a_wait_for_the_new_log() {
+    run_in(Group::None, async |cluster| {
+        cluster.brokers().set_leader_epoch(&orders(0), 1);
+        produce(cluster, &["kept", "lost 1", "lost 2"]);
+
+        let (seen, sink) = Recorder::pair();
+        let slow = topic().handle_async(async move |record| {
+            sleep(secs(10)).await;
+            sink.push(String::from_utf8_lossy(record.value().unwrap()).into_owned());
+            anyhow::Ok(())
+        });
+        let member = builder(cluster, "a", &[]).subscription(slow).start().await.unwrap();
+        until("two records are handled", || seen.all().len() == 2).await;
+
+        cluster.brokers().truncate(&orders(0), 1);
+        produce(cluster, &["new"]);
+
+        let values = caught_up(&member, &seen).await;
+        assert!(values.contains(&"new".to_owned()), "{values:?}");
+    });
+}
+
+#[test]
 fn a_filter_a_decoder_output_and_dead_letters_work_as_in_a_group() {
     run_in(Group::None, async |cluster| {
         ["out", "dead"].into_iter().for_each(|topic| cluster.create_topic(topic, 1));

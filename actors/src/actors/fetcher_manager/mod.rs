@@ -45,7 +45,7 @@ mod placements;
 mod positions;
 mod refreshing;
 mod reset_rule;
-mod truncation;
+pub(crate) mod truncation;
 
 use std::sync::Arc;
 use std::time::Duration;

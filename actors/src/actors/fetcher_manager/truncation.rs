@@ -22,7 +22,7 @@ pub(super) type EpochEnds = OrderedMap<TopicPartition, EpochEnd>;
 
 /// The result of comparing a position with the end offset of its epoch.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum TruncationCheck {
+pub(crate) enum TruncationCheck {
     /// No truncation was detected.
     Good,
     /// The leader's log diverges at `end`. `epoch` is the leader epoch of the last record before `end`.
@@ -124,7 +124,7 @@ pub(super) fn is_new_leader(claim: &OwnedPartition, epoch: Option<i32>) -> bool 
 ///
 /// If the claim has fetched up to 15 in epoch 3, and that epoch ends at 10 in the new leader's log, then
 /// offsets 10 to 14 hold other records there, or none.
-pub(super) fn check(claim: &OwnedPartition, end: Option<&EpochEnd>) -> TruncationCheck {
+pub(crate) fn check(claim: &OwnedPartition, end: Option<&EpochEnd>) -> TruncationCheck {
     let Some(end) = end else { return TruncationCheck::Good };
 
     if claim.commits.incarnation.is_outdated() {

@@ -7,6 +7,7 @@
 //!   a gap.
 //! * A position counts only once a fetch has confirmed it. A stored offset may be beyond the log, and await
 //!   its reset.
+//! * After an unclean election, a position counts only up to the point at which the log was truncated.
 //! * The listing is repeated, because a truncated or recreated log never reaches its former end.
 
 use std::fmt;
@@ -21,6 +22,7 @@ use kafka_troupe_proto::health::GRACE;
 use tokio::time::Instant;
 
 use super::CatchUpError;
+use super::elections::NewLeader;
 use super::listing::{ListLogs, Listing, Scope};
 use super::obstacles::Obstacle;
 use super::sharing::SharedListings;
@@ -372,7 +374,14 @@ impl Goal {
         // Other threads change the claim meanwhile. In this order, neither a reset nor the release of output
         // can fall between the reads unseen.
         let is_confirmed = self.is_confirmed(claim);
-        let handled = claim.positions.handled();
+        let handled = match self.handled_in_current_log(claim) {
+            Ok(handled) => handled,
+            Err(why) => {
+                let wait = Wait::Other(format!("the position in {partition} could not be validated: {why}"));
+                let halt = wait_for_halt(claim, claim.positions.handled());
+                return Some(self.with_time_for_operator(claim, halt.unwrap_or(wait)));
+            }
+        };
         let position = match claim.positions.held_by_output() {
             Some(held) => held.min(handled),
             None => handled,
@@ -401,32 +410,43 @@ impl Goal {
         Some(wait)
     }
 
+    /// The offset up to which the claim has handled the log of the current leader, or why that is unknown.
+    ///
+    /// A paused claim has handled offsets up to 12, and a new leader has replaced those from 10. The result
+    /// is 10, although both logs may end at 13.
+    fn handled_in_current_log(&self, claim: &OwnedPartition) -> Result<i64, String> {
+        let truncation_point = match self.new_leader(claim) {
+            Some(new_leader) => new_leader.truncation_point(claim)?,
+            None => None,
+        };
+
+        // read last, so that a reset in between does not leave the former position without its limit
+        let handled = claim.positions.handled();
+        Ok(truncation_point.map_or(handled, |point| point.min(handled)))
+    }
+
     /// Whether a broker has accepted the claim's position.
     ///
-    /// That takes a fetch since the wait began. An earlier fetch is enough if the next one may be held back:
-    /// the claim is halted, has records that are not handled yet, or waits for its delay.
+    /// That takes a fetch since the wait began, and not a late response of a former leader. An earlier
+    /// fetch is enough if the next one may be held back: the claim is halted, has records that are not
+    /// handled yet, or waits for its delay.
     fn is_confirmed(&self, claim: &OwnedPartition) -> bool {
         if claim.commits.incarnation.is_outdated() || claim.gate.is_closed() {
             return false;
         }
 
         let Some(last_fetch) = claim.log.last_fetch() else { return false };
-        if last_fetch > self.began && !self.has_new_leader(claim) {
+        if last_fetch > self.began && self.new_leader(claim).is_none() {
             return true;
         }
 
         claim.gate.is_halted() || claim.positions.has_unhandled() || claim.due_in().is_some()
     }
 
-    /// Whether the last listing is from a later leader than the claim's fetches.
-    ///
-    /// A late response of the former leader can bring a claim to offset 13, while the new leader has replaced
-    /// record 12. Both logs end at 13, but the claim has not caught up.
-    fn has_new_leader(&self, claim: &OwnedPartition) -> bool {
-        let Ok(listing) = &self.listing else { return false };
-
-        let epoch = listing.new_leaders.get(&claim.topic_partition);
-        epoch.is_some_and(|epoch| claim.log.follows_leader_before(*epoch))
+    /// The leader of the last listing, if that is later than the one of the claim's fetches.
+    fn new_leader(&self, claim: &OwnedPartition) -> Option<&NewLeader> {
+        let listing = self.listing.as_ref().ok()?;
+        listing.new_leaders.get(&claim.topic_partition).filter(|leader| leader.is_new_to(claim))
     }
 }
 

@@ -10,6 +10,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::group::start::TopicIdentity;
 
+use super::elections::{NewLeader, ask_for_epoch_ends};
 use super::sharing::SharedListings;
 use crate::actors::coordinator::{Assignment, DescribeAssignment};
 use crate::actors::group_session::{DescribeMembership, MembershipState};
@@ -48,8 +49,8 @@ pub(super) struct Listing {
     /// For each log that ends in a gap, the offsets whose batches the cleaner has removed. No position will
     /// pass them.
     pub(super) tails: OrderedMap<TopicPartition, Range<i64>>,
-    /// The leader epoch of each log whose claim has validated its position only with an earlier leader.
-    pub(super) new_leaders: OrderedMap<TopicPartition, i32>,
+    /// The leader of each log whose claim has validated its position only with an earlier leader.
+    pub(super) new_leaders: OrderedMap<TopicPartition, NewLeader>,
     /// A topic or a partition that the application has named, and that does not exist.
     pub(super) missing: Option<String>,
     /// Why the offsets of partitions cannot be read or committed until an operator acts.
@@ -79,6 +80,8 @@ impl Handler<ListLogs> for ConsumerSystem {
 struct LeaderRequest<'a> {
     leader: &'a BrokerAddress,
     keys: Vec<TopicPartition>,
+    /// The partitions whose claims follow an earlier leader.
+    elected: Vec<(TopicPartition, NewLeader)>,
 }
 
 pub(super) async fn list(
@@ -135,20 +138,29 @@ pub(super) async fn list(
     for key in keys {
         match check_topic_id(parts, &leaders, &key).and_then(|()| leaders.broker_of(&key)) {
             Ok((led, leader)) => {
-                if let Some(epoch) = led.epoch
-                    && parts.registry.get(&key).is_some_and(|claim| claim.log.follows_leader_before(epoch))
-                {
-                    listing.new_leaders.insert(key.clone(), epoch);
-                }
+                let empty = LeaderRequest { leader, keys: Vec::new(), elected: Vec::new() };
+                let request = by_leader.entry(leader.id).or_insert(empty);
 
-                let request =
-                    by_leader.entry(leader.id).or_insert(LeaderRequest { leader, keys: Vec::new() });
+                if let Some(epoch) = led.epoch
+                    && let Some(claim) = parts.registry.get(&key)
+                    && let Some(new_leader) = NewLeader::of(&claim, epoch)
+                {
+                    request.elected.push((key.clone(), new_leader));
+                }
                 request.keys.push(key);
             }
             Err(why) => {
                 listing.logs.insert(key, Err(why));
             }
         }
+    }
+
+    let requests = by_leader
+        .values_mut()
+        .map(|request| ask_for_epoch_ends(client, request.leader, &mut request.elected));
+    join_all(requests).await;
+    for request in by_leader.values_mut() {
+        listing.new_leaders.extend(request.elected.drain(..));
     }
 
     let requests = by_leader.into_values().map(async |request| match (shared, scope) {

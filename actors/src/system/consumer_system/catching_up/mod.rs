@@ -11,6 +11,7 @@
 //! | `timers` | makes a job wait for the timers of durable state |
 //! | `obstacles` | finds the faults that end a job |
 
+mod elections;
 #[cfg(feature = "state")]
 mod forwarding;
 mod goal;
