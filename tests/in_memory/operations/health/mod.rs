@@ -124,6 +124,34 @@ fn a_handler_that_stops_on_start_fails_health_until_it_keeps_running() {
 }
 
 #[test]
+fn an_idle_handler_fails_health_only_if_it_keeps_stopping() {
+    for stops in [2, usize::MAX] {
+        run(async |cluster| {
+            let (starts, sink) = Recorder::pair();
+            let earlier_starts = starts.clone();
+            let make = on_start(recording().1, move |ctx| {
+                if earlier_starts.count() < stops {
+                    ctx.run_later(secs(6), |_, ctx| ctx.stop());
+                }
+                sink.push(());
+            });
+            let handle = start(cluster, &[], topic().handle(make)).await;
+
+            for second in 1..=60 {
+                sleep(secs(1)).await;
+
+                if stops == 2 {
+                    assert_eq!(handle.health().await, Health::Healthy, "at {second} s");
+                } else if second >= 30 {
+                    assert_mentions(&faults(&handle).await, &["has failed to start"]);
+                }
+            }
+            assert!(starts.count() >= 3);
+        });
+    }
+}
+
+#[test]
 fn a_member_that_is_shutting_down_is_leaving_and_not_ready() {
     run_timed(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[("troupe.drain.timeout.ms", "300")]).await;

@@ -74,6 +74,13 @@ fn fixed_combinations_pass_and_meet_every_way_group_and_supported_pair() {
 
 /// These seeds meet no pair that the default run lacks.
 #[test]
+fn an_idle_actor_that_has_ended_twice_raises_no_alarm_while_its_successor_runs() {
+    let line =
+        "v1 seed=122020271387 members=1 inputs= own:actor-end/at/10205/9103 own:actor-end/at/11295/5482";
+    check_story(2020271387, Story::Line(line), "restarting the handler");
+}
+
+#[test]
 #[ignore = "long run: more seeds"]
 fn further_fixed_combinations_pass() {
     let seeds = [

@@ -24,6 +24,13 @@ pub struct HandlerEnding {
     pub(crate) awaits_actor: bool,
 }
 
+impl HandlerEnding {
+    /// Whether the first end was [`GRACE`] ago, from when health reports a failure.
+    fn is_overdue(&self) -> bool {
+        clock::now().duration_since(self.since).is_ok_and(|lasted| lasted >= GRACE)
+    }
+}
+
 /// The creation of a handler.
 #[derive(Clone, Copy)]
 struct Creation {
@@ -49,6 +56,8 @@ pub(crate) struct Endings {
     /// That cause is the end of the application's actor.
     has_lost_actor: bool,
     last: Option<HandlerEnding>,
+    /// The last end came [`GRACE`] or more after the first.
+    has_ended_overdue: bool,
 }
 
 impl Endings {
@@ -90,6 +99,7 @@ impl Endings {
         last.times = last.times.saturating_add(1);
         last.why = why;
         last.awaits_actor = self.has_lost_actor;
+        self.has_ended_overdue = last.is_overdue();
     }
 
     /// Notes that the handler ended because of a record, whose retries are reported instead.
@@ -104,11 +114,20 @@ impl Endings {
     }
 
     /// The current restart loop, which is over once a handler survives for [`GRACE`] or handles a record.
+    ///
+    /// A running handler does not make a short loop overdue. If the handlers of an idle stream end at 0 s and
+    /// 2 s, and the third runs, nothing is reported from 15 s on. If that one ends at 16 s, the loop is back.
     pub(crate) fn restart_loop(&self, delivered: u64) -> Option<HandlerEnding> {
         if self.current.is_some_and(|handler| handler.has_done_well(delivered)) {
             return None;
         }
 
-        self.last.clone()
+        let last = self.last.as_ref()?;
+        let is_running = self.current.is_some() && self.cause.is_none();
+        if is_running && last.is_overdue() && !self.has_ended_overdue {
+            return None;
+        }
+
+        Some(last.clone())
     }
 }
