@@ -235,3 +235,19 @@ send_commands() {
   step consume ${#commands[@]} "$old/bin/keeper" "$BROKERS" "$topic" "$topic.state"
   diff <(printf '%s\n' "${commands[@]}" | sort) output
 }
+
+# open_format_6 RELEASE: the release commits offset 100, with output for only the first 90 records. This tree starts at
+# the stored offset 90. Only the stamp tells it that the last ten have had no output, which it would otherwise drop.
+open_format_6() {
+  local old=$1 topic=$1-emitted
+  cluster topic "$topic" --partitions 1
+  cluster topic "$topic.events" --partitions 1
+  cluster produce "$topic" --records 100 --size 3
+
+  step consume 100 "$old/bin/emitter" "$BROKERS" "$topic" 0 90
+  step consume 10 git/bin/emitter "$BROKERS" "$topic" 90 100
+
+  git/bin/troupe consume --bootstrap-server "$BROKERS" --topic "$topic.events" --from-beginning \
+    --isolation-level read_committed --max-messages 100 --timeout-ms 60000 >output
+  expect_records 3
+}

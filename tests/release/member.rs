@@ -4,9 +4,9 @@
 //! in 7 to the topic `TOPIC.letters`, and decodes the records of such a topic.
 
 use actix::prelude::*;
+use kafka_troupe::decoder::Protobuf;
 use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, DeadLetter, FailurePolicy, HandlerResult, Protobuf, Record, Subscription,
-    Then,
+    ConsumerConfig, ConsumerSystem, DeadLetter, FailurePolicy, HandlerResult, Record, Subscription, Then,
 };
 
 struct Printer;
