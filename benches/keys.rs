@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use kafka_troupe::proto::kafka::records::{NewRecord, RecordBatchWriter};
 use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, InFlight, Record, Subscription};
+use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
 use link::Link;
 use produce_request::{VERSION, confirm, send};
 use tokio::time::sleep;

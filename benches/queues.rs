@@ -8,10 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, try_join_all};
-use kafka_troupe::{
-    ConsumerConfig, ConsumerHandle, ConsumerSystem, Coordination, Outgoing, Producer, ProducerConfig, Record,
-    Subscription,
-};
+use kafka_troupe::config::{Coordination, ProducerConfigBuilder};
+use kafka_troupe::producer::{Outgoing, Producer};
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, Record, Subscription};
 use tokio::time::{interval, sleep};
 use troupe_cluster::{Cluster, KafkaVersion};
 
@@ -84,7 +83,7 @@ impl Queue {
 
     /// Writes the jobs in the batches that Java's producer makes by default. A job's first byte is its time.
     async fn write(&self, cluster: &Cluster, topic: &str) -> Result {
-        let config = ProducerConfig::builder().bootstrap_servers(cluster.bootstrap());
+        let config = ProducerConfigBuilder::new().bootstrap_servers(cluster.bootstrap());
         let producer = Producer::start(config.property("troupe.output.batch.max.bytes", "16384")).await?;
 
         for (partition, jobs) in (0..).zip(&self.partitions) {
@@ -208,7 +207,7 @@ async fn measure_expiry() -> Result {
     let cluster = Cluster::builder().kafka(KafkaVersion::V4_4_0).zookeepers(0).proxied_brokers().start()?;
     cluster.create_topic("hung", 8, 1)?;
 
-    let config = ProducerConfig::builder().bootstrap_servers(cluster.bootstrap());
+    let config = ProducerConfigBuilder::new().bootstrap_servers(cluster.bootstrap());
     let timeout_ms = DELIVERY_TIMEOUT.as_millis().to_string();
     let producer = Producer::start(config.property("delivery.timeout.ms", &timeout_ms)).await?;
     producer.send(Outgoing::to("hung")).await?;

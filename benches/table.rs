@@ -8,7 +8,9 @@ use std::time::Instant;
 
 use clap::Parser;
 use dashmap::DashMap;
-use kafka_troupe::{ConsumerConfig, Coordination, Table, Utf8};
+use kafka_troupe::config::Coordination;
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::{ConsumerConfig, Table};
 use nix::sys::resource::{UsageWho, getrusage};
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
 

@@ -25,8 +25,9 @@ pub use kafka_troupe_proto::config::{
     AssignmentStrategy, Assignor, BootstrapServers, ConsumerConfigBuilder, Coordination, Credentials,
     GroupIds, GroupProtocol, InternalTopicsPeers, IsolationLevel, KerberosConfig, OAuthConfig, OAuthToken,
     OffsetReset, OffsetsStorage, Parsed, ProducerConfig, ProducerConfigBuilder, PropertyNotice,
-    RoundRobinPeers, SaslConfig, Secret, SecurityConfig, SecurityProtocol, Store, TlsConfig, TlsVersion,
-    TokenEndpoint, TopicPartitioners, ZooKeeperSasl, ZooKeeperSecurity,
+    RoundRobinPeers, SaslConfig, Secret, SecurityConfig, SecurityProtocol, ServerAddress, Store, StoreSource,
+    TlsConfig, TlsVersion, TokenCallback, TokenEndpoint, TokenSource, TopicPartitioners, ZooKeeperSasl,
+    ZooKeeperSecurity,
 };
 
 #[doc(no_inline)]

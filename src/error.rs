@@ -17,9 +17,10 @@
 pub use kafka_troupe_actors::consumer_system::{
     AskError, CatchUpError, DiscardError, PauseError, ReplaceError, SeekError, ShutdownError, SkipError,
 };
+pub use kafka_troupe_actors::zookeeper::{SessionEpoch, ZkCall, ZkError};
 pub use kafka_troupe_actors::{
     AckTokenError, CommitError, ConsumeError, DeadLetterError, DeadLetterProblem, DecodeError,
     GroupViewError, MarkedError, OutputError, PullError, StartError, TableError, TableProblem, Undelivered,
 };
-pub use kafka_troupe_proto::config::{ConfigError, ConfigErrors};
-pub use kafka_troupe_proto::{OutputProblem, TopicFilterError};
+pub use kafka_troupe_proto::config::{ConfigError, ConfigErrors, ServerError};
+pub use kafka_troupe_proto::{ConnectStringError, InputError, OutputProblem, TopicFilterError};

@@ -71,14 +71,14 @@
 //!
 //! # Design and stability
 //!
-//! This crate is a facade over [`actors`] (mailboxes, sockets, timers and supervision) and [`proto`] (wire
-//! codecs, znode formats and the group protocol, without I/O). Their pages hold the less common types that
-//! appear in this crate's signatures. Pure state machines decide every rebalance and commit, and a model
-//! checker runs the same ones as production.
+//! An application needs only this crate, and this reference has every type that it can name. The crates
+//! `kafka-troupe-actors` (mailboxes, sockets, timers and supervision) and `kafka-troupe-proto` (wire codecs,
+//! znode formats and the group protocol, without I/O) are internal. Pure state machines decide every
+//! rebalance and commit, and a model checker runs the same ones as production.
 //!
-//! Programs written for any 0.1 release keep working, including those that use items which are now hidden
-//! from the documentation. An item that is hidden from its first release on is public only for Troupe's own
-//! crates, and may change at any time.
+//! A program that follows this reference and the manual keeps working in the next release, unless the
+//! changelog has an upgrade step for it. An item that the reference does not show is public only for Troupe's
+//! own crates, and may change at any time.
 #![deny(missing_docs)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -96,6 +96,7 @@ pub mod messages;
 pub mod metrics;
 pub mod producer;
 pub mod pull;
+pub mod record;
 #[cfg(feature = "registry")]
 pub mod schema_registry;
 #[cfg(feature = "state")]
@@ -106,9 +107,6 @@ pub mod testkit;
 #[cfg(any(feature = "web", feature = "axum"))]
 pub mod web;
 
-pub use kafka_troupe_actors as actors;
-pub use kafka_troupe_proto as proto;
-
 pub use kafka_troupe_actors::admin;
 
 // The root has what a handler and its subscription need. Everything else belongs in a module.
@@ -116,7 +114,7 @@ pub use kafka_troupe_actors::consumer_system::{Builder, Job, PendingHandle, Subs
 pub use kafka_troupe_actors::rebalance_listener::AssignedPartitions;
 pub use kafka_troupe_actors::{
     Attach, ConsumerHandle, ConsumerSystem, Flush, Gathered, HandlerError, HandlerResult, Header, MarkError,
-    Offsets, PartitionClaim, Receipt, Record, RecordBatch, RecordId, ShutdownOutcome, StreamRuntime,
+    Offsets, Output, PartitionClaim, Receipt, Record, RecordBatch, RecordId, ShutdownOutcome, StreamRuntime,
     Subscription, Table, TableBuilder, TimestampType, on_runtime, on_runtime_cloned,
 };
 pub use kafka_troupe_proto::config::ConsumerConfig;
@@ -124,53 +122,3 @@ pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 pub use kafka_troupe_proto::{
     FailurePolicy, Gather, InFlight, LetterFormat, Origin, Then, TopicFilter, TopicPartition,
 };
-
-// Earlier paths, which keep working. They are not deprecated, because that would break a program with
-// `deny(warnings)`.
-#[cfg(feature = "json")]
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub use decoder::Json;
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub use {
-    config::{
-        Assignor, ConsumerConfigBuilder, Coordination, GroupIds, GroupProtocol, KerberosConfig, OAuthConfig,
-        OAuthToken, OffsetReset, ProducerConfig, SaslConfig, Secret, SecurityConfig, Store, TlsConfig,
-        TlsVersion, TokenEndpoint, TopicPartitioners, ZooKeeperSasl, ZooKeeperSecurity,
-    },
-    decoder::{Decoder, Protobuf, Utf8},
-    error::{
-        AckTokenError, AskError, CatchUpError, CommitError, ConsumeError, DeadLetterError, DeadLetterProblem,
-        DecodeError, DiscardError, GroupViewError, MarkedError, OutputError, OutputProblem, PauseError,
-        PullError, ReplaceError, SeekError, ShutdownError, SkipError, StartError, TableError, TableProblem,
-        TopicFilterError, Undelivered,
-    },
-    kafka_troupe_actors::consumer_system::{Metrics, StatusDetails},
-    messages::{
-        Ask, BeforeReleasingPartitions, BeforeStartingPartitions, Commit, CommitOutcome, CommittedOffset,
-        Group, OwnershipLost, Pause, PauseTopic, ReleaseReason, Resume, ResumeTopic, Seek, Shutdown,
-        StartOffsets, ToCommit,
-    },
-    producer::{Delivery, IntoField, Outgoing, Output, Partitioner, Producer, Written},
-    pull::{AckToken, BlockingStream, DecodedStream, KafkaStream, Reply, ReplyStream},
-    status::{
-        ActorMetrics, ActorPanic, Fault, FaultKind, GroupMembership, GroupView, HandlerStatus, Health,
-        OutputStatus, ProducerStatus, RebalanceEvents, SharePartitionStatus, ShareStatus, Status,
-        StatusSnapshot, TableStatus, TransactionStatus,
-    },
-};
-
-/// See [`guide::broker_groups`].
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub mod broker_groups {}
-
-/// See [`guide::guarantees`].
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub mod committing {}
-
-/// See [`guide::migration`].
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub mod migration {}
-
-/// See [`guide::operations`].
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub mod observing {}

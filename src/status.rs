@@ -25,5 +25,12 @@ pub use kafka_troupe_actors::consumer_system::{
 };
 pub use kafka_troupe_actors::{OutputStatus, ProducerStatus, TransactionStatus};
 pub use kafka_troupe_proto::health::{Fault, FaultKind, Health};
-pub use kafka_troupe_proto::schemas::group::v1::GroupView;
-pub use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
+pub use kafka_troupe_proto::schemas::group::PartitionProblem;
+pub use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView, SubscribedTopic};
+pub use kafka_troupe_proto::schemas::rebalance::v1::{Outcome, Partition, RebalanceTrace, WaitedFor};
+pub use kafka_troupe_proto::schemas::status::v1::{
+    ActorStatus, Broker, Commits, DeadLetters, FailingCommit, HaltedPartition, HandlerEnding, HealthState,
+    HealthStatus, OwnedPartition, PassedOverRecord, PeerFault, RebalanceListener, Rebalances, RetriedRecord,
+    Session, SessionState, StatusSnapshot, Stream, StuckHandler, TopicMetadata, UnreadablePartition,
+    UnwrittenLetter, WaitingPartition,
+};

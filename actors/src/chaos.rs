@@ -118,6 +118,7 @@ crashes!(
 #[cfg(feature = "share")]
 crashes!(ShareSession, ShareFetcher, ShareStream);
 
+#[doc(hidden)]
 impl Handler<CrashChild> for ConsumerSystem {
     type Result = ();
 
@@ -126,6 +127,7 @@ impl Handler<CrashChild> for ConsumerSystem {
     }
 }
 
+#[doc(hidden)]
 impl Handler<Vanish> for ConsumerSystem {
     type Result = ();
 

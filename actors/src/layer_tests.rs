@@ -6,7 +6,7 @@ use std::path::Path;
 /// All modules, from the bottom. A module may import only those before it.
 const ORDER: &str = "
     base::platform base::sync base::clock base::random base::deadline base::process base::tasks base::retry base::shared_request
-    base::pacing base::panics base::occupancy base::actor_meter base::mailbox base::supervise base::failure_log base::log_target
+    base::pacing base::panics base::occupancy base::actor_meter base::mailbox base::supervise base::failure_log
     data::hazards data::start_offset
     data::lease data::membership data::traces data::registry data::record data::observed data::decisions
     data::share_status data::throttling
@@ -17,7 +17,7 @@ const ORDER: &str = "
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator actors::share
     system::stream_runtime system::threads system::subscription system::group_view system::consumer_system system::table system::producer
-    compat chaos testkit";
+    chaos testkit";
 
 /// The production code of a file or folder, without comments.
 fn code(path: &Path) -> String {
@@ -38,7 +38,7 @@ fn modules() -> impl Iterator<Item = (&'static str, String)> {
     ORDER.split_whitespace().map(|module| (module, code(&Path::new("src").join(module.replace("::", "/")))))
 }
 
-/// The modules below `compat` whose code contains `text`.
+/// The modules below `chaos` whose code contains `text`.
 fn users_of(text: &str) -> String {
     let users = modules().filter(|(_, code)| code.contains(text));
     users.filter_map(|(module, _)| module.split("::").nth(1)).collect::<Vec<_>>().join(" ")

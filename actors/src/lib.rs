@@ -1,8 +1,8 @@
 //! The actors of Troupe: mailboxes, sockets and timers around the pure decisions of `kafka-troupe-proto`.
-//! Applications use the crate `kafka-troupe`, whose `docs/architecture.md` describes this one.
 //!
-//! These pages show only what an application needs: the items that `kafka-troupe` re-exports, and the types
-//! in their signatures. To read about the actors themselves, pass `--document-private-items` to `cargo doc`.
+//! **This crate is internal, and has no public API.** Any release may change any of it. Applications use the
+//! crate `kafka-troupe`, whose `docs/architecture.md` describes this one. To read about the actors, pass
+//! `--document-private-items` to `cargo doc`.
 #![deny(missing_docs)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -20,9 +20,8 @@ mod actors;
 mod system;
 
 #[cfg(feature = "chaos")]
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub mod chaos;
-mod compat;
 #[cfg(test)]
 mod layer_tests;
 #[cfg(feature = "testkit")]
@@ -101,13 +100,12 @@ pub use base::platform::{Signals, terminal};
 #[doc(hidden)]
 pub use clients::http::dashboard::RemoteDashboard;
 
-// Internal modules that were released.
-#[cfg_attr(not(semver_checks), doc(hidden))]
+// The actors and their parts, which tests start on their own.
+#[doc(hidden)]
 pub use {
-    actors::{broker_fetcher, coordinator, fetcher_manager, stream_queue, zk_session},
+    actors::{broker_fetcher, coordinator, fetcher_manager, offset_committer, stream_queue, zk_session},
     base::supervise,
     clients::broker_connection,
-    compat::offset_committer,
     data::{lease, registry},
     services::{dead_letters, topic_metadata},
     system::group_view,

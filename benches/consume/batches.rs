@@ -4,8 +4,8 @@ use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use kafka_troupe::proto::kafka::compression::Compression;
-use kafka_troupe::proto::kafka::records::{NewRecord, RecordBatchWriter};
+use kafka_troupe_proto::kafka::compression::Compression;
+use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
 
 use crate::Result;
 use crate::cases::Topic;

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use kafka_troupe::proto::kafka::frame::{Request, Response, encode_request, response_size, split_response};
+use kafka_troupe_proto::kafka::frame::{Request, Response, encode_request, response_size, split_response};
 
 use crate::Result;
 

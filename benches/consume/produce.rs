@@ -4,7 +4,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use kafka_troupe::proto::kafka::records::{NewRecord, write_record};
+use kafka_troupe_proto::kafka::records::{NewRecord, write_record};
 use troupe_cluster::Cluster;
 
 use crate::cases::Topic;

@@ -1,7 +1,7 @@
 //! One produce request with a batch for each of many partitions.
 
 use bytes::Bytes;
-use kafka_troupe::proto::kafka::produce::{ProduceRequest, ProduceResponse, ProduceTopic};
+use kafka_troupe_proto::kafka::produce::{ProduceRequest, ProduceResponse, ProduceTopic};
 
 use crate::Result;
 use crate::link::Link;

@@ -1,6 +1,6 @@
 //! Gives a contender a new share group, and checks that it has acknowledged what it has handled.
 
-use kafka_troupe::proto::kafka::describe_share_group_offsets::{
+use kafka_troupe_proto::kafka::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
 };
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use kafka_troupe::proto::kafka::records::{NewRecord, RecordBatchWriter};
+use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
 
 use crate::link::Link;
 use crate::member::now;

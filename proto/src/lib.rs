@@ -4,8 +4,8 @@
 //! simulation all run the same code. The one exception is that [`config`] reads the environment variables and
 //! files to which a property refers.
 //!
-//! These pages show only what an application needs. With `--cfg semver_checks`, rustdoc also shows the hidden
-//! modules:
+//! **This crate is internal, and has no public API.** Any release may change any of it. Applications use the
+//! crate `kafka-troupe`. Its main modules are:
 //!
 //! - `kafka`: codecs for requests, responses and record batches.
 //! - `zk`: znode paths and formats, and topic filters.
@@ -21,23 +21,23 @@ pub mod avro;
 #[doc(hidden)]
 pub mod collections;
 pub mod config;
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub mod group;
 pub mod health;
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub mod input;
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub mod java;
 #[cfg(feature = "json-schema")]
 #[doc(hidden)]
 pub mod json_schema;
 #[doc(hidden)]
 pub mod json_text;
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub mod kafka;
 #[doc(hidden)]
 pub mod letters;
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub mod offset_lines;
 mod partitioner;
 #[doc(hidden)]
@@ -56,7 +56,7 @@ pub mod share;
 #[doc(hidden)]
 pub mod state;
 mod topic_partition;
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub mod zk;
 
 pub use group::{Decision, FailurePolicy, Gather, Generation, InFlight, Then, assignor::Plan};

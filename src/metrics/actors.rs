@@ -5,8 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use super::catalog;
 use super::emitter::Emitter;
-use crate::status::SharedActorMetrics;
-use crate::{ActorMetrics, RebalanceEvents};
+use crate::status::{ActorMetrics, RebalanceEvents, SharedActorMetrics};
 
 /// Emits the series of one member's actors.
 pub(super) fn emit(actors: &[ActorMetrics], to: &Emitter) {

@@ -3,8 +3,8 @@
 use super::emitter::Emitter;
 use super::member::one_if;
 use super::{actors, catalog};
-use crate::proto::config::Coordination;
-use crate::{FaultKind, GroupMembership, OutputStatus, Status, TableStatus};
+use crate::status::{FaultKind, GroupMembership, OutputStatus, Status, TableStatus};
+use kafka_troupe_proto::config::Coordination;
 
 /// Emits one member's series that its snapshot lacks, but not those of its added members.
 pub(super) fn emit(details: &Status, to: &Emitter) {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::catalog;
 use super::emitter::Emitter;
 use super::share::is_share_member;
-use crate::StatusSnapshot;
-use crate::proto::schemas::status::v1::{
+use crate::status::StatusSnapshot;
+use kafka_troupe_proto::schemas::status::v1::{
     ActorStatus, Broker, Commits, DeadLetters, HealthState, OwnedPartition, RebalanceListener, Rebalances,
     Session, SessionState, Stream, TopicMetadata,
 };

@@ -31,7 +31,9 @@ use std::slice::from_ref;
 use futures_util::future::join_all;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
-use crate::{ConsumerHandle, Producer, Status, StatusSnapshot};
+use crate::ConsumerHandle;
+use crate::producer::Producer;
+use crate::status::Status;
 use catalog::Kind;
 use emitter::{Backslashes, Emitter};
 
@@ -49,20 +51,15 @@ pub async fn scrape_with_producers(
     producers: &[Producer],
 ) -> String {
     let replies = join_all(systems.into_iter().map(ConsumerHandle::status)).await;
-    let mut details: Vec<_> = replies.into_iter().flatten().collect();
+    let statuses = Vec::from_iter(replies.into_iter().flatten());
 
-    let mut snapshots = Vec::with_capacity(details.len());
-    for status in &mut details {
-        snapshots.push(std::mem::take(&mut status.snapshot));
-    }
-
-    render_with(&snapshots, &details, producers, &[])
+    render(&statuses, producers, &[])
 }
 
 /// Records a status, including its added members, with the current recorder of the `metrics` crate. A
 /// histogram's `_bucket` and `_count` are recorded as counters, and its `_sum` as a gauge.
 pub fn emit_status(status: &Status) {
-    record(from_ref(&status.snapshot), from_ref(status), Backslashes::Kept);
+    record(from_ref(status), Backslashes::Kept);
 
     for member in status.members() {
         histogram::emit(member);
@@ -76,44 +73,14 @@ pub fn emit_producers(producers: &[Producer]) {
     producer::emit(producers, Backslashes::Kept);
 }
 
-/// Renders the series of the snapshots alone.
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub fn render(snapshots: &[StatusSnapshot]) -> String {
-    render_with(snapshots, &[], &[], &[])
-}
-
-/// Records the series of a snapshot alone.
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub fn emit(snapshot: &StatusSnapshot) {
-    record(from_ref(snapshot), &[], Backslashes::Kept);
-}
-
-/// Records the series that are not in the snapshots.
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub fn emit_details(details: &[Status]) {
-    record(&[], details, Backslashes::Kept);
-
-    for member in details.iter().flat_map(Status::members) {
-        histogram::emit(member);
-    }
-}
-
 /// Renders Prometheus text (version 0.0.4) with the series of [`record`], of the producers and of the
-/// histogram.
-///
-/// `details` are the statuses from which the `snapshots` were taken out. The `silent` members have returned
-/// no status, and have only the series of their actors.
-pub(crate) fn render_with(
-    snapshots: &[StatusSnapshot],
-    details: &[Status],
-    producers: &[Producer],
-    silent: &[ConsumerHandle],
-) -> String {
+/// histogram. The `silent` members have returned no status, and have only the series of their actors.
+pub(crate) fn render(statuses: &[Status], producers: &[Producer], silent: &[ConsumerHandle]) -> String {
     // A reused recorder would keep stale series.
     let recorder = PrometheusBuilder::new().build_recorder();
 
     ::metrics::with_local_recorder(&recorder, || {
-        record(snapshots, details, Backslashes::Doubled);
+        record(statuses, Backslashes::Doubled);
         producer::emit(producers, Backslashes::Doubled);
 
         for member in silent {
@@ -123,38 +90,23 @@ pub(crate) fn render_with(
         }
     });
 
-    recorder.handle().render() + &histogram::render(details)
+    recorder.handle().render() + &histogram::render(statuses)
 }
 
-/// Records the series of `snapshots`, and those of the other fields of `details`. Both include their added
-/// members.
-fn record(snapshots: &[StatusSnapshot], details: &[Status], backslashes: Backslashes) {
+/// Records the series of `statuses` and of their added members, except for the histogram.
+fn record(statuses: &[Status], backslashes: Backslashes) {
     describe();
 
-    for snapshot in snapshots {
-        record_snapshot(snapshot, backslashes);
-    }
-
-    for status in details.iter().flat_map(Status::members) {
+    for status in statuses.iter().flat_map(Status::members) {
         let to = Emitter::of_member(&status.group, &status.consumer_id, backslashes);
+        member::emit(&status.snapshot, &to);
         details::emit(status, &to);
         state::emit(status, &to);
 
         if let Some(share) = &status.share {
-            let snapshot = snapshot_of(status, snapshots).unwrap_or(&status.snapshot);
-            share::emit(share, snapshot, &to);
+            share::emit(share, &status.snapshot, &to);
         }
     }
-}
-
-/// Finds the snapshot that was taken out of `status`.
-fn snapshot_of<'a>(status: &Status, snapshots: &'a [StatusSnapshot]) -> Option<&'a StatusSnapshot> {
-    let is_own = |snapshot: &StatusSnapshot| {
-        snapshot.group == status.group && snapshot.consumer_id == status.consumer_id
-    };
-
-    let own = snapshots.iter().find(|snapshot| is_own(snapshot));
-    own.or_else(|| snapshots.iter().find_map(|snapshot| snapshot_of(status, &snapshot.added)))
 }
 
 /// The names of the series in one table of the catalog, in its order.
@@ -173,15 +125,5 @@ fn describe() {
             // A recorder gets a histogram's parts under other names.
             Kind::Histogram => {}
         }
-    }
-}
-
-/// Records the series of a snapshot, and those of its added members.
-fn record_snapshot(snapshot: &StatusSnapshot, backslashes: Backslashes) {
-    let to = Emitter::of_member(&snapshot.group, &snapshot.consumer_id, backslashes);
-    member::emit(snapshot, &to);
-
-    for added in &snapshot.added {
-        record_snapshot(added, backslashes);
     }
 }

@@ -4,7 +4,7 @@ use super::catalog;
 use super::details::emit_output;
 use super::emitter::{Backslashes, Emitter};
 use super::member::one_if;
-use crate::Producer;
+use crate::producer::Producer;
 
 /// Emits the series of the producers that are not closed. Each one's index in `producers` is a label, which
 /// tells apart those with the same client id.

@@ -3,7 +3,8 @@
 use super::catalog;
 use super::emitter::Emitter;
 use super::member::{one_if, stuck_seconds};
-use crate::{SharePartitionStatus, ShareStatus, StatusSnapshot, TopicPartition};
+use crate::TopicPartition;
+use crate::status::{SharePartitionStatus, ShareStatus, StatusSnapshot};
 
 /// Whether the snapshot is that of a member of a share group.
 pub(crate) fn is_share_member(member: &StatusSnapshot) -> bool {

@@ -3,7 +3,7 @@
 use super::catalog;
 use super::emitter::Emitter;
 use super::member::one_if;
-use crate::Status;
+use crate::status::Status;
 
 pub(super) fn emit(status: &Status, to: &Emitter) {
     for (key, state) in &status.states {

@@ -18,7 +18,10 @@ use tokio::sync::oneshot;
 use super::TestGroup;
 use super::record::TestRecord;
 use crate::admin::KafkaAdmin;
-use crate::{Builder, ConsumerHandle, ConsumerSystem, Producer, StartError, TableBuilder, TopicPartitioners};
+use crate::config::TopicPartitioners;
+use crate::error::StartError;
+use crate::producer::Producer;
+use crate::{Builder, ConsumerHandle, ConsumerSystem, TableBuilder};
 
 const ZOOKEEPER: &str = "zookeeper:2181";
 const BOOTSTRAP_SERVER: &str = "broker-0:9092";

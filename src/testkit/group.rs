@@ -269,7 +269,7 @@ impl TestGroup {
             end,
             committed,
             share_lag: None,
-            handled: claims.iter().map(|claim| claim.acked()).filter(|acked| *acked >= 0).max(),
+            handled: claims.iter().map(|claim| claim.positions.acked()).filter(|acked| *acked >= 0).max(),
             thread: claims.last().map(|claim| claim.thread.to_string()),
             has_unstored_output: claims
                 .iter()

@@ -29,7 +29,8 @@ pub use group::TestGroup;
 pub use kafka_troupe_actors::testkit::MemoryRegistry;
 pub use kafka_troupe_actors::testkit::clock::on_paused_clock as run;
 pub use kafka_troupe_actors::testkit::{
-    BrokerGroup, BrokerGroupMember, Generation, MemoryBrokers, MemoryZooKeeper, StoredRecord, gathered,
+    BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, MemoryZooKeeper, OffsetsFault, Pace,
+    ScriptedRequest, Spoilt, StoredRecord, TopicAccess, gathered,
 };
 #[cfg(feature = "share")]
 pub use kafka_troupe_actors::testkit::{ShareRecord, ShareState};

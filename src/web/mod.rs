@@ -50,7 +50,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 
-use crate::Producer;
+use crate::producer::Producer;
 use access::Access;
 #[cfg(feature = "web")]
 pub use for_actix_web::{probe_scope, scope};

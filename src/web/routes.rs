@@ -17,8 +17,8 @@ use super::history::{GetReport, Samples};
 use super::peers::REPORT_ROUTE;
 use super::response::{Body, JSON, Response, error, json, ok, response};
 use super::source::{Observation, Source, Wanted};
-use crate::StatusSnapshot;
-use crate::metrics::{CONTENT_TYPE, render_with};
+use crate::metrics::{CONTENT_TYPE, render};
+use crate::status::{Status, StatusSnapshot};
 
 const PAGE: &str = "index.html";
 /// The place of the page in [`FILES`].
@@ -194,11 +194,11 @@ async fn health(dashboard: &Dashboard, is_well: fn(&Health) -> bool, with_detail
 
     let mut systems = Vec::new();
     for observation in observe_all(&dashboard.sources).await {
-        let health = observation.as_ref().map_or(Health::Ended, Observation::health);
-        let status = observation.map(|observation| observation.status).unwrap_or_default();
+        let status = observation.map(|observation| observation.status);
+        let health = status.as_ref().map_or(Health::Ended, Status::health);
 
         if with_details {
-            systems.push(describe_system(&health, &status));
+            systems.push(describe_system(&health, &status.unwrap_or_default()));
         }
         states.push(health);
     }
@@ -247,14 +247,8 @@ async fn metrics(dashboard: &Dashboard) -> Response {
     let members = unobserved.filter_map(|(source, _)| source.member.clone());
     let silent = Vec::from_iter(members.filter(|member| member.address().connected()));
 
-    let mut snapshots = Vec::new();
-    let mut details = Vec::new();
-    for observation in observed.into_iter().flatten() {
-        snapshots.push(observation.status);
-        details.extend(observation.details);
-    }
-
-    ok(CONTENT_TYPE, render_with(&snapshots, &details, &dashboard.producers, &silent))
+    let statuses = Vec::from_iter(observed.into_iter().flatten().map(|observation| observation.status));
+    ok(CONTENT_TYPE, render(&statuses, &dashboard.producers, &silent))
 }
 
 /// The query of `/status` and `/group`.
@@ -298,7 +292,7 @@ async fn system(sources: &[Source], request: &Request, wanted: Wanted) -> Respon
     let observation = observe(source, wanted).await;
     match wanted {
         Wanted::Status => {
-            let status = observation.map(|observation| observation.status);
+            let status = observation.map(|observation| observation.status.snapshot);
             message(request, status, "the system has shut down or is not responding")
         }
         Wanted::Group => {

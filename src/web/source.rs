@@ -7,12 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kafka_troupe_proto::health::snapshot::faults_in;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
-use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use tokio::time::timeout;
 
-use crate::{ConsumerHandle, Fault, Health, Status};
+use crate::ConsumerHandle;
+use crate::status::Status;
 
 /// How long to wait for a fresh group view before using the previous one.
 const FRESH_VIEW_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,71 +26,23 @@ pub(super) enum Wanted {
     Group,
 }
 
-/// One sample of a system's state. Create it from a [`Status`], or from a snapshot that another process has
-/// sent.
+/// One sample of a system's state. Create it from a [`Status`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Observation {
-    /// The status of the system's members.
-    pub status: StatusSnapshot,
+    /// The status of the system's member, with those of its added members.
+    pub status: Status,
     /// The whole group; `None` if it was not requested or is unavailable.
     pub group: Option<GroupView>,
-    /// Each member's figures that are not in its snapshot.
-    #[cfg_attr(not(semver_checks), doc(hidden))]
-    pub details: Vec<Status>,
-}
-
-impl Observation {
-    /// Creates an observation from a snapshot alone. The dashboard then does not show the age of the lag, and
-    /// does not recognise a member without ZooKeeper in the group view. `/metrics` lacks the series that need
-    /// the other fields of a [`Status`], such as those of faults, handler calls, the lag in seconds, offset
-    /// resets, broker and share groups, actors' mailboxes, output, tables and durable state.
-    pub fn new(status: StatusSnapshot, group: Option<GroupView>) -> Self {
-        Self { status, group, details: Vec::new() }
-    }
-
-    /// The figures of one of the system's members that are not in its snapshot.
-    pub(super) fn details_of(&self, member: &StatusSnapshot) -> Option<&Status> {
-        self.details.iter().find(|details| details.consumer_id == member.consumer_id)
-    }
-
-    /// The faults of one of the system's members, the minor ones first. Their kinds are approximate if the
-    /// source supplies only the snapshot.
-    pub(super) fn faults_of(&self, member: &StatusSnapshot) -> Vec<Fault> {
-        let mut faults = Vec::new();
-        if let Some(details) = self.details_of(member) {
-            faults.extend_from_slice(&details.minor_faults);
-            faults.extend_from_slice(&details.faults);
-        }
-
-        if faults.is_empty() {
-            faults = faults_in(member);
-            faults.sort_by_key(Fault::is_failing);
-        }
-        faults
-    }
-
-    /// The health of the system or, for the snapshot of an added member, of that member.
-    pub(super) fn health_of(&self, member: &StatusSnapshot) -> Health {
-        Health::of_faults(member, &|member| self.faults_of(member))
-    }
-
-    pub(super) fn health(&self) -> Health {
-        self.health_of(&self.status)
-    }
 }
 
 impl From<Status> for Observation {
-    fn from(mut status: Status) -> Self {
-        let snapshot = std::mem::take(&mut status.snapshot);
-        let details = status.members().into_iter().cloned().collect();
-
-        Self { status: snapshot, group: None, details }
+    fn from(status: Status) -> Self {
+        Self { status, group: None }
     }
 }
 
-/// A system for the dashboard: a [`ConsumerHandle`], or any other provider of a status, such as a remote
-/// member.
+/// A system for the dashboard: a [`ConsumerHandle`], or any other provider of a [`Status`].
 #[derive(Clone)]
 pub struct Source {
     pub(super) cluster: Arc<str>,
@@ -160,7 +111,7 @@ impl From<ConsumerHandle> for Source {
             async move {
                 let read = async { if wants_group { view.read(&system).await } else { None } };
                 let (status, group) = tokio::join!(system.status(), read);
-                Some(Observation { group, ..status.ok()?.into() })
+                Some(Observation { status: status.ok()?, group })
             }
         });
         Self { member, ..source }

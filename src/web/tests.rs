@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::status::{Fault, FaultKind, Status};
 use actix_web::body::MessageBody;
 use actix_web::http::header::{ACCEPT, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION};
 use actix_web::http::{Method, StatusCode};
@@ -21,6 +22,7 @@ use super::*;
 #[derive(Clone, Default)]
 struct System {
     status: StatusSnapshot,
+    faults: Vec<Fault>,
     /// Whether the partitions make progress.
     moves: bool,
     ended: Arc<AtomicBool>,
@@ -67,7 +69,7 @@ impl System {
                 GroupPartition { topic: "other".to_owned(), exists: Some(true), ..GroupPartition::default() };
             let view =
                 GroupView { group: status.group.clone(), partitions: vec![other], ..GroupView::default() };
-            let told = Observation::new(status, group.then_some(view));
+            let told = Observation { group: group.then_some(view), ..observed(status, &system.faults) };
             let told = (!system.ended.load(Ordering::SeqCst)).then_some(told);
             async move { told }
         })
@@ -76,6 +78,15 @@ impl System {
     fn dashboard(&self) -> Dashboard {
         Dashboard::new([self.source()])
     }
+}
+
+fn observed(snapshot: StatusSnapshot, faults: &[Fault]) -> Observation {
+    let mut status = Status::default();
+    status.group = snapshot.group.clone();
+    status.consumer_id = snapshot.consumer_id.clone();
+    status.snapshot = snapshot;
+    status.faults = faults.to_vec();
+    status.into()
 }
 
 #[derive(Clone, Copy)]
@@ -268,7 +279,7 @@ async fn status_and_group_are_json_or_protobuf_as_the_client_accepts(server: Ser
 
 async fn several_systems_are_picked_by_number_and_all_count_for_health(server: Server) {
     let (one, mut two) = (System::new("one", "t"), System::new("two", "t"));
-    two.status.failing = "t 7 is held by ghost-0".to_owned();
+    two.faults.push(Fault::new(FaultKind::Assignment, "t 7 is held by ghost-0"));
     let app = app!(server, "", Dashboard::new([one.source(), two.source()]));
     let json: Value = test::read_body_json(get!(app, "/status?system=1")).await;
     assert_eq!(json["group"], "two");
@@ -302,7 +313,7 @@ async fn a_system_that_answers_late_is_neither_silent_nor_ended() {
     tokio::time::pause();
     let told = System::new("g", "t").status;
     let late = Source::from_fn("zk:2181", move |_| {
-        let told = Observation::new(told.clone(), None);
+        let told = observed(told.clone(), &[]);
         async move {
             tokio::time::sleep(Duration::from_secs(2)).await;
             Some(told)

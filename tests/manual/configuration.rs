@@ -32,7 +32,6 @@ const SUBJECTS: &[(&str, &str)] = &[
         "compression.type partitioner troupe.output.linger.ms troupe.output.max.bytes troupe.output.batch.max.bytes \
          troupe.output.record.max.bytes",
     ),
-    ("Tracing", "troupe.opentelemetry.conventions"),
     (
         "Transactions",
         "troupe.exactly.once isolation.level troupe.transaction.interval.ms transaction.timeout.ms \
@@ -57,9 +56,8 @@ const SUBJECTS: &[(&str, &str)] = &[
     (
         "Fetching",
         "troupe.queued.max.bytes queued.max.message.chunks fetch.message.max.bytes troupe.fetch.response.max.bytes \
-         troupe.fetch.adaptive.max.bytes troupe.fetch.adaptive.connection num.consumer.fetchers fetch.min.bytes \
-         fetch.wait.max.ms client.rack check.crcs troupe.decompressed.batch.max.bytes \
-         troupe.fetch.message.max.bytes.limit",
+         troupe.fetch.adaptive.max.bytes num.consumer.fetchers fetch.min.bytes \
+         fetch.wait.max.ms client.rack check.crcs troupe.decompressed.batch.max.bytes",
     ),
 ];
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use axum::Router;
-use kafka_troupe::actors::testkit::MemoryProcess;
 use kafka_troupe::testkit::{TestCluster, TestRecord};
 use kafka_troupe::web::{self, Dashboard};
 use kafka_troupe::{ConsumerHandle, TopicPartition};
+use kafka_troupe_actors::testkit::MemoryProcess;
 use tokio::time::sleep;
 use troupe_ways::Group;
 

@@ -4,7 +4,7 @@ pub mod broker_fetcher;
 pub mod coordinator;
 pub mod fetcher_manager;
 pub(crate) mod group_session;
-pub(crate) mod offset_committer;
+pub mod offset_committer;
 #[cfg(feature = "share")]
 pub(crate) mod share;
 pub mod stream_queue;

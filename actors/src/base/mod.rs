@@ -5,7 +5,6 @@ pub(crate) mod actor_meter;
 pub(crate) mod clock;
 pub(crate) mod deadline;
 pub(crate) mod failure_log;
-pub(crate) mod log_target;
 pub(crate) mod mailbox;
 pub(crate) mod occupancy;
 pub(crate) mod pacing;

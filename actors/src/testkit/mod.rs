@@ -48,7 +48,7 @@ pub use crate::system::producer::observing::{Enqueued, observe_enqueues};
 pub type Pace = Arc<dyn Fn() -> Duration + Send + Sync>;
 
 /// Returns the fetch settings of the default configuration, with the given connection options.
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub fn fetch_settings(connect: ConnectOptions) -> FetchSettings {
     let config = ConsumerConfig::builder().zookeeper_connect("memory").group_id("g").build();
     let config = config.expect("this fixed configuration is valid");

@@ -1,7 +1,6 @@
 //! Transactions in the logs of the in-memory brokers.
 
 use kafka_troupe_actors::testkit::StoredRecord;
-use kafka_troupe_proto::kafka::frame::Extended;
 use kafka_troupe_proto::kafka::list_offsets::{ListOffsetsRequest, ListOffsetsTopic};
 use kafka_troupe_proto::kafka::records::NewRecord;
 
@@ -74,7 +73,7 @@ async fn a_search_by_time_finds_aborted_records_and_withholds_open_ones_only_fro
         [(100, false, Some(0)), (100, true, Some(0)), (300, false, Some(3)), (300, true, None)]
     {
         let topics = vec![ListOffsetsTopic { topic: "orders".into(), partitions: vec![(0, time)] }];
-        let response = broker.call(&Extended(ListOffsetsRequest { read_committed, topics })).await.unwrap();
+        let response = broker.call(&ListOffsetsRequest { read_committed, topics }).await.unwrap();
 
         let listed = &response.topics[0].partitions[0];
         assert_eq!(listed.offset, expected, "at {time}, read_committed: {read_committed}");

@@ -5,7 +5,6 @@ mod broker_acls;
 mod broker_logs;
 mod broker_transactions;
 mod conformance;
-mod dead_letters;
 mod fetching;
 mod group_view;
 mod offsets;

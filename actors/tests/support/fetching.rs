@@ -33,7 +33,8 @@ impl Handler<FetchedChunk> for Stream {
     type Result = ();
 
     fn handle(&mut self, mut chunk: FetchedChunk, _: &mut Context<Self>) {
-        let (partition, from) = (chunk.partition.topic_partition.partition, chunk.partition.fetched());
+        let (partition, from) =
+            (chunk.partition.topic_partition.partition, chunk.partition.positions.fetched());
         if chunk.take_in() != Joint::Next {
             return;
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use kafka_troupe_actors::chaos::Crash;
 use kafka_troupe_actors::lease::{BootInstant, Lease};
 use kafka_troupe_actors::offset_committer::{
-    ChannelSettings, CommitNow, CommitOutcome, CommitReset, CommitSeek, CommitterParts, FlushGeneration,
+    ChannelSettings, CommitNow, CommitOutcome, CommitReset, CommitSeek, CommitterSetup, FlushGeneration,
     Inherited, OffsetCommitter, ReadPosition, Stored, ToCommit,
 };
 use kafka_troupe_actors::registry::{Claim, Position, TopicRegistry};
@@ -39,8 +39,8 @@ impl Handler<ChildExited> for Parent {
 }
 
 pub fn acknowledge(claimed: &OwnedPartition, offset: i64) {
-    claimed.advance_delivered(offset);
-    claimed.ack(offset);
+    claimed.positions.advance_delivered(offset);
+    claimed.positions.ack(offset);
 }
 
 pub fn guard() -> ExitGuard {
@@ -98,12 +98,14 @@ impl Member {
         let parent = Parent(crashes.clone());
         let inherited = Arc::<Inherited>::default();
         let make = move || {
-            let parts = CommitterParts {
+            let parts = CommitterSetup {
                 paths: GroupPaths::new("g"),
                 registry: shared.clone(),
                 session: slot.clone(),
                 kafka: kafka.clone(),
-                coordinator: Slot::default(),
+                member: None,
+                transactions: None,
+                lost: Arc::new(|_| {}),
                 interval: automatic.then_some(Duration::from_secs(3600)),
                 automatic,
                 inherited: inherited.clone(),
@@ -231,7 +233,7 @@ impl Member {
     }
 
     pub async fn reset(&self, claimed: &Arc<OwnedPartition>, offset: i64) -> Result<i64, CommitError> {
-        self.reset_from(claimed, claimed.fetched(), offset).await
+        self.reset_from(claimed, claimed.positions.fetched(), offset).await
     }
 
     pub fn reset_from(
@@ -240,7 +242,7 @@ impl Member {
         instead_of: i64,
         offset: i64,
     ) -> impl Future<Output = Result<i64, CommitError>> + use<> {
-        let (partition, topic) = (claimed.clone(), claimed.topic_number());
+        let (partition, topic) = (claimed.clone(), claimed.commits.incarnation.number());
         asked(self.committer.send(CommitReset { partition, instead_of, topic, offset }))
     }
 
@@ -250,7 +252,7 @@ impl Member {
         claimed: &Arc<OwnedPartition>,
         offset: i64,
     ) -> Result<Option<Arc<OwnedPartition>>, CommitError> {
-        claimed.close();
+        claimed.gate.close();
         asked(self.committer.send(CommitSeek { claim: claimed.clone(), offset })).await
     }
 
@@ -262,7 +264,7 @@ impl Member {
     }
 
     pub fn retire(&self, claimed: &Arc<OwnedPartition>) {
-        claimed.close();
+        claimed.gate.close();
         self.registry.retire(&claimed.topic_partition);
     }
 
@@ -275,7 +277,7 @@ impl Member {
     pub fn losing(&self, claimed: &Arc<OwnedPartition>) -> impl FnOnce() + Send + use<> {
         let (registry, claimed) = (self.registry.clone(), claimed.clone());
         move || {
-            claimed.close();
+            claimed.gate.close();
             registry.retire(&claimed.topic_partition);
             registry.forget(&claimed.topic_partition);
         }

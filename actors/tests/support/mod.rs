@@ -2,7 +2,6 @@
 #![allow(dead_code, unused_imports, reason = "each test binary uses a part")]
 
 pub mod conformance;
-pub mod dead_letters;
 mod fetching;
 mod member;
 mod other;
@@ -19,7 +18,6 @@ pub use actix::prelude::*;
 pub use futures_util::future::{join, join_all};
 pub use kafka_troupe_actors::admin::{AdminError, ZooKeeperAdmin};
 pub use kafka_troupe_actors::broker_connection::{BrokerConnection, ConnectOptions, Transport};
-pub use kafka_troupe_actors::dead_letters::DeadLetterWriter;
 pub use kafka_troupe_actors::fetcher_manager::{BrokerAddress, FetchSettings, SetBrokers};
 pub use kafka_troupe_actors::lease::SessionEpoch;
 pub use kafka_troupe_actors::offset_committer::{CommitError, TopicNodes};
@@ -35,7 +33,6 @@ pub use kafka_troupe_actors::{ConsumerHandle, ConsumerSystem};
 pub use kafka_troupe_proto::TopicPartition;
 pub use kafka_troupe_proto::config::{ConsumerConfig, OffsetReset};
 pub use kafka_troupe_proto::kafka::error_code::ErrorCode;
-pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 pub use tokio::time::{Instant, sleep, timeout};
 pub use troupe_cluster::{Cluster, KafkaVersion, PATIENCE, ProduceRecord, ZooKeeperVersion, until_async};
 

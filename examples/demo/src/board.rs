@@ -2,8 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use kafka_troupe::proto::schemas::rebalance::v1::RebalanceTrace;
-use kafka_troupe::status::StatusSnapshot;
+use kafka_troupe::status::{RebalanceTrace, StatusSnapshot};
 
 use crate::producing::PARTITIONS;
 

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use indicatif::{HumanCount, MultiProgress, ProgressBar, ProgressStyle};
-use kafka_troupe::proto::schemas::rebalance::v1::RebalanceTrace;
-use kafka_troupe::proto::schemas::status::v1::{Session, SessionState};
+use kafka_troupe::status::{RebalanceTrace, Session, SessionState};
 
 use crate::board::{Board, Member, State};
 use crate::producing::PARTITIONS;

@@ -10,11 +10,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe::actors::zookeeper::ZOOKEEPER_LOG_FILTER;
 use kafka_troupe::status::StatusSnapshot;
 use kafka_troupe::{
     Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, Subscription,
 };
+use kafka_troupe_actors::zookeeper::ZOOKEEPER_LOG_FILTER;
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
 use tracing_subscriber::EnvFilter;

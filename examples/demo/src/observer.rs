@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use kafka_troupe::TopicPartition;
-use kafka_troupe::actors::zookeeper::{
-    ConnectSpec, SessionConfig, SessionEpoch, ZkClient, ZkConnector, ZkError, ZooKeeperAsync,
-};
 use kafka_troupe::admin::KafkaAdmin;
 use kafka_troupe::testkit::TestGroup;
+use kafka_troupe_actors::zookeeper::{
+    ConnectSpec, SessionConfig, SessionEpoch, ZkClient, ZkConnector, ZkError, ZooKeeperAsync,
+};
 
 use crate::Result;
 use crate::member::{GROUP, TOPIC};

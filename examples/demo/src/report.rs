@@ -4,7 +4,7 @@ use std::fmt::{self, Formatter};
 use std::time::Duration;
 
 use indicatif::HumanCount;
-use kafka_troupe::proto::schemas::rebalance::v1::RebalanceTrace;
+use kafka_troupe::status::RebalanceTrace;
 
 use crate::audit::{Audit, Kill, PartitionAudit};
 use crate::board::Member;

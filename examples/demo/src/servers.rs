@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe::actors::{ConnectOptions, Transport};
 use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe::testkit::TestCluster;
 use kafka_troupe::{Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, TopicPartition};
+use kafka_troupe_actors::{ConnectOptions, Transport};
 use tempfile::TempDir;
 use troupe_cluster::{Cluster, ClusterError, KafkaVersion, ProduceRecord};
 

@@ -13,7 +13,7 @@ use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
 use kafka_troupe_proto::kafka::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
 use kafka_troupe_proto::kafka::fetch::FetchRequest;
 use kafka_troupe_proto::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
-use kafka_troupe_proto::kafka::frame::{Extended, Request, Response};
+use kafka_troupe_proto::kafka::frame::{Request, Response};
 use kafka_troupe_proto::kafka::heartbeat::HeartbeatRequest;
 use kafka_troupe_proto::kafka::join_group::JoinGroupRequest;
 use kafka_troupe_proto::kafka::leave_group::LeaveGroupRequest;
@@ -37,13 +37,13 @@ const DECODERS: [fn(u8, Bytes); 31] = [
     decode::<NamedApiVersionsRequest>,
     decode::<ConsumerGroupDescribeRequest>,
     decode::<CreateTopicsRequest>,
-    decode::<Extended<DeleteGroupsRequest>>,
+    decode::<DeleteGroupsRequest>,
     decode::<DescribeGroupsRequest>,
     decode::<FetchRequest>,
     decode::<FindCoordinatorRequest>,
-    decode::<Extended<CoordinatorKey>>,
+    decode::<CoordinatorKey>,
     decode::<ListGroupsRequest>,
-    decode::<Extended<ListOffsetsRequest>>,
+    decode::<ListOffsetsRequest>,
     decode::<MetadataRequest>,
     decode::<MemberCommitRequest>,
     decode::<OffsetDeleteRequest>,

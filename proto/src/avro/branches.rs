@@ -1,7 +1,7 @@
 //! Matches the variants of a Rust enum with the branches of a union, for reading and writing.
 //!
 //! A variant matches the branch that it names. If no name matches, the variant's position in the enum selects
-//! the branch, because programs written for Troupe 0.1.1 rely on that.
+//! the branch, as in `apache-avro`.
 
 use super::error::{Error, Result};
 use super::layout::{Kind, Layout, Node};

@@ -259,12 +259,6 @@ fn check_fetch_sizes(config: &ConsumerConfig, problems: &mut Vec<ConfigError>) {
             problems.push(ConfigError::invalid(property, reason));
         }
     }
-
-    let limit = config.fetch_message_max_bytes_limit;
-    if limit < message_bytes {
-        let reason = format!("{limit} is less than the {message_bytes} of fetch.message.max.bytes");
-        problems.push(ConfigError::invalid("troupe.fetch.message.max.bytes.limit", reason));
-    }
 }
 
 impl ConsumerConfig {

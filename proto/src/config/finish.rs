@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::property::{AUTO_COMMIT, JAVA_AUTO_COMMIT};
+use super::property::{AUTO_COMMIT, JAVA_AUTO_COMMIT, Known};
 use super::security::ZooKeeperUse;
 use super::{
     BOOTSTRAP_SERVERS, ConfigError, ConsumerConfigBuilder, Effect, Parsed, PropertyNotice, SecurityConfig,
@@ -130,7 +130,7 @@ impl ConsumerConfigBuilder {
         }
     }
 
-    /// Chooses the defaults of `troupe.fetch.adaptive.*`, so that fetching stays within the user's limits.
+    /// Chooses the default of `troupe.fetch.adaptive.max.bytes`, so that fetching stays within the user's limits.
     fn default_adaptive_fetching(&mut self) {
         let has_size_limit = self.fetch_message_max_bytes.is_some()
             || self.fetch_response_max_bytes.is_some()
@@ -138,8 +138,6 @@ impl ConsumerConfigBuilder {
         if has_size_limit {
             self.fetch_adaptive_max_bytes.get_or_insert(0);
         }
-
-        self.fetch_adaptive_connection.get_or_insert(self.num_consumer_fetchers.is_none());
     }
 }
 
@@ -148,10 +146,14 @@ fn has_no_effect(key: &str) -> bool {
     properties().any(|property| property.key == key && property.effect == Effect::None)
 }
 
-/// Whether strict mode turns a warning into an error. It accepts those about properties that are applied.
+/// Whether strict mode turns a warning into an error. It accepts those about properties that are applied, or
+/// that Troupe has retired.
 fn fails_strict_mode(notice: &PropertyNotice) -> bool {
-    !matches!(
+    let is_applied = matches!(
         notice,
         PropertyNotice::Alias { .. } | PropertyNotice::Backslash { .. } | PropertyNotice::Differs { .. }
-    )
+    );
+    let is_retired = matches!(Known::of(notice.key()), Known::Retired { .. });
+
+    !is_applied && !is_retired
 }

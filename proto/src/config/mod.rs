@@ -33,7 +33,7 @@ mod errors;
 mod file_check;
 mod finish;
 mod iso_duration;
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub mod java_properties;
 mod lists;
 mod nearest;
@@ -54,12 +54,12 @@ pub use choices::{
     RoundRobinPeers,
 };
 pub use errors::{ConfigError, ConfigErrors, PropertyNotice};
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub use file_check::{CheckedProperty, Treatment, check_file};
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub use iso_duration::parse as parse_duration;
 pub use lists::{GroupIds, TopicPartitioners};
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 pub use nearest::nearest;
 pub use offset_reset::OffsetReset;
 #[doc(hidden)]
@@ -202,6 +202,7 @@ impl ConsumerConfigBuilder {
                 }
             }
             Known::Renamed(key, successor) => self.notices.push(PropertyNotice::Renamed { key, successor }),
+            Known::Retired { key, about } => self.notices.push(PropertyNotice::NotActedOn { key, about }),
             Known::External => {}
             Known::JavaAutoCommit => self.java_auto_commit = Some(bool::parse(value.trim()).map_err(explain)),
             // An unknown key may be a misspelled `security.protocol`.

@@ -21,10 +21,7 @@ pub(super) const DIFFERENT: &[(&str, &str)] = &[
         "zookeeper.session.timeout.ms",
         "minimum 1500; delivery stops when ZooKeeper is silent for two thirds of the timeout",
     ),
-    (
-        "fetch.message.max.bytes",
-        "larger messages are read too; before Kafka 0.10.1, see troupe.fetch.message.max.bytes.limit",
-    ),
+    ("fetch.message.max.bytes", "larger messages are read too, up to troupe.decompressed.batch.max.bytes"),
     (
         "queued.max.message.chunks",
         "a full queue does not block other streams; troupe.queued.max.bytes also applies",

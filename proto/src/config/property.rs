@@ -84,6 +84,22 @@ pub const RENAMED: &[(&str, Option<&str>)] = &[
     ("shallowiterator.enable", None),
 ];
 
+/// Keys that Troupe has retired, each with the text of its warning. They fail no start, even in strict mode.
+const RETIRED: &[(&str, &str)] = &[
+    (
+        "troupe.fetch.adaptive.connection",
+        "remove it; troupe.fetch.adaptive.max.bytes=0 turns the second connection off",
+    ),
+    (
+        "troupe.fetch.message.max.bytes.limit",
+        "remove it; a fetch grows up to troupe.decompressed.batch.max.bytes",
+    ),
+    (
+        "troupe.opentelemetry.conventions",
+        "remove it; the feature opentelemetry alone turns the conventions on",
+    ),
+];
+
 pub(super) const AUTO_COMMIT: &str = "auto.commit.enable";
 /// The Java consumer's name for `auto.commit.enable`. Ignoring it would commit offsets against the user's
 /// intent.
@@ -133,6 +149,8 @@ pub(super) enum Known {
     Property(&'static Property),
     /// A key of Kafka 0.7, and its successor if it has one.
     Renamed(&'static str, Option<&'static str>),
+    /// A key in [`RETIRED`].
+    Retired { key: &'static str, about: &'static str },
     /// A key that starts with `external`, which the old consumer leaves to the application.
     External,
     /// `enable.auto.commit`.
@@ -156,6 +174,10 @@ impl Known {
             && !MEMBERSHIP.contains(&key)
         {
             return Self::Property(property);
+        }
+
+        if let Some(&(key, about)) = RETIRED.iter().find(|(retired, _)| *retired == key) {
+            return Self::Retired { key, about };
         }
 
         match RENAMED.iter().find(|(old, _)| *old == key) {

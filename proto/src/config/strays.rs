@@ -76,7 +76,7 @@ impl Previous {
 /// Whether Troupe knows `key` or has advice for it, so that it may be shown wherever it stands.
 fn is_recognised(key: &str) -> bool {
     keys().any(|known| known == key)
-        || matches!(Known::of(key), Known::Provider | Known::Renamed(..))
+        || matches!(Known::of(key), Known::Provider | Known::Renamed(..) | Known::Retired { .. })
         || (!sets_a_secret(key) && advice(key).is_some())
 }
 

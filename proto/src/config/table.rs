@@ -345,7 +345,8 @@ declare! {
         }
         decompressed_batch_max_bytes: u32 {
             "troupe.decompressed.batch.max.bytes", "bytes", default "67108864", check checks::at_least::<1>;
-            "The size of one batch after decompression. A larger batch is reported as unreadable."
+            "The size of one batch after decompression. A larger batch is reported as unreadable. With \
+             brokers before 0.10.1, this is also the size to which a fetch may grow for one large message."
         }
 
         // ---- Brokers and metadata ----
@@ -389,15 +390,7 @@ declare! {
         }
         fetch_message_max_bytes: u32 {
             "fetch.message.max.bytes", "bytes", default "1048576", check checks::at_least::<1>;
-            "The bytes to fetch per partition in one request. With brokers before 0.10.1, the largest \
-             message must fit."
-        }
-        fetch_message_max_bytes_limit: u32 {
-            "troupe.fetch.message.max.bytes.limit", "bytes",
-            default "fetch.message.max.bytes" => fetch_message_max_bytes,
-            check checks::at_least::<1>;
-            "With brokers before 0.10.1, the size to which a fetch may grow for one large message. A larger \
-             message is reported, and blocks its partition."
+            "The bytes to fetch per partition in one request. A larger batch is fetched too."
         }
         fetch_response_max_bytes: u32 {
             "troupe.fetch.response.max.bytes", "bytes", default "8388608, at least fetch.message.max.bytes"
@@ -405,7 +398,7 @@ declare! {
             check checks::at_least::<1>;
             "The bytes to fetch in one request across all partitions, from Kafka 0.10.1."
         }
-        // `default_adaptive_fetching` sets the 0 of this entry, and the `false` of the next.
+        // `default_adaptive_fetching` sets the 0 of this entry.
         fetch_adaptive_max_bytes: u32 {
             "troupe.fetch.adaptive.max.bytes", "bytes",
             default "52428800, or 0 if fetch.message.max.bytes, troupe.fetch.response.max.bytes or \
@@ -413,12 +406,8 @@ declare! {
                 => 50 << 20,
             check checks::at_least::<0>;
             "The size to which a fetch may grow while handlers wait for a distant broker, from Kafka 0.10.1. \
-             `troupe.queued.max.bytes` still applies. 0 disables growth."
-        }
-        fetch_adaptive_connection: bool {
-            "troupe.fetch.adaptive.connection", "true or false",
-            default "true, or false if num.consumer.fetchers is set" => true;
-            "Lets a fetcher read half of a distant broker's backlog over a second connection."
+             `troupe.queued.max.bytes` still applies. 0 disables the growth, and a fetcher's second \
+             connection."
         }
         fetch_min_bytes: u32 {
             "fetch.min.bytes", "bytes", default "1", check checks::at_least::<0>;
@@ -483,15 +472,6 @@ declare! {
         output_record_max_bytes: u32 {
             "troupe.output.record.max.bytes", "bytes", default "1048576", check checks::at_least::<1>;
             "The size of one produced record's key, value and headers, before compression."
-        }
-
-        // ---- Tracing ----
-
-        opentelemetry_conventions: bool {
-            "troupe.opentelemetry.conventions", "true or false", default "false";
-            "Traces by OpenTelemetry's conventions for messaging: their span names, links for batches, spans \
-             for produced and pulled records, and the application's propagator, with baggage. Needs the \
-             feature `opentelemetry`."
         }
     }
 

@@ -53,7 +53,7 @@ fn defaults_are_those_of_the_old_consumer_and_troupes_own() {
         (true, AssignmentStrategy::Range)
     );
     assert_eq!((config.queued_max_bytes, config.fetch_response_max_bytes), (16 << 20, 8 << 20));
-    assert_eq!((config.fetch_message_max_bytes_limit, config.client_rack.as_deref()), (1 << 20, None));
+    assert_eq!(config.client_rack, None);
     assert_eq!(config.drain_timeout, Duration::from_secs(4));
     assert_eq!(
         (config.new_partitions_reset, config.roundrobin_peers),
@@ -76,7 +76,38 @@ fn fetches_grow_only_past_limits_that_are_defaults() {
         assert_eq!(adaptive(limit), 0, "{limit}");
     }
     assert_eq!(adaptive("queued.max.message.chunks=2\ntroupe.fetch.adaptive.max.bytes=9000000"), 9_000_000);
-    assert_eq!(["", "num.consumer.fetchers=1"].map(|it| config(it).fetch_adaptive_connection), [true, false]);
+}
+
+#[test]
+fn a_retired_key_causes_one_warning_and_fails_no_strict_start() {
+    for key in [
+        "troupe.fetch.adaptive.connection",
+        "troupe.fetch.message.max.bytes.limit",
+        "troupe.opentelemetry.conventions",
+    ] {
+        let expect_warning = |report: &[PropertyNotice]| {
+            let [warning] = report else { panic!("{report:?}") };
+            assert!(
+                warning.to_string().starts_with(&format!("Property {key} is ignored: remove it")),
+                "{warning}"
+            );
+        };
+
+        for member in [
+            "zookeeper.connect=z:2181\ngroup.id=g",
+            "bootstrap.servers=b:9092\ngroup.id=g",
+            "bootstrap.servers=b:9092\ngroup.id=g\ntroupe.coordination=share",
+            "bootstrap.servers=b:9092\ntroupe.coordination=none",
+        ] {
+            let strict = ConsumerConfig::builder().strict().properties(member);
+            let with_key = strict.clone().property(key, "false");
+
+            let parsed = with_key.clone().build_with_report().unwrap();
+            assert_eq!(parsed.config, strict.build().unwrap());
+            expect_warning(&parsed.report);
+            expect_warning(with_key.build_producer().unwrap().client().unreported());
+        }
+    }
 }
 
 #[test]
@@ -188,7 +219,6 @@ fn values_out_of_bounds_name_the_property() {
         ("troupe.new.partitions.reset=none", "smallest, largest or a time"),
         ("troupe.queued.max.bytes=1048575", "less than the 1048576 of fetch.message.max.bytes"),
         ("troupe.fetch.response.max.bytes=1", "`troupe.fetch.response.max.bytes`"),
-        ("troupe.fetch.message.max.bytes.limit=9", "`troupe.fetch.message.max.bytes.limit`"),
         ("socket.receive.buffer.bytes=big", "`socket.receive.buffer.bytes`"),
         ("kafka.csv.metrics.reporter.enabled=2", "is neither true nor false"),
         ("group.id=\\u12", "line 3 of the properties"),
@@ -324,11 +354,8 @@ fn literal_defaults_are_valid_values() {
     for property in properties().filter(|property| {
         !property.default.contains([' ', '.']) && !["required", "none"].contains(&property.default)
     }) {
-        // these two defaults depend on whether other properties are set at all
-        let base = ConsumerConfig::builder()
-            .properties(BASE)
-            .fetch_adaptive_max_bytes(0)
-            .fetch_adaptive_connection(false);
+        // this default depends on whether other properties are set at all
+        let base = ConsumerConfig::builder().properties(BASE).fetch_adaptive_max_bytes(0);
         let config = base.clone().property(property.key, property.default).build();
         assert_eq!(config, base.build(), "{}", property.key);
     }

@@ -56,6 +56,7 @@ pub enum Decision {
     DeadLetter(Arc<str>),
 }
 
+#[doc(hidden)]
 impl From<&Then> for Decision {
     fn from(then: &Then) -> Self {
         match then {
@@ -296,6 +297,7 @@ impl FailurePolicy {
     }
 
     /// Decides on a record after `failures` consecutive failures, including the current one.
+    #[doc(hidden)]
     pub fn decide(&self, failures: u32, undecodable: bool) -> Decision {
         if undecodable { self.decide_undecodable() } else { self.decide_failed(failures) }
     }
@@ -316,17 +318,20 @@ impl FailurePolicy {
     }
 
     /// Decides on a record that has no retry left, or whose error is permanent.
+    #[doc(hidden)]
     pub fn give_up(&self) -> Decision {
         (&self.then).into()
     }
 
     /// The delay after `failures` consecutive failures to handle a record.
+    #[doc(hidden)]
     pub fn pause_after(&self, failures: u32) -> Duration {
         let doubled = 2u32.saturating_pow(failures.saturating_sub(1));
         self.first.saturating_mul(doubled).min(self.most)
     }
 
     /// The policy's dead-letter topics, possibly with duplicates.
+    #[doc(hidden)]
     pub fn dead_letter_topics(&self) -> impl Iterator<Item = &Arc<str>> {
         let actions = [Some(&self.then), self.undecodable.as_ref(), Some(&self.rejected)];
         actions.into_iter().flatten().filter_map(|then| match then {

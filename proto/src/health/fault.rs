@@ -111,7 +111,7 @@ impl Fault {
         Some(advice.to_owned())
     }
 
-    /// The advice with which the sentence of health ends. Released snapshots carry only this advice.
+    /// The advice with which the sentence of health ends.
     fn advice_in_health(&self) -> Option<String> {
         use FaultKind::*;
 

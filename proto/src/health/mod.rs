@@ -26,10 +26,6 @@ pub const ACTOR_ENDED: &str = "the actor that handles the records has ended, and
                                record is at fault, so restart the process, or replace the actor with \
                                ConsumerHandle::replace_actor or replace_recipient";
 
-/// How the report on a partition begins that is stopped because of its durable state.
-#[doc(hidden)]
-pub const STATE_UNUSABLE: &str = "its state cannot be used";
-
 const ZK_SESSION: &str = "zk-session";
 const GROUP_SESSION: &str = "group-session";
 /// Followed by the topic of a subscription.
@@ -85,13 +81,24 @@ impl Health {
         }
     }
 
-    /// Derives the health from a snapshot: the worst state of the member and its
-    /// [added](StatusSnapshot::added) members. If you have the whole `Status`, use `Status::health`.
+    /// Reads the health that a member has written into its snapshot, such as one from `/status`: the worst
+    /// state of the member and its [added](StatusSnapshot::added) members. A snapshot without a known state
+    /// counts as suspended.
     pub fn of(snapshot: &StatusSnapshot) -> Self {
-        Self::of_faults(snapshot, &snapshot::faults_in)
+        if is_leaving(snapshot) {
+            return Self::Leaving;
+        }
+
+        let health = snapshot.health.clone().unwrap_or_default();
+        match health.state() {
+            HealthState::Healthy => Self::Healthy,
+            HealthState::Rebalancing => Self::Rebalancing,
+            HealthState::Failing => Self::Failing { why: health.why },
+            HealthState::Suspended | HealthState::Unspecified => Self::Suspended,
+        }
     }
 
-    /// Like [`of`](Self::of), with the faults that `faults_of` returns for the member and for each added one.
+    /// Derives the health from the faults that `faults_of` returns for the member and for each added one.
     #[doc(hidden)]
     pub fn of_faults(snapshot: &StatusSnapshot, faults_of: &dyn Fn(&StatusSnapshot) -> Vec<Fault>) -> Self {
         if is_leaving(snapshot) {

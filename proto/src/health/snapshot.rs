@@ -1,14 +1,7 @@
-//! Converts between faults and the released [`StatusSnapshot`], which has no field for a fault's kind.
-//!
-//! A member [writes](complete) its faults into its snapshot. A snapshot that arrives without its `Status`,
-//! for example from another process, is [read](faults_in) back into faults. Those have the same sentences,
-//! but only approximate kinds.
+//! Derives faults from the figures of a [`StatusSnapshot`], and [writes](complete) their sentences into it.
 
 use super::fault::Section;
-use super::{
-    ACTOR_ENDED, Fault, FaultKind, GRACE, GROUP_SESSION, METADATA, SHARE_SESSION, STATE_UNUSABLE, ZK_SESSION,
-    times,
-};
+use super::{Fault, FaultKind, GRACE, GROUP_SESSION, METADATA, SHARE_SESSION, ZK_SESSION, times};
 use crate::TopicPartition;
 use crate::collections::SharedSort;
 use crate::schemas::status::v1::{
@@ -27,9 +20,6 @@ pub(super) const NEEDED: [&str; 8] = [
     "writer",
     "dead-letter-writer",
 ];
-
-/// How every released snapshot begins its report on output that is not stored.
-const UNSTORED_OUTPUT: &str = "its output is not stored";
 
 /// Writes `faults` into the fields `failing`, `stuck` and `retried` of a member's snapshot. Returns them in
 /// the order of health, together with those that the snapshot's figures show.
@@ -63,35 +53,6 @@ pub fn complete(snapshot: &mut StatusSnapshot, mut faults: Vec<Fault>) -> Vec<Fa
     }
 
     faults.extend(faults_in_figures(snapshot));
-    faults.shared_sort_by_key(|fault| fault.section);
-    faults
-}
-
-/// The faults of one member that is known only from its snapshot, including those that do not make it fail
-/// yet.
-pub fn faults_in(member: &StatusSnapshot) -> Vec<Fault> {
-    let taken_ms = member.taken_ms;
-    let mut faults = Vec::new();
-
-    if !member.failing.is_empty() {
-        faults.push(Fault::of_member(FaultKind::Assignment, &member.failing));
-    }
-
-    let unfetched = |partition| unfetched(FaultKind::FetchFailed, partition, taken_ms);
-    faults.extend(member.partitions.iter().filter_map(unfetched));
-    faults.extend(member.halted.iter().filter_map(|halt| Some(halted(kind_of_halt(halt)?, halt, taken_ms))));
-
-    let not_started = |stream| not_started(FaultKind::HandlerNotStarted, stream, taken_ms);
-    faults.extend(member.streams.iter().filter_map(not_started));
-
-    let calls = member.stuck.iter().filter(|stuck| !is_explained(stuck, &member.retried));
-    faults.extend(calls.map(|call| stuck(call, taken_ms)));
-    faults.extend(member.retried.iter().map(|record| retried(record, taken_ms)));
-
-    let letters = member.dead_letters.iter().flat_map(|letters| &letters.unwritten);
-    faults.extend(letters.map(|letter| unwritten(FaultKind::LetterUnstored, letter, taken_ms)));
-
-    faults.extend(faults_in_figures(member));
     faults.shared_sort_by_key(|fault| fault.section);
     faults
 }
@@ -141,51 +102,6 @@ pub fn unwritten(kind: FaultKind, letter: &UnwrittenLetter, taken_ms: i64) -> Fa
 
     let is_failing = letter.lasting || fault.is_overdue();
     fault.failing_if(is_failing)
-}
-
-/// `None` for a pause.
-fn kind_of_halt(halt: &HaltedPartition) -> Option<FaultKind> {
-    match halt.reason.as_str() {
-        "unreadable" => Some(FaultKind::UnreadableBatch),
-        // nothing else in a released snapshot tells this from a stop that a resume ends
-        "failed" if halt.why.starts_with(ACTOR_ENDED) => Some(FaultKind::ActorEnded),
-        "failed" if halt.attempts == 0 && halt.why.starts_with(STATE_UNUSABLE) => {
-            Some(FaultKind::StateUnusable)
-        }
-        "failed" if halt.attempts == 0 => Some(FaultKind::StreamStopped),
-        "failed" => Some(FaultKind::RecordFailed),
-        _ => None,
-    }
-}
-
-/// Whether `retried` has the same wait with its cause, as for a factory or a flush.
-fn is_explained(stuck: &StuckHandler, retried: &[RetriedRecord]) -> bool {
-    retried.iter().any(|wait| {
-        let is_same_partition = wait.topic == stuck.topic && wait.partition == stuck.partition;
-        let is_same_wait = wait.offset == stuck.offset && wait.since_ms == stuck.since_ms;
-        is_same_partition && is_same_wait && wait.attempts == 0 && wait.is_stuck
-    })
-}
-
-fn stuck(call: &StuckHandler, taken_ms: i64) -> Fault {
-    Fault::new(FaultKind::HandlerStuck, "")
-        .at(TopicPartition::new(call.topic.as_str(), call.partition), call.offset)
-        .lasting(call.since_ms, taken_ms)
-        .naming(&call.thread)
-}
-
-fn retried(record: &RetriedRecord, taken_ms: i64) -> Fault {
-    let kind = match record.attempts {
-        _ if record.why.starts_with(UNSTORED_OUTPUT) => FaultKind::OutputUnstored,
-        0 => FaultKind::NoProgress,
-        _ => FaultKind::RecordRetried,
-    };
-
-    Fault::new(kind, &record.why)
-        .at(TopicPartition::new(record.topic.as_str(), record.partition), record.offset)
-        .lasting(record.since_ms, taken_ms)
-        .after_attempts(record.attempts)
-        .failing_if(record.is_stuck)
 }
 
 /// The faults that each have a field of their own in the snapshot.

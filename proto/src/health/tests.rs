@@ -1,5 +1,6 @@
-use super::snapshot::NEEDED;
+use super::snapshot::{NEEDED, faults_in_figures, not_started, unfetched, unwritten};
 use super::*;
+use crate::TopicPartition;
 use crate::schemas::status::v1::*;
 
 const NOW: i64 = 1_000_000;
@@ -26,9 +27,42 @@ fn partition(change: impl FnOnce(&mut OwnedPartition)) -> StatusSnapshot {
     StatusSnapshot { partitions: vec![owned], ..well() }
 }
 
+/// The faults that a member derives from these figures.
+fn faults(member: &StatusSnapshot) -> Vec<Fault> {
+    let mut faults = faults_in_figures(member);
+    if !member.failing.is_empty() {
+        faults.push(Fault::of_member(FaultKind::Assignment, &member.failing));
+    }
+
+    let partitions = member.partitions.iter();
+    faults.extend(partitions.filter_map(|partition| unfetched(FaultKind::FetchFailed, partition, NOW)));
+    let streams = member.streams.iter();
+    faults.extend(streams.filter_map(|stream| not_started(FaultKind::HandlerNotStarted, stream, NOW)));
+    let letters = member.dead_letters.iter().flat_map(|letters| &letters.unwritten);
+    faults.extend(letters.map(|letter| unwritten(FaultKind::LetterUnstored, letter, NOW)));
+    faults
+}
+
+fn health(member: &StatusSnapshot) -> Health {
+    let health = Health::of_faults(member, &faults);
+
+    let written = StatusSnapshot { health: Some(health.clone().explained_by(member)), ..member.clone() };
+    assert_eq!(Health::of(&written), health, "the snapshot keeps the health");
+    health
+}
+
+fn health_with(fault: Fault) -> Health {
+    Health::of_faults(&well(), &|_| vec![fault.clone()])
+}
+
 #[track_caller]
 fn failing(snapshot: &StatusSnapshot, names: &[&str]) {
-    let Health::Failing { why } = Health::of(snapshot) else { panic!("{:?}", Health::of(snapshot)) };
+    assert_names(health(snapshot), names);
+}
+
+#[track_caller]
+fn assert_names(health: Health, names: &[&str]) {
+    let Health::Failing { why } = health else { panic!("{health:?}") };
     assert_eq!(why.len(), 1, "{why:?}");
     for name in names {
         assert!(why[0].contains(name), "{name} is missing: {}", why[0]);
@@ -41,8 +75,8 @@ fn ago(ms: u128) -> i64 {
 
 #[test]
 fn a_member_with_its_assignment_and_a_live_lease_is_healthy() {
-    assert_eq!(Health::of(&well()), Health::Healthy);
-    assert_eq!(Health::of(&partition(|_| {})), Health::Healthy);
+    assert_eq!(health(&well()), Health::Healthy);
+    assert_eq!(health(&partition(|_| {})), Health::Healthy);
 }
 
 #[test]
@@ -59,32 +93,33 @@ fn a_partition_that_is_not_fetched_is_a_failure_once_the_grace_is_over() {
             it.unfetched_since_ms = ago(ms);
         })
     };
-    assert_eq!(Health::of(&lasting(GRACE.as_millis() - 1)), Health::Healthy);
+    assert_eq!(health(&lasting(GRACE.as_millis() - 1)), Health::Healthy);
     failing(&lasting(GRACE.as_millis()), &["orders-7", "42", "15 s", "broker 3: connection refused"]);
 }
 
-fn halted(reason: &str, attempts: u32, why: &str) -> StatusSnapshot {
-    let (topic, reason, why) = ("orders".into(), reason.into(), why.into());
-    let halted =
-        HaltedPartition { topic, partition: 7, reason, offset: 42, why, attempts, ..Default::default() };
-    StatusSnapshot { halted: vec![halted], ..well() }
+fn halted(kind: FaultKind, attempts: u32, why: &str) -> Health {
+    let (topic, why) = ("orders".into(), why.into());
+    let halt = HaltedPartition { topic, partition: 7, offset: 42, why, attempts, ..Default::default() };
+    health_with(snapshot::halted(kind, &halt, NOW))
 }
 
 #[test]
 fn a_record_that_cannot_be_read_is_named_as_its_error_does() {
     let why = "cannot read orders-7 at offset 42: crc; to step over it, seek(..)";
-    failing(&halted("unreadable", 3, why), &[why]);
+    assert_names(halted(FaultKind::UnreadableBatch, 3, why), &[why]);
 }
 
 #[test]
-fn a_partition_that_its_policy_has_stopped_is_a_failure_and_one_that_is_paused_is_none() {
+fn a_stopped_partition_is_named_with_its_offset_and_its_cause() {
     let why = "no such customer";
-    for reason in ["paused", "topic_paused"] {
-        assert_eq!(Health::of(&halted(reason, 11, why)), Health::Healthy);
-    }
-    failing(&halted("failed", 11, why), &["orders-7", "offset 42", "11 times", why]);
-    let with_its_stream = halted("failed", 0, "its stream was stopped");
-    failing(&with_its_stream, &["orders-7 is stopped at offset 42: its stream was stopped"]);
+    assert_names(halted(FaultKind::RecordFailed, 11, why), &["orders-7", "offset 42", "11 times", why]);
+    let with_its_stream = halted(FaultKind::StreamStopped, 0, "its stream was stopped");
+    assert_names(with_its_stream, &["orders-7 is stopped at offset 42: its stream was stopped"]);
+}
+
+#[test]
+fn a_snapshot_without_a_health_is_not_ready() {
+    assert_eq!(Health::of(&well()), Health::Suspended);
 }
 
 #[test]
@@ -94,46 +129,34 @@ fn fetch_errors_of_a_paused_partition_are_ignored() {
         it.unfetched_since_ms = 1;
         it.halted = vec!["paused".into()];
     });
-    assert_eq!(Health::of(&paused), Health::Healthy);
+    assert_eq!(health(&paused), Health::Healthy);
 }
 
 #[test]
 fn a_leaving_member_is_not_ready_unless_it_is_an_added_one() {
     let leaving = StatusSnapshot { phase: "leaving".into(), failing: "x".into(), actors: vec![], ..well() };
-    assert_eq!(Health::of(&leaving), Health::Leaving);
+    assert_eq!(health(&leaving), Health::Leaving);
     assert!(Health::Leaving.is_live() && !Health::Leaving.is_ready());
     let rest = StatusSnapshot { added: vec![leaving], ..well() };
-    assert_eq!(Health::of(&rest), Health::Healthy);
+    assert_eq!(health(&rest), Health::Healthy);
+}
+
+/// A fault that has lasted for 90 s at offset 42 of `orders-7`.
+fn at_a_record(kind: FaultKind, cause: &str) -> Fault {
+    Fault::new(kind, cause).at(TopicPartition::new("orders", 7), 42).lasting(ago(90_000), NOW)
 }
 
 #[test]
 fn a_stuck_handler_is_named_with_its_thread_and_offset() {
-    let stuck = StuckHandler {
-        topic: "orders".into(),
-        partition: 7,
-        offset: 42,
-        since_ms: ago(90_000),
-        thread: "g_one-3".into(),
-    };
-    failing(&StatusSnapshot { stuck: vec![stuck], ..well() }, &["orders-7", "offset 42", "g_one-3", "90 s"]);
+    let stuck = at_a_record(FaultKind::HandlerStuck, "").naming("g_one-3");
+    assert_names(health_with(stuck), &["orders-7", "offset 42", "g_one-3", "90 s"]);
 }
 
 #[test]
 fn retries_are_a_failure_only_once_they_are_stuck() {
-    let retried = |is_stuck| {
-        let retried = RetriedRecord {
-            topic: "orders".into(),
-            partition: 7,
-            offset: 42,
-            attempts: 5,
-            since_ms: ago(90_000),
-            why: "no such customer".into(),
-            is_stuck,
-        };
-        StatusSnapshot { retried: vec![retried], ..well() }
-    };
-    assert_eq!(Health::of(&retried(false)), Health::Healthy);
-    failing(&retried(true), &["orders-7", "offset 42", "5 times", "90 s", "no such customer"]);
+    let retried = at_a_record(FaultKind::RecordRetried, "no such customer").after_attempts(5);
+    assert_eq!(health_with(retried.clone().failing_if(false)), Health::Healthy);
+    assert_names(health_with(retried), &["orders-7", "offset 42", "5 times", "90 s", "no such customer"]);
 }
 
 #[test]
@@ -143,7 +166,7 @@ fn a_handler_that_cannot_start_is_a_failure_after_the_grace() {
         let stream = Stream { name: "orders-0".into(), handler_ending: Some(ending), ..Default::default() };
         StatusSnapshot { streams: vec![stream], ..well() }
     };
-    assert_eq!(Health::of(&ending(GRACE.as_millis() - 1)), Health::Healthy);
+    assert_eq!(health(&ending(GRACE.as_millis() - 1)), Health::Healthy);
     failing(&ending(GRACE.as_millis()), &["orders-0", "9 times", "15 s", "no such file"]);
 }
 
@@ -165,15 +188,15 @@ fn dead_letters_that_cannot_be_written_are_a_failure_until_they_can() {
         StatusSnapshot { dead_letters: Some(letters), ..well() }
     };
     let grace = GRACE.as_millis();
-    assert_eq!(Health::of(&letters("no leader", grace - 1, false)), Health::Healthy);
-    assert_eq!(Health::of(&letters("", grace - 1, false)), Health::Healthy);
+    assert_eq!(health(&letters("no leader", grace - 1, false)), Health::Healthy);
+    assert_eq!(health(&letters("", grace - 1, false)), Health::Healthy);
     let named = ["orders-7", "offset 42", "orders.dead"];
     failing(&letters("no leader", grace, false), &[&named[..], &["15 s", "no leader"]].concat());
     failing(&letters("", grace, false), &[&named[..], &["no response yet"]].concat());
     failing(&letters("no such topic", 0, true), &[&named[..], &["no such topic"]].concat());
     let mut written = letters("no leader", grace, true);
     written.dead_letters.as_mut().unwrap().unwritten.clear();
-    assert_eq!(Health::of(&written), Health::Healthy);
+    assert_eq!(health(&written), Health::Healthy);
 }
 
 #[test]
@@ -188,8 +211,8 @@ fn commits_fail_when_they_did_twice_and_for_the_whole_grace() {
         };
         StatusSnapshot { commits: Some(Commits { failing: vec![failing], ..Default::default() }), ..well() }
     };
-    assert_eq!(Health::of(&failing_commit(1, 60_000)), Health::Healthy);
-    assert_eq!(Health::of(&failing_commit(9, 10_000)), Health::Healthy);
+    assert_eq!(health(&failing_commit(1, 60_000)), Health::Healthy);
+    assert_eq!(health(&failing_commit(9, 10_000)), Health::Healthy);
     failing(&failing_commit(2, 60_000), &["orders-7", "/consumers/g/offsets/orders/7", "60 s"]);
 }
 
@@ -200,7 +223,7 @@ fn a_listener_that_does_not_answer_is_a_failure_until_it_does() {
         let listener = Some(RebalanceListener { name, failing, late: 1, ..Default::default() });
         StatusSnapshot { listener, ..well() }
     };
-    assert_eq!(Health::of(&listener("")), Health::Healthy);
+    assert_eq!(health(&listener("")), Health::Healthy);
     failing(&listener("before the start of orders-7: no answer within 30000 ms"), &["App", "orders-7"]);
 }
 
@@ -210,8 +233,8 @@ fn metadata_errors_are_a_failure_once_the_metadata_is_stale() {
         topic_metadata: Some(TopicMetadata { age_ms, last_error: last_error.into(), ..Default::default() }),
         ..well()
     };
-    assert_eq!(Health::of(&topics(Some(60_000), "")), Health::Healthy);
-    assert_eq!(Health::of(&topics(Some(1_000), "b:9092: refused")), Health::Healthy);
+    assert_eq!(health(&topics(Some(60_000), "")), Health::Healthy);
+    assert_eq!(health(&topics(Some(1_000), "b:9092: refused")), Health::Healthy);
     failing(&topics(Some(60_000), "b:9092: refused"), &["b:9092: refused"]);
     failing(&topics(None, "b:9092: refused"), &["b:9092: refused"]);
 }
@@ -226,7 +249,7 @@ fn an_actor_that_does_not_answer_is_named_but_not_a_stream_that_its_handler_keep
     let mut busy = well();
     busy.actors.push(ActorStatus { name: "stream-queue/orders-0".into(), ..Default::default() });
     busy.actors.push(ActorStatus { name: "broker-fetcher/1".into(), ..Default::default() });
-    assert_eq!(Health::of(&busy), Health::Healthy);
+    assert_eq!(health(&busy), Health::Healthy);
 }
 
 #[test]
@@ -240,7 +263,7 @@ fn without_a_live_lease_it_is_suspended() {
         (Expired, 0, Health::Suspended),
     ] {
         let session = Session { state: state.into(), lease_remaining_ms: lease, ..Default::default() };
-        assert_eq!(Health::of(&StatusSnapshot { session: Some(session), ..well() }), expected, "{state:?}");
+        assert_eq!(health(&StatusSnapshot { session: Some(session), ..well() }), expected, "{state:?}");
     }
 }
 
@@ -248,7 +271,7 @@ fn without_a_live_lease_it_is_suspended() {
 fn each_suspension_has_its_reason() {
     use SessionState::*;
 
-    let why = |member: StatusSnapshot| Health::of(&member).explained_by(&member).why.join("; ");
+    let why = |member: StatusSnapshot| health(&member).explained_by(&member).why.join("; ");
     let with_session = |actor: &str, state: SessionState| StatusSnapshot {
         session: Some(Session { state: state.into(), ..Default::default() }),
         actors: vec![ActorStatus { name: actor.into(), answered_in_ms: Some(0), ..Default::default() }],
@@ -275,7 +298,7 @@ fn each_suspension_has_its_reason() {
 #[test]
 fn every_phase_but_stable_is_rebalancing() {
     for phase in ["idle", "reading", "revoking", "claiming", "backingoff"] {
-        assert_eq!(Health::of(&StatusSnapshot { phase: phase.into(), ..well() }), Health::Rebalancing);
+        assert_eq!(health(&StatusSnapshot { phase: phase.into(), ..well() }), Health::Rebalancing);
     }
 }
 
@@ -286,16 +309,16 @@ fn the_worst_member_decides_and_is_named() {
         change(&mut added);
         StatusSnapshot { added: vec![added], ..well() }
     };
-    assert_eq!(Health::of(&added(|_| {})), Health::Healthy);
-    assert_eq!(Health::of(&added(|it| it.phase = "claiming".into())), Health::Rebalancing);
-    assert_eq!(Health::of(&added(|it| it.session = None)), Health::Suspended);
+    assert_eq!(health(&added(|_| {})), Health::Healthy);
+    assert_eq!(health(&added(|it| it.phase = "claiming".into())), Health::Rebalancing);
+    assert_eq!(health(&added(|it| it.session = None)), Health::Suspended);
     failing(&added(|it| it.failing = "no owner".into()), &["g_one.1: no owner"]);
 }
 
 #[test]
 fn faults_of_other_members_are_ignored() {
     let peer = PeerFault { member: "g_two".into(), why: "gave up".into(), ..Default::default() };
-    assert_eq!(Health::of(&StatusSnapshot { peers: vec![peer], ..well() }), Health::Healthy);
+    assert_eq!(health(&StatusSnapshot { peers: vec![peer], ..well() }), Health::Healthy);
 }
 
 #[test]

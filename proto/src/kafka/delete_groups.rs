@@ -2,7 +2,7 @@
 //! coordinator.
 
 use super::error_code::ErrorCode;
-use super::frame::{ApiKey, Extended, Request, Response, VersionRange};
+use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub struct DeleteGroupsResponse {
 impl Request for DeleteGroupsRequest {
     const API: ApiKey = ApiKey::DeleteGroups;
     const NAME: &'static str = "DeleteGroupsRequest";
-    const VERSIONS: VersionRange = VersionRange::new(0, 0);
+    const VERSIONS: VersionRange = VersionRange::new(0, 1);
     type Response = DeleteGroupsResponse;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
@@ -40,20 +40,9 @@ impl Request for DeleteGroupsRequest {
     }
 }
 
-impl Request for Extended<DeleteGroupsRequest> {
-    const API: ApiKey = ApiKey::DeleteGroups;
-    const NAME: &'static str = DeleteGroupsRequest::NAME;
-    const VERSIONS: VersionRange = VersionRange::new(0, 1);
-    type Response = DeleteGroupsResponse;
-
-    fn encode(&self, version: i16, out: &mut Writer) {
-        self.0.encode(version, out);
-    }
-}
-
 impl Response for DeleteGroupsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        Extended::<DeleteGroupsRequest>::VERSIONS.check("DeleteGroupsResponse", version)?;
+        DeleteGroupsRequest::VERSIONS.check("DeleteGroupsResponse", version)?;
         let mut reader = Reader::new(body);
 
         let throttle_ms = reader.i32("DeleteGroupsResponse.throttle_time_ms")?;

@@ -54,6 +54,7 @@ macro_rules! error_codes {
             }
 
             /// How to handle the error.
+            #[doc(hidden)]
             pub const fn disposition(self) -> Disposition {
                 match self {
                     $(Self::$name => Disposition::$disposition,)*

@@ -1,7 +1,7 @@
 //! FindCoordinator 0 to 2: the broker that coordinates a group or a producer's transactions.
 
 use super::error_code::ErrorCode;
-use super::frame::{ApiKey, Extended, Request, Response, VersionRange};
+use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub enum CoordinatorKey {
 impl Request for CoordinatorKey {
     const API: ApiKey = ApiKey::FindCoordinator;
     const NAME: &'static str = "FindCoordinatorRequest";
-    const VERSIONS: VersionRange = VersionRange::new(1, 1);
+    const VERSIONS: VersionRange = VersionRange::new(1, 2);
     type Response = FindCoordinatorResponse;
 
     fn encode(&self, _version: i16, out: &mut Writer) {
@@ -50,17 +50,6 @@ impl Request for CoordinatorKey {
         };
         out.string("FindCoordinatorRequest.key", key);
         out.i8(key_type);
-    }
-}
-
-impl Request for Extended<CoordinatorKey> {
-    const API: ApiKey = ApiKey::FindCoordinator;
-    const NAME: &'static str = CoordinatorKey::NAME;
-    const VERSIONS: VersionRange = VersionRange::new(1, 2);
-    type Response = FindCoordinatorResponse;
-
-    fn encode(&self, version: i16, out: &mut Writer) {
-        self.0.encode(version, out);
     }
 }
 

@@ -149,12 +149,6 @@ pub trait Request {
     fn encode(&self, version: i16, out: &mut Writer);
 }
 
-/// Wraps a public request, so that Troupe can send it in later versions too. The [`Request::VERSIONS`] of the
-/// request itself must not grow, because programs rely on them.
-#[doc(hidden)]
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Extended<R>(pub R);
-
 /// A response that this crate can read.
 pub trait Response: Sized {
     /// Reads the body of a response (what follows the correlation id) in `version`. In a flexible version it

@@ -4,7 +4,7 @@
 //! error is `OffsetNotAvailable` from version 5, and `LeaderNotAvailable` before (KIP-207).
 
 use super::error_code::ErrorCode;
-use super::frame::{ApiKey, Extended, Request, Response, VersionRange};
+use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer, known};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ pub struct ListedOffset {
 impl Request for ListOffsetsRequest {
     const API: ApiKey = ApiKey::ListOffsets;
     const NAME: &'static str = "ListOffsetsRequest";
-    const VERSIONS: VersionRange = VersionRange::new(0, 2);
+    const VERSIONS: VersionRange = VersionRange::new(0, 5);
     type Response = ListOffsetsResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
@@ -105,20 +105,9 @@ impl Request for ListOffsetsRequest {
     }
 }
 
-impl Request for Extended<ListOffsetsRequest> {
-    const API: ApiKey = ApiKey::ListOffsets;
-    const NAME: &'static str = ListOffsetsRequest::NAME;
-    const VERSIONS: VersionRange = VersionRange::new(0, 5);
-    type Response = ListOffsetsResponse;
-
-    fn encode(&self, version: i16, out: &mut Writer) {
-        self.0.encode(version, out);
-    }
-}
-
 impl Response for ListOffsetsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        Extended::<ListOffsetsRequest>::VERSIONS.check("ListOffsetsResponse", version)?;
+        ListOffsetsRequest::VERSIONS.check("ListOffsetsResponse", version)?;
         let mut reader = Reader::new(body);
 
         let throttle_ms = if version >= THROTTLE_TIME_FROM {

@@ -54,7 +54,7 @@ pub mod records;
 pub mod sasl;
 pub mod wire;
 
-// Group membership, share groups, producer ids and topics; public only for Troupe's own crates.
+// Group membership, share groups, producer ids and topics.
 #[doc(hidden)]
 pub mod consumer_group_heartbeat;
 #[doc(hidden)]

@@ -94,6 +94,7 @@ impl ConsumerThreadId {
     }
 
     /// Reads the data of an owner node: the index is what follows the last dash, in plain decimal.
+    #[doc(hidden)]
     pub fn parse(text: &str) -> Result<Self, ThreadIdError> {
         let invalid = || ThreadIdError(text.to_owned());
         let (consumer, digits) = text.rsplit_once('-').ok_or_else(invalid)?;

@@ -4,7 +4,6 @@
 //! A counting allocator measures memory. The tests of `compression` cover zstd's C allocations.
 
 mod offsets_topic;
-#[cfg(all(feature = "gzip", feature = "lz4", feature = "snappy", feature = "zstd"))]
 mod records;
 mod responses;
 mod samples;

@@ -13,7 +13,7 @@ use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
 use kafka_troupe_proto::kafka::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
 use kafka_troupe_proto::kafka::fetch::{FetchDecoder, FetchPart, FetchRequest, TopicIds};
 use kafka_troupe_proto::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
-use kafka_troupe_proto::kafka::frame::{ApiKey, Extended, Request, Response};
+use kafka_troupe_proto::kafka::frame::{ApiKey, Request, Response};
 use kafka_troupe_proto::kafka::heartbeat::HeartbeatRequest;
 use kafka_troupe_proto::kafka::join_group::JoinGroupRequest;
 use kafka_troupe_proto::kafka::leave_group::LeaveGroupRequest;
@@ -52,18 +52,18 @@ fn of<R: Request>() -> impl Iterator<Item = Decoder> {
 
 fn decoders() -> impl Iterator<Item = Decoder> {
     of::<FetchRequest>()
-        .chain(of::<Extended<ListOffsetsRequest>>())
+        .chain(of::<ListOffsetsRequest>())
         .chain(of::<MetadataRequest>())
         .chain(of::<MemberCommitRequest>())
         .chain(of::<StableOffsetFetchRequest>())
         .chain(of::<FindCoordinatorRequest>())
-        .chain(of::<Extended<CoordinatorKey>>())
+        .chain(of::<CoordinatorKey>())
         .chain(of::<NamedApiVersionsRequest>())
         .chain(of::<OffsetForLeaderEpochRequest>())
         .chain(of::<ListGroupsRequest>())
         .chain(of::<DescribeGroupsRequest>())
         .chain(of::<CreateTopicsRequest>())
-        .chain(of::<Extended<DeleteGroupsRequest>>())
+        .chain(of::<DeleteGroupsRequest>())
         .chain(of::<OffsetDeleteRequest>())
         .chain(of::<ConsumerGroupDescribeRequest>())
         .chain(of::<SaslHandshakeRequest>())

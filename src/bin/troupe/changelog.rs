@@ -7,8 +7,8 @@ use std::io::{self, Write};
 
 use kafka_troupe::Record;
 use kafka_troupe::admin::StartAt;
-use kafka_troupe::proto::state::format::{Change, EXPIRES, FormatError, Key, Kind};
-use kafka_troupe::proto::state::{Entry, Mark};
+use kafka_troupe_proto::state::format::{Change, EXPIRES, FormatError, Key, Kind};
+use kafka_troupe_proto::state::{Entry, Mark};
 use serde_json::{Value, json};
 
 use crate::exit::{Answer, Failure, Outcome};

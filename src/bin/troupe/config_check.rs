@@ -5,8 +5,8 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use kafka_troupe::files;
-use kafka_troupe::proto::config::{CheckedProperty, Treatment, check_file};
-use kafka_troupe::proto::input::excerpt;
+use kafka_troupe_proto::config::{CheckedProperty, Treatment, check_file};
+use kafka_troupe_proto::input::excerpt;
 
 use crate::exit::{Answer, Failure, Outcome, finish};
 use crate::output::old::print_lines;

@@ -1,6 +1,6 @@
 //! Parses the values of flags that several commands have.
 
-use kafka_troupe::proto::producer::{TOPIC_NAME_RULE, is_topic_name};
+use kafka_troupe_proto::producer::{TOPIC_NAME_RULE, is_topic_name};
 
 /// Parses `KEY=VALUE`. Only the key is trimmed, because a value such as a separator may be white space.
 pub fn key_value(text: &str) -> Result<(String, String), String> {

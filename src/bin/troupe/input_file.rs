@@ -5,8 +5,8 @@ use std::fmt::Display;
 use std::path::Path;
 
 use kafka_troupe::files::{self, FileKind};
-use kafka_troupe::proto::config::java_properties;
-use kafka_troupe::proto::offset_lines::{LineErrors, OffsetRows};
+use kafka_troupe_proto::config::java_properties;
+use kafka_troupe_proto::offset_lines::{LineErrors, OffsetRows};
 
 use crate::exit::Failure;
 

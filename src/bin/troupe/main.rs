@@ -45,7 +45,7 @@ mod topics;
 mod verify;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
+use kafka_troupe_actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use tracing_subscriber::EnvFilter;
 
 /// Read and write Kafka topics, and inspect and manage consumer groups and their offsets.

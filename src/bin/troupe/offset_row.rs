@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use kafka_troupe::admin::{AdminError, ZooKeeperAdmin};
-use kafka_troupe::proto::TopicPartition;
+use kafka_troupe_proto::TopicPartition;
 use serde::Serialize;
 
 use crate::exit::{self, Failure, Outcome, finish};

@@ -42,8 +42,9 @@ pub mod tests {
     use std::time::Duration;
 
     use kafka_troupe::TopicPartition;
-    use kafka_troupe::actors::testkit::{MemoryZooKeeper, clock::on_paused_clock};
     use kafka_troupe::admin::ZooKeeperAdmin;
+    use kafka_troupe_actors::testkit::MemoryZooKeeper;
+    use kafka_troupe_actors::testkit::clock::on_paused_clock;
     use tokio::time::Instant;
 
     use super::*;

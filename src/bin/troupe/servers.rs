@@ -5,11 +5,11 @@ use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use kafka_troupe::ConsumerConfig;
-use kafka_troupe::actors::ReadOptions;
-use kafka_troupe::actors::broker_connection::ConnectOptions;
 use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
-use kafka_troupe::proto::config::{self, Parsed, SecurityConfig, ServerAddress};
-use kafka_troupe::proto::zk::connect_string::ConnectString;
+use kafka_troupe_actors::ReadOptions;
+use kafka_troupe_actors::broker_connection::ConnectOptions;
+use kafka_troupe_proto::config::{self, Parsed, SecurityConfig, ServerAddress};
+use kafka_troupe_proto::zk::connect_string::ConnectString;
 
 use crate::exit::Failure;
 use crate::input_file;

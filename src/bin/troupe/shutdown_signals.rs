@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use kafka_troupe::actors::Signals;
+use kafka_troupe_actors::Signals;
 use tokio::time::Instant;
 
 /// Signals within this interval count as one. `timeout` signals both the process and its group, and Ctrl-C

@@ -3,8 +3,8 @@
 use clap::value_parser;
 use kafka_troupe::TopicFilter;
 use kafka_troupe::admin::{AdminError, NewTopic};
-use kafka_troupe::proto::kafka::metadata::Topic;
-use kafka_troupe::proto::kafka::offsets_topic::OFFSETS_TOPIC;
+use kafka_troupe_proto::kafka::metadata::Topic;
+use kafka_troupe_proto::kafka::offsets_topic::OFFSETS_TOPIC;
 use serde::Serialize;
 
 use crate::exit::{Answer, Failure, Outcome, finish};

@@ -7,9 +7,10 @@ use kafka_troupe::admin::{
     AdminError, GroupMove, KafkaAdmin, KafkaGroup, MoveStage, MoveTarget, PartitionReadOptions, ReadUntil,
     StartAt, ZooKeeperAdmin,
 };
-use kafka_troupe::proto::group::verify::{Looking, Reason, ReasonKind, Verdict};
-use kafka_troupe::proto::letters;
-use kafka_troupe::{GroupView, Record, TopicPartition};
+use kafka_troupe::status::GroupView;
+use kafka_troupe::{Record, TopicPartition};
+use kafka_troupe_proto::group::verify::{Looking, Reason, ReasonKind, Verdict};
+use kafka_troupe_proto::letters;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 

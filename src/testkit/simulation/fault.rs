@@ -20,9 +20,6 @@
 /// | `Join`, `Leave`, `Isolation` | Keeps results only in memory |
 /// | `AbortedTransaction`, `LostCommitResponse`, `BrokerOutage`, `CoordinatorMove` | Relies on exactly once outside Kafka |
 /// | `Truncation`, `Retention` | Expects every offset |
-///
-/// Write it as `testkit::Fault` after `use kafka_troupe::*`, which imports another `Fault`: that of a
-/// member's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Fault {
@@ -75,7 +72,7 @@ pub enum Fault {
     /// Disabling [`Kill`](Self::Kill) or [`LateEffect`](Self::LateEffect) also disables this fault.
     DroppedEffect,
     /// Like [`DroppedEffect`](Self::DroppedEffect), for the records that a process gives to a
-    /// [`Producer`](crate::Producer).
+    /// [`Producer`](crate::producer::Producer).
     ///
     /// If all processes share one producer, no kill ends it. Only this fault then loses its records, and only
     /// those that are not enqueued in a task of `tokio::spawn`. No built-in fault makes `Producer::send`
@@ -183,6 +180,7 @@ impl AnyFault {
     }
 }
 
+#[doc(hidden)]
 impl From<Fault> for AnyFault {
     fn from(fault: Fault) -> Self {
         Self::BuiltIn(fault)

@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 use super::Dashboard;
 use super::response::{Response, error, json};
 use super::routes::Request;
-use crate::{ConsumerHandle, Coordination, TopicPartition};
+use crate::config::Coordination;
+use crate::{ConsumerHandle, TopicPartition};
 use passing_on::pass_on;
 
 /// How long to wait for the group view that names a partition's owner.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::commits::round;
-use crate::ActorMetrics;
+use crate::status::ActorMetrics;
 use crate::web::picture::{Group, Load, Mark};
 
 /// The time over which the rates are measured.

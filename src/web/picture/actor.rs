@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kafka_troupe_proto::schemas::status::v1::ActorStatus;
 use serde::{Deserialize, Serialize};
 
-use crate::ActorMetrics;
+use crate::status::ActorMetrics;
 
 #[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
 #[serde(default)]

@@ -4,8 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition::{Topics, find};
 use super::shown;
-use crate::Status;
-use crate::status::{DueTimer, StateStatus};
+use crate::status::{DueTimer, StateStatus, Status};
 
 /// The size of a partition's durable state, its restore and its oldest due timer.
 #[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
@@ -64,8 +63,8 @@ fn title_of(timer: &DueTimer) -> String {
 }
 
 /// Adds the durable state of the partitions that these members own.
-pub(super) fn add_states(topics: &mut Topics, details: &[Status]) {
-    for member in details {
+pub(super) fn add_states(topics: &mut Topics, members: &[&Status]) {
+    for member in members {
         let states = Vec::from_iter(&member.states);
 
         for of_topic in states.chunk_by(|(one, _), (other, _)| one.topic == other.topic) {

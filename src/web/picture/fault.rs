@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition::State;
 use super::shown;
-use crate::{Fault, FaultKind};
+use crate::status::{Fault, FaultKind};
 
 /// A fault that makes a member fail.
 #[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::actor::{self, Actor};
 use super::fault::ShownFault;
 use super::{GivenUp, LocalIds, Observed, Rebalance, member_ids};
-use crate::{Fault, GroupMembership, HandlerStatus, OutputStatus, Status};
+use crate::status::{Fault, GroupMembership, HandlerStatus, OutputStatus, Status};
 
 /// The most faults of one kind that are listed for a member.
 const MAX_FAULTS_OF_KIND: usize = 5;
@@ -103,7 +103,7 @@ pub(in crate::web) struct Writer {
     transactions: Option<Transactions>,
 }
 
-/// The figures of a [`TransactionStatus`](crate::TransactionStatus).
+/// The figures of a [`TransactionStatus`](crate::status::TransactionStatus).
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 struct Transactions {
     id: String,
@@ -262,28 +262,26 @@ impl Member {
         }
     }
 
-    pub(super) fn of(status: &StatusSnapshot, details: Option<&Status>) -> Self {
-        let handlers = details.map_or(&[][..], |details| &details.handlers);
-        let actor_metrics = details.map_or(&[][..], |details| &details.actor_metrics);
+    pub(super) fn of(status: &Status) -> Self {
         let commits = status.commits.clone().unwrap_or_default();
 
         let mut streams = BTreeMap::new();
         for stream in &status.streams {
-            streams.insert(stream.name.clone(), Stream::of(stream, handlers));
+            streams.insert(stream.name.clone(), Stream::of(stream, &status.handlers));
         }
 
         let mut brokers = BTreeMap::new();
         for connection in &status.brokers {
             let key = format!("{}-{}", connection.id, connection.fetcher);
-            brokers.insert(key, Broker::of(connection, details));
+            brokers.insert(key, Broker::of(connection, status));
         }
 
         Self {
             here: true,
-            ids: details.into_iter().flat_map(member_ids).map(str::to_owned).collect(),
+            ids: member_ids(status).map(str::to_owned).collect(),
             given_up: GivenUp::last_of(status),
-            membership: details.and_then(|details| details.membership.clone()).map(Into::into),
-            writer: details.and_then(|details| details.output.clone()).map(Into::into),
+            membership: status.membership.clone().map(Into::into),
+            writer: status.output.clone().map(Into::into),
             phase: status.phase.clone(),
             generation: status.generation,
             session: Session::of(status),
@@ -291,7 +289,7 @@ impl Member {
             bytes: status.bytes,
             commits: commits.written,
             failed_commits: commits.failures,
-            actors: actor::by_name(&status.actors, actor_metrics),
+            actors: actor::by_name(&status.actors, &status.actor_metrics),
             streams,
             brokers,
             ..Self::default()
@@ -336,14 +334,14 @@ impl Stream {
 }
 
 impl Broker {
-    fn of(connection: &status::Broker, details: Option<&Status>) -> Self {
+    fn of(connection: &status::Broker, member: &Status) -> Self {
         Self {
             address: connection.address.clone(),
             connected: connection.connected,
             partitions: connection.partitions,
             requests: connection.requests,
             bytes: connection.bytes,
-            throttles: details.is_some_and(|details| details.throttling_brokers.contains(&connection.id)),
+            throttles: member.throttling_brokers.contains(&connection.id),
         }
     }
 }
@@ -370,7 +368,7 @@ pub(super) struct ShownHealth {
 }
 
 /// The health of one of a system's members.
-pub(super) fn health(system: &Observed<'_>, status: &StatusSnapshot) -> ShownHealth {
+pub(super) fn health(system: &Observed<'_>, status: &Status) -> ShownHealth {
     if system.ended.is_some() {
         return ShownHealth { word: "ended", why: Vec::new() };
     }
@@ -381,7 +379,7 @@ pub(super) fn health(system: &Observed<'_>, status: &StatusSnapshot) -> ShownHea
         };
     }
 
-    let health = system.observation.health_of(status);
+    let health = status.health();
     ShownHealth { word: health.as_str(), why: health.explained_by(status).why }
 }
 

@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use super::source::Observation;
 use crate::metrics::share::is_share_member;
-use crate::{Status, StatusSnapshot, TableStatus};
+use crate::status::{Fault, Status, StatusSnapshot, TableStatus};
 pub(super) use actor::{Actor, Load, Mark};
 pub(super) use member::{Counts, Member};
 pub(super) use other_processes::{PeerAnswer, PeerState, with_other_processes};
@@ -279,7 +279,7 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
 
     let mut local = LocalIds::new();
     for system in systems.iter().flatten().filter(|system| is_shown(system)) {
-        for member in &system.observation.details {
+        for member in system.observation.status.members() {
             local.extend(member_ids(member).map(|id| (id, &*member.consumer_id)));
         }
     }
@@ -304,6 +304,11 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
     picture
 }
 
+/// A member's faults, the minor ones first.
+fn all_faults(status: &Status) -> Vec<Fault> {
+    [&status.minor_faults[..], &status.faults].concat()
+}
+
 /// A member's ids at the group coordinator.
 fn member_ids(status: &Status) -> impl Iterator<Item = &str> {
     let own_id = status.membership.iter().flat_map(|membership| &membership.member_id);
@@ -315,17 +320,18 @@ fn member_ids(status: &Status) -> impl Iterator<Item = &str> {
 impl Group {
     /// Adds a system of this process, with its view of the group.
     fn add(&mut self, at: i64, system: &Observed<'_>, local: &LocalIds<'_>) {
-        let Observation { status, group, details } = system.observation;
+        let Observation { status, group } = system.observation;
+        let members = status.members();
 
         self.at = at;
         self.group = system.group().to_owned();
         self.cluster = system.cluster.to_owned();
         self.groupless = !status.has_group();
-        self.table = details.iter().find_map(|member| member.table.clone()).map(Into::into);
+        self.table = members.iter().find_map(|member| member.table.clone()).map(Into::into);
 
         if is_share_member(status) {
             let settings = self.share.get_or_insert_default();
-            for share in details.iter().flat_map(|member| &member.share) {
+            for share in members.iter().flat_map(|member| &member.share) {
                 settings.add(share);
             }
         }
@@ -342,13 +348,13 @@ impl Group {
             self.add_view(view, local);
         }
         self.merge_health(system);
-        for status in std::iter::once(status).chain(&status.added) {
-            self.add_member(system, status);
+        for member in &members {
+            self.add_member(system, member);
         }
 
-        partition::add_delays(&mut self.topics, details, status.taken_ms);
-        durable::add_states(&mut self.topics, details);
-        partition::add_ages(&mut self.topics, details, at - status.taken_ms);
+        partition::add_delays(&mut self.topics, &members, status.taken_ms);
+        durable::add_states(&mut self.topics, &members);
+        partition::add_ages(&mut self.topics, &members, at - status.taken_ms);
     }
 
     /// Adds the members and the partitions that the group view lists.
@@ -366,11 +372,10 @@ impl Group {
     }
 
     /// Adds a member of this process, and its partitions.
-    fn add_member(&mut self, system: &Observed<'_>, status: &StatusSnapshot) {
-        let details = system.observation.details_of(status);
-        let faults = system.observation.faults_of(status);
+    fn add_member(&mut self, system: &Observed<'_>, status: &Status) {
+        let faults = all_faults(status);
 
-        let mut member = Member::of(status, details);
+        let mut member = Member::of(status);
         member.since = self.members.get(&status.consumer_id).and_then(|member| member.since);
         member.health = member::health(system, status).word.into();
         member.set_faults(&faults);
@@ -379,22 +384,21 @@ impl Group {
         self.given_up = given_up.max_by_key(|last| last.at).cloned();
         self.members.insert(status.consumer_id.clone(), member);
 
-        if let Some(share) = details.and_then(|details| details.share.as_ref()) {
+        if let Some(share) = &status.share {
             share::add_own(&mut self.topics, status, share);
         }
         partition::add_own(&mut self.topics, status, &faults);
         self.note_rebalances(status);
 
-        let Some(details) = details else { return };
-        partition::add_deliveries(&mut self.topics, status, details);
+        partition::add_deliveries(&mut self.topics, status);
 
         let for_letters = status.dead_letters.iter().flat_map(|letters| &letters.topics);
         let missing_for_letters =
-            Vec::from_iter(for_letters.filter(|topic| details.missing_topics.contains(topic)).cloned());
-        add_new(&mut self.missing, &details.missing_topics);
+            Vec::from_iter(for_letters.filter(|topic| status.missing_topics.contains(topic)).cloned());
+        add_new(&mut self.missing, &status.missing_topics);
         add_new(&mut self.missing_for_letters, &missing_for_letters);
 
-        for (topic, delay) in &details.retry_delays {
+        for (topic, delay) in &status.retry_delays {
             self.retry_delays.insert(topic.clone(), i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
         }
     }

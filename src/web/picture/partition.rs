@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::durable::Durable;
 use super::share::{Sharing, take_report};
 use super::{LocalIds, fault};
-use crate::{Fault, Status, TopicPartition};
+use crate::TopicPartition;
+use crate::status::{Fault, Status};
 
 pub(super) type Topics = BTreeMap<String, BTreeMap<i32, Partition>>;
 
@@ -210,16 +211,16 @@ pub(super) fn entry<'a>(topics: &'a mut Topics, topic: &str, number: i32) -> &'a
     topics.entry(topic.to_owned()).or_default().entry(number).or_default()
 }
 
-/// Adds the age of each lag and of its first record, from details that were taken `elapsed_ms` ago.
-pub(super) fn add_ages(topics: &mut Topics, details: &[Status], elapsed_ms: i64) {
-    for (key, age) in details.iter().flat_map(|member| &member.lag_ages) {
+/// Adds the age of each lag and of its first record, from statuses that were taken `elapsed_ms` ago.
+pub(super) fn add_ages(topics: &mut Topics, members: &[&Status], elapsed_ms: i64) {
+    for (key, age) in members.iter().flat_map(|member| &member.lag_ages) {
         if let Some(partition) = find(topics, key) {
             let age_ms = i64::try_from(age.as_millis()).ok();
             partition.age = age_ms.map(|age_ms| (age_ms + elapsed_ms.max(0)) / 1000);
         }
     }
 
-    for (key, lag) in details.iter().flat_map(|member| &member.time_lags) {
+    for (key, lag) in members.iter().flat_map(|member| &member.time_lags) {
         if let Some(partition) = find(topics, key) {
             partition.behind = Some(lag.as_secs());
         }
@@ -227,10 +228,10 @@ pub(super) fn add_ages(topics: &mut Topics, details: &[Status], elapsed_ms: i64)
 }
 
 /// Adds the stream and the positions of each partition that the member owns.
-pub(super) fn add_deliveries(topics: &mut Topics, status: &StatusSnapshot, details: &Status) {
+pub(super) fn add_deliveries(topics: &mut Topics, status: &Status) {
     for owned in &status.partitions {
         let key = TopicPartition::new(&*owned.topic, owned.partition);
-        let Some(stream) = details.partition_streams.get(&key).cloned() else { continue };
+        let Some(stream) = status.partition_streams.get(&key).cloned() else { continue };
 
         if let Some(partition) = find(topics, &key) {
             partition.delivery =
@@ -240,8 +241,8 @@ pub(super) fn add_deliveries(topics: &mut Topics, status: &StatusSnapshot, detai
 }
 
 /// Marks the partitions whose next record is not due, unless they have another state.
-pub(super) fn add_delays(topics: &mut Topics, details: &[Status], taken_ms: i64) {
-    for (key, remaining) in details.iter().flat_map(|member| &member.delayed) {
+pub(super) fn add_delays(topics: &mut Topics, members: &[&Status], taken_ms: i64) {
+    for (key, remaining) in members.iter().flat_map(|member| &member.delayed) {
         if let Some(partition) = find(topics, key)
             && partition.state.is_active()
         {

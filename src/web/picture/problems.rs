@@ -2,11 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
-
-use super::shown;
+use super::{all_faults, shown};
+use crate::status::{Fault, FaultKind, Status};
 use crate::web::Observation;
-use crate::{Fault, FaultKind, Status};
 
 /// Errors by member id and location.
 pub(in crate::web) type Problems = BTreeMap<(String, String), Reported>;
@@ -23,9 +21,8 @@ pub(in crate::web) struct Reported {
 pub(in crate::web) fn problems(observation: &Observation) -> Problems {
     let mut problems = Problems::new();
 
-    for status in std::iter::once(&observation.status).chain(&observation.status.added) {
-        let faults = observation.faults_of(status);
-        let details = observation.details_of(status);
+    for status in observation.status.members() {
+        let faults = all_faults(status);
 
         let failing = faults.iter().filter(|fault| fault.is_failing());
         let mut collector = Collector {
@@ -36,9 +33,7 @@ pub(in crate::web) fn problems(observation: &Observation) -> Problems {
 
         collector.add_listed_errors();
         collector.add_last_errors();
-        if let Some(details) = details {
-            collector.add_details(details);
-        }
+        collector.add_errors_of_output_and_actors();
         collector.add_faults(&faults);
         collector.add_other_current_errors();
     }
@@ -50,7 +45,7 @@ pub(in crate::web) fn problems(observation: &Observation) -> Problems {
 /// in the same place.
 struct Collector<'a> {
     problems: &'a mut Problems,
-    status: &'a StatusSnapshot,
+    status: &'a Status,
     /// The causes of the faults that the page lists.
     listed_causes: BTreeSet<&'a str>,
 }
@@ -124,19 +119,21 @@ impl Collector<'_> {
         }
     }
 
-    /// Adds the errors that a snapshot lacks.
-    fn add_details(&mut self, details: &Status) {
-        if let Some(output) = &details.output
+    /// Adds the last error of the writer, the pauses that have ended and the last panic of each actor.
+    fn add_errors_of_output_and_actors(&mut self) {
+        let status = self.status;
+
+        if let Some(output) = &status.output
             && let Some(error) = &output.last_error
         {
             self.add_last_error("writer".into(), error, output.unstored_records > 0);
         }
 
-        for (key, warning) in &details.ended_pauses {
+        for (key, warning) in &status.ended_pauses {
             self.add_past(format!("{} {}, pause", key.topic, key.partition), warning);
         }
 
-        for actor in &details.actor_metrics {
+        for actor in &status.actor_metrics {
             if let Some(panic) = &actor.last_panic {
                 self.add_past(format!("actor {}", actor.name), &format!("panicked: {}", panic.message));
             }

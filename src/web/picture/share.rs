@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition::{State, Topics, entry};
 use super::{LocalIds, Partition};
-use crate::{SharePartitionStatus, ShareStatus, StatusSnapshot};
+use crate::status::{SharePartitionStatus, ShareStatus, StatusSnapshot};
 
 /// The settings of a share group, as far as the brokers have reported them.
 #[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]

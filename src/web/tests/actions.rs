@@ -1,8 +1,9 @@
 //! Who may act, and what the routes of actions answer.
 
 use super::*;
+use crate::producer::Outgoing;
 use crate::testkit::{TestCluster, TestRecord};
-use crate::{ConsumerHandle, FailurePolicy, Outgoing, Record, Subscription};
+use crate::{ConsumerHandle, FailurePolicy, Record, Subscription};
 
 pub(super) const ACT: (&str, &str) = ("authorization", "Bearer act");
 const PLACE: &str = "topic=orders&partition=0";
@@ -186,7 +187,11 @@ async fn members_without_a_group_are_shown_and_addressed_by_their_ids() {
     cluster.produce("orders", TestRecord::value("1").key("a"));
     let member = stopping(&cluster, "g").await;
     stopped_at(&member, 0).await;
-    let table = crate::Table::builder(member.config().clone(), "orders", (crate::Utf8, crate::Utf8));
+    let table = crate::Table::builder(
+        member.config().clone(),
+        "orders",
+        (crate::decoder::Utf8, crate::decoder::Utf8),
+    );
     let table = cluster.table(table).start().await.unwrap();
     let dashboard = Dashboard::new([member.clone(), table.member().clone()]).with_actions("act").unwrap();
     let app = app!(Server::ActixWeb, "", &dashboard);

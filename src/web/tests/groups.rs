@@ -9,7 +9,7 @@ async fn a_group_keeps_its_key_when_the_first_of_its_systems_answers_last() {
     let (is_first, told) = (AtomicBool::new(true), one.status);
     let late = Source::from_fn("zk:2181", move |_| {
         let hangs = is_first.swap(false, Ordering::SeqCst);
-        let told = Observation::new(told.clone(), None);
+        let told = observed(told.clone(), &[]);
         async move {
             tokio::time::sleep(if hangs { Duration::from_secs(60) } else { Duration::ZERO }).await;
             Some(told)
@@ -29,7 +29,7 @@ async fn duplicate_health_reasons_are_merged() {
     let (mut one, mut two) = (System::new("g", "t"), System::new("g", "u"));
     two.status.consumer_id = "g_b".to_owned();
     for system in [&mut one, &mut two] {
-        system.status.failing = "t 7 is held by ghost-0".to_owned();
+        system.faults.push(Fault::new(FaultKind::Assignment, "t 7 is held by ghost-0"));
     }
     let app = app!(Server::ActixWeb, "", Dashboard::new([one.source(), two.source()]));
     let groups = first_groups(get!(app, "/events").into_body()).await;
@@ -74,8 +74,9 @@ async fn a_stopped_system_is_removed_from_a_running_group() {
 
 #[::core::prelude::v1::test]
 fn output_that_is_not_stored_is_blocked_in_each_kind_of_group() {
+    use crate::producer::Outgoing;
     use crate::testkit::{TestCluster, run};
-    use crate::{Outgoing, Record, Subscription};
+    use crate::{Record, Subscription};
 
     for coordination in ["kafka", "share"] {
         run(async {

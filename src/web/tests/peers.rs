@@ -4,6 +4,7 @@ use std::net::TcpListener;
 use std::sync::Mutex;
 
 use axum::response::IntoResponse;
+use kafka_troupe_proto::health::snapshot;
 use serde_json::json;
 use troupe_cluster::until_async;
 
@@ -113,7 +114,7 @@ struct Pair {
 impl Pair {
     async fn start(cluster: &TestCluster) -> Self {
         let members = [stopping(cluster, "g").await, stopping(cluster, "g").await];
-        let is_share = members[0].config().coordination == crate::Coordination::Share;
+        let is_share = members[0].config().coordination == crate::config::Coordination::Share;
         if !is_share {
             cluster.group("g").until_settled("orders", 2).await;
         }
@@ -411,6 +412,7 @@ async fn a_report_stays_within_its_limit_and_keeps_the_partitions_that_have_faul
         why: "y".repeat(3 << 20),
         ..Default::default()
     }];
+    system.faults.push(snapshot::halted(FaultKind::RecordFailed, &system.status.halted[0], 0));
 
     let port = Port::new();
     let front = System::new("h", "t").dashboard().with_peers(Peers::list([&port.url])).unwrap();

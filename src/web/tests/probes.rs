@@ -5,7 +5,7 @@ use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
-use crate::{ConsumerConfig, ConsumerSystem, TopicPartition};
+use crate::{ConsumerConfig, ConsumerSystem, Subscription, TopicPartition};
 
 const PROMPT: [&str; 5] = ["/livez", "/readyz", "/healthz", "/metrics", "/status"];
 
@@ -33,7 +33,12 @@ fn probes_wait_for_no_server_and_metrics_show_skipped_records_and_the_age_of_the
         brokers.create_topic("t", 1);
         let config = ConsumerConfig::builder().zookeeper_connect("memory").group_id("g").build().unwrap();
         let builder = ConsumerSystem::builder(config).connector(Arc::new(zookeeper.connector("a")));
-        let system = builder.in_memory(brokers.clone()).pull("t", 1).start().await.unwrap();
+        let system = builder
+            .in_memory(brokers.clone())
+            .subscription(Subscription::topic("t").pull())
+            .start()
+            .await
+            .unwrap();
         let app = app!(Server::ActixWeb, "", Dashboard::new([system.clone()]));
         sleep(Duration::from_secs(5)).await;
         // retention deletes three records before they are fetched

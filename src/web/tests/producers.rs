@@ -7,9 +7,12 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 use tower_service::Service as _;
 
+use crate::Subscription;
+use crate::config::ProducerConfigBuilder;
+use crate::producer::Outgoing;
+use crate::status::Health;
 use crate::testkit::{TestCluster, run, until};
 use crate::web::{self, Dashboard};
-use crate::{Health, Outgoing, ProducerConfig};
 
 fn secs(count: u64) -> Duration {
     Duration::from_secs(count)
@@ -68,12 +71,13 @@ fn the_probes_cover_a_member_and_each_producer() {
     run(async {
         let cluster = TestCluster::new().topic("orders", 1);
         let member = cluster.builder(cluster.config("g").build().unwrap());
-        let member = member.pull("orders", 1).start().await.unwrap();
+        let member = member.subscription(Subscription::topic("orders").pull()).start().await.unwrap();
         let _streams = member.streams("orders");
 
-        let audit =
-            ProducerConfig::builder().bootstrap_servers("kafka.invalid:9092").property("client.id", "audit");
-        let audit = cluster.producer_with(audit.build_producer().unwrap()).await.unwrap();
+        let audit = ProducerConfigBuilder::new()
+            .bootstrap_servers("kafka.invalid:9092")
+            .property("client.id", "audit");
+        let audit = cluster.producer_with(audit.build().unwrap()).await.unwrap();
 
         let dashboard = Dashboard::new([member]).with_producers([audit.clone()]);
         let dashboard = dashboard.with_producers([cluster.producer().await]);

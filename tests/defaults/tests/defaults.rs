@@ -3,7 +3,8 @@
 use std::process::Command;
 use std::sync::mpsc::channel;
 
-use kafka_troupe::{ConsumerConfig, ConsumerSystem, Json, Subscription};
+use kafka_troupe::decoder::Json;
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
 use troupe_cluster::secure::{Listener, PASSWORD, Resource, SecureCluster, login};
 use troupe_cluster::{Cluster, KafkaVersion, Process, Running, until_async};
 

@@ -1,11 +1,12 @@
 //! The feature `tls-pem`, alone or as a part of `tls`, on a broker that requires a client certificate.
 
-use kafka_troupe::{Outgoing, Producer, ProducerConfig};
+use kafka_troupe::config::ProducerConfigBuilder;
+use kafka_troupe::producer::{Outgoing, Producer};
 use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster};
 
 async fn produce(key: &str) -> anyhow::Result<()> {
     let (cluster, keys) = (SecureCluster::shared(), Keys::shared());
-    let config = ProducerConfig::builder()
+    let config = ProducerConfigBuilder::new()
         .properties(&cluster.client_file(Listener::Ssl))
         .property("bootstrap.servers", &cluster.address(Listener::MutualTls))
         .property("ssl.keystore.location", &keys.path(key))
@@ -44,8 +45,3 @@ async fn plain_pem_files_always_work_and_other_stores_name_their_feature() {
         }
     }
 }
-
-/// Without `sasl`, released programs may rely on futures that are `Sync`. The compiler checks this.
-#[cfg(not(feature = "default"))]
-const _: fn(&kafka_troupe::admin::KafkaAdmin) -> Box<dyn Sync + '_> =
-    |admin| Box::new(admin.log_offsets(&[], -1));

@@ -1,6 +1,6 @@
 //! The ways to consume with an actor that the application has started.
 
-use kafka_troupe::ReplaceError;
+use kafka_troupe::error::ReplaceError;
 
 use crate::harness::*;
 

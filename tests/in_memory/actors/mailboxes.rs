@@ -193,7 +193,7 @@ impl Handler<Record> for Copier {
 }
 
 fn copy(output: &kafka_troupe::Output, record: &Record) -> HandlerResult {
-    Ok(output.emit(record, kafka_troupe::Outgoing::to("invoices").value(record.value()))?)
+    Ok(output.emit(record, kafka_troupe::producer::Outgoing::to("invoices").value(record.value()))?)
 }
 
 /// Runs on the real clock, because other threads cannot follow the paused one. Each request takes 5 ms.

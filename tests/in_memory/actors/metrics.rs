@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kafka_troupe::{Gather, RebalanceEvents, metrics};
+use kafka_troupe::status::RebalanceEvents;
+use kafka_troupe::{Gather, metrics};
 
 use super::*;
 

@@ -10,7 +10,7 @@ mod reports;
 mod restarts;
 mod threads;
 
-use kafka_troupe::ActorMetrics;
+use kafka_troupe::status::ActorMetrics;
 
 use crate::harness::*;
 

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use kafka_troupe::ReplaceError;
+use kafka_troupe::error::ReplaceError;
 
 use super::threads::run_on_real_clock;
 use crate::harness::*;

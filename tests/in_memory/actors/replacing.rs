@@ -1,6 +1,6 @@
 //! A new actor for a subscription whose actor has ended, and an actor that its `Supervisor` restarts.
 
-use kafka_troupe::ReplaceError;
+use kafka_troupe::error::ReplaceError;
 
 use super::existing::Existing;
 use super::mailboxes::End;

@@ -52,7 +52,7 @@ fn a_coordinator_restarted_without_a_connection_forgets_none_of_its_nodes() {
         crash(&first, "rebalance-coordinator");
         sleep(secs(2)).await;
         cluster.zookeeper().reconnect(session);
-        let second = builder(cluster, "b", &[]).pull("orders", 1).start().await.unwrap();
+        let second = builder(cluster, "b", &[]).subscription(topic().pull()).start().await.unwrap();
         until("the second owns its share", || owner(cluster, 1).as_deref() == Some("g_b-0")).await;
         assert_eq!(owner(cluster, 0).as_deref(), Some("g_a-0"));
         second.shutdown().await;
@@ -109,7 +109,7 @@ fn a_cut_off_member_stops_delivering_and_its_successor_resumes_at_its_commit() {
         sleep(secs(5)).await;
         produce(cluster, &["two"]);
         let (seen_second, make) = recording();
-        let second = builder(cluster, "b", &[]).handle("orders", 1, make).start().await.unwrap();
+        let second = builder(cluster, "b", &[]).subscription(topic().handle(make)).start().await.unwrap();
         assert_eq!(seen_second.next().await, "two");
         assert!(cut.elapsed() >= secs(6), "before the session timeout of the first");
         assert!(seen.unread().is_empty(), "delivered without a lease");

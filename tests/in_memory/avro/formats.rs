@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use kafka_troupe::avro::apache_avro::{Uuid, types::Value};
-use kafka_troupe::{Json, Protobuf};
+use kafka_troupe::decoder::{Json, Protobuf};
 
 use super::*;
 

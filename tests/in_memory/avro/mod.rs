@@ -2,8 +2,8 @@
 
 pub mod formats;
 
-use kafka_troupe::Decoder;
 use kafka_troupe::avro::{Avro, AvroError};
+use kafka_troupe::decoder::Decoder;
 use kafka_troupe::testkit::{MemoryRegistry, TestRecord};
 use serde_json::json;
 

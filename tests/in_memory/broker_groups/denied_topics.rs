@@ -1,6 +1,6 @@
 //! A topic that an ACL hides stops no other topic.
 
-use kafka_troupe::actors::testkit::TopicAccess;
+use kafka_troupe_actors::testkit::TopicAccess;
 
 use super::*;
 
@@ -66,8 +66,13 @@ fn a_member_that_names_a_denied_topic_reports_it_and_reads_the_others() {
         let script = Script::always(Action::Succeed);
         cluster.create_topic("audit-eu", 1);
         cluster.brokers().set_topic_access("audit-eu", TopicAccess::Nothing);
-        let member = builder(cluster, "a", &[]).handle("audit-eu", 1, script.factory());
-        let member = member.handle("orders", 1, script.factory()).start().await.unwrap();
+        let member =
+            builder(cluster, "a", &[]).subscription(Subscription::topic("audit-eu").handle(script.factory()));
+        let member = member
+            .subscription(Subscription::topic("orders").handle(script.factory()))
+            .start()
+            .await
+            .unwrap();
         sleep(secs(15)).await;
         assert_mentions(&status(&member).await.failing, &["grant Describe on topic audit-eu"]);
         check_others_flow(cluster, &script.seen).await;

@@ -1,6 +1,6 @@
 //! The consumer's features work without ZooKeeper, under each protocol.
 
-use kafka_troupe::StartError;
+use kafka_troupe::error::StartError;
 
 use super::*;
 
@@ -94,7 +94,7 @@ fn a_listener_sees_each_start_loss_and_release() {
             });
             async {}
         }));
-        let member = member.handle("orders", 1, make).start().await.unwrap();
+        let member = member.subscription(Subscription::topic("orders").handle(make)).start().await.unwrap();
         produce(cluster, &["0"]);
         seen.next().await;
         member.commit().await.unwrap().all().unwrap();
@@ -134,7 +134,7 @@ fn the_panic_of_any_actor_loses_no_record() {
 fn the_start_waits_for_a_bootstrap_server_and_then_names_the_setting() {
     run_in(Group::Cooperative, async |cluster| {
         (0..2).for_each(|broker| cluster.stop_broker(broker));
-        let start = || builder(cluster, "a", &[]).pull("orders", 1).start();
+        let start = || builder(cluster, "a", &[]).subscription(Subscription::topic("orders").pull()).start();
         let Err(StartError::Group(why)) = start().await else { panic!("the member started") };
         assert_mentions(&why, &["bootstrap.servers", "broker-0"]);
         let (member, ()) = tokio::join!(start(), async {

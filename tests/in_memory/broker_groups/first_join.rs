@@ -17,7 +17,7 @@ async fn block_joins(cluster: &TestCluster) {
 
 async fn spawn(cluster: &TestCluster, properties: &[Property<'_>]) -> ConsumerHandle {
     let began = Instant::now();
-    let member = builder(cluster, "a", properties).pull("orders", 1).spawn().await.unwrap();
+    let member = builder(cluster, "a", properties).subscription(topic().pull()).spawn().await.unwrap();
     assert_eq!(began.elapsed(), Duration::ZERO);
     member
 }
@@ -67,7 +67,7 @@ fn a_spawned_member_that_is_refused_ends_and_says_why() {
 fn a_dropped_start_leaves_the_group() {
     run_in(Group::Cooperative, async |cluster| {
         block_joins(cluster).await;
-        let start = builder(cluster, "a", &[]).pull("orders", 1).start();
+        let start = builder(cluster, "a", &[]).subscription(topic().pull()).start();
         assert!(timeout(secs(5), start).await.is_err());
         assert_eq!(processes(cluster).len(), 2);
         sleep(secs(1)).await;
@@ -128,7 +128,8 @@ fn a_group_becomes_cooperative_once_its_eager_clients_have_left() {
 fn a_strategy_that_is_set_has_no_fallback() {
     run_in(Group::Cooperative, async |cluster| {
         let _peer = pull_from(builder(cluster, "peer", &[EAGER_PEER]), "orders").await;
-        let member = builder(cluster, "a", &[(EAGER_PEER.0, "cooperative-sticky")]).pull("orders", 1);
+        let member =
+            builder(cluster, "a", &[(EAGER_PEER.0, "cooperative-sticky")]).subscription(topic().pull());
         let error = member.start().await.unwrap_err().to_string();
         assert_mentions(&error, &["partition.assignment.strategy=cooperative-sticky "]);
     });

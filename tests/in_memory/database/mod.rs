@@ -7,8 +7,8 @@ mod warnings;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use kafka_troupe::actors::consumer_system::actions::Action as Click;
 use kafka_troupe::{Flush, Gather, PartitionClaim};
+use kafka_troupe_actors::consumer_system::actions::Action as Click;
 
 use crate::harness::*;
 

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use kafka_troupe::actors::testkit::OffsetsFault;
-use kafka_troupe::{CatchUpError, Outgoing, Output, StartError};
+use kafka_troupe::Output;
+use kafka_troupe::error::{CatchUpError, StartError};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe_actors::testkit::OffsetsFault;
 
 use crate::harness::*;
 

@@ -1,6 +1,7 @@
 //! A member warns once of each combination that can lose records, and not of its safe counterpart.
 
-use kafka_troupe::{Flush, InFlight, Outgoing, Output, PartitionClaim};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::{Flush, InFlight, Output, PartitionClaim};
 
 use super::{NO_WAIT, lettering};
 use crate::harness::*;

@@ -1,8 +1,8 @@
 //! What depends on the operating system: a machine that sleeps, the real clock of leases, and paths.
 
 use kafka_troupe::ConsumerConfig;
-use kafka_troupe::actors::lease::BootInstant;
-use kafka_troupe::actors::testkit::clock::suspend;
+use kafka_troupe_actors::lease::BootInstant;
+use kafka_troupe_actors::testkit::clock::suspend;
 
 use crate::harness::*;
 

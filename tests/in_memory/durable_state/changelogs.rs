@@ -1,11 +1,11 @@
 //! The stored format, and changelogs that do not match their group.
 
-use kafka_troupe::actors::consumer_system::actions::Action;
-use kafka_troupe::actors::testkit::TopicAccess;
 use kafka_troupe::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
 use kafka_troupe::error::CatchUpError;
 use kafka_troupe::producer::{Outgoing, Producer};
 use kafka_troupe::testkit::TestRecord;
+use kafka_troupe_actors::consumer_system::actions::Action;
+use kafka_troupe_actors::testkit::TopicAccess;
 
 use super::*;
 

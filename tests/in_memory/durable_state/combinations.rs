@@ -1,8 +1,8 @@
 //! Durable state together with the member's other features.
 
-use kafka_troupe::SeekError;
-use kafka_troupe::actors::consumer_system::actions::Action;
+use kafka_troupe::error::SeekError;
 use kafka_troupe::testkit::TestRecord;
+use kafka_troupe_actors::consumer_system::actions::Action;
 
 use super::*;
 

@@ -1,10 +1,10 @@
 //! `Subscription::fed_by`. The commands of the topics `left` and `right` are forwarded to partition 0 of `orders`.
 
-use kafka_troupe::actors::testkit::TopicAccess;
 use kafka_troupe::error::CatchUpError;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::status::TimerWait;
 use kafka_troupe::testkit::TestRecord;
+use kafka_troupe_actors::testkit::TopicAccess;
 
 use super::*;
 

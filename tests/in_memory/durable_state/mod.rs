@@ -15,10 +15,10 @@ mod timers;
 
 use std::collections::BTreeMap;
 
-use kafka_troupe::proto::kafka::records::NewRecord;
 use kafka_troupe::state::Changelog;
 use kafka_troupe::status::StateStatus;
 use kafka_troupe::testkit::StoredRecord;
+use kafka_troupe_proto::kafka::records::NewRecord;
 
 use crate::harness::*;
 use keeper::{Counts, Keeper, Style, Switch};

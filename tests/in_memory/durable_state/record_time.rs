@@ -1,8 +1,8 @@
 //! `Changelog::record_time`, with a grace of 5 s. The test's clock begins at second 1.
 
-use kafka_troupe::actors::consumer_system::actions::Action;
 use kafka_troupe::status::TimerWait;
 use kafka_troupe::testkit::TestRecord;
+use kafka_troupe_actors::consumer_system::actions::Action;
 
 use super::*;
 

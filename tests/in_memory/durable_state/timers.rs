@@ -1,8 +1,8 @@
 //! Durable timers and expiries.
 
-use kafka_troupe::actors::consumer_system::actions::Action;
 use kafka_troupe::error::SkipError;
 use kafka_troupe::status::TimerWait;
+use kafka_troupe_actors::consumer_system::actions::Action;
 
 use super::*;
 

@@ -2,8 +2,9 @@
 
 use std::sync::{Mutex, OnceLock};
 
-use kafka_troupe::actors::testkit::ScriptedRequest;
-use kafka_troupe::{Outgoing, Output};
+use kafka_troupe::Output;
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe_actors::testkit::ScriptedRequest;
 
 use crate::exactly_once::transactions::{ON, run_exactly_once, transactions};
 use crate::harness::*;

@@ -1,6 +1,7 @@
 //! A member whose output goes to ever new topics forgets the idle ones, by beginning a new epoch.
 
-use kafka_troupe::{Outgoing, Output};
+use kafka_troupe::Output;
+use kafka_troupe::producer::Outgoing;
 
 use crate::exactly_once::transactions::{ON, run_exactly_once, transactions};
 use crate::harness::*;

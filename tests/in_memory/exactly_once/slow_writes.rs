@@ -1,7 +1,9 @@
 //! Transactions against brokers that store slowly. All times are those of the test's clock.
 
-use kafka_troupe::actors::testkit::Quota;
-use kafka_troupe::{Gather, Outgoing, Output, TransactionStatus};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::status::TransactionStatus;
+use kafka_troupe::{Gather, Output};
+use kafka_troupe_actors::testkit::Quota;
 
 use crate::exactly_once::transactions::{ON, run_exactly_once, transactions};
 use crate::harness::*;

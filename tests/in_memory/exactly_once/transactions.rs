@@ -1,6 +1,8 @@
 //! `troupe.exactly.once`. The cluster's records are those that a reader with `read_committed` sees.
 
-use kafka_troupe::{Flush, Outgoing, Output, PartitionClaim, TransactionStatus};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::status::TransactionStatus;
+use kafka_troupe::{Flush, Output, PartitionClaim};
 
 use crate::harness::*;
 use crate::producing::{copy, copying, output, problems, start_with};
@@ -40,7 +42,11 @@ fn a_transaction_covers_an_interval_and_a_revocation_ends_it() {
         out.send(Outgoing::to("audit")).await.unwrap();
         assert_eq!((cluster.records("audit").len(), transactions(&first).await.committed), (1, before));
         let (calls, handler) = recording();
-        let _second = builder(cluster, "b", &HOURLY).handle("orders", 1, handler).start().await.unwrap();
+        let _second = builder(cluster, "b", &HOURLY)
+            .subscription(Subscription::topic("orders").handle(handler))
+            .start()
+            .await
+            .unwrap();
         settled(cluster, 2).await;
         assert_eq!((output(cluster).len(), calls.settled().await.len()), (100, 0));
         produce_to(cluster, (owner(cluster, 1) < owner(cluster, 0)).into(), &["last"]);
@@ -534,8 +540,14 @@ fn what_cannot_work_is_refused_with_the_reason() {
         let uncommitted = ("isolation.level", "read_uncommitted");
         assert_mentions(&error(TestCluster::without_zookeeper(1), uncommitted), &["set read_committed"]);
 
-        let refusal =
-            async || builder(cluster, "a", &[ON]).pull("orders", 1).start().await.unwrap_err().to_string();
+        let refusal = async || {
+            builder(cluster, "a", &[ON])
+                .subscription(Subscription::topic("orders").pull())
+                .start()
+                .await
+                .unwrap_err()
+                .to_string()
+        };
         once(cluster, ApiKey::InitProducerId, Fate::Refuse(53));
         assert_mentions(&refusal().await, &["grant Write on the transactional id g-"]);
 

@@ -3,7 +3,7 @@
 use std::time::UNIX_EPOCH;
 
 use kafka_troupe::Gather;
-use kafka_troupe::actors::consumer_system::actions::Action as Click;
+use kafka_troupe_actors::consumer_system::actions::Action as Click;
 
 use crate::actors::existing::Existing;
 use crate::harness::*;

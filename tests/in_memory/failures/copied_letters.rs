@@ -1,7 +1,8 @@
 //! A program that copies dead letters to another topic.
 
+use kafka_troupe::LetterFormat;
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::TestRecord;
-use kafka_troupe::{LetterFormat, Outgoing};
 
 use crate::harness::*;
 

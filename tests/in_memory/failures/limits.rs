@@ -1,7 +1,9 @@
 //! A policy can limit the share of records that it gives up, and without a limit the log shows their rate.
 
-use kafka_troupe::actors::consumer_system::actions::Action as Click;
-use kafka_troupe::{Gather, Outgoing, StartError};
+use kafka_troupe::Gather;
+use kafka_troupe::error::StartError;
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe_actors::consumer_system::actions::Action as Click;
 
 use crate::harness::*;
 use crate::state::counter::Store;

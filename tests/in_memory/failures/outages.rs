@@ -1,7 +1,8 @@
 //! Permanent and transient errors, timeouts, and the recovery of a subscription without a policy.
 
 use anyhow::Context as _;
-use kafka_troupe::{MarkError as _, MarkedError};
+use kafka_troupe::MarkError as _;
+use kafka_troupe::error::MarkedError;
 
 use crate::handlers::{AtOnce, Atomically};
 use crate::harness::*;
@@ -232,7 +233,7 @@ fn a_set_policy_a_permanent_error_and_a_decode_error_leave_the_partition_stopped
                 Err::<(), _>(error("bad"))
             }
         };
-        let json = kafka_troupe::Json::<u32>::new();
+        let json = kafka_troupe::decoder::Json::<u32>::new();
         for (subscribed, attempts, called) in [
             (topic().on_failure(FailurePolicy::default()).handle_async(fail(HandlerError::from)), 11, 11),
             (topic().handle_async(fail(HandlerError::permanent)), 1, 1),

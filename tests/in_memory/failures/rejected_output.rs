@@ -1,6 +1,6 @@
 //! A consumer group and a share group treat a write that fails alike.
 
-use kafka_troupe::Outgoing;
+use kafka_troupe::producer::Outgoing;
 
 use crate::harness::*;
 

@@ -1,7 +1,8 @@
 //! Failed records that wait in retry topics.
 
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::TestRecord;
-use kafka_troupe::{LetterFormat, Origin, Outgoing, Output};
+use kafka_troupe::{LetterFormat, Origin, Output};
 
 use crate::exactly_once::transactions::HOURLY;
 use crate::harness::*;

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use kafka_troupe::actors::consumer_system::actions::{Action as Click, ActionError};
-use kafka_troupe::{Gather, Outgoing, SkipError};
+use kafka_troupe::Gather;
+use kafka_troupe::error::SkipError;
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe_actors::consumer_system::actions::{Action as Click, ActionError};
 
 use crate::harness::*;
 use crate::producing::progress::emitted;

@@ -3,7 +3,8 @@
 use std::num::ParseIntError;
 use std::sync::atomic::AtomicU32;
 
-use kafka_troupe::{DecodeError, Decoder};
+use kafka_troupe::decoder::Decoder;
+use kafka_troupe::error::DecodeError;
 
 use crate::harness::*;
 

@@ -230,8 +230,12 @@ fn a_missing_or_invalid_topic_node_does_not_affect_other_topics() {
             node.inspect(|node| cluster.zookeeper().put("/brokers/topics/broken", node.as_bytes()));
             let (builder, script) = (builder(cluster, "a", &[]), Script::default());
             let builder = match is_filter {
-                true => builder.handle_matching(TopicFilter::white_list(".*").unwrap(), 1, script.factory()),
-                false => builder.handle("broken", 1, script.factory()).handle("orders", 1, script.factory()),
+                true => builder.subscription(
+                    Subscription::matching(TopicFilter::white_list(".*").unwrap()).handle(script.factory()),
+                ),
+                false => builder
+                    .subscription(Subscription::topic("broken").handle(script.factory()))
+                    .subscription(Subscription::topic("orders").handle(script.factory())),
             };
             let handle = builder.start().await.unwrap();
             assert_eq!(script.seen.settled().await, named("old", 10));
@@ -291,7 +295,7 @@ fn a_topic_recreated_during_a_revocation_gets_no_final_commit() {
         until_promptly("it owns the partition", || owner(cluster, 0).is_some()).await;
         sleep(millis(300)).await;
         // this member sorts first, so it gets the partition
-        let builder = builder(cluster, "0", &[]).pull("orders", 1);
+        let builder = builder(cluster, "0", &[]).subscription(Subscription::topic("orders").pull());
         let second = actix::spawn(async move { builder.start().await.unwrap() });
         sleep(millis(300)).await;
         recreate(cluster, 20);

@@ -227,7 +227,8 @@ fn the_policy_applies_to_a_batch_that_always_panics() {
 #[test]
 fn an_anyhow_closure_names_the_failed_record_and_keeps_its_mark() {
     use anyhow::Context as _;
-    use kafka_troupe::{MarkError as _, MarkedError};
+    use kafka_troupe::MarkError as _;
+    use kafka_troupe::error::MarkedError;
 
     run(async |cluster| {
         produce_batch(cluster, &["1", "bad", "3"]);

@@ -66,7 +66,9 @@ fn unequal_partition_counts_are_reported_until_they_are_equal() {
         cluster.create_topic("retries", 5);
         let retrying =
             topic().on_failure(retry(0).retry_topics([("retries", secs(1))])).handle(recording().1);
-        let member = builder(cluster, "a", &[]).subscription(retrying).pull("payments", 1);
+        let member = builder(cluster, "a", &[])
+            .subscription(retrying)
+            .subscription(Subscription::topic("payments").pull());
         let member = member.co_partitioned(BOTH).start().await.unwrap();
         for (grown, expected) in [
             ("orders", "orders has 6, payments has 5"),
@@ -114,7 +116,12 @@ fn the_start_refuses_what_would_separate_the_topics() {
             (with(&[KIP_848, ("group.remote.assignor", "uniform")]), "remove group.remote.assignor"),
             (with(&[ZOOKEEPER, (STRATEGY, "roundrobin")]), "strategy=range"),
             (with(&[ZOOKEEPER, ("troupe.coordination", "bridge")]), "a bridge"),
-            (with(&[ZOOKEEPER]).pull("more", 1).co_partitioned(["orders", "more"]), "same number of streams"),
+            (
+                with(&[ZOOKEEPER])
+                    .subscription(Subscription::topic("more").pull())
+                    .co_partitioned(["orders", "more"]),
+                "same number of streams",
+            ),
             (with(&[]).co_partitioned(["orders", "more"]), "subscribe to more by name"),
             (with(&[]).co_partitioned(["orders", "orders"]), "at least two"),
         ] {

@@ -1,6 +1,7 @@
 //! Decoded and undecodable records.
 
-use kafka_troupe::{DecodeError, Decoder, Json, Protobuf, Utf8};
+use kafka_troupe::decoder::{Decoder, Json, Protobuf, Utf8};
+use kafka_troupe::error::DecodeError;
 use kafka_troupe_proto::schemas::dead_letter::v1::Header;
 use prost::Message as _;
 

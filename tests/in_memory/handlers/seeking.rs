@@ -34,7 +34,7 @@ async fn error(stream: &mut KafkaStream) -> ConsumeError {
 }
 
 async fn unreadable(handle: &ConsumerHandle) -> Vec<UnreadablePartition> {
-    handle.metrics().await.unwrap().streams.remove(0).unreadable
+    handle.status().await.unwrap().snapshot.streams.remove(0).unreadable
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_seek_by_time_finds_the_first_record_since_then_or_the_log_end() {
         for time in [1000, 2000, 3000] {
             cluster.produce("orders", TestRecord::value(time.to_string()).timestamp(time));
         }
-        let config = cluster.config("g").auto_offset_reset(kafka_troupe::OffsetReset::Largest);
+        let config = cluster.config("g").auto_offset_reset(kafka_troupe::config::OffsetReset::Largest);
         let (handle, mut stream) = pull_from(cluster.builder(config.build().unwrap()), "orders").await;
         until("the partition has a position", || committed(cluster, 0).is_some()).await;
         let seek = async |topic, time| handle.seek_to_time(topic, 0, UNIX_EPOCH + millis(time)).await;
@@ -278,7 +278,7 @@ fn a_seek_is_atomic_during_a_rebalance() {
 async fn is_sought_before_it_moves(cluster: &TestCluster, delay: u64) -> bool {
     let (first, stream) = having_read_three_slowly(cluster, "b").await;
     // this member sorts first, so it gets the partition
-    let builder = builder(cluster, "a", &[]).pull("orders", 1);
+    let builder = builder(cluster, "a", &[]).subscription(Subscription::topic("orders").pull());
     let second = actix::spawn(async move { builder.start().await.unwrap() });
     sleep(millis(delay)).await;
     let sought = first.seek("orders", 0, 1).await;
@@ -317,7 +317,7 @@ fn a_corrupt_batch_header_is_reported_and_a_seek_skips_it() {
             assert_eq!(take(&mut stream, 2).await, ["0", "1"]);
             stream.ack();
             assert!(timeout(secs(10), stream.next()).await.is_err(), "{spoilt:?}");
-            let waiting = handle.metrics().await.unwrap().waiting;
+            let waiting = handle.status().await.unwrap().snapshot.waiting;
             let why = waiting.first().map(|it| it.why.clone()).unwrap_or_default();
             assert!(why.contains("fetch at offset 2"), "{spoilt:?}: {waiting:?}");
             handle.seek("orders", 0, 4).await.unwrap();

@@ -4,17 +4,18 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::SystemTime;
 
-use kafka_troupe::actors::admin::{
+use kafka_troupe::avro::Registry;
+use kafka_troupe::config::ProducerConfig;
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::producer::{Outgoing, Producer};
+use kafka_troupe::pull::DecodedStream;
+use kafka_troupe::{ConsumerConfig, Flush, Table, TableBuilder, metrics};
+use kafka_troupe_actors::admin::{
     GroupMove, KafkaAdmin, NewTopic, PartitionReadOptions, PartitionReader, StartAt, ZooKeeperAdmin,
 };
-use kafka_troupe::actors::broker_connection::ConnectOptions;
-use kafka_troupe::actors::consumer_system::actions::Action;
-use kafka_troupe::actors::zookeeper::ZkConnector;
-use kafka_troupe::avro::Registry;
-use kafka_troupe::{
-    ConsumerConfig, DecodedStream, Flush, Outgoing, Producer, ProducerConfig, Table, TableBuilder, Utf8,
-    metrics,
-};
+use kafka_troupe_actors::broker_connection::ConnectOptions;
+use kafka_troupe_actors::consumer_system::actions::Action;
+use kafka_troupe_actors::zookeeper::ZkConnector;
 
 use crate::harness::*;
 
@@ -55,8 +56,6 @@ mod calls {
             any::<Builder>().spawn();
             member.joined();
             member.status();
-            member.metrics();
-            member.details();
             member.health();
             member.group();
             member.output();

@@ -19,7 +19,8 @@ fn a_topic_created_during_a_shutdown_does_not_delay_it() {
     run_timed(async |cluster| {
         for moment in 0..60u64 {
             let slow = Script::always(Action::Sleep(millis(30)));
-            let builder = builder(cluster, "a", &[]).handle_matching(all(), 2, slow.factory());
+            let builder = builder(cluster, "a", &[])
+                .subscription(Subscription::matching(all()).streams(2).handle(slow.factory()));
             let handle = builder.start().await.unwrap();
             produce(cluster, &["record"]);
             let name = format!("new-{moment}");
@@ -50,7 +51,11 @@ fn a_shutdown_without_zookeeper_returns_in_bounded_time() {
     run_timed(async |cluster| {
         for moment in 0..40u64 {
             let name = format!("m{moment}");
-            let handle = builder(cluster, &name, &[]).pull("orders", 1).start().await.unwrap();
+            let handle = builder(cluster, &name, &[])
+                .subscription(Subscription::topic("orders").pull())
+                .start()
+                .await
+                .unwrap();
             let other = format!("/consumers/g/ids/g_other-{moment}");
             sleep(millis(500)).await;
             // trigger a rebalance, then disconnect
@@ -79,7 +84,11 @@ fn every_wildcard_stream_ends_exactly_once() {
             cluster.create_topic(topic, 2);
             cluster.produce(topic, "record");
         }
-        let pulling = builder(cluster, "p", &[]).pull_matching(all(), 2).start().await.unwrap();
+        let pulling = builder(cluster, "p", &[])
+            .subscription(Subscription::matching(all()).streams(2).pull())
+            .start()
+            .await
+            .unwrap();
         let waiting = pulling.matching_streams().into_iter().map(|mut stream| {
             actix::spawn(async move {
                 while stream.next().await.is_some() {}
@@ -91,10 +100,15 @@ fn every_wildcard_stream_ends_exactly_once() {
         let waiting: Vec<_> = waiting.collect();
         // a filter that matches nothing, too
         let none = TopicFilter::white_list("no-such").unwrap();
-        let idle = builder(cluster, "i", &[]).pull_matching(none, 1).start().await.unwrap();
+        let idle = builder(cluster, "i", &[])
+            .subscription(Subscription::matching(none).pull())
+            .start()
+            .await
+            .unwrap();
         let mut idle_stream = idle.matching_streams().remove(0);
         let slow = Script::always(Action::Sleep(millis(30)));
-        let builder = builder(cluster, "h", &[]).handle_matching(all(), 2, slow.factory());
+        let builder = builder(cluster, "h", &[])
+            .subscription(Subscription::matching(all()).streams(2).handle(slow.factory()));
         let handling = builder.start().await.unwrap();
         sleep(secs(3)).await;
         for member in [pulling, idle, handling] {
@@ -209,7 +223,11 @@ fn the_default_shutdown_timeout_leaves_handlers_their_whole_drain_timeout() {
             produce(cluster, &["record"]);
             slow.seen.reaches(1).await;
             if is_running_already {
-                handle.address().send(kafka_troupe::Shutdown { within: None, why: "a test" }).await.unwrap();
+                handle
+                    .address()
+                    .send(kafka_troupe::messages::Shutdown { within: None, why: "a test" })
+                    .await
+                    .unwrap();
                 sleep(millis(10)).await;
             }
             assert_eq!(handle.shutdown_within(handle.config().shutdown_timeout).await.cut_off, [""; 0]);

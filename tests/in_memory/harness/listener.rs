@@ -1,6 +1,6 @@
 //! A rebalance listener that is made from a closure.
 
-use kafka_troupe::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
+use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
 
 use super::*;
 

@@ -19,17 +19,19 @@ pub use std::time::Duration;
 
 pub use actix::prelude::*;
 pub use futures_util::StreamExt as _;
-use kafka_troupe::actors::chaos::CrashChild;
-pub use kafka_troupe::actors::testkit::{Fate, RequestSeen};
-pub use kafka_troupe::proto::kafka::frame::ApiKey;
-use kafka_troupe::proto::kafka::records::NewRecord;
-use kafka_troupe::proto::schemas::status::v1::{ActorStatus, HaltedPartition};
+pub use kafka_troupe::error::CommitError;
+pub use kafka_troupe::pull::KafkaStream;
+pub use kafka_troupe::status::{FaultKind, Health, StatusSnapshot};
 pub use kafka_troupe::testkit::{ErrorCode, Generation, TestCluster, TestGroup};
 pub use kafka_troupe::{
-    Attach, Builder, CommitError, ConsumerHandle, FailurePolicy, FaultKind, HandlerError, HandlerResult,
-    Health, InFlight, KafkaStream, Record, RecordBatch, StatusSnapshot, Subscribed, Subscription, Then,
-    TopicFilter, TopicPartition,
+    Attach, Builder, ConsumerHandle, FailurePolicy, HandlerError, HandlerResult, InFlight, Record,
+    RecordBatch, Subscribed, Subscription, Then, TopicFilter, TopicPartition,
 };
+use kafka_troupe_actors::chaos::CrashChild;
+pub use kafka_troupe_actors::testkit::{Fate, RequestSeen};
+pub use kafka_troupe_proto::kafka::frame::ApiKey;
+use kafka_troupe_proto::kafka::records::NewRecord;
+use kafka_troupe_proto::schemas::status::v1::{ActorStatus, HaltedPartition};
 pub use tokio::time::{Instant, sleep, timeout};
 pub use troupe_ways::{Concurrency, Consumer, Group, Method, Way, ZooKeeperSetup};
 
@@ -158,7 +160,7 @@ pub async fn pull(cluster: &TestCluster, properties: &[Property<'_>]) -> (Consum
 }
 
 pub async fn pull_from(builder: Builder, topic: &str) -> (ConsumerHandle, KafkaStream) {
-    let handle = builder.pull(topic, 1).start().await.unwrap();
+    let handle = builder.subscription(Subscription::topic(topic).pull()).start().await.unwrap();
     let stream = handle.streams(topic).remove(0);
     (handle, stream)
 }
@@ -187,11 +189,11 @@ pub async fn take(stream: &mut KafkaStream, count: usize) -> Vec<String> {
 }
 
 pub async fn status(handle: &ConsumerHandle) -> StatusSnapshot {
-    handle.metrics().await.unwrap()
+    handle.status().await.unwrap().snapshot
 }
 
-/// Asserts that the member and its added ones fail with exactly these kinds of fault, and that the snapshot alone gives the same
-/// sentences.
+/// Asserts that the member and its added ones fail with exactly these kinds of fault, and that
+/// the snapshot has the same health.
 pub async fn assert_kinds(handle: &ConsumerHandle, kinds: &[FaultKind]) {
     let status = handle.status().await.unwrap();
     let faults = Vec::from_iter(status.members().into_iter().flat_map(|member| &member.faults));

@@ -5,10 +5,11 @@ mod table;
 
 use std::collections::BTreeSet;
 
+use kafka_troupe::config::{ConsumerConfigBuilder, ProducerConfig};
+use kafka_troupe::error::StartError;
+use kafka_troupe::producer::Producer;
 use kafka_troupe::testkit::TestRecord;
-use kafka_troupe::{
-    ConsumerConfig, ConsumerConfigBuilder, Producer, ProducerConfig, StartError, TableBuilder,
-};
+use kafka_troupe::{ConsumerConfig, TableBuilder};
 
 use crate::harness::*;
 

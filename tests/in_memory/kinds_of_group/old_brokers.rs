@@ -1,12 +1,12 @@
 //! Single faults of brokers before Kafka 0.11.
 
-use kafka_troupe::actors::consumer_system::actions::Action as Operation;
+use kafka_troupe_actors::consumer_system::actions::Action as Operation;
 
 use super::{KAFKA_0_8_2, cluster_of};
 use crate::harness::*;
 
 const SMALL_FETCHES: [Property; 2] =
-    [("fetch.message.max.bytes", "1024"), ("troupe.fetch.message.max.bytes.limit", "2048")];
+    [("fetch.message.max.bytes", "1024"), ("troupe.decompressed.batch.max.bytes", "2048")];
 
 const NO_HEADERS: &str = "the broker has no record headers";
 
@@ -81,7 +81,7 @@ fn an_oversized_message_ends_a_job() {
         let error = member.job().within(secs(120)).run().await.unwrap_err();
         assert_mentions(
             &error.to_string(),
-            &["orders-0 cannot be finished", "exceeds fetch.message.max.bytes"],
+            &["orders-0 cannot be finished", "exceeds troupe.decompressed.batch.max.bytes"],
         );
         assert_eq!(committed(cluster, 0), Some(1));
     });
@@ -98,7 +98,10 @@ fn an_oversized_message_can_be_skipped_as_its_fault_advises() {
             sleep(secs(30)).await;
 
             let why = status(&member).await.partitions.remove(0).unfetched;
-            assert_mentions(&why, &["exceeds fetch.message.max.bytes", "call skip(\"orders\", 0, 1)"]);
+            assert_mentions(
+                &why,
+                &["exceeds troupe.decompressed.batch.max.bytes", "call skip(\"orders\", 0, 1)"],
+            );
             assert_kinds(&member, &[FaultKind::BatchTooLarge]).await;
             if by_operator {
                 member.act(orders(0), Operation::Skip(1, 2)).await.unwrap();

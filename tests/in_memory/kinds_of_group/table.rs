@@ -5,14 +5,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe::actors::consumer_system::actions::Action;
+use kafka_troupe::config::{ConsumerConfigBuilder, ProducerConfig};
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::error::StartError;
+use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
+use kafka_troupe::producer::{Outgoing, Producer};
 use kafka_troupe::state::{Changelog, Timer};
 use kafka_troupe::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, Builder, ConsumerConfig, ConsumerConfigBuilder,
-    ConsumerHandle, FailurePolicy, Flush, HandlerResult, LetterFormat, Outgoing, OwnershipLost, Producer,
-    ProducerConfig, Record, StartError, Subscription, Table, TableBuilder, Then, TopicFilter, TopicPartition,
-    Utf8,
+    Builder, ConsumerConfig, ConsumerHandle, FailurePolicy, Flush, HandlerResult, LetterFormat, Record,
+    Subscription, Table, TableBuilder, Then, TopicFilter, TopicPartition,
 };
+use kafka_troupe_actors::consumer_system::actions::Action;
 use tokio::time::{Instant, sleep};
 
 const VALUES: [&str; 3] = ["first", "bad", "last"];
@@ -254,13 +257,7 @@ impl Cell {
         // Only a commit that includes the changelog's mark can move the offset.
         let end = VALUES.len() as i64;
         self.until(async || {
-            member
-                .metrics()
-                .await
-                .unwrap()
-                .partitions
-                .iter()
-                .any(|partition| partition.committed == Some(end))
+            member.status().await.unwrap().partitions.iter().any(|partition| partition.committed == Some(end))
         })
         .await;
         member.shutdown().await;

@@ -1,7 +1,7 @@
 //! The duration, errors and retries of handler calls, and the lag in seconds.
 
-use kafka_troupe::HandlerStatus;
-use kafka_troupe::proto::kafka::records::NewRecord;
+use kafka_troupe::status::HandlerStatus;
+use kafka_troupe_proto::kafka::records::NewRecord;
 
 use crate::harness::*;
 

@@ -8,7 +8,7 @@ const UNTIL_REPORTED: Duration = secs(25);
 
 /// The end offset of each partition, as the status shows it.
 async fn ends(handle: &ConsumerHandle) -> Vec<i64> {
-    let partitions = handle.metrics().await.unwrap().partitions;
+    let partitions = handle.status().await.unwrap().snapshot.partitions;
     partitions.iter().map(|it| it.acked + it.lag.expect("a lag")).collect()
 }
 
@@ -41,7 +41,7 @@ fn lag_stays_fresh_for_backlogged_paused_and_stopped_partitions() {
                     [0, 1, 2].map(|partition| cluster.brokers().append(&orders(partition), &["more"]));
                 sleep(MAX_AGE).await;
                 assert_eq!(ends(&handle).await, appended, "{generation:?}");
-                let partitions = handle.metrics().await.unwrap().partitions;
+                let partitions = handle.status().await.unwrap().snapshot.partitions;
                 assert!(partitions.iter().all(|it| it.unfetched.is_empty()), "{partitions:?}");
             }
             handle.shutdown().await;
@@ -140,11 +140,13 @@ fn a_long_fetch_wait_and_an_expired_lease_are_not_stalls() {
     for properties in [long_wait, long_session] {
         run_timed(async |cluster| {
             let (log, _logging) = Log::begin();
-            let handle = builder(cluster, "a", &properties).pull("orders", 1).start().await.unwrap();
+            let handle =
+                builder(cluster, "a", &properties).subscription(topic().pull()).start().await.unwrap();
             sleep(secs(1)).await;
             if properties == long_session {
                 cluster.zookeeper().cut_off(cluster.zookeeper().sessions_of("a")[0]);
-                until_promptly("the lease expires", || !cluster.brokers().owned("g")[0].is_leased()).await;
+                until_promptly("the lease expires", || !cluster.brokers().owned("g")[0].gate.is_leased())
+                    .await;
             }
             produce(cluster, &["waiting"]);
             sleep(MAX_AGE).await;

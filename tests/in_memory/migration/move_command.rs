@@ -1,11 +1,11 @@
 //! The admin client on a moving group. Most tests write the bridges' nodes, to control when each one acknowledges.
 
-use kafka_troupe::actors::broker_connection::{ConnectOptions, Transport};
 use kafka_troupe::admin::{
     AdminError, GroupMove, KafkaAdmin, MovePlan, MoveStage, MoveStep, MoveTarget, ZooKeeperAdmin,
 };
-use kafka_troupe::proto::config::ServerAddress;
-use kafka_troupe::proto::group::verify::{ReasonKind, verify};
+use kafka_troupe_actors::broker_connection::{ConnectOptions, Transport};
+use kafka_troupe_proto::config::ServerAddress;
+use kafka_troupe_proto::group::verify::{ReasonKind, verify};
 
 use crate::harness::*;
 
@@ -153,7 +153,7 @@ fn a_bridge_reports_its_membership_both_leases_and_the_members_without_zookeeper
         let (bridge, _stream) = pull(cluster, &properties).await;
         let state = async || {
             sleep(secs(10)).await;
-            (bridge.health().await, bridge.details().await.unwrap().remove(0).membership.unwrap().state)
+            (bridge.health().await, bridge.status().await.unwrap().membership.unwrap().state)
         };
         assert_eq!(state().await, (Health::Healthy, "idle"));
         admin.move_to(MoveTarget::Kafka).await.unwrap();

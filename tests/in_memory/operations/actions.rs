@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kafka_troupe::actors::consumer_system::actions::{Action as Click, ActionError};
-use kafka_troupe::{AckToken, Decoder, SkipError};
+use kafka_troupe::decoder::Decoder;
+use kafka_troupe::error::SkipError;
+use kafka_troupe::pull::AckToken;
+use kafka_troupe_actors::consumer_system::actions::{Action as Click, ActionError};
 
 use crate::harness::*;
 use crate::state::counter::Store;

@@ -1,7 +1,8 @@
 //! A table: each shipped alert in each kind of group. A cell causes the alert's event, and reads the series of its rule.
 
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::state::{Changelog, State, Timer};
-use kafka_troupe::{Flush, Outgoing, Output, metrics};
+use kafka_troupe::{Flush, Output, metrics};
 
 use crate::harness::*;
 use crate::kinds_of_group::{cluster_of, columns};

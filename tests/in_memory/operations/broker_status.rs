@@ -1,7 +1,7 @@
 //! Status, health, metrics and the group view of members without ZooKeeper.
 
-use kafka_troupe::GroupMembership;
-use kafka_troupe::metrics::{emit, emit_details, emit_status, scrape};
+use kafka_troupe::metrics::{emit_status, scrape};
+use kafka_troupe::status::GroupMembership;
 
 use crate::harness::*;
 
@@ -138,36 +138,24 @@ fn the_brokers_tell_a_compacted_tail_from_a_stall() {
 }
 
 #[test]
-fn the_released_status_calls_return_the_parts_of_the_status() {
-    fn recorded(emit: impl FnOnce()) -> Vec<String> {
-        let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
-        metrics::with_local_recorder(&recorder, emit);
-        let mut lines = Vec::from_iter(recorder.handle().render().lines().map(str::to_owned));
-        lines.sort();
-        lines
-    }
+fn the_status_and_its_series_include_nested_members() {
     under_both_protocols(async |cluster, _| {
         let (member, _stream) = join(cluster, "a", "orders").await;
-        let added = member.subscribe().pull("orders", 1).start().await.unwrap();
-        let _nested = added.subscribe().pull("orders", 1).start().await.unwrap();
-        // between the timers of commits and fetches, so that the calls see the same state
-        sleep(Duration::from_millis(62_337)).await;
-        let (status, details) = (member.status().await.unwrap(), member.details().await.unwrap());
-        let snapshot = member.metrics().await.unwrap();
+        let added =
+            member.subscribe().subscription(Subscription::topic("orders").pull()).start().await.unwrap();
+        let _nested =
+            added.subscribe().subscription(Subscription::topic("orders").pull()).start().await.unwrap();
+        sleep(secs(60)).await;
+        let status = member.status().await.unwrap();
+        let snapshot = &status.snapshot;
 
-        let ids = [&snapshot, &snapshot.added[0], &snapshot.added[0].added[0]].map(|it| &it.consumer_id);
+        let ids = [snapshot, &snapshot.added[0], &snapshot.added[0].added[0]].map(|it| &it.consumer_id);
         assert_eq!(Vec::from_iter(status.members().iter().map(|it| &it.consumer_id)), ids);
-        assert_eq!(Vec::from_iter(details.iter().map(|it| &it.consumer_id)), ids);
-        assert_eq!(status.partitions, snapshot.partitions);
         assert_eq!(status.snapshot.added[0], status.added[0].snapshot);
 
-        let whole = recorded(|| emit_status(&status));
-        assert_eq!(whole.iter().filter(|it| it.starts_with("troupe_group_member_info{")).count(), 3);
-        let in_parts = recorded(|| {
-            emit(&status.snapshot);
-            emit_details(&details);
-        });
-        assert_eq!(whole, in_parts);
+        let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, || emit_status(&status));
+        assert_eq!(recorder.handle().render().matches("\ntroupe_group_member_info{").count(), 3);
     });
 }
 
@@ -182,7 +170,11 @@ fn a_view_that_is_read_during_the_first_join_knows_the_member_as_its_own() {
                     if api == describe { Fate::ApplyLate(millis(900)) } else { Fate::RespondLate(millis(20)) }
                 };
                 cluster.brokers().set_script(move |it| fate(it.api));
-                let member = builder(cluster, "a", &[]).pull("orders", 1).spawn().await.unwrap();
+                let member = builder(cluster, "a", &[])
+                    .subscription(Subscription::topic("orders").pull())
+                    .spawn()
+                    .await
+                    .unwrap();
                 sleep(millis(delay)).await;
                 let Ok(view) = member.group().await else { return };
                 assert!(view.members.iter().all(|it| it.is_own), "after {delay} ms: {view:?}");

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kafka_troupe::actors::{ConnectOptions, Transport};
 use kafka_troupe::admin::{KafkaAdmin, StartAt};
-use kafka_troupe::proto::LATEST;
-use kafka_troupe::proto::config::ServerAddress;
+use kafka_troupe_actors::{ConnectOptions, Transport};
+use kafka_troupe_proto::LATEST;
+use kafka_troupe_proto::config::ServerAddress;
 
 use crate::harness::*;
 
@@ -247,7 +247,7 @@ fn spare_bytes_at_the_end_of_every_response_are_ignored() {
         cluster.brokers().set_script(|_| Fate::Pad(1));
         let ((member, mut stream), producer) = (pull(cluster, &[]).await, cluster.producer().await);
         for value in ["first", "second"] {
-            producer.send(kafka_troupe::Outgoing::to("orders").value(value)).await.unwrap();
+            producer.send(kafka_troupe::producer::Outgoing::to("orders").value(value)).await.unwrap();
             assert_eq!(next(&mut stream).await, value);
         }
         stream.ack();

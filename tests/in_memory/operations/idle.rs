@@ -21,7 +21,7 @@ fn two_hundred_chunks_at_once_for_one_stream_are_all_handled() {
         let script = Script::always(Action::Block);
         let handle = start(cluster, &[], topic().handle(script.factory())).await;
         sleep(secs(5)).await;
-        let stream = handle.metrics().await.unwrap().streams.remove(0);
+        let stream = handle.status().await.unwrap().snapshot.streams.remove(0);
         assert!(stream.chunks > 100, "they came in a burst: {stream:?}");
         script.unblock();
         assert_eq!(std::collections::BTreeSet::from_iter(script.done.take(200).await).len(), 200);
@@ -65,7 +65,7 @@ fn full_queues_cost_only_lag_requests_and_fetching_resumes_promptly() {
         let (requests, dials) = asked_in_a_minute(cluster).await;
         // end offsets every 4 s, and two leader lookups of two requests each
         assert!(requests <= 15 + 4 && dials <= 2, "{requests} requests and {dials} dials in a minute");
-        for stream in handle.metrics().await.unwrap().streams {
+        for stream in handle.status().await.unwrap().snapshot.streams {
             let most = 2 * 2 * 20_100;
             assert!(stream.queued_chunks <= 4 && stream.queued_bytes <= most, "{stream:?}");
         }

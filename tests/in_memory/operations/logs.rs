@@ -82,7 +82,7 @@ fn an_outage_of_the_brokers_or_of_writes_logs_fewer_than_20_lines_a_minute() {
                 let out = builder.output();
                 let copy = async move |it: Record| {
                     sleep(millis(500)).await;
-                    out.emit(&it, kafka_troupe::Outgoing::to("invoices").value("copy"))
+                    out.emit(&it, kafka_troupe::producer::Outgoing::to("invoices").value("copy"))
                 };
                 let _member =
                     builder.subscription(wide(cluster, 24).handle_async(copy)).start().await.unwrap();
@@ -125,31 +125,4 @@ fn brokers_without_topic_ids_or_leader_epochs_are_named_once() {
             },
         );
     }
-}
-
-/// Applications filter the log by target, so a line keeps the target of its release when its code moves.
-#[test]
-fn warnings_keep_the_targets_of_their_release() {
-    run(async |cluster| {
-        let (log, _logging) = Log::begin();
-        let script = Script::on("0", Action::Block);
-        produce(cluster, &["0", "1"]);
-
-        let policy = retry(1).then(Then::DeadLetter("missing".into()));
-        let (member, seen) = scripted(cluster, policy, &script).await;
-        assert_eq!(seen.next().await, "0");
-        sleep(secs(32)).await;
-        member.seek_exactly("orders", 0, 2).await.unwrap();
-
-        for (module, message) in [
-            ("named_topics", "the dead-letter topic does not exist"),
-            ("stuck", "handler is stuck on a record"),
-            ("skipping", "timed out waiting for the handler"),
-            ("seeking", "position set"),
-        ] {
-            let line = log.lines().find(|line| line.contains(message)).expect(message);
-            let target = format!(" kafka_troupe_actors::system::consumer_system::{module}: ");
-            assert!(line.contains(&target), "{line}");
-        }
-    });
 }

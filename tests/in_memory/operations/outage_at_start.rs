@@ -1,6 +1,7 @@
 //! A member that starts while no server responds.
 
-use kafka_troupe::actors::zookeeper::{ConnectSpec, EventSink, ZkClient, ZkConnector, ZkError, ZkFuture};
+use kafka_troupe::error::StartError;
+use kafka_troupe_actors::zookeeper::{ConnectSpec, EventSink, ZkClient, ZkConnector, ZkError, ZkFuture};
 
 use crate::harness::*;
 
@@ -8,7 +9,7 @@ const OUTAGE: Duration = secs(100);
 
 /// Spawns a member, and calls `recover` after the [`OUTAGE`].
 async fn assert_outlasts(cluster: &TestCluster, member: Builder, recover: impl FnOnce()) {
-    let member = member.pull("orders", 1).spawn().await.unwrap();
+    let member = member.subscription(topic().pull()).spawn().await.unwrap();
     sleep(OUTAGE).await;
     let health = member.health().await;
     assert!(health.is_live() && !health.is_ready(), "{health:?}");
@@ -31,7 +32,7 @@ fn a_spawned_member_waits_for_the_brokers_unless_its_join_is_awaited() {
             async |cluster| {
                 cluster.stop_broker(0);
                 let member = |id| builder(cluster, id, &[property]);
-                let awaited = member("awaited").pull("orders", 1).spawn().await.unwrap();
+                let awaited = member("awaited").subscription(topic().pull()).spawn().await.unwrap();
                 let error = timeout(PATIENCE, awaited.joined()).await.unwrap().unwrap_err();
                 assert_mentions(&error.to_string(), &["bootstrap.servers"]);
 
@@ -39,7 +40,11 @@ fn a_spawned_member_waits_for_the_brokers_unless_its_join_is_awaited() {
                 let beginning =
                     if has_group { "could not join the group: " } else { "could not start the member: " };
                 assert!(error.to_string().starts_with(beginning), "{error}");
-                assert!(matches!(error, kafka_troupe::StartError::Group(_)), "{error:?}");
+                match error {
+                    StartError::Group(_) => assert!(has_group),
+                    StartError::WithoutGroup(_) => assert!(!has_group),
+                    other => panic!("{other:?}"),
+                }
 
                 assert_outlasts(cluster, member("a"), || cluster.start_broker(0)).await;
             },
@@ -72,7 +77,7 @@ fn a_spawned_member_waits_for_zookeeper_unless_that_refuses_it() {
     run(async |cluster| {
         let failing = |why| Arc::new(Unavailable { cluster: cluster.clone(), why, is_back: false.into() });
         let refused = builder(cluster, "b", &[]).connector(failing("the server requires authentication"));
-        let refused = refused.pull("orders", 1).spawn().await.unwrap();
+        let refused = refused.subscription(topic().pull()).spawn().await.unwrap();
         until_async("the member ends", async || !refused.health().await.is_live()).await;
         let zookeeper = failing("no session within 6s");
         let member = builder(cluster, "a", &[]).connector(zookeeper.clone());

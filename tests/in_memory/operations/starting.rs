@@ -7,7 +7,7 @@ fn a_start_that_is_dropped_leaves_no_member_behind() {
     run(async |cluster| {
         cluster.zookeeper().set_pace(Arc::new(|| millis(100)));
         for delay in [1, 150, 250] {
-            let start = builder(cluster, "a", &[]).pull("orders", 1).start();
+            let start = builder(cluster, "a", &[]).subscription(topic().pull()).start();
             assert!(timeout(millis(delay), start).await.is_err(), "it takes longer than that");
             sleep(secs(60)).await;
             assert_eq!(cluster.zookeeper().sessions_of("a"), [0; 0], "after {delay} ms");
@@ -28,7 +28,7 @@ fn a_member_logs_the_warnings_that_build_could_not_return() {
             (misspelled.clone().build().unwrap(), misspelled.build_with_report().unwrap().config);
         assert_eq!(built, reported);
         for config in [built, reported] {
-            cluster.builder(config).pull("orders", 1).start().await.unwrap().shutdown().await;
+            cluster.builder(config).subscription(topic().pull()).start().await.unwrap().shutdown().await;
         }
         let warnings: Vec<_> =
             log.lines().filter(|line| line.contains("did you mean session.timeout.ms?")).collect();
@@ -41,7 +41,7 @@ fn a_member_logs_the_warnings_that_build_could_not_return() {
 fn a_spawned_member_is_not_ready_before_it_is_registered() {
     run_timed(async |cluster| {
         cluster.zookeeper().set_pace(Arc::new(|| millis(100)));
-        let member = builder(cluster, "a", &[]).pull("orders", 1).spawn().await.unwrap();
+        let member = builder(cluster, "a", &[]).subscription(topic().pull()).spawn().await.unwrap();
         while group(cluster).members().is_empty() {
             assert_eq!(member.health().await, Health::Suspended);
             sleep(millis(10)).await;
@@ -55,7 +55,7 @@ fn a_spawned_member_is_not_ready_before_it_is_registered() {
 const HASTY: &[Property] = &[("rebalance.backoff.ms", "500"), ("rebalance.max.retries", "4")];
 
 async fn failing(handle: &ConsumerHandle) -> String {
-    handle.metrics().await.unwrap().failing
+    handle.status().await.unwrap().snapshot.failing
 }
 
 /// Waits until the member starts or stops failing, and returns how long that took.
@@ -78,7 +78,9 @@ fn a_partition_that_cannot_start_is_reported_once_per_outage() {
         produce(cluster, &["0"]);
         cluster.create_topic("more", 1);
         cluster.produce("more", "1");
-        let both = builder(cluster, "a", HASTY).pull("orders", 1).pull("more", 1);
+        let both = builder(cluster, "a", HASTY)
+            .subscription(topic().pull())
+            .subscription(Subscription::topic("more").pull());
         let handle = both.start().await.unwrap();
         assert_eq!(next(&mut handle.streams("more").remove(0)).await, "1", "other partitions continue");
         let took = wait_for_failing(&handle, true).await;
@@ -90,7 +92,7 @@ fn a_partition_that_cannot_start_is_reported_once_per_outage() {
         }
         assert_eq!(reports(), 1);
         // this member sorts first, so it gets the partition
-        let other = builder(cluster, "0", HASTY).pull("orders", 1).start().await.unwrap();
+        let other = builder(cluster, "0", HASTY).subscription(topic().pull()).start().await.unwrap();
         wait_for_failing(&handle, false).await;
         other.shutdown().await;
         let took = wait_for_failing(&handle, true).await;
@@ -109,7 +111,12 @@ fn an_added_subscription_is_a_second_member_that_can_be_shut_down_alone() {
     run(async |cluster| {
         cluster.create_topic("orders", 2);
         let (first, _stream) = pull(cluster, &[]).await;
-        let add = || first.subscribe().pull_matching(TopicFilter::white_list("ord.*").unwrap(), 1).start();
+        let add = || {
+            first
+                .subscribe()
+                .subscription(Subscription::matching(TopicFilter::white_list("ord.*").unwrap()).pull())
+                .start()
+        };
         let registration = |id| cluster.zookeeper().node(&format!("/consumers/g/ids/{id}")).unwrap().data;
         for id in ["g_a.1", "g_a.2"] {
             let added = add().await.unwrap();
@@ -132,7 +139,7 @@ fn an_added_subscription_is_a_second_member_that_can_be_shut_down_alone() {
         }
         let added = add().await.unwrap();
         first.shutdown().await;
-        assert!(added.metrics().await.is_err() && group(cluster).members().is_empty());
+        assert!(added.status().await.is_err() && group(cluster).members().is_empty());
         let late = add().await.err().unwrap();
         assert!(late.to_string().starts_with("could not join the group: "), "{late}");
     });
@@ -148,7 +155,7 @@ fn a_handler_reaches_its_member_and_an_output_that_nobody_asked_for_before_the_s
         assert_mentions(&pending.get().unwrap_err().to_string(), &["start or spawn"]);
         let subscribed = topic().handle_async(async move |record| {
             let member = pending.get()?;
-            member.output().await?.emit(&record, kafka_troupe::Outgoing::to("invoices"))?;
+            member.output().await?.emit(&record, kafka_troupe::producer::Outgoing::to("invoices"))?;
             member.pause([orders(0)]).await?;
             anyhow::Ok(())
         });

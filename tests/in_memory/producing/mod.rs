@@ -6,8 +6,10 @@ mod producer;
 pub mod progress;
 mod refusals;
 
+use kafka_troupe::Output;
+use kafka_troupe::error::OutputProblem;
+use kafka_troupe::producer::{Outgoing, Partitioner};
 use kafka_troupe::testkit::TestRecord;
-use kafka_troupe::{Outgoing, Output, OutputProblem, Partitioner};
 
 use crate::harness::*;
 
@@ -119,7 +121,8 @@ fn output_lingers_until_an_input_partition_has_emitted_enough() {
 fn a_send_that_cannot_succeed_names_the_cause_promptly() {
     run_pipeline(async |cluster| {
         for (key, cure) in [("compression.type", "zstd"), ("partitioner", "consistent_random")] {
-            let builder = builder(cluster, "a", &[(key, "x")]).pull("orders", 1);
+            let builder =
+                builder(cluster, "a", &[(key, "x")]).subscription(Subscription::topic("orders").pull());
             let early = builder.output().send(Outgoing::to(OUT)).await;
             assert_eq!(early.unwrap_err().problem, OutputProblem::NotRunning);
             assert_mentions(&builder.start().await.unwrap_err().to_string(), &[key, "\"x\"", cure]);

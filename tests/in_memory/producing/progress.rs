@@ -3,7 +3,8 @@
 use std::sync::Mutex;
 use std::sync::atomic::AtomicUsize;
 
-use kafka_troupe::{Flush, PartitionClaim, SkipError};
+use kafka_troupe::error::SkipError;
+use kafka_troupe::{Flush, PartitionClaim};
 
 use super::*;
 use crate::exactly_once::transactions::{HOURLY, ON, run_exactly_once};

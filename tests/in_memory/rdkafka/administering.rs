@@ -1,6 +1,6 @@
 //! The rows about topics and brokers.
 
-use kafka_troupe::actors::admin::NewTopic;
+use kafka_troupe_actors::admin::NewTopic;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! The rows about consumers.
 
-use kafka_troupe::Utf8;
+use kafka_troupe::decoder::Utf8;
 use kafka_troupe::testkit::TestRecord;
 
 use super::*;

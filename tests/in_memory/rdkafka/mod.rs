@@ -8,7 +8,8 @@ mod topic_admin;
 
 use std::collections::BTreeSet;
 
-use kafka_troupe::{Outgoing, Output};
+use kafka_troupe::Output;
+use kafka_troupe::producer::Outgoing;
 
 use crate::harness::*;
 

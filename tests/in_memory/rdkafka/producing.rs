@@ -1,7 +1,8 @@
 //! The rows about producers and transactions.
 
+use kafka_troupe::error::OutputProblem;
+use kafka_troupe::producer::{Delivery, Producer};
 use kafka_troupe::testkit::StoredRecord;
-use kafka_troupe::{Delivery, OutputProblem, Producer};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! The admin's calls for topics, if responses are lost or requests are wrong.
 
-use kafka_troupe::actors::admin::{AdminError, NewTopic};
+use kafka_troupe_actors::admin::{AdminError, NewTopic};
 
 use crate::harness::*;
 

@@ -1,9 +1,9 @@
 //! Records whose schemas have an encryption rule.
 
 use kafka_troupe::avro::Avro;
+use kafka_troupe::decoder::{Json, Protobuf};
 use kafka_troupe::schema_registry::OnEncryption;
 use kafka_troupe::testkit::{MemoryRegistry, TestRecord};
-use kafka_troupe::{Json, Protobuf};
 use serde_json::{Value, json};
 
 use super::framed;
@@ -41,7 +41,10 @@ async fn outcomes(rule_set: &Value, choice: OnEncryption) -> Vec<Outcome> {
     ]
 }
 
-async fn outcome(decoder: impl kafka_troupe::Decoder<Output = i64>, records: [TestRecord; 3]) -> Outcome {
+async fn outcome(
+    decoder: impl kafka_troupe::decoder::Decoder<Output = i64>,
+    records: [TestRecord; 3],
+) -> Outcome {
     let (log, _guard) = Log::begin();
 
     let mut good = decoded(decoder, records).await;

@@ -1,7 +1,7 @@
 //! Contexts, rules and rate limits.
 
-use kafka_troupe::Decoder as _;
 use kafka_troupe::avro::{Avro, AvroError};
+use kafka_troupe::decoder::Decoder as _;
 use kafka_troupe::testkit::{MemoryRegistry, TestRecord};
 use serde_json::json;
 

@@ -2,8 +2,9 @@
 
 use anyhow::Context as _;
 use kafka_troupe::avro::Avro;
+use kafka_troupe::decoder::{Decoder, Json, Protobuf};
 use kafka_troupe::testkit::MemoryRegistry;
-use kafka_troupe::{Decoder, Flush, Gather, Json, Protobuf};
+use kafka_troupe::{Flush, Gather};
 use serde_json::json;
 
 use crate::avro::{Order, framed, produce_encoded, produce_orders, registry_with, schema};

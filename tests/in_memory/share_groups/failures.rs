@@ -1,7 +1,7 @@
 //! Records that stop their partition, and what an operator does about them.
 
-use kafka_troupe::SkipError;
-use kafka_troupe::actors::consumer_system::actions::Action as Operation;
+use kafka_troupe::error::SkipError;
+use kafka_troupe_actors::consumer_system::actions::Action as Operation;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Offsets without a record: those that compaction has emptied, and those of aborted transactions.
 
-use kafka_troupe::proto::kafka::records::NewRecord;
+use kafka_troupe_proto::kafka::records::NewRecord;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! The handlers of consumer groups, unchanged.
 
-use kafka_troupe::actors::decoder::NotReady;
-use kafka_troupe::proto::NewRecord;
+use kafka_troupe_actors::decoder::NotReady;
+use kafka_troupe_proto::NewRecord;
 
 use super::*;
 

@@ -70,7 +70,7 @@ fn the_end_of_a_connection_a_leader_or_a_fetcher_fences_the_record_and_repeats_i
             let handle = start(cluster, &[], subscribed).await;
             let first = seen.next().await;
             assert!(!first.is_fenced(), "{cause}");
-            let silence = |it: &kafka_troupe::actors::testkit::ScriptedRequest| {
+            let silence = |it: &kafka_troupe_actors::testkit::ScriptedRequest| {
                 if it.api == ApiKey::ShareAcknowledge.code() { Fate::Ignore } else { Fate::Respond }
             };
             let (_, within) = match cause {

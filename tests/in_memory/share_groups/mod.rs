@@ -11,7 +11,7 @@ mod starting;
 mod waits;
 mod writes;
 
-use kafka_troupe::SharePartitionStatus;
+use kafka_troupe::status::SharePartitionStatus;
 use kafka_troupe::testkit::ShareState::{self, Accepted, Available, Dropped, Gap, Rejected};
 
 use crate::harness::*;

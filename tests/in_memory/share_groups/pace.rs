@@ -88,7 +88,11 @@ fn a_busy_subscription_does_not_slow_down_another() {
         produce_batch(cluster, &["a"; 10]);
         cluster.brokers().append(&TopicPartition::new(OUT, 0), &["b"; 500]);
         let builder = builder(cluster, "a", &[]).subscription(topic().handle(taking(secs(1_000)).factory()));
-        let handle = builder.handle(OUT, 1, Script::default().factory()).start().await.unwrap();
+        let handle = builder
+            .subscription(Subscription::topic(OUT).handle(Script::default().factory()))
+            .start()
+            .await
+            .unwrap();
         group(cluster).until_handled(OUT).await;
         until_promptly("the slow handler has one record", || locked(cluster) == 1).await;
         assert!(handle.group().await.unwrap().members.iter().map(|it| it.is_own).eq([true, true]));

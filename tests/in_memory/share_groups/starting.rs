@@ -1,12 +1,13 @@
 //! What a member refuses, and the remedies that it names.
 
-use kafka_troupe::actors::testkit::{ShareSupport, TopicAccess};
-use kafka_troupe::{CatchUpError, ConsumerConfig, Flush, Gather, SeekError};
+use kafka_troupe::error::{CatchUpError, SeekError};
+use kafka_troupe::{ConsumerConfig, Flush, Gather};
+use kafka_troupe_actors::testkit::{ShareSupport, TopicAccess};
 
 use super::*;
 
 fn plain(builder: Builder) -> Builder {
-    builder.handle("orders", 1, Script::default().factory())
+    builder.subscription(Subscription::topic("orders").handle(Script::default().factory()))
 }
 
 async fn refusal(builder: Builder) -> String {
@@ -62,7 +63,12 @@ fn what_needs_order_or_offsets_fails_at_the_start_with_the_reason() {
                 "remove retry_topics",
             ),
             (with(topic().pull()), "use pull_with_replies"),
-            (new().handle_matching(TopicFilter::white_list("o.*").unwrap(), 1, make()), "only by name"),
+            (
+                new().subscription(
+                    Subscription::matching(TopicFilter::white_list("o.*").unwrap()).handle(make()),
+                ),
+                "only by name",
+            ),
             (plain(new()).co_partitioned(["orders", OUT]), "remove co_partitioned"),
             (plain(new()).rebalance_listener(listener(async |_| {})), "owns no partitions"),
             (plain(new()).commit_after(5), "no offsets to commit"),

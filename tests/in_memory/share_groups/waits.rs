@@ -2,8 +2,8 @@
 
 use std::sync::atomic::AtomicUsize;
 
-use kafka_troupe::Outgoing;
-use kafka_troupe::actors::testkit::ScriptedRequest;
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe_actors::testkit::ScriptedRequest;
 
 use super::*;
 
@@ -331,7 +331,7 @@ fn a_hung_last_delivery_holds_up_another_subscription_only_until_it_is_stuck() {
         cluster.brokers().append(&out, &["other"; 10]);
 
         let member = builder(cluster, "a", &[]).subscription(window(8).handle(hung.factory()));
-        member.handle(OUT, 1, other.factory()).start().await.unwrap();
+        member.subscription(Subscription::topic(OUT).handle(other.factory())).start().await.unwrap();
         hung.seen.reaches(1).await;
         cluster.brokers().set_leader(&out, Some(0));
 

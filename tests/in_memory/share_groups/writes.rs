@@ -1,6 +1,7 @@
 //! A record is accepted only once its output or its letter is stored.
 
-use kafka_troupe::{Outgoing, Output};
+use kafka_troupe::Output;
+use kafka_troupe::producer::Outgoing;
 
 use super::*;
 

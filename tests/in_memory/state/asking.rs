@@ -1,7 +1,9 @@
 //! Questions to the actor that holds a partition or a key.
 
+use kafka_troupe::error::AskError;
+use kafka_troupe::messages::Ask;
+use kafka_troupe::producer::Partitioner;
 use kafka_troupe::testkit::TestRecord;
-use kafka_troupe::{Ask, AskError, Partitioner};
 
 use super::*;
 
@@ -138,7 +140,8 @@ fn a_key_is_mapped_by_the_partitioner_of_the_configuration() {
             let (member, producer) = (counting(cluster, &Store::default()).await, cluster.producer().await);
             group(cluster).until_owned("orders").await;
             for key in (0..20).map(|number| format!("key {number}")) {
-                let written = producer.send(kafka_troupe::Outgoing::to("orders").key(&key)).await.unwrap();
+                let written =
+                    producer.send(kafka_troupe::producer::Outgoing::to("orders").key(&key)).await.unwrap();
                 let answer = member.ask_key::<Counter>("orders", &key).send(Count).await;
                 assert_eq!(answer.unwrap().0, written.partition);
             }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
 
-use kafka_troupe::actors::consumer_system::actions::Action as Click;
-use kafka_troupe::{Flush, Outgoing, Output, PartitionClaim, Receipt};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::{Flush, Output, PartitionClaim, Receipt};
+use kafka_troupe_actors::consumer_system::actions::Action as Click;
 
 use crate::harness::*;
 

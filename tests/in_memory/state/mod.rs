@@ -9,7 +9,7 @@ mod recreation;
 mod windows;
 
 use counter::*;
-use kafka_troupe::SeekError;
+use kafka_troupe::error::SeekError;
 
 use crate::harness::*;
 

@@ -2,8 +2,9 @@
 
 use std::num::NonZeroU32;
 
+use kafka_troupe::ConsumerConfig;
+use kafka_troupe::producer::Partitioner;
 use kafka_troupe::testkit::TestRecord;
-use kafka_troupe::{ConsumerConfig, Partitioner};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! A topic is recreated while the application's store holds offset 5 of the old log.
 
-use kafka_troupe::actors::testkit::OffsetsFault;
+use kafka_troupe_actors::testkit::OffsetsFault;
 
 use super::*;
 

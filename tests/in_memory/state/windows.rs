@@ -1,6 +1,8 @@
 //! A partition's actor that emits without a record, and keeps its window open.
 
-use kafka_troupe::{Flush, Outgoing, Output, PartitionClaim, Receipt, SeekError};
+use kafka_troupe::error::SeekError;
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::{Flush, Output, PartitionClaim, Receipt};
 
 use crate::exactly_once::transactions::{ON, run_exactly_once};
 use crate::harness::*;

@@ -89,7 +89,7 @@ fn a_machine_that_has_slept_finds_a_tombstone_that_was_cleaned_from_the_end_of_t
         let table = table(cluster).start().await.unwrap();
         write(cluster, "a");
         cluster.brokers().clean(&orders(0), [0, 2]);
-        kafka_troupe::actors::testkit::clock::suspend(RETENTION * 2);
+        kafka_troupe_actors::testkit::clock::suspend(RETENTION * 2);
         assert_eq!(current(&table).await, "b=2");
     });
 }
@@ -107,7 +107,7 @@ fn a_retention_that_the_brokers_hide_can_be_stated() {
             let table = table(cluster).delete_retention(RETENTION).start().await.unwrap();
             write(cluster, "a b=2");
             cluster.brokers().clean(&orders(0), [0, 1]);
-            kafka_troupe::actors::testkit::clock::suspend(RETENTION * 2);
+            kafka_troupe_actors::testkit::clock::suspend(RETENTION * 2);
             assert_eq!(current(&table).await, "b=2");
         },
     );

@@ -1,6 +1,6 @@
 //! Tables that cannot answer, and the advice of their errors.
 
-use kafka_troupe::Decoder;
+use kafka_troupe::decoder::Decoder;
 
 use super::*;
 
@@ -198,7 +198,7 @@ fn loads_that_outlast_the_tombstones_fail_until_the_retention_is_raised() {
         write(cluster, "a=1 b=2 b=3");
         cluster.brokers().clean(&orders(0), [1]);
         let slow = |record: &Record| {
-            kafka_troupe::actors::testkit::clock::suspend(RETENTION);
+            kafka_troupe_actors::testkit::clock::suspend(RETENTION);
             Utf8.decode(record)
         };
         let table =

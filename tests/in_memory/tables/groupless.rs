@@ -1,7 +1,9 @@
 //! Members with `troupe.coordination=none`.
 
+use kafka_troupe::ConsumerConfig;
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::TestRecord;
-use kafka_troupe::{ConsumerConfig, Outgoing, Utf8};
 
 use crate::harness::*;
 
@@ -135,7 +137,15 @@ fn the_start_refuses_what_cannot_work() {
             (member().partitions("orders", [0]).start_offsets([(orders(1), 0)]), "omits it"),
             (member().subscription(retrying.handle(recording().1)), "remove the retry topics"),
         ] {
-            assert_mentions(&builder.pull("orders", 1).start().await.unwrap_err().to_string(), &[reason]);
+            assert_mentions(
+                &builder
+                    .subscription(Subscription::topic("orders").pull())
+                    .start()
+                    .await
+                    .unwrap_err()
+                    .to_string(),
+                &[reason],
+            );
         }
     });
 }
@@ -300,7 +310,7 @@ fn a_filter_a_decoder_output_and_dead_letters_work_as_in_a_group() {
         cluster.group_of(&member).until_handled("in-1").await;
         assert_eq!(
             Vec::from_iter(
-                cluster.records("out").iter().map(kafka_troupe::actors::testkit::StoredRecord::text)
+                cluster.records("out").iter().map(kafka_troupe_actors::testkit::StoredRecord::text)
             ),
             ["2", "4"]
         );

@@ -6,8 +6,10 @@ mod groupless;
 mod jobs;
 mod storms;
 
+use kafka_troupe::decoder::{Json, Utf8};
+use kafka_troupe::error::TableProblem;
 use kafka_troupe::testkit::TestRecord;
-use kafka_troupe::{Json, Table, TableBuilder, TableProblem, Utf8};
+use kafka_troupe::{Table, TableBuilder};
 
 use crate::harness::*;
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use kafka_troupe::actors::testkit::StoredRecord;
-use kafka_troupe::proto::kafka::records::NewRecord;
+use kafka_troupe_actors::testkit::StoredRecord;
+use kafka_troupe_proto::kafka::records::NewRecord;
 
 use super::*;
 

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
 use kafka_troupe::testkit::{self, ErrorCode, StoredRecord, TestCluster, TestRecord};
 use kafka_troupe::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, Builder, ConsumerConfig, ConsumerHandle,
-    FailurePolicy, HandlerResult, OwnershipLost, Record, Subscription, Then,
+    Builder, ConsumerConfig, ConsumerHandle, FailurePolicy, HandlerResult, Record, Subscription, Then,
 };
 use tokio::time::Instant;
 
@@ -56,7 +56,7 @@ impl Handler<Record> for Orders {
 /// The application's seam.
 fn consumers(builder: Builder, books: &Books) -> Builder {
     let books = books.clone();
-    builder.handle("orders", 2, move || Orders(books.clone()))
+    builder.subscription(Subscription::topic("orders").streams(2).handle(move || Orders(books.clone())))
 }
 
 async fn start(cluster: &TestCluster, books: &Books) -> ConsumerHandle {
@@ -259,7 +259,12 @@ fn a_listener_is_notified_of_joins_departures_and_session_expiries() {
         group.until_owned("orders").await;
         assert_eq!(listener.by_kind(), BTreeMap::from([("start", vec![0, 1, 2, 3])]));
 
-        let other = cluster.builder(config("b")).pull("orders", 2).start().await.unwrap();
+        let other = cluster
+            .builder(config("b"))
+            .subscription(Subscription::topic("orders").streams(2).pull())
+            .start()
+            .await
+            .unwrap();
         let of_other = |partition| group.owner("orders", partition).is_some_and(|it| it.contains("_b-"));
         testkit::until("the other has its share", || of_other(2) && of_other(3)).await;
         group.until_owned("orders").await;
@@ -365,7 +370,11 @@ async fn run_refuses_a_test_that_has_a_runtime() {
 #[tokio::test]
 async fn a_member_and_a_producer_that_start_outside_run_advise_it() {
     let cluster = TestCluster::new().topic("orders", 1);
-    let member = cluster.builder(cluster.config("g").build().unwrap()).pull("orders", 1).start().await;
+    let member = cluster
+        .builder(cluster.config("g").build().unwrap())
+        .subscription(Subscription::topic("orders").pull())
+        .start()
+        .await;
     let producer = cluster.producer_with(cluster.config("g").build_producer().unwrap()).await;
 
     for refusal in [member.err(), producer.err()] {

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::{Mutex, mpsc};
 use std::task::Waker;
 
-use kafka_troupe::{Outgoing, Producer};
+use kafka_troupe::producer::{Outgoing, Producer};
 use opentelemetry::trace::TracerProvider as _;
 use tracing::span::Id;
 use tracing::subscriber::DefaultGuard;

@@ -1,7 +1,8 @@
-//! The spans of consumed records under `troupe.opentelemetry.conventions`.
+//! The spans of consumed records with the feature `opentelemetry`.
 
 use kafka_troupe::decoder::Utf8;
-use kafka_troupe::{Gather, Outgoing, Output, on_runtime_cloned};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::{Gather, Output, on_runtime_cloned};
 use tracing::Instrument as _;
 
 use super::exported::*;
@@ -290,25 +291,5 @@ fn a_decoded_stream_has_receive_spans_only_for_the_records_that_it_returns() {
 
         let [received] = exported.ended("receive orders").await;
         assert_eq!(links_of(&received), [traceparent(0)]);
-    });
-}
-
-#[test]
-fn without_the_property_there_are_no_further_spans_links_or_names() {
-    let off = [(conventions().0, "false")];
-
-    run_traced(async |cluster, exported| {
-        cluster.produce("orders", traced(0));
-        let member = start_with_output(cluster, &off, |out| copying_batches(Way::Batches, out)).await;
-        group(cluster).until_handled("orders").await;
-        member.shutdown().await;
-
-        cluster.produce("orders", traced(1));
-        let (_member, mut stream) = pull(cluster, &off).await;
-        assert_eq!(next(&mut stream).await, "1");
-
-        let [batch] = exported.all().try_into().unwrap();
-        assert_eq!((&*batch.name, links_of(&batch).len()), ("handle_batch", 0));
-        assert_carries(&cluster.records(OUT)[0], &batch);
     });
 }

@@ -1,7 +1,8 @@
 //! The spans that OpenTelemetry exports, and records with a trace context.
 
+use kafka_troupe::Output;
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::{StoredRecord, TestRecord};
-use kafka_troupe::{Outgoing, Output};
 use opentelemetry::trace::{SpanContext, TracerProvider as _};
 use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::filter::Targets;
@@ -11,10 +12,6 @@ use super::*;
 pub(super) const HANDLER_SPANS: &str = "kafka_troupe::handler";
 pub(super) const PRODUCER_SPANS: &str = "kafka_troupe::producer";
 pub(super) const PULL_SPANS: &str = "kafka_troupe::pull";
-
-pub(super) fn conventions() -> Property<'static> {
-    ("troupe.opentelemetry.conventions", "true")
-}
 
 /// The exporter of this thread's subscriber.
 pub(super) struct Exported {
@@ -62,7 +59,7 @@ impl Exported {
     }
 }
 
-/// Runs a test whose members and producers follow the conventions, in a ZooKeeper group.
+/// Runs a test whose spans are exported, in a ZooKeeper group.
 pub(super) fn run_traced(test: impl AsyncFnOnce(&TestCluster, &Exported)) {
     run_traced_on(TestCluster::new, test);
 }
@@ -71,8 +68,7 @@ pub(super) fn run_traced_on(
     cluster: impl FnOnce() -> TestCluster,
     test: impl AsyncFnOnce(&TestCluster, &Exported),
 ) {
-    let (key, value) = conventions();
-    let cluster = || cluster().topic(OUT, 1).topic(DEAD, 1).property(key, value);
+    let cluster = || cluster().topic(OUT, 1).topic(DEAD, 1);
 
     run_on(cluster, async |cluster| test(cluster, &Exported::begin()).await);
 }

@@ -37,7 +37,7 @@ fn the_example_of_the_page_exports_one_trace_with_baggage() {
             cluster.create_topic(OUT, 1);
             cluster.produce("orders", traced(0).header("baggage", "tenant=acme"));
 
-            let config = set_up::configure(cluster.config("g")).build().unwrap();
+            let config = cluster.config("g").build().unwrap();
             let member = set_up::bill(cluster.builder(config)).start().await.unwrap();
             group(cluster).until_handled("orders").await;
             member.shutdown().await;
@@ -65,14 +65,13 @@ fn a_subscriber_without_the_layer_gets_one_warning() {
     in_own_process(|| {
         run(async |cluster| {
             let (captured, _guard) = Captured::begin(LevelFilter::DEBUG);
-            let producer = cluster.config("g").property(conventions().0, conventions().1);
-            let producer = producer.bootstrap_servers("broker-0:9092").build_producer().unwrap();
+            let producer = cluster.config("g").bootstrap_servers("broker-0:9092").build_producer().unwrap();
             let producer = cluster.producer_with(producer).await.unwrap();
 
             // The subscriber keeps the events of spans.
             tracing::info_span!("caller").in_scope(|| {
                 for _ in 0..2 {
-                    drop(producer.try_enqueue(kafka_troupe::Outgoing::to("orders")).unwrap());
+                    drop(producer.try_enqueue(kafka_troupe::producer::Outgoing::to("orders")).unwrap());
                 }
             });
             producer.flush().await.unwrap();

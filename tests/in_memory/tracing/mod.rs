@@ -162,7 +162,7 @@ fn exported_by(subscribed: Subscribed, headers: &[Headers<'_>]) -> Vec<SpanData>
         group(cluster).until_handled("orders").await;
         handle.shutdown().await;
         handled = exporter.get_finished_spans().unwrap();
-        handled.retain(|span| span.name.starts_with("handle"));
+        handled.retain(|span| span.name.starts_with("process"));
     });
     handled
 }

@@ -1,6 +1,7 @@
-//! The spans of produced records under `troupe.opentelemetry.conventions`.
+//! The spans of produced records with the feature `opentelemetry`.
 
-use kafka_troupe::{Flush, Outgoing, Output, PartitionClaim};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::{Flush, Output, PartitionClaim};
 use tracing::Instrument as _;
 
 use super::exported::*;
@@ -347,7 +348,7 @@ fn without_send_spans_a_record_carries_the_context_of_its_call_or_else_of_its_in
             let exported = Exported::of(targets);
             cluster.create_topic(OUT, 1);
             cluster.produce("orders", traced(0));
-            let _member = start_with_output(cluster, &[conventions()], copying).await;
+            let _member = start_with_output(cluster, &[], copying).await;
             until("the output is stored", || cluster.records(OUT).len() == 1).await;
 
             assert_eq!(exported.all().len(), targets.len());

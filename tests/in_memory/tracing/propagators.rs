@@ -1,7 +1,8 @@
 //! The application's propagator. It is global, so each of these tests has a process of its own.
 
+use kafka_troupe::Output;
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::TestRecord;
-use kafka_troupe::{Outgoing, Output};
 use opentelemetry::baggage::BaggageExt as _;
 use opentelemetry::propagation::text_map_propagator::FieldIter;
 use opentelemetry::propagation::{Extractor, Injector, TextMapCompositePropagator, TextMapPropagator};
@@ -90,23 +91,6 @@ fn the_global_propagator_reads_and_writes_the_context() {
             let [send] = exported.ended("send invoices").await;
             assert_eq!(parent_of(&process), traceparent(2));
             assert_eq!(headers_of(&cluster.records(OUT)[0]), [format!("b3: {}", as_b3(&context_of(&send)))]);
-        });
-    });
-}
-
-#[test]
-fn without_the_property_the_global_propagator_is_ignored() {
-    in_own_process(|| {
-        use_b3();
-
-        run_traced(async |cluster, exported| {
-            cluster.produce("orders", traced(1).header("b3", as_b3(&traceparent(2))));
-            let _member = start_with_output(cluster, &[(conventions().0, "false")], copying).await;
-            until("the output is stored", || cluster.records(OUT).len() == 1).await;
-
-            let [call] = exported.all().try_into().unwrap();
-            assert_eq!((&*call.name, parent_of(&call), links_of(&call).len()), ("handle", traceparent(1), 0));
-            assert_carries(&cluster.records(OUT)[0], &call);
         });
     });
 }
@@ -232,28 +216,6 @@ fn the_advice_of_the_page_changes_and_clears_the_baggage() {
 }
 
 #[test]
-fn without_the_property_process_span_is_a_new_span_that_follows_the_conventions() {
-    in_own_process(|| {
-        use_b3();
-
-        run_traced(async |cluster, exported| {
-            cluster.produce("orders", traced(1).header("b3", as_b3(&traceparent(2))));
-
-            let (subscribed, mut records) = topic().pull_with_replies();
-            let _member = start(cluster, &[(conventions().0, "false")], subscribed).await;
-
-            let (record, reply) = records.next().await.unwrap();
-            drop(record.process_span());
-            reply.send(HandlerResult::Ok(()));
-
-            let [call] = exported.ended("handle").await;
-            let [process] = exported.ended("process orders").await;
-            assert_eq!((parent_of(&call), parent_of(&process)), (traceparent(1), traceparent(2)));
-        });
-    });
-}
-
-#[test]
 fn output_has_the_baggage_of_its_own_input_outside_the_span_of_that_input() {
     in_own_process(|| {
         use_w3c_with_baggage();
@@ -288,7 +250,7 @@ fn baggage_is_passed_on_without_any_subscriber() {
         run(async |cluster| {
             cluster.create_topic(OUT, 1);
             cluster.produce("orders", traced(0).header("baggage", "tenant=a"));
-            let _member = start_with_output(cluster, &[conventions()], copying).await;
+            let _member = start_with_output(cluster, &[], copying).await;
 
             assert_eq!(baggage_of_output(cluster, 1).await, ["tenant=a"]);
             assert_eq!(cluster.records(OUT)[0].header("traceparent"), Some(traceparent(0).as_bytes()));

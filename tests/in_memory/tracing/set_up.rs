@@ -32,10 +32,6 @@ pub fn set_up_tracing(exporter: impl SpanExporter + 'static) -> SdkTracerProvide
     provider
 }
 
-pub fn configure(config: ConsumerConfigBuilder) -> ConsumerConfigBuilder {
-    config.property("troupe.opentelemetry.conventions", "true")
-}
-
 pub fn bill(builder: Builder) -> Builder {
     let out = builder.output();
     builder.subscription(Subscription::topic("orders").handle_async(async move |order| {
@@ -48,7 +44,7 @@ pub fn bill(builder: Builder) -> Builder {
 pub async fn run(config: ConsumerConfigBuilder, exporter: impl SpanExporter + 'static) -> anyhow::Result<()> {
     let provider = set_up_tracing(exporter);
 
-    let member = bill(ConsumerSystem::builder(configure(config).build()?)).start().await?;
+    let member = bill(ConsumerSystem::builder(config.build()?)).start().await?;
     let outcome = member.run_until_terminated().await;
 
     provider.shutdown()?; // exports the last spans

@@ -1,7 +1,7 @@
 //! The assignments, pauses and addresses of members.
 
 use kafka_troupe::ConsumerConfig;
-use kafka_troupe::actors::consumer_system::actions::Action as Operation;
+use kafka_troupe_actors::consumer_system::actions::Action as Operation;
 
 use crate::harness::*;
 

@@ -72,7 +72,7 @@ async fn a_deleted_topic_is_awaited_and_not_recreated(version: KafkaVersion) {
         fetching.fetch();
         assert!(!fetching.until_waiting(1, "").await[0].failed);
     }
-    assert_eq!((fetching.claims[0].acked(), fetching.stored()[0]), (10, Some((7, 0))));
+    assert_eq!((fetching.claims[0].positions.acked(), fetching.stored()[0]), (10, Some((7, 0))));
     assert!(cluster.client().topics().unwrap().iter().all(|it| it != topic));
 }
 
@@ -81,7 +81,9 @@ async fn round(cluster: &Cluster, reader: &Fetching, offsets: Range<i64>) {
     cluster.wait_for_leaders("t").unwrap();
     cluster.produce("t", numbered(4, offsets.clone())).unwrap();
     reader.expect([(); 4].map(|()| offsets.clone())).await;
-    assert!(reader.claims.iter().all(|it| [it.fetched(), it.high_watermark()] == [offsets.end; 2]));
+    assert!(
+        reader.claims.iter().all(|it| [it.positions.fetched(), it.log.high_watermark()] == [offsets.end; 2])
+    );
     assert_eq!(reader.stored(), [Some((0, 0)); 4], "each position is stored once");
 }
 

@@ -1,6 +1,7 @@
 //! A whole member on real servers that lose its offsets and depose its leader.
 
 use futures_util::StreamExt as _;
+use kafka_troupe::Subscription;
 use kafka_troupe_actors::KafkaStream;
 use troupe_cluster::{Client, Proxy};
 use zookeeper_async::{ZooKeeper, ZooKeeperExt as _};
@@ -29,7 +30,8 @@ async fn a_member_skips_nothing_when_its_group_is_wiped_and_leaves_a_deposed_lea
     let proxy = Proxy::start(cluster.zookeeper_connect())?;
     let config = ConsumerConfig::builder().zookeeper_connect(proxy.address()).group_id("g");
     let config = config.property("zookeeper.session.timeout.ms", "4000").build()?;
-    let member = ConsumerSystem::builder(config).pull("t", 1).start().await?;
+    let member =
+        ConsumerSystem::builder(config).subscription(Subscription::topic("t").pull()).start().await?;
     let mut stream = member.streams("t").remove(0);
     until_async("stored positions", async || children("/consumers/g/offsets/t").await == Ok(2)).await;
     cluster.produce("t", numbered(2, 0..50))?;

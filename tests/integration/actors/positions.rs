@@ -22,7 +22,7 @@ async fn an_offset_out_of_range_follows_the_reset_policy(version: KafkaVersion) 
     assert_eq!(smallest.stored(), [Some((0, 1)), Some((40, 0))]);
 
     let largest = Fetching::start(cluster, topic, &[Some(1_000), None], cluster.settings(Largest)).await;
-    largest.until("both are reset", |_| largest.claims.iter().all(|it| it.fetched() == 100)).await;
+    largest.until("both are reset", |_| largest.claims.iter().all(|it| it.positions.fetched() == 100)).await;
     cluster.produce(topic, numbered(2, 100..101)).unwrap();
     largest.expect([100..101, 100..101]).await;
     assert_eq!(largest.stored(), [Some((100, 1)), Some((100, 0))]);
@@ -45,8 +45,8 @@ fn between() -> i64 {
 /// Asserts where a partition without an offset starts, and that this position is stored before the first record.
 async fn begins_at(cluster: &Cluster, reset: OffsetReset, expected: i64) {
     let fetching = Fetching::start(cluster, "reset-timed", &[None], cluster.settings(reset)).await;
-    fetching.until("a position", |_| fetching.claims[0].acked() >= 0).await;
-    let stored = (fetching.claims[0].committed(), fetching.stored()[0]);
+    fetching.until("a position", |_| fetching.claims[0].positions.acked() >= 0).await;
+    let stored = (fetching.claims[0].commits.committed(), fetching.stored()[0]);
     assert_eq!(stored, (expected, Some((expected, 0))), "{reset}");
     if cluster.log_end_offsets("reset-timed").unwrap() == [expected] {
         cluster.produce("reset-timed", numbered(1, expected..expected + 1)).unwrap();
@@ -99,8 +99,12 @@ async fn the_log_end_is_the_last_stable_offset_with_read_committed() -> Result {
         let mut settings = cluster.settings(Largest);
         settings.isolation = isolation;
         let fetching = Fetching::start(cluster, topic, &[None], settings).await;
-        fetching.until("a position", |_| fetching.claims[0].acked() >= 0).await;
-        assert_eq!((fetching.claims[0].acked(), fetching.stored()[0]), (end, Some((end, 0))), "{isolation}");
+        fetching.until("a position", |_| fetching.claims[0].positions.acked() >= 0).await;
+        assert_eq!(
+            (fetching.claims[0].positions.acked(), fetching.stored()[0]),
+            (end, Some((end, 0))),
+            "{isolation}"
+        );
     }
     Ok(())
 }

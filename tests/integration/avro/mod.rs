@@ -9,11 +9,11 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use kafka_troupe::avro::apache_avro::{Decimal, Uuid, types::Value};
 use kafka_troupe::avro::{Avro, AvroError, Registry};
+use kafka_troupe::decoder::{Decoder, Json, Protobuf};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::status::Health;
 use kafka_troupe::testkit::{self, MemoryRegistry};
-use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, Decoder, FailurePolicy, Health, Json, Outgoing, Protobuf, Record,
-    Subscription, Then,
-};
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, FailurePolicy, Record, Subscription, Then};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 use troupe_cluster::secure::Keys;
@@ -161,7 +161,11 @@ async fn confluent_writes_three_versions_and_reads_what_a_member_makes_of_them()
 
 /// The first records of a topic.
 pub async fn first(topic: &str, count: usize) -> Vec<Record> {
-    let member = ConsumerSystem::builder(config(topic, "")).pull(topic, 1).start().await.unwrap();
+    let member = ConsumerSystem::builder(config(topic, ""))
+        .subscription(Subscription::topic(topic).pull())
+        .start()
+        .await
+        .unwrap();
     let records = member.streams(topic).remove(0).take(count).map(Result::unwrap).collect();
     let records = timeout(PATIENCE, records).await.unwrap();
     member.shutdown().await;

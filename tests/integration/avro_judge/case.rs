@@ -4,9 +4,10 @@ use std::fmt::{self, Debug};
 
 use fastrand::Rng;
 use futures_util::StreamExt;
+use kafka_troupe::Record;
 use kafka_troupe::avro::{Avro, AvroError, Encoder, Registry};
+use kafka_troupe::pull::KafkaStream;
 use kafka_troupe::testkit::{MemoryRegistry, TestCluster};
-use kafka_troupe::{KafkaStream, Record};
 use serde_json::json;
 
 use super::derived::SHAPE;

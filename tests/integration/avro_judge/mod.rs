@@ -20,6 +20,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use kafka_troupe::Subscription;
 use kafka_troupe::testkit::{self, TestCluster};
 
 use case::Case;
@@ -128,7 +129,7 @@ fn judge(count: usize) {
 async fn run(seeds: Vec<u64>) -> Vec<Case> {
     let (mut java, cluster) = (Java::start(), TestCluster::new().topic(TOPIC, 1));
     let builder = cluster.builder(cluster.config("judge").build().unwrap());
-    let member = builder.pull(TOPIC, 1).start().await.unwrap();
+    let member = builder.subscription(Subscription::topic(TOPIC).pull()).start().await.unwrap();
     let mut stream = member.streams(TOPIC).remove(0);
     let mut cases: Vec<_> = seeds.into_iter().map(Case::new).collect();
     for case in &mut cases {

@@ -1,10 +1,10 @@
 //! The admin client against each generation of brokers, with groups of the Java consumer.
 
 use kafka_troupe::TopicPartition;
-use kafka_troupe::actors::admin::{AdminError, KafkaAdmin, NewTopic};
-use kafka_troupe::actors::broker_connection::ConnectOptions;
-use kafka_troupe::proto::config::ServerAddress;
-use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
+use kafka_troupe_actors::admin::{AdminError, KafkaAdmin, NewTopic};
+use kafka_troupe_actors::broker_connection::ConnectOptions;
+use kafka_troupe_proto::config::ServerAddress;
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use troupe_cluster::free_port;
 
 use crate::support::*;

@@ -1,9 +1,8 @@
 //! Jobs that meet a fault which needs an operator. Each waits out health's grace period.
 
-use kafka_troupe::{
-    CatchUpError, ConsumerConfig, ConsumerConfigBuilder, ConsumerHandle, ConsumerSystem, FailurePolicy,
-    Subscription, Then,
-};
+use kafka_troupe::config::ConsumerConfigBuilder;
+use kafka_troupe::error::CatchUpError;
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, FailurePolicy, Subscription, Then};
 
 use crate::support::*;
 

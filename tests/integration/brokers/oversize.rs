@@ -22,10 +22,11 @@ fn reads_all(group: &Group<'_>, more: &[&str]) {
 }
 
 #[test]
-fn an_oversized_message_is_logged_once_and_read_with_a_higher_limit() {
+fn an_oversized_message_is_logged_once_and_read_with_the_default_limit() {
     let group = filled(V0_8_2_2, "oversized");
-    let member = group.spawn("m", 1, &[SMALL]);
-    let parts = ["ERROR", "oversized-0", "offset 4,", "5026 bytes", "fetch.message.max.bytes (1000)"];
+    let member = group.spawn("m", 1, &[SMALL, "troupe.decompressed.batch.max.bytes=2000"]);
+    let parts =
+        ["ERROR", "oversized-0", "offset 4,", "5026 bytes", "troupe.decompressed.batch.max.bytes (2000)"];
     member.wait_for_log(&parts);
     for count in [200, 300, 400] {
         group.produce_to(1, 100);
@@ -34,7 +35,7 @@ fn an_oversized_message_is_logged_once_and_read_with_a_higher_limit() {
     let log = member.leave();
     assert_eq!(log.lines().filter(|line| line.contains("ERROR")).count(), 1, "{log}");
     assert_eq!((group.history().offsets(0), group.check()), (vec![0, 1, 2, 3], 0));
-    reads_all(&group, &[SMALL, "troupe.fetch.message.max.bytes.limit=1048576"]);
+    reads_all(&group, &[SMALL]);
 }
 
 #[test]

@@ -3,9 +3,10 @@
 use kafka_troupe::admin::{
     KafkaAdmin, PartitionReadError, PartitionReadOptions, PartitionReader, ReadUntil, StartAt,
 };
-use kafka_troupe::{
-    ConsumerConfig, ConsumerConfigBuilder, Coordination, Outgoing, Producer, Table, TopicPartition, Utf8,
-};
+use kafka_troupe::config::{ConsumerConfigBuilder, Coordination};
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::producer::{Outgoing, Producer};
+use kafka_troupe::{ConsumerConfig, Table, TopicPartition};
 
 use crate::support::*;
 
@@ -174,6 +175,6 @@ fn a_table_that_may_lack_its_topic_is_blocked_once_that_is_deleted() {
     until("the table is blocked", || {
         let answer = table.get("a");
         assert!(!matches!(answer, Ok(None)), "the table denies its key");
-        answer.is_err_and(|error| error.problem() == kafka_troupe::TableProblem::Blocked)
+        answer.is_err_and(|error| error.problem() == kafka_troupe::error::TableProblem::Blocked)
     });
 }

@@ -1,7 +1,7 @@
 //! Interleaved transactions of the Java producer, read at both isolation levels.
 
 use futures_util::StreamExt;
-use kafka_troupe::KafkaStream;
+use kafka_troupe::pull::KafkaStream;
 
 use crate::support::*;
 
@@ -83,7 +83,7 @@ fn committed_aborted_and_open_transactions_are_isolated(version: KafkaVersion) {
         let last_fetch = Instant::now() + Duration::from_secs(2);
         until("an end offset that was requested after the last fetch", || {
             let since = last_fetch.elapsed();
-            member.details().wait().unwrap()[0].lag_ages.values().any(|age| *age < since)
+            member.0.status().wait().unwrap().lag_ages.values().any(|age| *age < since)
         });
         assert_eq!(member.status().partitions[0].lag, Some(0), "an open transaction is no lag");
         member.resume_topic(TOPIC).wait().unwrap();

@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use kafka_troupe::{ConsumerConfig, ConsumerSystem, Outgoing, Producer, Subscription};
+use kafka_troupe::producer::{Outgoing, Producer};
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
 use troupe_cluster::{Cluster, KafkaVersion};
 
 const NAME: &str = "delayed-messages";

@@ -1,6 +1,7 @@
 //! Topic filters, and subscriptions that are added at run time.
 
 use crate::support::*;
+use kafka_troupe::Subscription;
 
 on_versions!([V3_9_1], long [V1_1_1]:
     the_streams_of_a_filter_carry_every_topic,
@@ -44,8 +45,10 @@ fn an_added_subscription_is_a_second_member(version: KafkaVersion) {
     let [first, then] = ["added-first", "added-then"].map(|topic| group.on(topic).create(2).with_records(20));
     let system = first.start("m", 1, &[MANUAL_COMMITS]);
     first.wait_for_owners(&["m-0"; 2]);
-    let added =
-        system.subscribe().handle_matching(white_list("added-.*"), 1, group.recorder("m.1")).started();
+    let added = system
+        .subscribe()
+        .subscription(Subscription::matching(white_list("added-.*")).handle(group.recorder("m.1")))
+        .started();
     first.wait_for_owners(&["m-0", "m.1-0"]);
     then.wait_for_owners(&["m.1-0"; 2]);
     assert_eq!(group.zookeeper().children("ids"), ["added_m", "added_m.1"]);
@@ -61,8 +64,14 @@ fn an_added_subscription_is_a_second_member(version: KafkaVersion) {
         [&first, &then].iter().all(|topic| topic.in_zookeeper() == topic.ends())
     });
     system.shutdown().wait();
-    assert!(added.metrics().wait().is_err());
-    let late = system.subscribe().pull("added-then", 1).start().wait().err().unwrap();
+    assert!(added.0.status().wait().is_err());
+    let late = system
+        .subscribe()
+        .subscription(Subscription::topic("added-then").pull())
+        .start()
+        .wait()
+        .err()
+        .unwrap();
     assert!(late.to_string().starts_with("could not join the group: "), "{late}");
     for topic in [first, then] {
         topic.wait_for_all();

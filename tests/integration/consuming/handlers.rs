@@ -15,8 +15,8 @@ fn a_blocked_handler_delays_neither_other_streams_nor_a_rebalance(version: Kafka
     let (flowing, (block, blocker)) = (group.on("flowing").create(1), blocks_at(1, 4));
     group.produce_to(1, 10);
     let one = group.builder("m1", &["troupe.drain.timeout.ms=500", "troupe.handler.stuck.ms=1500"]);
-    let one = one.handle("blocked", 1, group.handler("m1", block));
-    let one = one.handle("flowing", 1, group.recorder("m1")).started();
+    let one = one.subscription(Subscription::topic("blocked").handle(group.handler("m1", block)));
+    let one = one.subscription(Subscription::topic("flowing").handle(group.recorder("m1"))).started();
     group.wait_for_partition(1, 5);
     flowing.with_records(100).wait_for_all();
     let status = one.wait_for("a stuck handler", |it| it.stuck.iter().any(|it| it.topic == "blocked"));

@@ -5,10 +5,11 @@ mod table;
 
 use futures_util::StreamExt as _;
 use kafka_troupe::admin::KafkaAdmin;
-use kafka_troupe::{
-    Builder, ConsumerConfig, ConsumerConfigBuilder, ConsumerSystem, Outgoing, Producer, ProducerConfig,
-    StartError, Subscription, Table, TableBuilder, Utf8,
-};
+use kafka_troupe::config::{ConsumerConfigBuilder, ProducerConfig};
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::error::StartError;
+use kafka_troupe::producer::{Outgoing, Producer};
+use kafka_troupe::{Builder, ConsumerConfig, ConsumerSystem, Subscription, Table, TableBuilder};
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, Proxy, until, until_async};
 
 use crate::support::Znodes;
@@ -71,7 +72,7 @@ async fn an_oversized_message_of_0_8_2_can_be_skipped() {
     cluster.produce(name, ["first", &"x".repeat(5_000), "last"].map(ProduceRecord::value)).unwrap();
 
     let config = cluster.config(name).property("fetch.message.max.bytes", "1024");
-    let config = config.property("troupe.fetch.message.max.bytes.limit", "2048").build().unwrap();
+    let config = config.property("troupe.decompressed.batch.max.bytes", "2048").build().unwrap();
     let all = Subscription::topic(name).handle_async(async |_| anyhow::Ok(()));
     let member = cluster.builder(config).subscription(all).start().await.unwrap();
     let advice = format!("call skip({name:?}, 0, 1)");
@@ -107,7 +108,8 @@ async fn a_seek_passes_an_oversized_compressed_set_of_0_8_2_as_its_fault_advises
     producer.close(std::time::Duration::from_secs(30)).await.unwrap();
     cluster.produce(name, [ProduceRecord::value("last")]).unwrap();
 
-    let config = cluster.config(name).property("fetch.message.max.bytes", "1024").build().unwrap();
+    let config = cluster.config(name).property("fetch.message.max.bytes", "1024");
+    let config = config.property("troupe.decompressed.batch.max.bytes", "2048").build().unwrap();
     let all = Subscription::topic(name).handle_async(async |_| anyhow::Ok(()));
     let member = cluster.builder(config).subscription(all).start().await.unwrap();
     until_async("the advice", async || {

@@ -1,6 +1,7 @@
 //! The rebalance listener beside handlers on other threads: when it is called, and what waits for its reply.
 
-use kafka_troupe::ReleaseReason::{Rebalance, Shutdown};
+use kafka_troupe::Subscription;
+use kafka_troupe::messages::ReleaseReason::{Rebalance, Shutdown};
 
 use crate::support::listener::Kind::Releasing;
 use crate::support::listener::{Event, Listener, Reply};
@@ -15,7 +16,11 @@ on_versions!([V3_9_1], long [V1_1_1]:
 const PATIENT: [&str; 2] = ["rebalance.backoff.ms=5000", "troupe.drain.timeout.ms=14000"];
 
 fn start(group: &Group<'_>, member: &str, more: &[&str]) -> (Local, Listener) {
-    Listener::attach(group.builder(member, more).handle(&*group.topic, 1, group.recorder(member)))
+    Listener::attach(
+        group
+            .builder(member, more)
+            .subscription(Subscription::topic(&*group.topic).handle(group.recorder(member))),
+    )
 }
 
 /// Starts `m1` and waits until all four partitions flow.
@@ -39,7 +44,11 @@ fn check_stopped_at(group: &Group<'_>, event: &Event, partitions: &[i32]) {
 
 fn delivery_of_a_backlog_stops_before_the_listener_is_called(version: KafkaVersion) {
     let group = Group::shared(version, "backlogged", 2).with_records(10_000);
-    let builder = |id| group.builder(id, &PATIENT).handle("backlogged", 1, group.slow_handler(id, 5));
+    let builder = |id| {
+        group
+            .builder(id, &PATIENT)
+            .subscription(Subscription::topic("backlogged").handle(group.slow_handler(id, 5)))
+    };
     let (one, listener) = Listener::attach(builder("m1"));
     group.wait_for_flow(0..2);
     listener.reply(Reply::Hold);

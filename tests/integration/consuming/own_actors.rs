@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::thread;
 
 use actix::prelude::*;
-use kafka_troupe::{Attach, FailurePolicy, HandlerResult, RecordBatch, ReplaceError, Subscription, Then};
+use kafka_troupe::error::ReplaceError;
+use kafka_troupe::{Attach, FailurePolicy, HandlerResult, RecordBatch, Subscription, Then};
 
 use crate::support::*;
 

@@ -4,11 +4,13 @@ use std::time::SystemTime;
 
 use futures_executor::block_on;
 use futures_util::StreamExt as _;
-use kafka_troupe::actors::admin::{KafkaAdmin, NewTopic, ZooKeeperAdmin};
-use kafka_troupe::{
-    ConsumerConfig, ConsumerConfigBuilder, Health, Outgoing, Producer, StartError, StreamRuntime,
-    Subscription, Table, TopicPartition, Utf8, metrics,
-};
+use kafka_troupe::config::ConsumerConfigBuilder;
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::error::StartError;
+use kafka_troupe::producer::{Outgoing, Producer};
+use kafka_troupe::status::Health;
+use kafka_troupe::{ConsumerConfig, StreamRuntime, Subscription, Table, TopicPartition, metrics};
+use kafka_troupe_actors::admin::{KafkaAdmin, NewTopic, ZooKeeperAdmin};
 
 use crate::support::*;
 
@@ -55,7 +57,9 @@ fn closures_wait_for_their_database_and_choose_the_start_under_tokio() {
 fn a_member_and_its_stream_work_without_a_runtime() {
     let group = Group::shared(V4_1_1, "no-runtime-member", 1).on_brokers(&[KIP_848]).with_records(10);
     let topic = &*group.topic;
-    let builder = || group.builder("m1", &["consumer.timeout.ms=60000"]).pull(topic, 1);
+    let builder = || {
+        group.builder("m1", &["consumer.timeout.ms=60000"]).subscription(Subscription::topic(topic).pull())
+    };
 
     // only the start needs a runtime, whose end also ends the member
     assert!(matches!(block_on(builder().spawn()), Err(StartError::NoSystem)));

@@ -1,6 +1,7 @@
 //! Shutdown with real threads and sockets.
 
 use crate::support::*;
+use kafka_troupe::Subscription;
 
 on_versions!([V3_9_1], long [V1_1_1]:
     blocking_streams_end_once_and_their_work_is_committed,
@@ -10,7 +11,10 @@ fn blocking_streams_end_once_and_their_work_is_committed(version: KafkaVersion) 
     let group = Group::without_topic(Cluster::shared(version), "ending");
     let topics =
         ["ending-a", "ending-b", "ending-c"].map(|topic| group.on(topic).create(2).with_records(200));
-    let member = group.builder("m", &[FINAL_COMMIT_ONLY]).pull_matching(white_list("ending-.*"), 2).started();
+    let member = group
+        .builder("m", &[FINAL_COMMIT_ONLY])
+        .subscription(Subscription::matching(white_list("ending-.*")).streams(2).pull())
+        .started();
     let threads = Vec::from_iter(member.matching_streams().into_iter().map(|stream| {
         let (record, mut stream) = (group.recorder("m")().0, stream.blocking());
         std::thread::spawn(move || {

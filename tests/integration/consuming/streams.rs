@@ -1,7 +1,8 @@
 //! Pull streams: which partitions they get, and the blocking iterator.
 
 use futures_util::StreamExt;
-use kafka_troupe::PullError;
+use kafka_troupe::Subscription;
+use kafka_troupe::error::PullError;
 
 use crate::support::*;
 
@@ -15,7 +16,12 @@ fn each_topic_is_split_among_its_own_streams(version: KafkaVersion) {
     let group = Group::shared(version, "wide", 5).with_records(50);
     group.on("even").create(3).produce(30);
     group.on("narrow").create(1).produce(10);
-    let member = group.builder("m", &[]).pull("wide", 2).pull("even", 3).pull("narrow", 2).started();
+    let member = group
+        .builder("m", &[])
+        .subscription(Subscription::topic("wide").streams(2).pull())
+        .subscription(Subscription::topic("even").streams(3).pull())
+        .subscription(Subscription::topic("narrow").streams(2).pull())
+        .started();
     let mut streams =
         Vec::from_iter(["wide", "even", "narrow"].iter().flat_map(|topic| member.streams(topic)));
     let shares =

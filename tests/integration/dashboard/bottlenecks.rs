@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use kafka_troupe::proto::schemas::status::v1::StatusSnapshot;
-use kafka_troupe::status::{ActorMetrics, SharedActorMetrics};
+use kafka_troupe::status::{ActorMetrics, SharedActorMetrics, Status};
 use kafka_troupe::testkit::TestCluster;
 use kafka_troupe::web::Dashboard;
-use kafka_troupe::{Record, StatusDetails, Subscription, TopicPartition};
+use kafka_troupe::{Record, Subscription, TopicPartition};
+use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use serde_json::json;
 
 use crate::dashboard::browser::Browser;
@@ -80,7 +80,7 @@ async fn thirty_two_saturated_streams_are_one_line_on_the_first_screen() {
 }
 
 /// A member with four streams, whose partitions are 15,000 records behind at any time.
-fn behind(change_details: fn(&mut StatusDetails)) -> Fixture {
+fn behind(change_details: fn(&mut Status)) -> Fixture {
     let fall_behind = |status: &mut StatusSnapshot, _: &mut _| {
         for partition in &mut status.partitions {
             partition.high_watermark = Some(now_ms() / 100);
@@ -100,7 +100,7 @@ fn actor(name: &str) -> ActorMetrics {
 }
 
 /// Adds an actor that is always busy, a quarter of the time for each stream.
-fn share_one_actor(details: &mut StatusDetails) {
+fn share_one_actor(details: &mut Status) {
     let elapsed = Duration::from_millis(now_ms().unsigned_abs());
     let mut shared = SharedActorMetrics::default();
     shared.name = "actor/orders".to_owned();

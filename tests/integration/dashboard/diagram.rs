@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use kafka_troupe::actors::chaos::CrashChild;
 use kafka_troupe::web::Dashboard;
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
+use kafka_troupe_actors::chaos::CrashChild;
 use serde_json::json;
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, Proxy, until_async};
 

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::decoder::Json;
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::state::{Changelog, Map, State, StateError, Timer};
 use kafka_troupe::web::Dashboard;
 use kafka_troupe::{
-    ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Outgoing, Record, Subscription,
-    TopicPartition,
+    ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, Subscription, TopicPartition,
 };
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
 

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView};
-use kafka_troupe::proto::schemas::rebalance::v1::{Outcome, RebalanceTrace};
-use kafka_troupe::proto::schemas::status::v1::{
+use kafka_troupe::TopicPartition;
+use kafka_troupe::status::{HandlerStatus, Status, StatusSnapshot};
+use kafka_troupe::web::{Observation, Source};
+use kafka_troupe_proto::health::snapshot::complete;
+use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView};
+use kafka_troupe_proto::schemas::rebalance::v1::{Outcome, RebalanceTrace};
+use kafka_troupe_proto::schemas::status::v1::{
     ActorStatus, Broker, OwnedPartition, Rebalances, Session, SessionState, Stream,
 };
-use kafka_troupe::web::{Observation, Source};
-use kafka_troupe::{HandlerStatus, StatusDetails, StatusSnapshot, TopicPartition};
 
 use crate::support::now_ms;
 
@@ -23,8 +25,8 @@ pub struct Fixture {
     pub rebalances: Vec<RebalanceTrace>,
     /// Modifies each observation.
     pub change: fn(&mut StatusSnapshot, &mut GroupView),
-    /// Changes the figures that are not in the snapshot.
-    pub change_details: fn(&mut StatusDetails),
+    /// Changes the faults and the figures that are not in the snapshot.
+    pub change_details: fn(&mut Status),
     /// Whether the systems have shut down. Clones share it.
     pub has_ended: Arc<AtomicBool>,
 }
@@ -78,18 +80,24 @@ impl Fixture {
     pub fn observe(&self, began: i64) -> Observation {
         let now = now_ms();
         let mut view = self.view(began, now);
-        let mut status = self.status(&view, began, now);
-        (self.change)(&mut status, &mut view);
-        let mut details = StatusDetails::default();
-        let owned = status.partitions.iter().map(|it| TopicPartition::new(&*it.topic, it.partition));
-        details.lag_ages = owned.map(|partition| (partition, Duration::from_secs(3))).collect();
-        details.time_lags = details.lag_ages.keys().map(|it| (it.clone(), Duration::from_secs(12))).collect();
+        let mut snapshot = self.status(&view, began, now);
+        (self.change)(&mut snapshot, &mut view);
+
+        let mut status = Status::default();
+        let owned = snapshot.partitions.iter().map(|it| TopicPartition::new(&*it.topic, it.partition));
+        status.lag_ages = owned.map(|partition| (partition, Duration::from_secs(3))).collect();
+        status.time_lags = status.lag_ages.keys().map(|it| (it.clone(), Duration::from_secs(12))).collect();
         let mut handler = HandlerStatus::default();
         (handler.stream, handler.calls, handler.duration) = ("orders-0".into(), 100, Duration::from_secs(4));
-        (details.consumer_id, details.handlers) = (status.consumer_id.clone(), vec![handler]);
-        (self.change_details)(&mut details);
-        let mut observation = Observation::new(status, Some(view));
-        observation.details.push(details);
+        (status.consumer_id, status.handlers) = (snapshot.consumer_id.clone(), vec![handler]);
+        status.group = snapshot.group.clone();
+        status.snapshot = snapshot;
+
+        (self.change_details)(&mut status);
+        status.faults = complete(&mut status.snapshot, std::mem::take(&mut status.faults));
+
+        let mut observation = Observation::from(status);
+        observation.group = Some(view);
         observation
     }
 

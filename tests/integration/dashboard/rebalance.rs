@@ -65,7 +65,9 @@ async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() 
     let mut members = Vec::new();
     for client in ["here", "<b>elsewhere</b>", "spare"] {
         let config = cluster.config("billing").property("client.id", client).build().unwrap();
-        members.push(cluster.builder(config).pull("orders", 1).start().await.unwrap());
+        members.push(
+            cluster.builder(config).subscription(Subscription::topic("orders").pull()).start().await.unwrap(),
+        );
         cluster.group("billing").until_settled("orders", members.len()).await;
     }
     for number in 0..84 {

@@ -1,8 +1,9 @@
 //! The page of a table, whose member has no group.
 
+use kafka_troupe::Table;
+use kafka_troupe::decoder::Utf8;
 use kafka_troupe::testkit::{TestCluster, TestRecord};
 use kafka_troupe::web::Dashboard;
-use kafka_troupe::{Table, Utf8};
 
 use crate::dashboard::browser::Browser;
 use crate::dashboard::server::Server;

@@ -1,9 +1,11 @@
 //! What people do with the dashboard.
 
 use kafka_troupe::TopicPartition;
-use kafka_troupe::proto::schemas::group::v1::GroupView;
-use kafka_troupe::proto::schemas::status::v1::{
-    HaltedPartition, SessionState, StatusSnapshot, StuckHandler, WaitingPartition,
+use kafka_troupe::status::{Fault, FaultKind};
+use kafka_troupe_proto::health::snapshot;
+use kafka_troupe_proto::schemas::group::v1::GroupView;
+use kafka_troupe_proto::schemas::status::v1::{
+    HaltedPartition, SessionState, StatusSnapshot, WaitingPartition,
 };
 
 use crate::dashboard::browser::Browser;
@@ -24,16 +26,20 @@ fn billing() -> Fixture {
         .rebalanced(90, &["partitions of orders changed"])
 }
 
-/// Adds a stuck handler, a stopped partition and a session that is about to expire.
+/// Has a stuck handler, a stopped partition and a session that is about to expire.
+fn ill_billing() -> Fixture {
+    let mut fixture = billing().changed(ill);
+    fixture.change_details = |status| {
+        let now = status.taken_ms;
+        let stuck = Fault::new(FaultKind::HandlerStuck, "").at(TopicPartition::new("orders", 5), 4711);
+        let stopped = snapshot::halted(FaultKind::RecordFailed, &status.halted[0], now);
+        status.faults = vec![stuck.lasting(now - 95_000, now), stopped];
+    };
+    fixture
+}
+
 fn ill(status: &mut StatusSnapshot, view: &mut GroupView) {
     let now = now_ms();
-    status.stuck.push(StuckHandler {
-        topic: "orders".into(),
-        partition: 5,
-        offset: 4711,
-        since_ms: now - 95_000,
-        thread: String::new(),
-    });
     status.halted.push(HaltedPartition {
         topic: "orders".into(),
         partition: 2,
@@ -144,7 +150,7 @@ async fn figures_show_their_scope_and_age_and_nothing_is_cut_off_or_empty() {
 
 #[actix::test]
 async fn what_is_stuck_halted_unowned_or_about_to_lose_its_session_comes_first() {
-    let server = serve([billing().changed(ill)]);
+    let server = serve([ill_billing()]);
     let browser = open(&server).await;
     let said = browser
         .until_text(
@@ -181,7 +187,7 @@ async fn what_is_stuck_halted_unowned_or_about_to_lose_its_session_comes_first()
 #[actix::test]
 async fn it_fits_a_phone_dark_and_light_and_stands_still_when_asked_to() {
     let large = Fixture::new("fleet", &[("events", 600)], &MEMBERS);
-    let server = serve([billing().changed(ill), large]);
+    let server = serve([ill_billing(), large]);
     let browser = open(&server).await;
     let colour = "return getComputedStyle(document.body).backgroundColor";
     for (scheme, other) in [("dark", "light"), ("light", "dark")] {
@@ -280,13 +286,9 @@ async fn a_thousand_partitions_and_fifty_members_are_light_and_at_hand() {
 #[actix::test]
 async fn a_failing_writer_needs_attention_and_a_waiting_retry_does_not() {
     let mut fixture = Fixture::new("billing", &[("orders", 4), ("retries", 4)], &MEMBERS[..1]);
-    fixture.change = |status, _| {
-        status.retried.push(Default::default());
-        let it = &mut status.retried[0];
-        (it.topic, it.since_ms, it.is_stuck) = ("orders".into(), now_ms(), true);
-        it.why = "its output is not stored: no response yet".into();
-    };
     fixture.change_details = |status| {
+        let unstored = Fault::new(FaultKind::OutputUnstored, "its output is not stored: no response yet");
+        status.faults.push(unstored.at(TopicPartition::new("orders", 0), 0).lasting(now_ms(), now_ms()));
         status.delayed.insert(TopicPartition::new("retries", 3), std::time::Duration::from_secs(1_850));
         let it = status.output.insert(Default::default());
         (it.records, it.bytes, it.unstored_records, it.unstored_bytes) = (900, 90_000, 12, 1_200);

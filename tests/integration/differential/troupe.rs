@@ -1,7 +1,8 @@
 //! Reads with two Troupe members in turn. The second continues at the offsets that the first has committed.
 
 use futures_util::{FutureExt, StreamExt};
-use kafka_troupe::KafkaStream;
+use kafka_troupe::Subscription;
+use kafka_troupe::pull::KafkaStream;
 
 use super::journal::Place;
 use crate::support::*;
@@ -31,8 +32,8 @@ pub fn read(
         let builder =
             group.builder("m", &[&format!("isolation.level={level}"), &size, grows, FINAL_COMMIT_ONLY]);
         let builder = topics.iter().fold(builder, |builder, topic| match handles {
-            true => builder.handle(*topic, 2, group.recorder("m")),
-            false => builder.pull(*topic, 2),
+            true => builder.subscription(Subscription::topic(*topic).streams(2).handle(group.recorder("m"))),
+            false => builder.subscription(Subscription::topic(*topic).streams(2).pull()),
         });
         let member = builder.started();
         let pulled = topics.iter().filter(|_| !handles).flat_map(|topic| member.streams(topic));

@@ -1,7 +1,8 @@
 //! The example that reads change events. The schemas have the form that Debezium's PostgreSQL connector gives them.
 
+use kafka_troupe::ConsumerConfig;
 use kafka_troupe::avro::Registry;
-use kafka_troupe::{ConsumerConfig, Outgoing, Producer};
+use kafka_troupe::producer::{Outgoing, Producer};
 use serde_json::{Value, json};
 use troupe_cluster::{Cluster, KafkaVersion};
 

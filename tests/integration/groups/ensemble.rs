@@ -1,6 +1,6 @@
 //! Three ZooKeeper servers that lose their leader, their quorum or a follower.
 
-use kafka_troupe::proto::schemas::status::v1::SessionState;
+use kafka_troupe_proto::schemas::status::v1::SessionState;
 use troupe_cluster::Ensemble;
 
 use crate::support::*;

@@ -1,6 +1,7 @@
 //! Groups with members of Troupe and of the Scala consumer. The names interleave in the range assignor's order.
 
 use crate::support::*;
+use kafka_troupe::Subscription;
 
 on_versions!([V3_9_1], long [V0_8_2_2, V1_1_1]: a_mixed_group_handles_every_record);
 
@@ -54,7 +55,7 @@ fn a_scala_member_gets_its_share_although_a_handler_blocks() {
     let (block, blocker) = blocks_at(1, 4);
     // a second below the default drain timeout, for a loaded machine
     let ours = group.builder("m1", &["rebalance.backoff.ms=2000", "troupe.drain.timeout.ms=3000"]);
-    let ours = ours.handle("waited", 1, group.handler("m1", block)).started();
+    let ours = ours.subscription(Subscription::topic("waited").handle(group.handler("m1", block))).started();
     group.wait_for_partition(1, 5);
     let scala = group.scala(V1_1_1, "m2", &["rebalance.max.retries=4", "rebalance.backoff.ms=2000"]);
     group.wait_for_owners(&["m1-0", "m2-0"]);

@@ -1,6 +1,7 @@
 //! A member reports peers that have given up, assign differently or cannot be understood, and does not loop.
 
-use kafka_troupe::proto::schemas::status::v1::PeerFault;
+use kafka_troupe::Subscription;
+use kafka_troupe_proto::schemas::status::v1::PeerFault;
 
 use crate::monitoring::alerts::assert_fires;
 use crate::support::*;
@@ -104,7 +105,10 @@ fn a_scala_member_that_refuses_round_robin_is_reported_with_the_reason() {
     let scala = group.scala(V0_8_2_2, "m2", &[FOUR_ATTEMPTS, ROUND_ROBIN]);
     group.wait_for_owners(&["m2-0"; 2]);
     let one = group.builder("m1", &[ROUND_ROBIN, "troupe.roundrobin.peers=before-1.0"]);
-    let one = one.pull("refuses", 1).pull("refuses-not", 1).started();
+    let one = one
+        .subscription(Subscription::topic("refuses").pull())
+        .subscription(Subscription::topic("refuses-not").pull())
+        .started();
     until("the last attempt", || scala.log().contains("can't rebalance after 4 retries"));
     let status = wait_for_peers(&one, |peers| peers.len() == 1);
     assert_contains(&status.peers[0].why, &["refuses_m2", "before 0.10.2 refuses roundrobin"]);

@@ -1,6 +1,7 @@
 //! Partitions move when members join and leave.
 
 use crate::support::*;
+use kafka_troupe::Subscription;
 
 on_versions!([V3_9_1], long [V1_1_1]:
     members_in_one_process_deliver_only_while_they_own,
@@ -9,8 +10,12 @@ on_versions!([V3_9_1], long [V1_1_1]:
 /// The backlog keeps the queues full, and deliveries are timed on ZooKeeper's clock.
 fn members_in_one_process_deliver_only_while_they_own(version: KafkaVersion) {
     let group = Group::shared(version, "turns", 6).with_records(9_000).with_load();
-    let start =
-        |id, streams| group.builder(id, &[]).handle("turns", streams, group.slow_handler(id, 1)).started();
+    let start = |id, streams| {
+        group
+            .builder(id, &[])
+            .subscription(Subscription::topic("turns").streams(streams).handle(group.slow_handler(id, 1)))
+            .started()
+    };
     let (one, two) = (start("m1", 2), start("m2", 2));
     group.wait_for_owners(&["m1-0", "m1-0", "m1-1", "m1-1", "m2-0", "m2-1"]);
     group.wait_for_more(100);

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use actix_web::{App, test};
 use futures_util::FutureExt as _;
-use kafka_troupe::actors::zookeeper::{ConnectSpec, EventSink, ZkClient, ZkConnector, ZkFuture};
 use kafka_troupe::web::{Dashboard, scope};
-use kafka_troupe::{ConsumerConfig, ConsumerSystem};
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
+use kafka_troupe_actors::zookeeper::{ConnectSpec, EventSink, ZkClient, ZkConnector, ZkFuture};
 
 /// A client that blocks its thread from the first message on its channel, until the sender is dropped.
 struct Blocking(Arc<Mutex<mpsc::Receiver<()>>>);
@@ -31,7 +31,7 @@ async fn a_member_that_returns_no_status_still_has_the_series_of_its_actors() {
     let (gate, blocked) = mpsc::channel();
     let config = ConsumerConfig::builder().zookeeper_connect("unused").group_id("g").build().unwrap();
     let builder = ConsumerSystem::builder(config).connector(Arc::new(Blocking(Arc::new(blocked.into()))));
-    let member = builder.pull("orders", 1).spawn().await.unwrap();
+    let member = builder.subscription(Subscription::topic("orders").pull()).spawn().await.unwrap();
     gate.send(()).unwrap();
     troupe_cluster::until_async("the control thread hangs", async || {
         tokio::time::timeout(Duration::from_secs(2), member.status()).await.is_err()

@@ -1,14 +1,17 @@
 //! Prometheus text from snapshots, without servers.
 
+use std::future::ready;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use kafka_troupe::StatusSnapshot;
-use kafka_troupe::metrics::{emit, emit_status, render};
-use kafka_troupe::proto::health::Health;
-use kafka_troupe::proto::schemas::rebalance::v1::RebalanceTrace;
-use kafka_troupe::proto::schemas::status::v1::*;
-use kafka_troupe::status::{ActorMetrics, SharedActorMetrics, Status};
+use axum::body::{Body, to_bytes};
+use kafka_troupe::Subscription;
+use kafka_troupe::metrics::emit_status;
+use kafka_troupe::status::{ActorMetrics, Health, SharedActorMetrics, Status, StatusSnapshot};
+use kafka_troupe::web::{Dashboard, Source, router};
+use kafka_troupe_proto::schemas::rebalance::v1::RebalanceTrace;
+use kafka_troupe_proto::schemas::status::v1::*;
+use tower_service::Service as _;
 
 use super::exposition::Exposition;
 
@@ -115,8 +118,31 @@ fn full(group: &str, id: &str, topic: &str) -> StatusSnapshot {
         }],
         ..Default::default()
     };
-    snapshot.health = Some(Health::of(&snapshot).into());
+    snapshot.health = Some(Health::Failing { why: vec!["no answer".into()] }.into());
     snapshot
+}
+
+fn status_of(snapshot: &StatusSnapshot) -> Status {
+    let mut status = Status::default();
+    status.group = snapshot.group.clone();
+    status.consumer_id = snapshot.consumer_id.clone();
+    status.added = snapshot.added.iter().map(status_of).collect();
+    status.snapshot = snapshot.clone();
+    status
+}
+
+/// The text of `/metrics` for members with these snapshots.
+fn render(snapshots: &[StatusSnapshot]) -> String {
+    let source = |status: Status| Source::from_fn("zk:2181", move |_| ready(Some(status.clone().into())));
+
+    actix::System::new().block_on(async {
+        let dashboard = Dashboard::new(snapshots.iter().map(status_of).map(source));
+        let request = http::Request::get("/metrics").body(Body::empty()).unwrap();
+        let mut routes: axum::Router = router("", &dashboard);
+
+        let response = routes.call(request).await.unwrap();
+        String::from_utf8(to_bytes(response.into_body(), usize::MAX).await.unwrap().into()).unwrap()
+    })
 }
 
 /// The sorted names in the catalog's table "snapshot". The catalog is private, so this reads its source.
@@ -139,7 +165,9 @@ fn every_family_is_exported_as_documented() {
         .filter(|line| line.starts_with("| `troupe_"))
         .map(|line| line.split('|').map(|cell| cell.trim().trim_matches('`')).skip(1).collect())
         .collect();
-    assert_eq!(Vec::from_iter(text.types.keys().map(String::as_str)), series_of_a_snapshot());
+    for series in series_of_a_snapshot() {
+        assert!(text.types.contains_key(series), "{series}");
+    }
     for family in text.types.keys() {
         let row = documented.iter().find(|row| row[0] == family.as_str()).expect(family);
         let (name, kind, labels, help) = (row[0], row[1], row[2], row[3]);
@@ -269,7 +297,7 @@ fn each_added_member_has_series_of_its_own() {
 fn an_application_recorder_gets_the_same_series() {
     let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
     let snapshot = full("g", "g_a", "my.topic");
-    metrics::with_local_recorder(&recorder, || emit(&snapshot));
+    metrics::with_local_recorder(&recorder, || emit_status(&status_of(&snapshot)));
     let (own, ours) = (Exposition::of(&recorder.handle().render()), Exposition::of(&render(&[snapshot])));
     assert_eq!(own.types, ours.types);
     let sorted = |exposition: Exposition| {
@@ -325,8 +353,12 @@ fn promtool_finds_nothing_wrong() {
     // the series that only a running member has
     kafka_troupe::testkit::run(async {
         let cluster = kafka_troupe::testkit::TestCluster::new().topic("t", 1);
-        let member =
-            cluster.builder(cluster.config("g").build().unwrap()).pull("t", 1).start().await.unwrap();
+        let member = cluster
+            .builder(cluster.config("g").build().unwrap())
+            .subscription(Subscription::topic("t").pull())
+            .start()
+            .await
+            .unwrap();
         let all = kafka_troupe::metrics::scrape([&member]).await;
         text.extend(all.split_inclusive('\n').filter(|line| line.contains("troupe_handler_")));
     });

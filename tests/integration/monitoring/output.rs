@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::{self, ErrorCode, TestCluster};
-use kafka_troupe::{FailurePolicy, LetterFormat, Outgoing, Subscription, Then, metrics};
+use kafka_troupe::{FailurePolicy, LetterFormat, Subscription, Then, metrics};
 
 use super::exposition::Exposition;
 

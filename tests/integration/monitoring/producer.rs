@@ -1,7 +1,8 @@
 //! The series of producers.
 
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::{self, TestCluster};
-use kafka_troupe::{Outgoing, metrics};
+use kafka_troupe::{Subscription, metrics};
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 use super::exposition::Exposition;
@@ -10,8 +11,12 @@ use super::exposition::Exposition;
 fn producers_with_one_client_id_have_their_own_series_beside_a_member() {
     testkit::run(async {
         let cluster = TestCluster::new().topic("out", 1);
-        let member =
-            cluster.builder(cluster.config("g").build().unwrap()).pull("out", 1).start().await.unwrap();
+        let member = cluster
+            .builder(cluster.config("g").build().unwrap())
+            .subscription(Subscription::topic("out").pull())
+            .start()
+            .await
+            .unwrap();
         let producers = [cluster.producer().await, cluster.producer().await];
         producers[0].send(Outgoing::to("out").value("a")).await.unwrap();
         producers[1].send(Outgoing::to("missing").value("b")).await.unwrap_err();

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use kafka_troupe::status::{SharePartitionStatus, Status};
 use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, FailurePolicy, HandlerError, Record, SharePartitionStatus, Status,
-    Subscription, TopicPartition,
+    ConsumerConfig, ConsumerSystem, FailurePolicy, HandlerError, Record, Subscription, TopicPartition,
 };
 use troupe_cluster::{Cluster, KafkaVersion, until_async};
 

@@ -1,7 +1,8 @@
 //! The series of a table, whose member has no group.
 
+use kafka_troupe::decoder::Utf8;
 use kafka_troupe::testkit::{self, TestCluster, TestRecord};
-use kafka_troupe::{Table, Utf8, metrics};
+use kafka_troupe::{Table, metrics};
 
 use super::exposition::Exposition;
 

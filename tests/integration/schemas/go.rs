@@ -1,10 +1,10 @@
 //! Confluent's Go client as the other side, in both directions. Its schemas are in `tests/cluster/go`.
 
 use kafka_troupe::avro::Avro;
-use kafka_troupe::decoder::{Json, Protobuf};
+use kafka_troupe::decoder::{Decoder, Json, Protobuf};
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::schema_registry::IndexCounting;
-use kafka_troupe::{ConsumerSystem, Decoder, Subscription};
+use kafka_troupe::{ConsumerSystem, Subscription};
 use serde::{Deserialize, Serialize};
 use troupe_cluster::{confluent_go_client, until_async};
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use kafka_troupe::actors::schema_registry::console::parse_file;
-use kafka_troupe::decoder::Protobuf;
+use kafka_troupe::decoder::{Decoder, Protobuf};
 use kafka_troupe::producer::Outgoing;
-use kafka_troupe::{ConsumerSystem, Decoder, Subscription};
+use kafka_troupe::{ConsumerSystem, Subscription};
+use kafka_troupe_actors::schema_registry::console::parse_file;
 use prost::Message;
 use prost_types::Timestamp;
 use troupe_cluster::{ProduceRecord, until, until_async};

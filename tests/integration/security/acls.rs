@@ -5,9 +5,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kafka_troupe::{
-    ConsumerSystem, FailurePolicy, Health, Outgoing, Record, Subscription, Then, TopicFilter,
-};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::status::Health;
+use kafka_troupe::{ConsumerSystem, FailurePolicy, Record, Subscription, Then, TopicFilter};
 use troupe_cluster::secure::Resource::{self, Group, Topic};
 use troupe_cluster::secure::{Listener, PASSWORD, SecureCluster, login};
 use troupe_cluster::{KafkaVersion, ProduceRecord, Running, until, until_async};
@@ -54,7 +54,7 @@ async fn check_member(cluster: &SecureCluster) {
     }
     for (operation, resource) in [("Read", Group(name)), ("Read", Topic(name))] {
         let advice = advice(operation, resource);
-        until_async(&advice, async || format!("{:?}", member.metrics().await).contains(&advice)).await;
+        until_async(&advice, async || format!("{:?}", member.status().await).contains(&advice)).await;
         cluster.grant("bob", operation, resource);
         // Read implies Describe
         cluster.revoke("bob", "Describe", resource);
@@ -188,7 +188,7 @@ async fn a_filter_commits_and_skips_a_hidden_topic_without_failing() {
     let config = config(cluster, name, &(set_up(cluster, name) + "auto.commit.interval.ms=3600000\n"));
     cluster.grant("bob", "Read", Topic(name));
     let member = ConsumerSystem::builder(config)
-        .pull_matching(TopicFilter::white_list(name).unwrap(), 1)
+        .subscription(Subscription::matching(TopicFilter::white_list(name).unwrap()).pull())
         .start()
         .await
         .unwrap();

@@ -1,6 +1,7 @@
 //! Broker groups, over TLS and SASL and with the least ACLs.
 
-use kafka_troupe::{ConsumerConfig, ConsumerSystem, Health, TopicFilter};
+use kafka_troupe::status::Health;
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription, TopicFilter};
 use troupe_cluster::secure::Resource::{Group, Topic};
 use troupe_cluster::secure::{Listener, PASSWORD, SecureCluster, login};
 use troupe_cluster::{KafkaVersion, ProduceRecord, until_async};
@@ -18,7 +19,8 @@ async fn check_member(cluster: &SecureCluster, settings: &str) {
         + &format!("group.id={name}\nauto.offset.reset=earliest\nauto.commit.interval.ms=200\n{settings}");
     cluster.grant("bob", "Read", Topic(name));
     let config = ConsumerConfig::from_properties(&file).unwrap().config;
-    let member = ConsumerSystem::builder(config).pull(name, 1).start().await.unwrap();
+    let member =
+        ConsumerSystem::builder(config).subscription(Subscription::topic(name).pull()).start().await.unwrap();
     let mut stream = member.streams(name).remove(0);
     let advice = format!("grant Read on group {name} ");
     fails_with(&member, &advice).await;
@@ -62,7 +64,11 @@ async fn a_kip_848_member_with_a_filter_reads_on_without_a_denied_topic() {
     cluster.grant("bob", "Read", Topic(first));
     let config = ConsumerConfig::from_properties(&file).unwrap().config;
     let filter = TopicFilter::white_list("matching-.*").unwrap();
-    let member = ConsumerSystem::builder(config).pull_matching(filter, 1).start().await.unwrap();
+    let member = ConsumerSystem::builder(config)
+        .subscription(Subscription::matching(filter).pull())
+        .start()
+        .await
+        .unwrap();
     let mut stream = member.matching_streams().remove(0);
     assert!(offsets(&mut stream, RECORDS).await.into_iter().eq(0..END));
     stream.ack();

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
-use kafka_troupe::proto::config::{OAuthConfig, OAuthToken};
-use kafka_troupe::proto::kafka::metadata::MetadataRequest;
+use kafka_troupe_proto::config::{OAuthConfig, OAuthToken};
+use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};

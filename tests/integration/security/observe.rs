@@ -4,7 +4,9 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{StreamExt, TryStreamExt};
-use kafka_troupe::{ConsumerHandle, Health, KafkaStream};
+use kafka_troupe::ConsumerHandle;
+use kafka_troupe::pull::KafkaStream;
+use kafka_troupe::status::Health;
 use troupe_cluster::secure::Keys;
 use troupe_cluster::{PATIENCE, until_async};
 

@@ -5,11 +5,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use kafka_troupe::admin::KafkaAdmin;
-use kafka_troupe::config::{OAuthConfig, OAuthToken};
-use kafka_troupe::proto::kafka::metadata::MetadataRequest;
-use kafka_troupe::{
-    ConsumerConfig, ConsumerHandle, ConsumerSystem, Health, Outgoing, Producer, ProducerConfig, Subscription,
-};
+use kafka_troupe::config::{OAuthConfig, OAuthToken, ProducerConfigBuilder};
+use kafka_troupe::producer::{Outgoing, Producer};
+use kafka_troupe::status::Health;
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, Subscription};
+use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use troupe_cluster::secure::{Keys, Listener, SecureCluster, TOKEN_KEY};
 
 use crate::security::oauth::token_for;
@@ -112,7 +112,11 @@ fn a_wrong_token_after_a_changed_principal_is_reported_and_backs_off() {
     let (cluster, rotation) = (SecureCluster::shared(), Rotation::signed("then-wrong"));
     let config = rotation.apply(config(cluster, "then-wrong", &cluster.client_file(Listener::Reauth)));
     let topic = topic(cluster, "then-wrong");
-    let member = ConsumerSystem::builder(config).pull(topic, 1).start().wait().unwrap();
+    let member = ConsumerSystem::builder(config)
+        .subscription(Subscription::topic(topic).pull())
+        .start()
+        .wait()
+        .unwrap();
     until("two changes of the principal", || rotation.calls() >= 3);
 
     let wrong = vec![token_for("alice", "then-wrong", "another-key")];
@@ -139,7 +143,7 @@ fn check_clients(name: &'static str, settings: &str) {
     cluster.create_topic(&target, 1, 1).unwrap();
 
     let file = cluster.client_file(Listener::Reauth);
-    let producer_config = ProducerConfig::builder().properties(&format!(
+    let producer_config = ProducerConfigBuilder::new().properties(&format!(
         "bootstrap.servers={}\nsecurity.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location={}",
         cluster.address(Listener::Reauth),
         Keys::shared().path("ca.pem")

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kafka_troupe::ConsumerConfig;
-use kafka_troupe::proto::config::{Coordination, SaslConfig, TokenSource};
+use kafka_troupe_proto::config::{Coordination, SaslConfig, TokenSource};
 use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster, TOKEN_KEY};
 
 use crate::security::oauth::{endpoint, token};

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use kafka_troupe::actors::broker_connection::{BrokerConnection, ConnectOptions};
-use kafka_troupe::proto::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use kafka_troupe::proto::kafka::metadata::MetadataRequest;
-use kafka_troupe::{ConsumerConfig, Health, Outgoing, Producer, ProducerConfig};
+use kafka_troupe::ConsumerConfig;
+use kafka_troupe::config::ProducerConfigBuilder;
+use kafka_troupe::producer::{Outgoing, Producer};
+use kafka_troupe::status::Health;
+use kafka_troupe_actors::broker_connection::{BrokerConnection, ConnectOptions};
+use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use troupe_cluster::secure::{Listener, PASSWORD, Resource, SecureCluster, login};
 use troupe_cluster::{KafkaVersion, ProduceRecord, until_async};
 
@@ -22,7 +25,7 @@ async fn check_mechanisms(cluster: &SecureCluster, mechanisms: &[&str]) {
     {
         let file = cluster.client_file(listener) + &login(mechanism, "alice", PASSWORD);
         assert_eq!(cluster.java_reads(&file, topic), Ok(RECORDS), "{file}");
-        let producer = Producer::start(ProducerConfig::builder().properties(&file)).await.unwrap();
+        let producer = Producer::start(ProducerConfigBuilder::new().properties(&file)).await.unwrap();
         let written = producer.send(Outgoing::to("produced").value(*mechanism)).await.unwrap();
         assert_eq!(written.offset, offsets.next(), "{file}");
         read_all(cluster, topic, &(file + "offsets.storage=kafka\n")).await;
@@ -53,7 +56,7 @@ async fn check_refusals(cluster: &SecureCluster) {
         (Listener::SaslPlaintext, plaintext_port, "does not use SASL", "security.protocol"),
     ] {
         let file = cluster.client_file(listener) + &lines;
-        let producer = Producer::start(ProducerConfig::builder().properties(&file)).await;
+        let producer = Producer::start(ProducerConfigBuilder::new().properties(&file)).await;
         let of_producer = producer.expect_err(&file).to_string();
         for error in [refusal(cluster, &file).await, of_producer, tool(&file, "groups list").unwrap_err()] {
             assert!(

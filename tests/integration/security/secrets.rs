@@ -6,8 +6,8 @@ use std::pin::pin;
 use actix_web::body::MessageBody;
 use actix_web::{App, test};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
-use kafka_troupe::actors::broker_connection::{BrokerConnection, ConnectOptions};
 use kafka_troupe::web::{Dashboard, scope};
+use kafka_troupe_actors::broker_connection::{BrokerConnection, ConnectOptions};
 use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster, login};
 
 use crate::security::support::{config, start, topic};

@@ -1,7 +1,8 @@
 //! Members that are configured by the text of a client file.
 
 use futures_util::{StreamExt, TryStreamExt};
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, StartError};
+use kafka_troupe::error::StartError;
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, Subscription};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use troupe_cluster::{Cluster, PATIENCE, ProduceRecord, until_async};
@@ -37,7 +38,10 @@ pub fn config(cluster: &Cluster, group: &str, file: &str) -> ConsumerConfig {
 pub async fn start(cluster: &Cluster, topic: &str, file: &str) -> Result<ConsumerHandle, StartError> {
     static GROUPS: AtomicUsize = AtomicUsize::new(0);
     let group = format!("{topic}-{}", GROUPS.fetch_add(1, Ordering::Relaxed));
-    ConsumerSystem::builder(config(cluster, &group, file)).pull(topic, 1).start().await
+    ConsumerSystem::builder(config(cluster, &group, file))
+        .subscription(Subscription::topic(topic).pull())
+        .start()
+        .await
 }
 
 /// Asserts that a new member receives all records of a [`topic`].

@@ -4,7 +4,9 @@ use std::process::Command;
 use std::time::Instant;
 
 use futures_util::StreamExt;
-use kafka_troupe::{StartError, testkit::TestCluster};
+use kafka_troupe::Subscription;
+use kafka_troupe::error::StartError;
+use kafka_troupe::testkit::TestCluster;
 use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster};
 use troupe_cluster::{Cluster, KafkaVersion, PATIENCE, Proxy, until};
 
@@ -218,7 +220,7 @@ async fn a_member_does_not_start_if_no_broker_has_a_listener_of_its_protocol() {
     let config = config.property("ssl.ca.location", Keys::shared().path("ca.pem").as_str()).build().unwrap();
     let member = kafka_troupe::ConsumerSystem::builder(config).in_memory(cluster.brokers().clone());
     let member = member.connector(std::sync::Arc::new(cluster.zookeeper().connector("a")));
-    let started = member.pull("orders", 1).start().await;
+    let started = member.subscription(Subscription::topic("orders").pull()).start().await;
     let Err(StartError::Security(why)) = started else { panic!("{:?}", started.map(drop)) };
     assert!(why.contains("security.protocol") && why.contains("no SSL listener"), "{why}");
 }
@@ -229,7 +231,8 @@ async fn the_test_cluster_accepts_a_production_configuration() {
     let config = cluster.config("billing").property("security.protocol", "SSL");
     let config = config.property("ssl.truststore.location", "missing.jks").build().unwrap();
     cluster.produce("orders", "first");
-    let member = cluster.builder(config).pull("orders", 1).start().await.unwrap();
+    let member =
+        cluster.builder(config).subscription(Subscription::topic("orders").pull()).start().await.unwrap();
     assert_eq!(member.streams("orders").remove(0).next().await.unwrap().unwrap().text(), "first");
     member.shutdown().await;
 }

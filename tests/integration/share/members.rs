@@ -1,8 +1,10 @@
 //! Members beside Java's share consumer, long jobs, and advice that is followed with Kafka's own tools.
 
+use kafka_troupe::config::Coordination;
+use kafka_troupe::error::StartError;
+use kafka_troupe::status::{Health, SharePartitionStatus};
 use kafka_troupe::{
-    ConsumerConfig, ConsumerHandle, ConsumerSystem, Coordination, FailurePolicy, Health,
-    SharePartitionStatus, StartError, Subscribed, Subscription, Then,
+    ConsumerConfig, ConsumerHandle, ConsumerSystem, FailurePolicy, Subscribed, Subscription, Then,
 };
 use troupe_cluster::secure::{Listener, PASSWORD, Resource, SecureCluster, login};
 
@@ -98,7 +100,7 @@ fn a_job_that_lasts_three_locks_is_delivered_once() {
     let members = [(); 3].map(join);
     let stuck = || {
         BTreeSet::from_iter(
-            members.iter().flat_map(|it| it.metrics().wait().unwrap().stuck).map(|it| it.offset),
+            members.iter().flat_map(|it| it.status().wait().unwrap().snapshot.stuck).map(|it| it.offset),
         )
     };
     until_value("both calls in the status", stuck, |it| it.len() == 2);

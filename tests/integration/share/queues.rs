@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use kafka_troupe::admin::KafkaAdmin;
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, Health, InFlight, SharePartitionStatus, Subscription};
+use kafka_troupe::status::{Health, SharePartitionStatus};
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, InFlight, Subscription};
 use kafka_troupe_actors::chaos::Vanish;
 
 use super::members::{Calls, EARLIEST, figures, idle, prepare, start, working};
@@ -310,7 +311,7 @@ fn divide_slow_jobs(name: &str, instant: usize) -> u64 {
 
 /// The fetches of a member, and their bytes.
 fn traffic(member: &ConsumerHandle) -> (u64, u64) {
-    let broker = member.metrics().wait().unwrap().brokers.remove(0);
+    let broker = member.status().wait().unwrap().snapshot.brokers.remove(0);
     (broker.requests, broker.bytes)
 }
 

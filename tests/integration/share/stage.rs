@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use kafka_troupe::actors::broker_connection::{BrokerConnection, ConnectOptions, Transport};
+use kafka_troupe_actors::broker_connection::{BrokerConnection, ConnectOptions, Transport};
 use kafka_troupe_actors::testkit::{MemoryBrokers, ShareSupport};
 use kafka_troupe_proto::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::Write;
 
+use kafka_troupe::Subscription;
 use troupe_cluster::{JavaMember, debian_program};
 
 use super::local::{Act, Recorder};
@@ -50,7 +51,9 @@ impl Group<'_> {
             std::thread::sleep(Duration::from_millis(20));
             Ok(())
         });
-        self.builder(member, more).handle(&*self.topic, 1, move || Recorder(Arc::clone(&act))).started()
+        self.builder(member, more)
+            .subscription(Subscription::topic(&*self.topic).handle(move || Recorder(Arc::clone(&act))))
+            .started()
     }
 
     /// Downloads, compiles and installs the other clients. Call this before a load starts: it can take minutes.

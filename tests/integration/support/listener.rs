@@ -1,10 +1,10 @@
 //! A rebalance listener that records its events, and whose replies a test can hold back.
 
 use actix::prelude::*;
-use kafka_troupe::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, Builder, OwnershipLost, ReleaseReason,
-    TopicPartition,
+use kafka_troupe::messages::{
+    BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason,
 };
+use kafka_troupe::{Builder, TopicPartition};
 use tokio::sync::watch;
 
 use super::*;

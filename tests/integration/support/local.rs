@@ -1,11 +1,12 @@
 //! Members that run in the test's process.
 
 use futures_util::StreamExt;
-use kafka_troupe::actors::chaos::CrashChild;
+use kafka_troupe::pull::KafkaStream;
 use kafka_troupe::{
-    Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, KafkaStream, ShutdownOutcome,
+    Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, ShutdownOutcome, Subscription,
     TimestampType, TopicFilter,
 };
+use kafka_troupe_actors::chaos::CrashChild;
 
 use super::*;
 
@@ -21,7 +22,7 @@ impl std::ops::Deref for Local {
 
 impl Local {
     pub fn status(&self) -> StatusSnapshot {
-        self.metrics().wait().unwrap()
+        self.0.status().wait().unwrap().snapshot
     }
 
     #[track_caller]
@@ -75,19 +76,24 @@ impl Group<'_> {
 
     /// Starts a member that records the topic's deliveries.
     pub fn start(&self, member: &str, streams: u32, more: &[&str]) -> Local {
-        self.builder(member, more).handle(&*self.topic, streams, self.recorder(member)).started()
+        self.builder(member, more)
+            .subscription(Subscription::topic(&*self.topic).streams(streams).handle(self.recorder(member)))
+            .started()
     }
 
     /// Starts a member that records the deliveries of all topics on a white list.
     pub fn start_matching(&self, filter: &str, member: &str, streams: u32, more: &[&str]) -> Local {
         self.builder(member, more)
-            .handle_matching(white_list(filter), streams, self.recorder(member))
+            .subscription(
+                Subscription::matching(white_list(filter)).streams(streams).handle(self.recorder(member)),
+            )
             .started()
     }
 
     /// Starts a member with one pull stream, whose deliveries are not recorded.
     pub fn pull(&self, member: &str, more: &[&str]) -> (Local, KafkaStream) {
-        let member = self.builder(member, more).pull(&*self.topic, 1).started();
+        let member =
+            self.builder(member, more).subscription(Subscription::topic(&*self.topic).pull()).started();
         let stream = member.streams(&self.topic).remove(0);
         (member, stream)
     }

@@ -19,7 +19,8 @@ pub use std::time::{Duration, Instant};
 
 use actix::System;
 use futures_util::future::LocalBoxFuture;
-pub use kafka_troupe::{Record, StatusSnapshot};
+pub use kafka_troupe::Record;
+pub use kafka_troupe::status::StatusSnapshot;
 use tokio::runtime::Runtime;
 pub use troupe_cluster::KafkaVersion::{self, *};
 pub use troupe_cluster::{Cluster, JavaRecord, Process, ProduceRecord, until};

@@ -248,9 +248,12 @@ fn a_command_that_reads_records_obeys_the_limit_that_its_error_names() {
     let (cluster, name) = (on_4_1_1(), "limited-letters");
     cluster.create_topic(name, 1, 1).unwrap();
     actix::System::new().block_on(async {
-        let config = kafka_troupe::ProducerConfig::builder().bootstrap_servers(&*cluster.bootstrap());
-        let producer = kafka_troupe::Producer::start(config.compression_type("gzip")).await.unwrap();
-        producer.send(kafka_troupe::Outgoing::to(name).value("x".repeat(100_000))).await.unwrap();
+        let config =
+            kafka_troupe::config::ProducerConfigBuilder::new().bootstrap_servers(&*cluster.bootstrap());
+        let producer = kafka_troupe::producer::Producer::start(config.property("compression.type", "gzip"))
+            .await
+            .unwrap();
+        producer.send(kafka_troupe::producer::Outgoing::to(name).value("x".repeat(100_000))).await.unwrap();
     });
     for (limit, is_refused) in [(1_000, true), (200_000, false)] {
         let file = write_file(cluster, name, &format!("troupe.decompressed.batch.max.bytes={limit}"));

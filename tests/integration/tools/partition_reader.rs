@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kafka_troupe::TopicPartition;
-use kafka_troupe::actors::broker_connection::ConnectOptions;
-use kafka_troupe::actors::fetcher_manager::BrokerAddress;
 use kafka_troupe::admin::{PartitionReadOptions, PartitionReader, ReadUntil, StartAt};
+use kafka_troupe_actors::broker_connection::ConnectOptions;
+use kafka_troupe_actors::fetcher_manager::BrokerAddress;
 use troupe_cluster::JavaProducer;
 
 use crate::tools::support::*;

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use kafka_troupe::Outgoing;
-use kafka_troupe::actors::broker_connection::ConnectOptions;
 use kafka_troupe::admin::KafkaAdmin;
-use kafka_troupe::proto::letters;
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe_actors::broker_connection::ConnectOptions;
+use kafka_troupe_proto::letters;
 
 use crate::tools::support::*;
 

@@ -16,7 +16,6 @@ use troupe_simulation::{
 #[command(bin_name = "cargo sim")]
 struct Args {
     /// The family of the seeds. By default, fresh seeds rotate through all families.
-    #[arg(conflicts_with_all = ["combinations", "share", "stores"])]
     family: Option<Family>,
     /// The number of seeds to run.
     #[arg(long, default_value_t = 20)]
@@ -26,18 +25,9 @@ struct Args {
     /// Without a family, the seed is absolute: each family has the next 10000000000, in the order above.
     #[arg(long)]
     from: Option<u64>,
-    /// Run fresh seeds of the family `combinations`.
-    #[arg(long, conflicts_with = "from")]
-    combinations: bool,
     /// Run only the combinations with this choice. Repeat the flag to require several.
     #[arg(long, value_name = "CHOICE", hide_possible_values = true)]
     with: Vec<Choice>,
-    /// Run fresh seeds of the family `share`.
-    #[arg(long, conflicts_with_all = ["from", "combinations", "with"])]
-    share: bool,
-    /// Run fresh seeds of the family `stores`.
-    #[arg(long, conflicts_with_all = ["from", "combinations", "with", "share"])]
-    stores: bool,
     /// Run each seed's application through this many stories, in `combinations`, `share` and `stores`.
     #[arg(long, default_value_t = 1)]
     stories: u64,
@@ -56,23 +46,10 @@ struct Args {
 }
 
 impl Args {
-    /// The family that a name or a flag has selected.
-    fn family(&self) -> Option<Family> {
-        if self.combinations {
-            Some(Family::Combinations)
-        } else if self.share {
-            Some(Family::Share)
-        } else if self.stores {
-            Some(Family::Stores)
-        } else {
-            self.family
-        }
-    }
-
     /// The absolute seed for a number. Ends the program if the family has no such seed.
     fn seed(&self, number: u64) -> u64 {
         let all = Family::value_variants();
-        let family = match self.family() {
+        let family = match self.family {
             Some(family) => family,
             None if self.from.is_some() => return number,
             None => all[(number % all.len() as u64) as usize],
@@ -85,7 +62,7 @@ impl Args {
 
     /// The absolute seeds to run.
     fn selected_seeds(&self) -> impl Iterator<Item = u64> {
-        if !self.with.is_empty() && self.family().is_some_and(|family| family != Family::Combinations) {
+        if !self.with.is_empty() && self.family.is_some_and(|family| family != Family::Combinations) {
             refuse("only combinations have choices; remove --with");
         }
 
@@ -138,7 +115,7 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
 
-    let family = args.family().or(args.from.map(Family::of));
+    let family = args.family.or(args.from.map(Family::of));
     if args.seeds > 1 && args.with.is_empty() && family == Some(Family::Combinations) {
         let unmet = unmet_pairs(&met);
         println!("{} supported pairs of choices never met: {unmet:?}", unmet.len());

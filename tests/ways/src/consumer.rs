@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt as _;
+use kafka_troupe::decoder::Decoder;
 use kafka_troupe::error::StartError;
 use kafka_troupe::pull::{DecodedStream, KafkaStream};
 use kafka_troupe::state::{Changelog, State};
 use kafka_troupe::{
-    Builder, ConsumerHandle, Decoder, Gather, HandlerError, InFlight, Record, Subscribed, Subscription,
-    on_runtime,
+    Builder, ConsumerHandle, Gather, HandlerError, InFlight, Record, Subscribed, Subscription, on_runtime,
 };
 use tokio::runtime::Handle;
 use tokio::time::sleep;

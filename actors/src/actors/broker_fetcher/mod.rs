@@ -36,7 +36,7 @@
 //! * Before Fetch 3 (Kafka 0.10.1), a response has no total limit. A request then lists only as many
 //!   partitions as fit, in rotation.
 //! * Those brokers also truncate a batch that exceeds the partition's fetch size. The size is then raised, up
-//!   to `troupe.fetch.message.max.bytes.limit`. Beyond that, the partition is retried every [`OVERSIZE_REST`]
+//!   to `troupe.decompressed.batch.max.bytes`. Beyond that, the partition is retried every [`OVERSIZE_REST`]
 //!   until retention deletes the batch, or an operator or the application skips it. The fetcher never does so
 //!   by itself.
 
@@ -177,7 +177,7 @@ impl BrokerFetcher {
             rotation: Rotation::new(Arc::clone(&budget)),
             ..FetchConnection::default()
         });
-        let may_use_second = settings.adaptive_connection;
+        let may_use_second = settings.adaptive_max_bytes > 0;
 
         Self {
             broker,

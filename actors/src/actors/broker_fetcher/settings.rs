@@ -29,8 +29,8 @@ pub struct FetchSettings {
     /// `fetch.message.max.bytes` (1 MiB): the limit per partition and response. The first batch may exceed
     /// it.
     pub partition_max_bytes: i32,
-    /// `troupe.fetch.message.max.bytes.limit` (`fetch.message.max.bytes`): how far the partition limit may be
-    /// raised for an oversized batch. Applies to brokers before 0.10.1.
+    /// `troupe.decompressed.batch.max.bytes` (64 MiB): how far the partition limit may be raised for an
+    /// oversized batch. Applies to brokers before 0.10.1.
     pub partition_max_bytes_limit: i32,
     /// `troupe.fetch.response.max.bytes` (8 MiB): the limit per response. Values below 4 MiB cost broker and
     /// client more CPU per byte; values above 8 MiB only use more memory.
@@ -58,10 +58,8 @@ pub struct FetchSettings {
     /// `metadata.max.age.ms` (5000): the interval at which leaders are refreshed while nothing fails.
     pub(crate) leader_max_age: Duration,
     /// `troupe.fetch.adaptive.max.bytes` (50 MiB): the size to which a response may grow for a distant
-    /// broker.
+    /// broker. With 0, a fetcher also opens no second connection.
     pub(crate) adaptive_max_bytes: i32,
-    /// `troupe.fetch.adaptive.connection` (true): whether a fetcher may open a second connection.
-    pub(crate) adaptive_connection: bool,
     /// How many offset resets of one leader are stored at once.
     pub(crate) resets_at_once: usize,
     /// What the member knows about its brokers.
@@ -81,7 +79,7 @@ impl From<&ConsumerConfig> for FetchSettings {
             wait_max: config.fetch_wait_max,
             min_bytes: bytes(config.fetch_min_bytes),
             partition_max_bytes: bytes(config.fetch_message_max_bytes),
-            partition_max_bytes_limit: bytes(config.fetch_message_max_bytes_limit),
+            partition_max_bytes_limit: bytes(config.decompressed_batch_max_bytes),
             response_max_bytes: bytes(config.fetch_response_max_bytes),
             rack: config.client_rack.as_deref().unwrap_or_default().into(),
             leader_backoff: config.refresh_leader_backoff,
@@ -93,7 +91,6 @@ impl From<&ConsumerConfig> for FetchSettings {
             fed_topics: BTreeSet::new(),
             leader_max_age: config.metadata_max_age,
             adaptive_max_bytes: bytes(config.fetch_adaptive_max_bytes),
-            adaptive_connection: config.fetch_adaptive_connection,
             resets_at_once: if has_zookeeper { pacing::OWN_REQUESTS } else { pacing::SHARED_REQUESTS },
         }
     }

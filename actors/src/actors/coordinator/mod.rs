@@ -470,9 +470,3 @@ impl Handler<Shutdown> for RebalanceCoordinator {
         Box::pin(async { done.await.unwrap_or(()) })
     }
 }
-
-#[cfg(test)]
-mod tests {
-    /// Released programs may rely on both traits, which a local future in a back end would remove.
-    const _: Option<&(dyn Send + Sync)> = Some(&std::marker::PhantomData::<super::RebalanceCoordinator>);
-}

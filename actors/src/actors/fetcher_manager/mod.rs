@@ -63,7 +63,7 @@ pub use crate::actors::broker_fetcher::{
 use crate::base::actor_meter::HandledMessages;
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ChildExited, ExitGuard};
-pub use crate::clients::brokers::{BrokerAddress, KnownBrokers, SetBrokers};
+pub use crate::clients::brokers::{BrokerAddress, Cluster, SetBrokers};
 use crate::clients::brokers::{ClusterClient, Leaders};
 use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::PollNow;

@@ -69,7 +69,7 @@ impl CoordinatorClient {
         };
 
         match outcome {
-            Ok(response) => Input::Answered { lane: track, coordinator, response },
+            Ok(response) => Input::Answered { track, coordinator, response },
             Err(error) => failure_input(track, Unanswered(vec![error])),
         }
     }
@@ -104,7 +104,7 @@ fn failure_input(track: Track, errors: Unanswered) -> Input {
     use ConnectionProblem::{NoCommonVersion, OtherCluster, Security, Wire};
 
     if let Some((address, error)) = errors.refusal() {
-        return Input::Answered { lane: track, coordinator: address.into(), response: error.into() };
+        return Input::Answered { track, coordinator: address.into(), response: error.into() };
     }
 
     // These problems need an operator, so the machine reports them without a delay.
@@ -112,5 +112,5 @@ fn failure_input(track: Track, errors: Unanswered) -> Input {
         matches!(error.problem, Security(_) | OtherCluster { .. } | NoCommonVersion { .. } | Wire(_))
     });
     let why = format!("cannot reach the group coordinator: {}", String::from(errors));
-    Input::Failed { lane: track, why, is_urgent }
+    Input::Failed { track, why, is_urgent }
 }

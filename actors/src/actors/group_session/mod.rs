@@ -163,7 +163,7 @@ impl GroupSession {
         let session = self.session.unwrap_or_default();
 
         match effect {
-            Effect::Send { lane: track, request, timeout } => {
+            Effect::Send { track, request, timeout } => {
                 self.send(track, request, Duration::from_millis(timeout), ctx);
             }
             Effect::Cancel => {

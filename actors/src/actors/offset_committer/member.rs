@@ -20,7 +20,7 @@ use crate::data::registry::OwnedPartition;
 
 /// What the committer knows of its membership in a broker group.
 #[derive(Clone)]
-pub(crate) struct GroupMember {
+pub struct GroupMember {
     pub(crate) membership: Arc<Membership>,
     /// Receives the response to each commit that carried a member identity.
     pub(crate) session: Slot<GroupSession>,

@@ -176,31 +176,31 @@ pub struct FailingCommit {
 }
 
 /// The dependencies and settings of an [`OffsetCommitter`].
-pub(crate) struct CommitterSetup {
+pub struct CommitterSetup {
     /// The group's znodes.
-    pub(crate) paths: GroupPaths,
+    pub paths: GroupPaths,
     /// The claims, which hold offsets and node versions.
-    pub(crate) registry: Arc<TopicRegistry>,
+    pub registry: Arc<TopicRegistry>,
     /// The ZooKeeper session actor.
-    pub(crate) session: Slot<ZkSession>,
+    pub session: Slot<ZkSession>,
     /// The settings for storing offsets in Kafka; `None` with `offsets.storage=zookeeper`, and without a
     /// group.
-    pub(crate) kafka: Option<ChannelSettings>,
+    pub kafka: Option<ChannelSettings>,
     /// The membership in a broker group; `None` with ZooKeeper coordination.
-    pub(crate) member: Option<GroupMember>,
+    pub member: Option<GroupMember>,
     /// Set with `troupe.exactly.once`.
-    pub(crate) transactions: Option<TransactorSetup>,
+    pub transactions: Option<TransactorSetup>,
     /// The recipient of [`PartitionsLost`].
-    pub(crate) lost: Inbox<PartitionsLost>,
+    pub lost: Inbox<PartitionsLost>,
     /// `auto.commit.interval.ms`; `None` disables periodic commits.
-    pub(crate) interval: Option<Duration>,
+    pub interval: Option<Duration>,
     /// Whether offsets are committed automatically, by time or by record count. If so, resets, seeks and
     /// revoked partitions are committed too.
-    pub(crate) automatic: bool,
+    pub automatic: bool,
     /// The state that survives restarts of the committer.
-    pub(crate) inherited: Arc<Inherited>,
+    pub inherited: Arc<Inherited>,
     /// Reports a panic to the parent.
-    pub(crate) guard: ExitGuard,
+    pub guard: ExitGuard,
 }
 
 /// The actor that reads and commits offsets.
@@ -220,7 +220,7 @@ pub struct OffsetCommitter {
 
 impl OffsetCommitter {
     /// Creates the actor without starting it.
-    pub(crate) fn with(setup: CommitterSetup) -> Self {
+    pub fn new(setup: CommitterSetup) -> Self {
         let inherited = &setup.inherited;
         let totals = &inherited.totals;
 

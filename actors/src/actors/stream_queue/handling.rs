@@ -17,7 +17,6 @@ use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
 use crate::data::record::{ErrorKind, HandlerError, Record};
 use crate::data::registry::{GiveUpCounts, GiveUpLimit, OwnedPartition};
-use crate::data::traces::Conventions;
 
 /// The delivery settings of a subscription.
 #[derive(Clone, Debug, Default)]
@@ -46,8 +45,6 @@ pub(crate) struct Handling {
     pub(crate) refusal: Option<&'static str>,
     /// The group for spans, set when the stream starts.
     pub(crate) group: Arc<str>,
-    /// Whether spans follow OpenTelemetry's conventions, set when the stream starts.
-    pub(crate) conventions: Conventions,
     /// The group's earlier names, set when the stream starts.
     pub(crate) former_groups: GroupIds,
     pub(crate) log: FailureLog,
@@ -76,7 +73,6 @@ impl Handling {
 
         Self {
             group: config.group_id.as_str().into(),
-            conventions: Conventions::of(config),
             former_groups: config.former_group_ids.clone(),
             meter: meter.clone(),
             isolation,

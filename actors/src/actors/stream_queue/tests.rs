@@ -91,7 +91,7 @@ async fn a_dead_letter_without_a_writer_stops_its_partition() {
         let subscription = Subscription::topic("topic").on_failure(policy).in_flight(in_flight);
         let credit = Arc::new(Credit::new(4, 1_000));
         let partition = live_claim(0, Some(0), &credit);
-        let stream = stream(&credit, subscription.handle(|| Fails).into_handler());
+        let stream = stream(&credit, subscription.handle(|| Fails).handler);
         for offset in 0..2 {
             let mut batch = RecordBatchWriter::new(offset);
             batch.push(&NewRecord { value: Some(b"v"), ..NewRecord::default() });

@@ -31,6 +31,7 @@ pub struct ConnectOptions {
     /// `retry.backoff.ms`: the pause between the admin's attempts.
     pub(crate) backoff: Duration,
     /// How brokers are reached; TCP by default.
+    #[doc(hidden)]
     pub transport: Transport,
     /// Brokers that are known not to support ApiVersions.
     pub(super) old_brokers: OldBrokers,

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
-use kafka_troupe_proto::kafka::frame::Extended;
 use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, ListOffsetsRequest, ListOffsetsTopic};
 
 use crate::clients::broker_connection::{BrokerConnection, ConnectionError};
@@ -56,7 +55,7 @@ pub(crate) async fn denied_topics(
 
     let topics =
         topics.into_iter().map(|topic| ListOffsetsTopic { topic, partitions: vec![(0, EARLIEST)] }).collect();
-    let request = Extended(ListOffsetsRequest { read_committed: false, topics });
+    let request = ListOffsetsRequest { read_committed: false, topics };
     let response = connection.call(&request).await?;
 
     let mut denied = response.topics;

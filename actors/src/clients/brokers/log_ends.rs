@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
-use kafka_troupe_proto::kafka::frame::Extended;
 use kafka_troupe_proto::kafka::list_offsets::{
     EARLIEST, LATEST, ListOffsetsRequest, ListOffsetsTopic, ListedOffset,
 };
@@ -89,7 +88,7 @@ impl LeaderConnection {
 
     /// Whether the broker is older than 0.10.1, and so cannot search for the timestamp of a record.
     pub(crate) fn knows_only_segment_times(&self) -> Result<bool, ConnectionError> {
-        Ok(self.connection.version_of::<Extended<ListOffsetsRequest>>()? == SEGMENT_TIMES)
+        Ok(self.connection.version_of::<ListOffsetsRequest>()? == SEGMENT_TIMES)
     }
 
     /// Asks for the start and the high watermark of each log. An offset inside an open transaction is valid,
@@ -147,7 +146,7 @@ impl LeaderConnection {
         }
         let topics = topics.into_iter().map(|(topic, partitions)| ListOffsetsTopic { topic, partitions });
         let read_committed = isolation == Isolation::ReadCommitted;
-        let request = Extended(ListOffsetsRequest { read_committed, topics: topics.collect() });
+        let request = ListOffsetsRequest { read_committed, topics: topics.collect() };
 
         let response = self.connection.call(&request).await?;
         let topics = response.topics.into_iter().map(|topic| (topic.topic, topic.partitions));

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
-use kafka_troupe_proto::kafka::frame::{ApiKey, Extended};
+use kafka_troupe_proto::kafka::frame::ApiKey;
 use kafka_troupe_proto::kafka::metadata::{MetadataRequest, MetadataResponse};
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 
@@ -117,13 +117,12 @@ impl Connection {
         &mut self,
         key: &CoordinatorKey,
     ) -> Result<Result<BrokerAddress, ErrorCode>, ConnectionError> {
-        // `Extended` stands for the versions from 1 on.
-        let has_only_version_0 = self.version_of::<Extended<CoordinatorKey>>().is_err();
+        let has_only_version_0 = self.version_of::<CoordinatorKey>().is_err();
         let found = match key {
             CoordinatorKey::Group(group) if has_only_version_0 => {
                 self.call(&FindCoordinatorRequest { group: Arc::clone(group) }).await?
             }
-            _ => self.call(&Extended(key.clone())).await?,
+            _ => self.call(key).await?,
         };
 
         if !found.error.is_ok() {

@@ -63,14 +63,8 @@ impl TraceContext {
             return Self::default();
         }
 
-        let headers = TextHeaders::of(headers, MAX_VALUE_BYTES);
+        let headers = TextHeaders::of(headers);
         Self(with_propagator(|propagator| propagator.extract_with_context(&Context::new(), &headers)))
-    }
-
-    /// The context in the headers `traceparent` and `tracestate`, whatever the application's propagator is.
-    pub(crate) fn of_w3c_headers(headers: &[Header<'_>]) -> Self {
-        let headers = TextHeaders::of(headers, usize::MAX);
-        Self(TraceContextPropagator::new().extract_with_context(&Context::new(), &headers))
     }
 
     /// Marks this as the context in which `record` is processed.
@@ -192,11 +186,11 @@ pub(super) fn set_error_status(span: &Span, description: &str) {
 struct TextHeaders<'a>(Vec<(&'a str, &'a str)>);
 
 impl<'a> TextHeaders<'a> {
-    fn of(headers: &[Header<'a>], max_value_bytes: usize) -> Self {
+    fn of(headers: &[Header<'a>]) -> Self {
         let text = |bytes: &'a [u8]| std::str::from_utf8(bytes).ok();
 
         let pairs = headers.iter().filter_map(|header| {
-            let value = header.value.filter(|value| value.len() <= max_value_bytes)?;
+            let value = header.value.filter(|value| value.len() <= MAX_VALUE_BYTES)?;
             Some((text(header.key)?, text(value)?))
         });
         Self(pairs.collect())

@@ -16,7 +16,6 @@ mod sending;
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::kafka::records::Header;
 use tracing::Span;
 
@@ -26,32 +25,9 @@ pub(crate) use output_spans::OutputSpans;
 pub(crate) use send_span::SendSpan;
 pub(crate) use sending::{begin_letter, begin_send};
 
-/// The value of `troupe.opentelemetry.conventions`.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Conventions {
-    is_requested: bool,
-}
-
-impl Conventions {
-    pub(crate) fn of(config: &ConsumerConfig) -> Self {
-        static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-
-        let conventions = Self { is_requested: config.opentelemetry_conventions };
-        if conventions.is_requested && !conventions.is_on() && !HAS_WARNED.swap(true, Relaxed) {
-            tracing::warn!(
-                "troupe.opentelemetry.conventions has no effect; enable the feature opentelemetry of \
-                 kafka-troupe"
-            );
-        }
-        conventions
-    }
-
-    /// Without the feature this is a constant, so the compiler removes the code that depends on it.
-    #[inline(always)]
-    pub(crate) fn is_on(self) -> bool {
-        cfg!(feature = "opentelemetry") && self.is_requested
-    }
-}
+/// Whether spans and headers follow OpenTelemetry's conventions. The compiler removes the code that depends on
+/// this from a build without the feature.
+pub(crate) const FOLLOWS_CONVENTIONS: bool = cfg!(feature = "opentelemetry");
 
 /// What tracing needs to know of a consumed record.
 pub(crate) struct Consumed<'a> {
@@ -76,7 +52,7 @@ pub(crate) fn expect_layer(span: &Span) {
     let has_layer = TraceContext::current().set_as_parent_of(span);
     if !has_layer {
         tracing::warn!(
-            "troupe.opentelemetry.conventions is set, but the subscriber has no layer of \
+            "the feature opentelemetry is enabled, but the subscriber has no layer of \
              tracing-opentelemetry 0.34, so spans get no parents or links; add that layer, and run \
              `cargo tree --duplicates` to find other versions"
         );

@@ -22,10 +22,6 @@ impl TraceContext {
         Self
     }
 
-    pub(crate) fn of_w3c_headers(_: &[Header<'_>]) -> Self {
-        Self
-    }
-
     pub(crate) fn processing(self, record: &Consumed<'_>) -> Self {
         // No other code reads these fields in this build.
         let _position = (record.topic, record.partition, record.offset);

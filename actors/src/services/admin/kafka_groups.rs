@@ -9,7 +9,6 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::consumer_group_describe::ConsumerGroupDescribeRequest;
 use kafka_troupe_proto::kafka::delete_groups::DeleteGroupsRequest;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
-use kafka_troupe_proto::kafka::frame::Extended;
 use kafka_troupe_proto::kafka::list_groups::{ListGroupsRequest, ListedGroup};
 use kafka_troupe_proto::kafka::offsets_topic::OFFSETS_TOPIC;
 
@@ -192,7 +191,7 @@ impl KafkaAdmin {
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         self.check_type(group).await?;
 
-        let request = Extended(DeleteGroupsRequest { groups: vec![group.into()] });
+        let request = DeleteGroupsRequest { groups: vec![group.into()] };
         let was_sent = AtomicBool::new(false);
         let attempt = async || {
             let coordinator = self.coordinator_if_any(group).await?;

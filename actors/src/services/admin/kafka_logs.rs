@@ -17,7 +17,6 @@ use crate::base::supervise::Slot;
 use crate::base::tasks;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{Acl, BrokerAddress, Connection, LeaderConnection, Leaders, Listed};
-use crate::data::traces::Conventions;
 use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
 
 /// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
@@ -148,7 +147,7 @@ impl KafkaAdmin {
         let arbiter = actix::Arbiter::current();
         setup.with(Arc::clone(&collector) as _).start(&arbiter, ActorMeter::default(), None);
 
-        let output = Output::new(collector, buffer, usize::MAX, false, Conventions::default());
+        let output = Output::new(collector, buffer, usize::MAX, false);
         output.set_running(true);
         output
     }

@@ -35,6 +35,7 @@ pub struct PartitionDescription {
     pub in_sync_replicas: Vec<i32>,
 }
 
+#[doc(hidden)]
 impl From<Partition> for PartitionDescription {
     fn from(Partition { partition, leader, replicas, isr, .. }: Partition) -> Self {
         Self { partition, leader, replicas, in_sync_replicas: isr }
@@ -171,13 +172,13 @@ impl KafkaAdmin {
     }
 
     /// The metadata of all topics that the client may describe.
-    #[cfg_attr(not(semver_checks), doc(hidden))]
+    #[doc(hidden)]
     pub async fn topic_metadata(&self) -> Result<Vec<Topic>, AdminError> {
         self.retry("topics", async || Ok(self.client.metadata(None).await?.topics)).await
     }
 
     /// Waits until every broker that responds reports a leader for each partition of a new topic.
-    #[cfg_attr(not(semver_checks), doc(hidden))]
+    #[doc(hidden)]
     pub async fn topic_when_ready(&self, name: &Arc<str>) -> Result<Topic, AdminError> {
         self.topic_when_led(name, 1).await
     }

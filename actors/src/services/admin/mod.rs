@@ -33,8 +33,17 @@ pub use kafka_topics::PartitionDescription;
 pub use kafka_troupe_proto::group::moving::{MoveBlocker, MovePlan, MoveStage, MoveStep, MoveTarget};
 #[doc(inline)]
 pub use kafka_troupe_proto::kafka::create_topics::NewTopic;
+#[doc(inline)]
+pub use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
+#[doc(inline)]
+pub use kafka_troupe_proto::kafka::metadata::TopicId;
 pub use partition_reader::{
     PartitionReadError, PartitionReadOptions, PartitionReader, ReadProgress, ReadUntil, StartAt,
 };
 pub(crate) use zookeeper::seeds::cluster_of;
 pub use zookeeper::{ClusterChange, GroupMove, OffsetNode, ZooKeeperAdmin};
+
+pub use crate::clients::broker_connection::ConnectOptions;
+pub use crate::clients::brokers::BrokerAddress;
+pub use crate::data::record::ReadOptions;
+pub use crate::services::topic_metadata::KnownTopic;

@@ -1,23 +1,19 @@
 //! Wraps a failed record in a dead letter and sends it to the writer.
 
-use std::fmt::Display;
-use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::{LetterFormat, OutputProblem, letters};
 
-use super::writing::AddSource;
-use super::{DeadLetterError, DeadLetterWriter, EncodedLetter, Route, Written};
+use super::{DeadLetterError, EncodedLetter, Route};
 use crate::base::clock;
 use crate::base::supervise::Slot;
 use crate::data::hazards::Hazard;
 use crate::data::record::{Record, TimestampType};
 use crate::data::registry::{LetterNote, ListenerAnswer, OwnedPartition};
-use crate::data::traces::Conventions;
-use crate::services::writer::{Collector, Output};
+use crate::data::traces::FOLLOWS_CONVENTIONS;
+use crate::services::writer::{Collector, Output, Writer, Written};
 
 /// The length in bytes at which a reason is truncated, because an error message may quote the whole record.
 pub(crate) const MAX_REASON_BYTES: usize = 8 << 10;
@@ -31,69 +27,28 @@ pub(crate) enum LetterWait {
     IfListenerSought,
 }
 
-/// The handle through which a member's streams reach its [`DeadLetterWriter`]. Cheap to clone.
+/// The handle through which a member's streams reach its [`Writer`]. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct DeadLetters {
     /// Takes the letters that are output of claims.
     collector: Arc<Collector>,
     /// Takes the letters that a caller awaits.
-    writer: Slot<DeadLetterWriter>,
-    /// The handle was made without a member, so it must itself add its collector to the sources of the
-    /// writer.
-    is_standalone: bool,
+    writer: Slot<Writer>,
     wait: LetterWait,
     group: Arc<str>,
     consumer_id: Arc<str>,
-    conventions: Conventions,
 }
 
 impl DeadLetters {
-    /// Creates a handle whose dead letters carry the given group and consumer id.
-    pub fn new(writer: Slot<DeadLetterWriter>, group: &str, consumer_id: &str) -> Self {
-        let linger = Duration::ZERO;
-        let max_bytes = usize::MAX;
-        let collector = Collector::new(writer.clone(), linger, max_bytes);
-        Self {
-            collector,
-            writer,
-            is_standalone: true,
-            wait: LetterWait::Always,
-            conventions: Conventions::default(),
-            group: group.into(),
-            consumer_id: consumer_id.into(),
-        }
-    }
-
-    /// The handle of a member, whose letters go where its output goes.
-    pub(crate) fn of_member(output: &Output, wait: LetterWait, group: &str, consumer_id: &str) -> Self {
+    /// The letters go where the member's output goes.
+    pub(crate) fn new(output: &Output, wait: LetterWait, group: &str, consumer_id: &str) -> Self {
         Self {
             collector: Arc::clone(output.collector()),
             writer: output.buffer().writer().clone(),
-            is_standalone: false,
             wait,
-            conventions: output.conventions(),
             group: group.into(),
             consumer_id: consumer_id.into(),
         }
-    }
-
-    /// Writes `record` to the dead-letter `topic`, with the `reason` for its failure and the number of
-    /// `attempts`. Acknowledge the record only after this has succeeded.
-    ///
-    /// # Errors
-    /// Fails if the write was not confirmed, although it may have happened. Retry after a backoff.
-    pub fn write(
-        &self,
-        topic: &Arc<str>,
-        record: &Record,
-        reason: &dyn Display,
-        attempts: u32,
-    ) -> impl Future<Output = Result<Written, DeadLetterError>> + 'static + use<> {
-        let route = Route { topic: Arc::clone(topic), ..Route::default() };
-        let letter = self.encode(&route, record, &reason.to_string(), attempts);
-
-        let this = self.clone();
-        async move { this.write_encoded(letter?).await }
     }
 
     /// Builds the letter of a record that has failed `attempts` times in its current topic.
@@ -114,7 +69,7 @@ impl DeadLetters {
             ..original
         };
 
-        let traced_input = self.conventions.is_on().then(|| record.for_tracing());
+        let traced_input = FOLLOWS_CONVENTIONS.then(|| record.for_tracing());
         EncodedLetter::new(route, &letter, traced_input.as_ref())
     }
 
@@ -133,10 +88,6 @@ impl DeadLetters {
         letter: &EncodedLetter,
         note: Arc<dyn LetterNote>,
     ) -> bool {
-        if self.is_standalone {
-            self.writer.do_send(AddSource(Arc::clone(&self.collector) as _));
-        }
-
         let epoch = claim.evidence.epoch_before(input + 1);
         let is_awaited = match self.wait {
             LetterWait::Always => true,

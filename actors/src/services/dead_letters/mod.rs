@@ -21,60 +21,23 @@ mod envelope;
 mod error;
 mod writing;
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use actix::prelude::*;
-use kafka_troupe_proto::Compression;
-use kafka_troupe_proto::config::ConsumerConfig;
-use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::schemas::status::v1 as status;
 
-pub use crate::services::writer::{Stop, Writer as DeadLetterWriter, Written};
 pub use envelope::DeadLetters;
 pub(crate) use envelope::{LetterWait, MAX_REASON_BYTES};
 pub use error::{DeadLetterError, DeadLetterProblem};
 pub(crate) use writing::{EncodedLetter, LetterAddress, Route};
 
-use crate::base::supervise::{ExitGuard, Slot};
 use crate::base::sync::lock;
-use crate::clients::broker_connection::ConnectOptions;
-use crate::clients::brokers::{ClusterClient, KnownBrokers};
-use crate::services::writer::{Buffer, Limits, OutputStatus, Settings, WriterSetup};
-
-/// Writes a dead letter. Succeeds once all in-sync replicas have it.
-#[derive(Clone, Debug, Message)]
-#[rtype(result = "Result<Written, DeadLetterError>")]
-pub struct Write {
-    /// The dead-letter topic.
-    pub topic: Arc<str>,
-    /// The failed record and the reason for its failure.
-    pub letter: DeadLetter,
-}
-
-/// The connection and retry settings of a [`DeadLetterWriter`].
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct WriteSettings {
-    /// `client.id` and `socket.timeout.ms`.
-    pub connect: ConnectOptions,
-    /// `refresh.leader.backoff.ms` (200): the wait before a failed write is retried with a new leader lookup.
-    /// Doubles with each attempt.
-    pub backoff: Duration,
-}
-
-impl From<&ConsumerConfig> for WriteSettings {
-    fn from(config: &ConsumerConfig) -> Self {
-        Self { connect: ConnectOptions::from(config), backoff: config.refresh_leader_backoff }
-    }
-}
+use crate::services::writer::{OutputStatus, Writer, WriterSetup};
 
 /// Requests the writer's [`WriterStatus`].
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "WriterStatus")]
 pub struct Describe;
 
-/// The status of a [`DeadLetterWriter`].
+/// The status of a [`Writer`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct WriterStatus {
@@ -95,45 +58,7 @@ impl WriterStatus {
     }
 }
 
-/// The arguments of [`DeadLetterWriter::new`].
-pub struct WriterParts {
-    /// The subscriptions' dead-letter topics, as listed in the status.
-    pub topics: Vec<String>,
-    /// The connection and retry settings.
-    pub settings: WriteSettings,
-    /// The brokers to ask for leaders.
-    pub brokers: Arc<KnownBrokers>,
-    /// Notifies the supervisor of a panic.
-    pub guard: ExitGuard,
-}
-
-impl DeadLetterWriter {
-    /// Creates a writer for dead letters alone, without starting it.
-    pub fn new(parts: WriterParts) -> Self {
-        let WriterParts { topics, settings, brokers, guard } = parts;
-        let buffer = Buffer::new(Slot::default(), Limits::AWAITED);
-        let client = ClusterClient::new(&brokers, settings.connect);
-        let setup = WriterSetup::of(&buffer, client, Settings::new(Compression::None, settings.backoff));
-        lock(&setup.state).letters.topics = topics;
-
-        Self::with(setup, Some(guard))
-    }
-}
-
-impl Handler<Write> for DeadLetterWriter {
-    type Result = ResponseFuture<Result<Written, DeadLetterError>>;
-
-    fn handle(&mut self, Write { topic, letter }: Write, ctx: &mut Self::Context) -> Self::Result {
-        let route = Route { topic, ..Route::default() };
-
-        match EncodedLetter::new(&route, &letter, None) {
-            Ok(encoded) => self.handle(encoded, ctx),
-            Err(error) => Box::pin(async { Err(error) }),
-        }
-    }
-}
-
-impl Handler<Describe> for DeadLetterWriter {
+impl Handler<Describe> for Writer {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {

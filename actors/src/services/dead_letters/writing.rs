@@ -10,10 +10,10 @@ use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::{LetterFormat, Outgoing, OutputProblem, TopicPartition, letters};
 use prost::Message as _;
 
-use super::{DeadLetterError, DeadLetterProblem, Written};
+use super::{DeadLetterError, DeadLetterProblem};
 use crate::base::sync::lock;
 use crate::data::traces::{self, Consumed, SendSpan};
-use crate::services::writer::{Buffer, Delivery, Source, Writer, WriterState};
+use crate::services::writer::{Buffer, Delivery, Writer, WriterState, Written};
 
 /// The number of attempts before the sender gets an error; enough to outlast a leader change.
 const MAX_ATTEMPTS: u32 = 4;
@@ -160,21 +160,6 @@ async fn await_letter(
         let error = report(failure.problem);
         if is_last {
             return Err(error);
-        }
-    }
-}
-
-/// Gives a writer that no member has started a further source, unless it has that one.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(super) struct AddSource(pub(super) Arc<dyn Source>);
-
-impl Handler<AddSource> for Writer {
-    type Result = ();
-
-    fn handle(&mut self, AddSource(source): AddSource, _: &mut Self::Context) {
-        if !self.setup.sources.iter().any(|present| Arc::ptr_eq(present, &source)) {
-            self.setup.sources.push(source);
         }
     }
 }

@@ -4,7 +4,6 @@ use kafka_troupe_proto::producer::is_topic_name;
 use serde_json::Value;
 
 use super::Part;
-use crate::base::log_target;
 use crate::clients::schema_registry::{Problem, RegistryClient, escaped};
 use crate::data::record::Record;
 use crate::data::record::decoder::schema_id::SchemaId;
@@ -45,7 +44,6 @@ impl Query {
             Err(Problem::Declined(why, 400 | 403)) => {
                 let schema = client.request(&path, None).await?;
                 tracing::warn!(
-                    target: log_target::AVRO_QUERY,
                     id = %self.id,
                     subject,
                     why,

@@ -18,7 +18,6 @@ use super::encryption::EncryptionRule;
 use super::query::Query;
 use super::warnings::Warnings;
 use super::{Decoded, Format, ParsedSchema, RegistryError, sources};
-use crate::base::log_target;
 use crate::base::retry::backoff;
 use crate::base::sync::lock;
 use crate::clients::schema_registry::{Problem, RegistryClient};
@@ -318,13 +317,11 @@ impl Shared {
             let is_new_outage = state == State::Trying && denials == 0 && lookup.progress.borrow().why != why;
             if is_new_outage {
                 tracing::warn!(
-                    target: log_target::AVRO_REGISTRY,
                     why,
                     "a schema is unavailable; its partitions wait, and the lookup is retried"
                 );
             } else if state == State::Cached && attempts > 1 {
                 tracing::info!(
-                    target: log_target::AVRO_REGISTRY,
                     id = %query.id,
                     failures = attempts - 1,
                     "the schema is available again"

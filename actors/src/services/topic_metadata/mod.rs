@@ -49,9 +49,8 @@ use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient, Connection, Topics, denied_topics};
 pub use messages::*;
-pub(crate) use snapshot::MetadataSnapshot;
 use snapshot::covers;
-pub use snapshot::{Changes, KnownTopic, MetadataSnapshot as Picture};
+pub use snapshot::{Changes, KnownTopic, MetadataSnapshot};
 use sources::{Sources, UnconfirmedRemoval};
 
 /// A snapshot younger than this is served without a poll.

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use kafka_troupe_proto::OutputProblem;
 
-use crate::base::log_target;
 use crate::data::record::MarkedError;
 use crate::data::traces::SendSpan;
 
@@ -111,7 +110,6 @@ impl Failed {
         let in_doubt = if self.may_be_stored { records } else { 0 };
         let not_stored = records - in_doubt;
         tracing::error!(
-            target: log_target::WRITER_BUFFER,
             not_stored,
             in_doubt,
             error = %self.error(),
@@ -124,7 +122,6 @@ impl Failed {
         let was_logged = self.is_logged_late.swap(true, Relaxed);
         if !was_logged {
             tracing::error!(
-                target: log_target::WRITER_BUFFER,
                 error = %self.error(),
                 "records were not delivered"
             );

@@ -61,7 +61,7 @@ use crate::base::mailbox::Address;
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Slot};
 use crate::clients::brokers::{ClusterClient, RETRY_QUIET_PERIOD, Topics};
-use crate::data::traces::{Conventions, lock_deferring_spans};
+use crate::data::traces::lock_deferring_spans;
 
 /// Stops the writer. Records that are not stored yet may be lost.
 #[derive(Clone, Copy, Debug, Message)]
@@ -102,7 +102,6 @@ pub(crate) struct WriterSetup {
     pub(crate) buffer: Option<Arc<Buffer>>,
     /// The id that Produce requests carry.
     pub(crate) transactional_id: Option<Arc<str>>,
-    pub(crate) conventions: Conventions,
 }
 
 impl WriterSetup {
@@ -120,7 +119,6 @@ impl WriterSetup {
             sources: Vec::new(),
             buffer: None,
             transactional_id: None,
-            conventions: settings.conventions,
         }
     }
 
@@ -430,12 +428,7 @@ impl Writer {
         };
 
         let (requests, inbox) = unbounded_channel();
-        let connection = ProduceConnection::new(
-            inbox,
-            self.setup.transactional_id.clone(),
-            self.setup.conventions,
-            answered,
-        );
+        let connection = ProduceConnection::new(inbox, self.setup.transactional_id.clone(), answered);
         let task = connection.run(self.setup.client.clone(), state.brokers[&broker].clone());
 
         ConnectionTask { requests, handle: ctx.spawn(fut::wrap_future(task)) }

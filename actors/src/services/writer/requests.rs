@@ -18,7 +18,7 @@ use crate::base::occupancy::Stay;
 use crate::base::tasks;
 use crate::clients::broker_connection::{ConnectionError, SentRequest};
 use crate::clients::brokers::{self, BrokerAddress, ClusterClient, Connection};
-use crate::data::traces::{self, Conventions};
+use crate::data::traces::{self, FOLLOWS_CONVENTIONS};
 
 /// A smaller batch is compressed in place, which takes less time than waking another thread.
 const MIN_OFFLOADED_BYTES: usize = 1024;
@@ -126,7 +126,6 @@ pub(super) struct ProduceConnection<F> {
     requests: UnboundedReceiver<Vec<Sending>>,
     unanswered: VecDeque<UnansweredRequest>,
     transactional_id: Option<Arc<str>>,
-    conventions: Conventions,
     answered: F,
 }
 
@@ -136,10 +135,9 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
     pub(super) fn new(
         requests: UnboundedReceiver<Vec<Sending>>,
         transactional_id: Option<Arc<str>>,
-        conventions: Conventions,
         answered: F,
     ) -> Self {
-        Self { requests, unanswered: VecDeque::new(), transactional_id, conventions, answered }
+        Self { requests, unanswered: VecDeque::new(), transactional_id, answered }
     }
 
     /// Sends the requests on one connection until none is left. If the connection fails, they all do.
@@ -208,9 +206,8 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
     ) -> Result<(), ConnectionError> {
         let transactional_id = self.transactional_id.as_deref();
         let in_transaction = transactional_id.is_some();
-        let encodings = batches
-            .iter()
-            .map(|sending| encode(sending, version, in_transaction, self.conventions, connection.address()));
+        let encodings =
+            batches.iter().map(|sending| encode(sending, version, in_transaction, connection.address()));
         let sets = tasks::join_all(encodings).await;
 
         let encoded = batches.iter().zip(&sets).map(|(sending, set)| {
@@ -322,7 +319,6 @@ async fn encode(
     sending: &Sending,
     version: i16,
     in_transaction: bool,
-    conventions: Conventions,
     broker: &str,
 ) -> Result<RecordSet, Problem> {
     let &Sending { codec, sequence, .. } = sending;
@@ -331,7 +327,7 @@ async fn encode(
     // Troupe adds the headers of the application's propagator by itself, so they must not fail a record in an
     // old format.
     let is_old_request = magic_of(version) < 2;
-    let without_context = if conventions.is_on() && (sending.is_legacy || is_old_request) {
+    let without_context = if FOLLOWS_CONVENTIONS && (sending.is_legacy || is_old_request) {
         Arc::new(sending.batch.omitting_headers(&traces::header_names()))
     } else {
         Arc::clone(&sending.batch)

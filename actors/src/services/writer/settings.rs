@@ -3,11 +3,8 @@
 use std::time::Duration;
 
 use kafka_troupe_proto::config::ConsumerConfig;
-use kafka_troupe_proto::kafka::compression::compress;
 use kafka_troupe_proto::producer::BATCH_BYTES;
-use kafka_troupe_proto::{Compression, CompressionError, Partitioner};
-
-use crate::data::traces::Conventions;
+use kafka_troupe_proto::{Compression, Partitioner};
 
 /// How a writer partitions, batches, compresses and retries its records.
 #[derive(Clone, Copy)]
@@ -16,18 +13,11 @@ pub(crate) struct Settings {
     pub(crate) codec: Compression,
     pub(crate) backoff: Duration,
     pub(crate) batch_bytes: usize,
-    pub(crate) conventions: Conventions,
 }
 
 impl Settings {
     pub(crate) fn new(codec: Compression, backoff: Duration) -> Self {
-        Self {
-            partitioner: Partitioner::default(),
-            codec,
-            backoff,
-            batch_bytes: BATCH_BYTES,
-            conventions: Conventions::default(),
-        }
+        Self { partitioner: Partitioner::default(), codec, backoff, batch_bytes: BATCH_BYTES }
     }
 
     /// Reads the settings. Fails if `compression.type` or `partitioner` is invalid: a configuration may hold
@@ -38,7 +28,6 @@ impl Settings {
             partitioner: partitioner(config)?,
             backoff: config.refresh_leader_backoff,
             batch_bytes: config.output_batch_max_bytes as usize,
-            conventions: Conventions::of(config),
         })
     }
 
@@ -50,7 +39,6 @@ impl Settings {
             codec: codec(config).unwrap_or(Compression::None),
             backoff: config.refresh_leader_backoff,
             batch_bytes: config.output_batch_max_bytes as usize,
-            conventions: Conventions::of(config),
         }
     }
 }
@@ -71,10 +59,5 @@ fn codec(config: &ConsumerConfig) -> Result<Compression, String> {
     let mut codecs = (0..).map_while(|number| Compression::from_attributes(number).ok());
     let configured = codecs.find(|codec| codec.to_string().eq_ignore_ascii_case(name));
 
-    match configured {
-        // Compressing nothing shows whether the codec is part of this build.
-        Some(codec) if codec == Compression::None || compress(codec, &[]).is_some() => Ok(codec),
-        Some(codec) => Err(format!("compression.type: {}", CompressionError::NotBuilt(codec))),
-        None => Err(format!("compression.type is {name:?}; set none, gzip, snappy, lz4 or zstd")),
-    }
+    configured.ok_or_else(|| format!("compression.type is {name:?}; set none, gzip, snappy, lz4 or zstd"))
 }

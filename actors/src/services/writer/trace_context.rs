@@ -4,17 +4,12 @@ use kafka_troupe_proto::Outgoing;
 use kafka_troupe_proto::producer::TRACE_HEADERS;
 
 use crate::data::record::{Header, Record};
-use crate::data::traces::{self, Conventions, SendSpan};
+use crate::data::traces::{self, FOLLOWS_CONVENTIONS, SendSpan};
 
 /// Adds the trace headers to a record without an input, whose size limit is `max_bytes`. Returns its span.
 #[inline]
-pub(crate) fn begin(record: &mut Outgoing<'_>, conventions: Conventions, max_bytes: usize) -> SendSpan {
-    if conventions.is_on() {
-        return traces::begin_send(record, None, max_bytes);
-    }
-
-    add_w3c_headers(record, std::iter::empty());
-    SendSpan::default()
+pub(crate) fn begin(record: &mut Outgoing<'_>, max_bytes: usize) -> SendSpan {
+    if FOLLOWS_CONVENTIONS { traces::begin_send(record, None, max_bytes) } else { SendSpan::default() }
 }
 
 /// Like [`begin`], for the output of `input`.
@@ -22,21 +17,20 @@ pub(crate) fn begin(record: &mut Outgoing<'_>, conventions: Conventions, max_byt
 pub(super) fn begin_output<'a, T>(
     record: &mut Outgoing<'a>,
     input: &'a Record<T>,
-    conventions: Conventions,
     max_bytes: usize,
 ) -> SendSpan {
-    if conventions.is_on() {
+    if FOLLOWS_CONVENTIONS {
         return traces::begin_send(record, Some(&input.for_tracing()), max_bytes);
     }
 
-    add_w3c_headers(record, input.headers());
+    copy_w3c_headers(record, input.headers());
     SendSpan::default()
 }
 
-/// Adds the context of the current span, or else that in the `input`'s headers, unless the record has its
-/// own.
+/// Copies the context in the `input`'s headers, unless the record has its own. A service without
+/// OpenTelemetry then does not break the traces of its neighbours.
 #[inline]
-fn add_w3c_headers<'a>(record: &mut Outgoing<'a>, input: impl Iterator<Item = Header<'a>>) {
+fn copy_w3c_headers<'a>(record: &mut Outgoing<'a>, input: impl Iterator<Item = Header<'a>>) {
     let [traceparent, _] = TRACE_HEADERS;
     if record.has_header(traceparent) {
         return;
@@ -50,18 +44,6 @@ fn add_w3c_headers<'a>(record: &mut Outgoing<'a>, input: impl Iterator<Item = He
         }
     }
 
-    #[cfg(feature = "opentelemetry")]
-    if let Some(mut context) = of_current_span() {
-        for name in TRACE_HEADERS {
-            if let Some(value) = context.remove(name)
-                && !value.is_empty()
-            {
-                record.add_header(name, value);
-            }
-        }
-        return;
-    }
-
     for (name, value) in TRACE_HEADERS.into_iter().zip(input_values) {
         if value.is_some() {
             record.add_header(name, value);
@@ -69,18 +51,24 @@ fn add_w3c_headers<'a>(record: &mut Outgoing<'a>, input: impl Iterator<Item = He
     }
 }
 
-#[cfg(feature = "opentelemetry")]
-fn of_current_span() -> Option<std::collections::HashMap<String, String>> {
-    use opentelemetry::propagation::TextMapPropagator;
-    use tracing_opentelemetry::OpenTelemetrySpanExt;
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    let span = tracing::Span::current();
-    if span.is_disabled() {
-        return None;
+    /// The tests of whole members have the feature `opentelemetry`, so they never copy headers.
+    #[test]
+    fn output_gets_the_context_of_its_input_unless_it_has_its_own() {
+        let input =
+            Outgoing::to("in").header("other", "x").header("TraceState", "a=b").header("traceparent", "1");
+        let copied_to = |mut output| {
+            copy_w3c_headers(&mut output, input.header_list());
+            output
+        };
+
+        let expected = Outgoing::to("out").header("traceparent", "1").header("tracestate", "a=b");
+        assert!(copied_to(Outgoing::to("out")).header_list().eq(expected.header_list()));
+
+        let traced = Outgoing::to("out").header("traceparent", "2");
+        assert!(copied_to(traced.clone()).header_list().eq(traced.header_list()));
     }
-
-    let mut headers = std::collections::HashMap::new();
-    opentelemetry_sdk::propagation::TraceContextPropagator::new()
-        .inject_context(&span.context(), &mut headers);
-    (!headers.is_empty()).then_some(headers)
 }

@@ -273,7 +273,7 @@ impl ConsumerSystem {
             guard,
         };
 
-        let start = move |_: &mut Context<OffsetCommitter>| OffsetCommitter::with(committer);
+        let start = move |_: &mut Context<OffsetCommitter>| OffsetCommitter::new(committer);
         parts.committer.put(parts.start_child(COMMITTER, start));
     }
 

@@ -20,14 +20,11 @@
 //! | Folder | Job |
 //! |---|---|
 //! | `start` | Builds the member, and waits for its first join. |
-//! | `control` | Serves the application and operators: commits, pauses, seeks, skips and new actors. |
+//! | `control` | Serves the application and operators: commits, pauses, seeks, skips, new actors and the shutdown. |
 //! | `recovery` | Replaces a claim, which each seek, skip, rejected output, abort and restart of a stream needs. |
 //! | `monitor` | Finds stuck handlers, stalled fetches, partitions without progress and missing topics. |
 //! | `status` | Collects the figures and the typed faults, from which health and the snapshot's reports are derived. |
 //! | `catching_up` | Waits for the end of the logs, for jobs and tables. |
-//!
-//! `shutdown.rs` leaves the group. It is not in `control`, because released programs filter its log lines by
-//! its path.
 //!
 //! A member of a share group has the actors of `sharing` instead of those that claim, fetch, queue and commit
 //! partitions.
@@ -46,7 +43,6 @@ mod monitor;
 mod recovery;
 #[cfg(feature = "share")]
 mod sharing;
-mod shutdown;
 mod start;
 mod status;
 
@@ -57,7 +53,6 @@ use std::time::Duration;
 use actix::prelude::*;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::ConsumerConfig;
-use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use kafka_troupe_proto::zk::ConsumerId;
 use kafka_troupe_proto::zk::registration::Subscription;
 
@@ -79,12 +74,10 @@ pub use control::offsets::Offsets;
 pub use control::pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};
 pub use control::replacing::ReplaceError;
 pub use control::seeking::Seek;
+pub use control::shutdown::Shutdown;
 pub use control::skipping::SkipError;
 pub use life::{ShutdownError, ShutdownOutcome};
-pub use shutdown::Shutdown;
 pub use start::builder::{Builder, StartError};
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub use status::Status as StatusDetails;
 pub use status::sessions::GroupMembership;
 pub use status::{DueTimer, StateStatus, Status, TableStatus, TimerWait};
 
@@ -126,12 +119,6 @@ const LAST_RESTART_DELAY: Duration = Duration::from_secs(5);
 #[derive(Message)]
 #[rtype(result = "Status")]
 struct GetStatus;
-
-/// Asks for [`Status::snapshot`].
-#[cfg_attr(not(semver_checks), doc(hidden))]
-#[derive(Message)]
-#[rtype(result = "StatusSnapshot")]
-pub struct Metrics;
 
 /// Commits offsets now: see [`Offsets`].
 #[derive(Message)]
@@ -269,7 +256,7 @@ impl Parts {
 
         let wait = self.letter_wait(handling);
         let group = &self.config.group_id;
-        Some(DeadLetters::of_member(&self.writing.output, wait, group, self.consumer_id.as_str()))
+        Some(DeadLetters::new(&self.writing.output, wait, group, self.consumer_id.as_str()))
     }
 
     /// Applies `troupe.dead.letters.wait`.
@@ -340,7 +327,7 @@ impl Actor for ConsumerSystem {
     }
 }
 
-#[cfg_attr(not(semver_checks), doc(hidden))]
+#[doc(hidden)]
 impl Handler<ChildExited> for ConsumerSystem {
     type Result = ();
 

@@ -36,7 +36,7 @@ use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Slot};
 use crate::clients::broker_connection::ConnectOptions;
-use crate::clients::brokers::KnownBrokers;
+use crate::clients::brokers::Cluster;
 use crate::services::admin::group::assembled::with_own;
 use crate::services::topic_metadata::TopicMetadata;
 use member::ViewReader;
@@ -93,7 +93,7 @@ pub struct ReaderParts {
     /// The source of topic metadata; empty without `bootstrap.servers`.
     pub metadata: Slot<TopicMetadata>,
     /// The brokers to query for log end offsets.
-    pub brokers: Arc<KnownBrokers>,
+    pub brokers: Arc<Cluster>,
     /// The options for broker connections.
     pub connect: ConnectOptions,
     /// Notifies the supervisor of a panic.

@@ -319,7 +319,7 @@ impl Producer {
     #[inline]
     fn prepare_record(&self, record: &mut Outgoing<'_>) -> Result<SendSpan, OutputError> {
         let max_bytes = LARGEST_RECORD.min(self.running.config.client().output_record_max_bytes as usize);
-        let span = trace_context::begin(record, self.running.shared.writer.conventions, max_bytes);
+        let span = trace_context::begin(record, max_bytes);
 
         record.check(max_bytes).map_err(|problem| OutputError::in_span(record.topic(), problem, &span))?;
         Ok(span)

@@ -84,13 +84,6 @@ impl Subscribed {
             ..self
         }
     }
-
-    /// Returns the handler factory, or `None` if the streams are pulled. Use this to run a stream without a
-    /// member, for example in a benchmark.
-    #[cfg_attr(not(semver_checks), doc(hidden))]
-    pub fn into_handler(self) -> Option<HandlerFactory> {
-        self.handler
-    }
 }
 
 #[derive(Debug)]

@@ -8,7 +8,6 @@ use super::{MemoryBrokers, State};
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 
 /// What clients may do with a topic. Each level includes the previous one.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicAccess {
     /// The topic is missing from the list of all topics, and requests that name it are refused.
@@ -21,7 +20,6 @@ pub enum TopicAccess {
 
 impl MemoryBrokers {
     /// Sets what all clients may do with the topic of this name.
-    #[doc(hidden)]
     pub fn set_topic_access(&self, topic: &str, access: TopicAccess) {
         self.state().access.insert(topic.into(), access);
         self.shared().changed.notify_waiters();

@@ -30,6 +30,7 @@ impl Default for MemoryBrokers {
 impl MemoryBrokers {
     /// Returns a handle to the same cluster whose connections and group members belong to `process`. This
     /// distinguishes members that share a client id.
+    #[doc(hidden)]
     pub fn for_process(&self, process: &str) -> Self {
         Self(Arc::new(Handle { shared: Arc::clone(self.shared()), process: Some(process.into()) }))
     }

@@ -210,6 +210,7 @@ struct Connection {
 impl MemoryBrokers {
     /// Creates a cluster of running brokers with the ids `0..count`. Broker `n` has the address
     /// `broker-n:9092`.
+    #[doc(hidden)]
     pub fn new(count: i32) -> Self {
         let brokers = Self::default();
 
@@ -227,6 +228,7 @@ impl MemoryBrokers {
     }
 
     /// Registers the brokers and topics in `zookeeper`, and keeps those znodes up to date.
+    #[doc(hidden)]
     pub fn register(&self, zookeeper: &MemoryZooKeeper) {
         self.state().zookeeper = Some(zookeeper.clone());
         self.update_znodes();
@@ -238,6 +240,7 @@ impl MemoryBrokers {
     }
 
     /// Calls `watch` for each request. Replaces the previous callback.
+    #[doc(hidden)]
     pub fn set_watch(&self, watch: RequestWatch) {
         self.state().watch = Some(watch);
     }
@@ -251,6 +254,7 @@ impl MemoryBrokers {
     }
 
     /// Sets the cluster id that a broker reports (none by default) and closes its connections.
+    #[doc(hidden)]
     pub fn set_cluster_id(&self, broker: i32, id: &str) {
         let mut state = self.state();
         state.cluster_ids.insert(broker, id.to_owned());
@@ -264,16 +268,19 @@ impl MemoryBrokers {
     }
 
     /// Sets whether fetches return immediately, ignoring `fetch.min.bytes` and `fetch.wait.max.ms`.
+    #[doc(hidden)]
     pub fn set_hasty(&self, is_hasty: bool) {
         self.state().is_hasty = is_hasty;
     }
 
     /// Evicts all fetch sessions of a broker.
+    #[doc(hidden)]
     pub fn forget_sessions(&self, broker: i32) {
         self.state().sessions.forget(broker);
     }
 
     /// Returns the number of fetches that included a partition.
+    #[doc(hidden)]
     pub fn fetches(&self, partition: &TopicPartition) -> u64 {
         self.with(partition, |stored| stored.fetches).unwrap_or_default()
     }
@@ -332,11 +339,13 @@ impl MemoryBrokers {
     }
 
     /// Omits `topic` when `broker` lists all topics. Replaces the effect of the previous call.
+    #[doc(hidden)]
     pub fn keep_from(&self, broker: i32, topic: &str) {
         self.state().hidden_topic = Some(HiddenTopic { broker, topic: topic.into() });
     }
 
     /// Makes `broker` report an empty broker list, as it would just after starting. `None` ends this.
+    #[doc(hidden)]
     pub fn keep_brokers_from(&self, broker: Option<i32>) {
         self.state().without_peers = broker;
     }
@@ -441,6 +450,7 @@ impl MemoryBrokers {
     }
 
     /// Returns the number of connection attempts, including failed ones.
+    #[doc(hidden)]
     pub fn dials(&self) -> u64 {
         self.state().dials
     }

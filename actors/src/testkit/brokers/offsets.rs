@@ -125,6 +125,7 @@ impl MemoryBrokers {
 
     /// Simulates members of Kafka's own group protocol in `group`: commits fail with `code`, which is 25
     /// (`UNKNOWN_MEMBER_ID`) or 22 (`ILLEGAL_GENERATION`) on a real broker. `None` removes those members.
+    #[doc(hidden)]
     pub fn set_active_group(&self, group: &str, code: Option<i16>) {
         let active = &mut self.state().offsets.active;
         match code {
@@ -142,6 +143,7 @@ impl MemoryBrokers {
     }
 
     /// Calls `observer` for each offset that is stored in Kafka, in order. Replaces the previous observer.
+    #[doc(hidden)]
     pub fn observe_offsets(&self, observer: impl Fn(&OffsetStored) + Send + Sync + 'static) {
         self.state().offsets.observer = Some(Arc::new(observer));
     }
@@ -153,6 +155,7 @@ impl MemoryBrokers {
     }
 
     /// Returns the metadata that was committed with a group's offset in Kafka.
+    #[doc(hidden)]
     pub fn stored_metadata(&self, group: &str, partition: &TopicPartition) -> Option<String> {
         let key = (group.into(), partition.clone());
         self.state().offsets.stored.get(&key).map(|committed| committed.metadata.clone())

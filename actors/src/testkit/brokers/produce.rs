@@ -66,12 +66,14 @@ impl MemoryBrokers {
     }
 
     /// Returns the `acks` values of all Produce requests so far; -1 means all in-sync replicas.
+    #[doc(hidden)]
     pub fn acks_seen(&self) -> BTreeSet<i16> {
         self.state().acks_seen.clone()
     }
 
     /// Calls `observer` with the partition and base offset of each produced record set, before the response
     /// is sent. The observer may call methods of these brokers.
+    #[doc(hidden)]
     pub fn observe_produced(&self, observer: impl Fn(&TopicPartition, i64) + Send + Sync + 'static) {
         self.state().produce_observer = Some(Arc::new(observer));
     }

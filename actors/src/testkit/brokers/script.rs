@@ -11,7 +11,6 @@ use super::{MemoryBrokers, State, host_of};
 pub(super) type Script = Arc<dyn Fn(&ScriptedRequest) -> Fate + Send + Sync>;
 
 /// A request that a broker has received but not yet handled.
-#[doc(hidden)]
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ScriptedRequest {
@@ -30,7 +29,6 @@ pub struct ScriptedRequest {
 }
 
 /// What a broker does with a request.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fate {
@@ -93,7 +91,6 @@ impl Fate {
 
 impl MemoryBrokers {
     /// Lets `script` decide the fate of each request. The script may call methods of these brokers.
-    #[doc(hidden)]
     pub fn set_script(&self, script: impl Fn(&ScriptedRequest) -> Fate + Send + Sync + 'static) {
         self.state().script = Some(Arc::new(script));
     }

@@ -107,6 +107,7 @@ impl FetchErrors {
 
 impl MemoryBrokers {
     /// Appends a record in a batch of its own. Returns its offset, or `None` if the partition does not exist.
+    #[doc(hidden)]
     pub fn append_record(&self, partition: &TopicPartition, record: &NewRecord<'_>) -> Option<i64> {
         let records = std::slice::from_ref(record);
         let end = self.with(partition, |stored| stored.log.append_all(records, stored.epoch));
@@ -119,6 +120,7 @@ impl MemoryBrokers {
     ///
     /// # Errors
     /// Returns [`RecordsError`] if a batch is corrupt.
+    #[doc(hidden)]
     pub fn records(&self, partition: &TopicPartition) -> Result<Vec<StoredRecord>, RecordsError> {
         self.with(partition, |stored| records_of(partition.partition, &stored.log)).unwrap_or(Ok(Vec::new()))
     }
@@ -137,7 +139,7 @@ impl MemoryBrokers {
 
     /// Returns the partitions that the members of `group` believe they own, in the order in which the members
     /// started.
-    #[cfg_attr(not(semver_checks), doc(hidden))]
+    #[doc(hidden)]
     pub fn owned(&self, group: &str) -> Vec<Arc<OwnedPartition>> {
         let state = self.state();
         let members = state.members.0.iter().filter(|member| member.group == group);
@@ -146,6 +148,7 @@ impl MemoryBrokers {
     }
 
     /// Closes the connections of a killed process, and forgets which partitions it owned.
+    #[doc(hidden)]
     pub fn vanish(&self, process: &str) {
         let mut state = self.state();
         state.cut(|connection| &*connection.process == process);

@@ -29,6 +29,7 @@ impl MemoryConnector {
     }
 }
 
+#[doc(hidden)]
 impl ZkConnector for MemoryZooKeeper {
     fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
         self.connector("").connect(spec, events)

@@ -54,6 +54,7 @@ impl MemoryZooKeeper {
     }
 
     /// Returns a connector whose sessions [`sessions_of`](Self::sessions_of) finds under `name`.
+    #[doc(hidden)]
     pub fn connector(&self, name: &str) -> MemoryConnector {
         MemoryConnector::new(self.clone(), name)
     }
@@ -65,6 +66,7 @@ impl MemoryZooKeeper {
 
     /// Calls `observer` with the path and new state of each changed node, in order, replacing any earlier
     /// observer. The observer runs under a lock and must not call this ensemble.
+    #[doc(hidden)]
     pub fn observe(&self, observer: impl Fn(&str, Option<&Znode>) + Send + Sync + 'static) {
         self.state().observer = Some(Arc::new(observer));
     }
@@ -74,7 +76,7 @@ impl MemoryZooKeeper {
         self.living(|_| true)
     }
 
-    /// Returns the ids of the live sessions that the connectors called `name` opened, oldest first.
+    /// Returns the ids of the live sessions of the member whose `consumer.id` is `name`, oldest first.
     pub fn sessions_of(&self, name: &str) -> Vec<i64> {
         self.living(|session| session.name == name)
     }
@@ -87,17 +89,20 @@ impl MemoryZooKeeper {
     }
 
     /// Returns a node as the leader sees it.
+    #[doc(hidden)]
     pub fn node(&self, path: &str) -> Option<Znode> {
         self.state().tree.get(path).cloned()
     }
 
     /// Returns the sorted names of a node's children as the leader sees them.
+    #[doc(hidden)]
     pub fn children(&self, path: &str) -> Vec<String> {
         self.state().tree.children(path)
     }
 
     /// Sets a node's data. Missing nodes on the path are created as persistent nodes. Does nothing below an
     /// ephemeral node, which cannot have children.
+    #[doc(hidden)]
     pub fn put(&self, path: &str, data: &[u8]) {
         let mut state = self.state();
         let call = || ZkCall::new("put", path);
@@ -117,6 +122,7 @@ impl MemoryZooKeeper {
 
     /// Creates an ephemeral node owned by `session`, which need not be a live session. Does nothing if the
     /// node exists or its parent is missing or ephemeral.
+    #[doc(hidden)]
     pub fn put_ephemeral(&self, path: &str, data: &[u8], session: i64) {
         let mut state = self.state();
         let created = state.tree.create(path, data.to_vec(), session, ZkCall::new("put", path));
@@ -124,6 +130,7 @@ impl MemoryZooKeeper {
     }
 
     /// Deletes a node, whoever owns it. Does nothing if the node is missing or has children.
+    #[doc(hidden)]
     pub fn remove(&self, path: &str) {
         let mut state = self.state();
         let deleted = state.tree.delete(path, None, ZkCall::new("remove", path));
@@ -222,6 +229,7 @@ impl MemoryZooKeeper {
 
     /// Simulates a crash of the clients called `name`: their tasks stop, and their sessions expire after the
     /// timeout.
+    #[doc(hidden)]
     pub fn vanish(&self, name: &str) {
         for id in self.sessions_of(name) {
             self.abandon(id);
@@ -229,6 +237,7 @@ impl MemoryZooKeeper {
     }
 
     /// Simulates a crash of one session's client. The session expires after its timeout.
+    #[doc(hidden)]
     pub fn abandon(&self, id: i64) {
         let mut state = self.state();
         let Some(session) = state.sessions.get_mut(&id) else { return };

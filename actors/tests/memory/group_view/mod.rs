@@ -3,6 +3,7 @@
 mod partial;
 
 use futures_util::StreamExt as _;
+use kafka_troupe_actors::Subscription;
 use kafka_troupe_actors::chaos::CrashChild;
 use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView};
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
@@ -36,7 +37,11 @@ impl World {
     }
 
     async fn member(&self, id: &str, streams: u32) -> ConsumerHandle {
-        self.builder(id).pull("orders", streams).start().await.unwrap()
+        self.builder(id)
+            .subscription(Subscription::topic("orders").streams(streams).pull())
+            .start()
+            .await
+            .unwrap()
     }
 
     fn put_member(&self, id: &str, record: &str, session: i64) {
@@ -108,7 +113,7 @@ async fn the_view_shows_lag_and_unowned_partitions() {
     let world = world(2);
     world.brokers.append(&key("orders", 0), &["a", "b", "c"]);
     world.zookeeper.put("/consumers/g/offsets/orders/1", b"not a number");
-    let handle = world.builder("a").pull("orders", 1).start().await.unwrap();
+    let handle = world.builder("a").subscription(Subscription::topic("orders").pull()).start().await.unwrap();
     let mut stream = handle.streams("orders").remove(0);
     for _ in 0..2 {
         timeout(PATIENCE, stream.next()).await.expect("in time").unwrap().expect("a record");
@@ -123,7 +128,7 @@ async fn the_view_shows_lag_and_unowned_partitions() {
 
     // the only running member reads another topic
     world.brokers.create_topic("returns", 1);
-    let other = world.builder("b").pull("returns", 1).start().await.unwrap();
+    let other = world.builder("b").subscription(Subscription::topic("returns").pull()).start().await.unwrap();
     world.put_member("x", READS_ORDERS, 7);
     let view = view_with(&other, |view| view.partitions.len() == 3).await;
     let nobodys = partition(&view, "orders", 0);
@@ -135,7 +140,8 @@ async fn the_view_shows_lag_and_unowned_partitions() {
 #[actix_macros::test(system = "Paused")]
 async fn foreign_names_are_preserved_and_inconsistencies_are_flagged() {
     let world = world(4);
-    let handle = world.builder("a").pull("returns", 1).start().await.unwrap();
+    let handle =
+        world.builder("a").subscription(Subscription::topic("returns").pull()).start().await.unwrap();
     let subscription = r#"{"version":1,"subscription":{"orders":2},"pattern":"static","timestamp":"1"}"#;
     let scripted = "g_<script>alert(1)<\u{301}script> \u{202e}-1";
     world.put_member(scripted, subscription, 77);
@@ -168,8 +174,13 @@ async fn filters_are_expanded_and_added_subscriptions_are_marked_as_ours() {
     world.brokers.create_topic("order-returns", 1);
     world.brokers.create_topic("__consumer_offsets", 1);
     let filter = TopicFilter::white_list("order.*").expect("a filter");
-    let handle = world.builder("a").pull_matching(filter, 2).start().await.unwrap();
-    let added = handle.subscribe().pull("orders", 1).start().await.unwrap();
+    let handle = world
+        .builder("a")
+        .subscription(Subscription::matching(filter).streams(2).pull())
+        .start()
+        .await
+        .unwrap();
+    let added = handle.subscribe().subscription(Subscription::topic("orders").pull()).start().await.unwrap();
     let view = view_with(&handle, |view| view.partitions.iter().all(|it| it.is_own)).await;
     let topics: Vec<_> = view.partitions.iter().map(|it| (it.topic.as_str(), it.partition)).collect();
     assert_eq!(topics, [("order-returns", 0), ("orders", 0), ("orders", 1)]);
@@ -208,7 +219,7 @@ async fn the_reader_is_restarted_after_a_panic() {
     assert!(asked.as_ref().is_err_and(|error| error.to_string().contains("restarted")), "{asked:?}");
     sleep(Duration::from_secs(1)).await;
     view_with(&handle, owned_by("g_a", 1)).await;
-    let status = handle.metrics().await.expect("a status");
+    let status = handle.status().await.expect("a status");
     let reader = status.actors.iter().find(|it| it.name == "group-reader").expect("it is shown");
     assert_eq!(reader.restarts, 1);
     handle.shutdown().await;

@@ -1,11 +1,13 @@
 //! Views of a group that is partly unreadable, or changes while it is read.
 
 use super::*;
+use kafka_troupe_actors::Subscription;
 
 #[actix_macros::test(system = "Paused")]
 async fn a_topic_with_an_unreadable_node_is_not_shown_as_missing() {
     let world = world(2);
-    let handle = world.builder("a").pull("returns", 1).start().await.unwrap();
+    let handle =
+        world.builder("a").subscription(Subscription::topic("returns").pull()).start().await.unwrap();
     world.put_member("x", READS_ORDERS, 7);
     world.put_owner("orders", 0, "x-0", 7);
     world.zookeeper.put("/brokers/topics/orders", b"{");
@@ -19,7 +21,8 @@ async fn a_topic_with_an_unreadable_node_is_not_shown_as_missing() {
 #[actix_macros::test(system = "Paused")]
 async fn a_topic_without_subscribers_is_shown_as_existing() {
     let world = world(2);
-    let handle = world.builder("a").pull("returns", 1).start().await.unwrap();
+    let handle =
+        world.builder("a").subscription(Subscription::topic("returns").pull()).start().await.unwrap();
     world.put_member("unreadable", "{", 7);
     world.put_owner("orders", 0, "unreadable-0", 7);
     world.put_owner("orders", 9, "unreadable-0", 7);
@@ -39,7 +42,8 @@ async fn no_topic_is_shown_as_missing_while_all_brokers_are_down() {
     world.put_member("x", READS_ORDERS, 7);
     world.put_owner("orders", 0, "x-0", 7);
     world.put_owner("gone", 0, "x-0", 7);
-    let handle = world.builder("a").pull("returns", 1).start().await.unwrap();
+    let handle =
+        world.builder("a").subscription(Subscription::topic("returns").pull()).start().await.unwrap();
     let view = view_with(&handle, |view| view.partitions.len() == 2).await;
     assert_eq!((partition(&view, "orders", 0).exists, partition(&view, "gone", 0).exists), (None, None));
     assert!(!view.errors.is_empty());
@@ -55,7 +59,8 @@ async fn no_topic_is_shown_as_missing_while_all_brokers_are_down() {
 #[actix_macros::test(system = "Paused")]
 async fn a_member_that_joins_during_the_read_is_not_shown_as_missing() {
     let world = world(2);
-    let handle = world.builder("a").pull("returns", 1).start().await.unwrap();
+    let handle =
+        world.builder("a").subscription(Subscription::topic("returns").pull()).start().await.unwrap();
     world.put_member("again", READS_ORDERS, 7);
     world.put_owner("orders", 0, "again-0", 7);
     view_with(&handle, |view| view.members.len() == 2).await;

@@ -9,7 +9,7 @@ use super::*;
 async fn a_flush_does_not_wait_for_every_queued_commit() {
     let (member, brokers, claimed) = at_20("offsets.channel.socket.timeout.ms=1000").await;
     (1..100).for_each(|step| brokers.fate(step, Fate::Ignore));
-    claimed.advance_delivered(100);
+    claimed.positions.advance_delivered(100);
     let commits = join_all((21..33).map(|offset| member.commit_offset(offset)));
     let began = Instant::now();
     let flush = async {
@@ -181,12 +181,12 @@ async fn a_restarted_committer_does_not_overwrite_a_seek_in_flight() {
     acknowledge(&claimed, 30);
     member.zk.begin();
     other.ensemble.set_pace(Arc::new(|| Duration::from_millis(200)));
-    claimed.close();
+    claimed.gate.close();
     let seek = actix::spawn(member.committer.send(CommitSeek { claim: claimed.clone(), offset: 7 }));
     until_async("the request is sent", async || !member.zk.steps().is_empty()).await;
     member.restart_committer().await;
     assert_eq!(member.commit_again().await, Ok(0), "it is at 7 now");
     let sought = seek.await.unwrap().unwrap().expect("it is stored");
-    assert_eq!(sought.map(|sought| sought.acked()), Some(7));
+    assert_eq!(sought.map(|sought| sought.positions.acked()), Some(7));
     assert_eq!(other.offset(), Some(7));
 }

@@ -22,7 +22,7 @@ async fn the_first_commit_updates_the_store_that_lags() {
     let lagging = [None, Some(-1), Some(20)];
     for (zookeeper, kafka) in lagging.into_iter().flat_map(|it| [(it, Some(50)), (Some(50), it)]) {
         let (member, brokers, other, claimed) = in_both(zookeeper, kafka).await;
-        assert_eq!((claimed.acked(), claimed.committed()), (50, 50));
+        assert_eq!((claimed.positions.acked(), claimed.commits.committed()), (50, 50));
         assert_eq!(member.commit_again().await, Ok(1));
         assert_eq!((other.offset(), brokers.stored(0)), (Some(50), Some(50)));
     }
@@ -44,7 +44,7 @@ async fn a_commit_stays_in_zookeeper_when_kafka_fails() {
     let error = member.commit(&claimed, 30).await.expect_err("kafka fails").to_string();
     assert!(error.contains("commit to Kafka"), "{error}");
     assert_eq!((other.offset(), brokers.stored(0)), (Some(30), Some(20)));
-    assert_eq!(claimed.committed(), 30);
+    assert_eq!(claimed.commits.committed(), 30);
     brokers.begin();
     assert_eq!((member.commit_again().await, brokers.stored(0)), (Ok(1), Some(30)));
 }
@@ -60,7 +60,7 @@ async fn a_backward_reset_or_seek_succeeds_only_once_both_stores_have_it() {
             false => member.reset(&claimed, 7).await.map(drop),
         };
         assert!(matches!(failed, Err(CommitError::Store { .. })), "{failed:?}");
-        assert_eq!((claimed.acked(), brokers.stored(0)), (20, Some(20)));
+        assert_eq!((claimed.positions.acked(), brokers.stored(0)), (20, Some(20)));
         brokers.begin();
         match seeks {
             true => drop(member.seek(&claimed, 7).await.unwrap().expect("the claim is current")),
@@ -95,14 +95,14 @@ async fn a_retried_reset_keeps_a_position_stored_only_in_zookeeper() {
         let (member, brokers, other, claimed) = in_both(None, None).await;
         (2..20).for_each(|step| brokers.fate(step, Fate::Ignore));
         assert!(member.reset(&claimed, 100).await.is_err());
-        assert_eq!((other.offset(), brokers.stored(0), claimed.acked()), (Some(100), None, -1));
+        assert_eq!((other.offset(), brokers.stored(0), claimed.positions.acked()), (Some(100), None, -1));
         brokers.begin();
         if late {
             brokers.apply_late();
         }
         assert_eq!(member.reset(&claimed, 150).await, Ok(100));
         assert_eq!((other.offset(), brokers.stored(0)), (Some(100), Some(100)));
-        assert_eq!((claimed.acked(), claimed.committed()), (100, 100));
+        assert_eq!((claimed.positions.acked(), claimed.commits.committed()), (100, 100));
     }
 }
 
@@ -110,12 +110,12 @@ async fn a_retried_reset_keeps_a_position_stored_only_in_zookeeper() {
 async fn a_position_stored_only_in_zookeeper_survives_a_committer_restart() {
     let (mut member, brokers, other, claimed) = in_both(None, None).await;
     brokers.fate(2, Fate::Ignore);
-    let reset = actix::spawn(member.reset_from(&claimed, claimed.fetched(), 100));
+    let reset = actix::spawn(member.reset_from(&claimed, claimed.positions.fetched(), 100));
     until_async("the request is sent", async || brokers.seen().len() >= 2).await;
     member.restart_committer().await;
     member.committer.do_send(SetBrokers(brokers.addresses()));
     assert_eq!(reset.await.unwrap(), Err(CommitError::NotRunning));
-    assert_eq!((other.offset(), claimed.acked()), (Some(100), -1));
+    assert_eq!((other.offset(), claimed.positions.acked()), (Some(100), -1));
     assert_eq!(member.reset(&claimed, 150).await, Ok(100));
     assert_eq!((other.offset(), brokers.stored(0)), (Some(100), Some(100)));
 }
@@ -138,7 +138,7 @@ async fn a_late_commit_of_the_previous_owner_counts_in_either_store() {
         zookeeper.into_iter().for_each(|offset| other.commit(offset));
         kafka.into_iter().for_each(|offset| brokers.store(0, offset));
         assert_eq!(member.reset(&claimed, 100).await, Ok(70));
-        assert_eq!((claimed.acked(), brokers.stored(0)), (70, Some(70)));
+        assert_eq!((claimed.positions.acked(), brokers.stored(0)), (70, Some(70)));
         assert_eq!(member.commit_again().await, Ok(1));
         assert_eq!(other.offset(), Some(70));
     }

@@ -19,7 +19,7 @@ async fn a_claim_writes_nothing() {
         let (member, claimed, other) = in_zookeeper(stored.map(|(offset, _)| offset)).await;
         assert_eq!(other.stored(), stored);
         assert_eq!(member.commit_again().await, Ok(0));
-        assert_eq!(claimed.committed(), stored.map_or(-1, |(offset, _)| offset));
+        assert_eq!(claimed.commits.committed(), stored.map_or(-1, |(offset, _)| offset));
         assert_eq!((other.stored(), member.zk.steps().len()), (stored, 0));
     }
 }
@@ -53,7 +53,7 @@ async fn the_larger_offset_wins_after_a_foreign_write() {
         assert_eq!(member.commit(&partition, 10).await, Ok(1));
         assert_eq!(other.stored(), Some((expected, 2)), "{foreign} was written meanwhile");
         assert_eq!(member.zk.steps(), RESOLVED);
-        assert_eq!(partition.committed(), expected);
+        assert_eq!(partition.commits.committed(), expected);
         // later commits use the new version and never go backwards
         assert_eq!(member.commit(&partition, 11).await, Ok(usize::from(expected < 11)));
         assert_eq!(other.stored().unwrap().0, expected.max(11));
@@ -103,7 +103,7 @@ async fn a_commit_fails_without_writing_under_constant_conflicts() {
     let Err(CommitError::Store { why, .. }) = &failed else { panic!("{failed:?}") };
     assert!(why.contains("concurrent writes"), "{why}");
     assert_eq!(other.stored(), Some((9, 4)));
-    assert_eq!(partition.committed(), 5);
+    assert_eq!(partition.commits.committed(), 5);
     // the next commit retries
     assert_eq!(member.commit_again().await, Ok(1));
     assert_eq!(other.stored(), Some((100, 5)));
@@ -139,7 +139,7 @@ async fn a_commit_never_overwrites_another_owner() {
         let stored = other.stored();
         assert_lost(member.commit(&partition, 10).await, owner);
         assert_eq!(other.stored(), stored);
-        assert_eq!((member.zk.steps(), partition.committed()), (LOST.map(str::to_owned).to_vec(), 5));
+        assert_eq!((member.zk.steps(), partition.commits.committed()), (LOST.map(str::to_owned).to_vec(), 5));
     }
 }
 
@@ -183,7 +183,7 @@ async fn a_write_with_a_lost_reply_is_resolved_by_reading() {
         assert!(matches!(failed, Err(CommitError::Store { .. })), "{failed:?}");
         assert_eq!(other.stored().unwrap().0, 10, "it was written all the same");
         assert_eq!(member.commit_again().await, Ok(1), "the member retries");
-        assert_eq!(partition.committed(), 10);
+        assert_eq!(partition.commits.committed(), 10);
         assert_eq!(member.zk.steps(), [before, before, "read offset", "read owner", "set offset"]);
         assert_eq!(member.commit(&partition, 11).await, Ok(1));
         assert_eq!(other.stored().unwrap().0, 11);
@@ -239,7 +239,7 @@ async fn no_commit_is_sent_after_the_session_expires() {
 #[actix_macros::test(system = "Paused")]
 async fn an_offset_of_an_earlier_topic_is_not_committed() {
     let (member, claimed, other) = in_zookeeper(Some(5)).await;
-    claimed.topic_remade();
+    claimed.topic_recreated();
     assert_eq!(member.commit(&claimed, 10).await, Ok(0));
     assert_eq!(other.stored(), Some((5, 0)));
     // a chunk in transit moved the position during the reset

@@ -38,7 +38,7 @@ async fn a_missing_or_negative_offset_is_not_committed() {
     brokers.store(1, -1);
     for number in [0, 1] {
         let claimed = member.claim_number(number).await;
-        assert_eq!((claimed.acked(), claimed.committed()), (-1, -1));
+        assert_eq!((claimed.positions.acked(), claimed.commits.committed()), (-1, -1));
     }
     assert_eq!(member.commit_again().await, Ok(0));
     assert_eq!(brokers.seen(), ["find", "fetch 0", "fetch 1"]);
@@ -139,7 +139,7 @@ async fn a_rejected_partition_does_not_fail_the_rest_of_a_commit() {
         assert!(matches!(outcome.of("t", 1), Some(Ok(it)) if it.offset == 30 && it.written), "{outcome:?}");
         assert_eq!(brokers.seen(), seen, "after {code}");
         assert_eq!([0, 1].map(|number| brokers.stored(number)), [Some(20), Some(30)]);
-        assert_eq!(claims.each_ref().map(|claimed| claimed.committed()), [20, 30]);
+        assert_eq!(claims.each_ref().map(|claimed| claimed.commits.committed()), [20, 30]);
         brokers.begin();
         assert!(member.commit_again().await.is_ok());
         assert_eq!([0, 1].map(|number| brokers.stored(number)), [Some(30); 2]);
@@ -205,7 +205,7 @@ async fn a_timed_out_commit_is_retried_and_corrected_if_applied_late() {
 #[actix_macros::test(system = "Paused")]
 async fn an_automatic_commit_never_reverts_an_explicit_one() {
     let (member, brokers, claimed) = at_20("").await;
-    claimed.advance_delivered(40);
+    claimed.positions.advance_delivered(40);
     assert_eq!(member.commit_offset(30).await.all(), Ok(1));
     assert_eq!((member.commit(&claimed, 25).await, brokers.stored(0)), (Ok(1), Some(30)));
     brokers.begin();
@@ -275,9 +275,9 @@ async fn a_retry_checks_that_the_claim_is_still_valid() {
         brokers.fate(1, Fate::Refuse(14));
         let it = claimed.clone();
         match happens {
-            "recreated" => brokers.before(1, move || it.topic_remade()),
+            "recreated" => brokers.before(1, move || it.topic_recreated()),
             "lost" => brokers.before(1, member.losing(&claimed)),
-            _ => brokers.before(1, move || it.close()),
+            _ => brokers.before(1, move || it.gate.close()),
         }
         let outcome = match purpose {
             "commit" => member.commit(&claimed, 30).await.map(drop),

@@ -4,7 +4,7 @@ use super::*;
 
 fn recreating(claimed: &Arc<OwnedPartition>) -> impl FnOnce() + Send + use<> {
     let claimed = claimed.clone();
-    move || claimed.topic_remade()
+    move || claimed.topic_recreated()
 }
 
 /// Otherwise the next owner would skip records of the recreated topic.
@@ -20,7 +20,7 @@ async fn a_position_of_the_earlier_topic_is_not_stored_in_the_later_one() {
     assert!(member.reset(&claimed, 0).await.is_err(), "the store fails");
     brokers.begin();
     assert_eq!((member.reset(&claimed, 0).await, brokers.stored(0)), (Ok(0), Some(0)));
-    assert!(!claimed.is_of_earlier_topic());
+    assert!(!claimed.commits.incarnation.is_outdated());
 }
 
 #[actix_macros::test(system = "Paused")]
@@ -133,7 +133,7 @@ async fn a_lower_reset_replaces_a_failed_one() {
     assert_eq!((other.offset(), brokers.stored(0)), (Some(400), Some(500)));
     brokers.begin();
     assert_eq!(member.reset(&claimed, 300).await, Ok(300));
-    assert_eq!((other.offset(), brokers.stored(0), claimed.acked()), (Some(300), Some(300), 300));
+    assert_eq!((other.offset(), brokers.stored(0), claimed.positions.acked()), (Some(300), Some(300), 300));
 }
 
 #[actix_macros::test(system = "Paused")]
@@ -149,8 +149,8 @@ async fn a_lower_reset_replaces_one_whose_reply_was_lost() {
 #[actix_macros::test(system = "Paused")]
 async fn a_pending_explicit_commit_survives_the_renewal_of_its_claim() {
     let (member, brokers, claimed) = at_20("").await;
-    claimed.advance_delivered(110);
-    claimed.ack(100);
+    claimed.positions.advance_delivered(110);
+    claimed.positions.ack(100);
     brokers.refuse("fetch", 16);
     assert!(member.read_number(1, None).await.is_err(), "the coordinator is to be looked up");
     brokers.begin();
@@ -169,8 +169,8 @@ async fn a_pending_explicit_commit_survives_the_renewal_of_its_claim() {
 #[actix_macros::test(system = "Paused")]
 async fn reverting_a_failed_seek_restores_an_explicit_commit() {
     let (member, claimed, other) = in_zookeeper(Some(20)).await;
-    claimed.advance_delivered(30);
-    claimed.ack(25);
+    claimed.positions.advance_delivered(30);
+    claimed.positions.ack(25);
     assert_eq!((member.commit_offset(30).await.all(), other.offset()), (Ok(1), Some(30)));
     member.zk.begin();
     member.fail_at(1, MemoryZooKeeper::lose_reply);
@@ -209,7 +209,7 @@ async fn an_explicit_commit_is_rejected_after_the_topic_is_recreated() {
         brokers.store(0, 20);
         let claimed = member.claim_number(0).await;
         acknowledge(&claimed, 30);
-        claimed.topic_remade();
+        claimed.topic_recreated();
         let refused = member.commit_offset(30).await.all().expect_err("nothing is stored").to_string();
         assert!(refused.contains("recreated"), "{refused}");
         assert_eq!((other.offset(), brokers.stored(0)), (Some(20), Some(20)));

@@ -13,13 +13,16 @@ async fn a_retried_reset_keeps_its_first_position() {
         let failed = member.reset(&claimed, 100).await;
         assert!(matches!(failed, Err(CommitError::Store { .. })), "{failed:?}");
         assert_eq!(brokers.seen()[..2], ["fetch 0", "commit 0=100"]);
-        assert_eq!(claimed.acked(), -1);
+        assert_eq!(claimed.positions.acked(), -1);
         brokers.begin();
         if done_late {
             brokers.apply_late();
         }
         assert_eq!(member.reset(&claimed, 150).await, Ok(100));
-        assert_eq!((claimed.acked(), claimed.committed(), brokers.stored(0)), (100, 100, Some(100)));
+        assert_eq!(
+            (claimed.positions.acked(), claimed.commits.committed(), brokers.stored(0)),
+            (100, 100, Some(100))
+        );
         assert_eq!((member.commit(&claimed, 101).await, brokers.stored(0)), (Ok(1), Some(101)));
     }
 }
@@ -30,7 +33,7 @@ async fn a_late_commit_of_the_previous_owner_wins_over_a_reset() {
     let claimed = member.claim_number(0).await;
     brokers.store(0, 70);
     assert_eq!(member.reset(&claimed, 100).await, Ok(70));
-    assert_eq!((claimed.acked(), brokers.stored(0)), (70, Some(70)));
+    assert_eq!((claimed.positions.acked(), brokers.stored(0)), (70, Some(70)));
 }
 
 #[actix_macros::test(system = "Paused")]
@@ -52,7 +55,7 @@ async fn a_failed_reset_is_discarded_after_a_seek_or_commit() {
         if sought {
             claimed = member.seek(&claimed, 40).await.unwrap().expect("the claim is current");
         } else {
-            claimed.take_in(20, 40);
+            claimed.positions.advance_fetched(20, 40);
             assert_eq!(member.commit(&claimed, 40).await, Ok(1));
         }
         assert_eq!((member.reset(&claimed, 9).await, brokers.stored(0)), (Ok(9), Some(9)));
@@ -63,7 +66,7 @@ async fn a_failed_reset_is_discarded_after_a_seek_or_commit() {
 async fn the_next_commit_reverts_a_failed_seek_that_was_stored() {
     let (member, brokers, claimed) = at_20("").await;
     let sought = member.seek(&claimed, 7).await.unwrap().expect("the claim is current");
-    assert_eq!((sought.acked(), sought.committed(), brokers.stored(0)), (7, 7, Some(7)));
+    assert_eq!((sought.positions.acked(), sought.commits.committed(), brokers.stored(0)), (7, 7, Some(7)));
     brokers.begin();
     (1..20).for_each(|step| brokers.fate(step, Fate::LoseResponse));
     assert!(member.seek(&sought, 50).await.is_err());

@@ -31,7 +31,7 @@ async fn in_zookeeper(stored: Option<i64>) -> (Member, Arc<OwnedPartition>, Othe
     let (member, other) = joined(true).await;
     stored.into_iter().for_each(|offset| other.commit(offset));
     let claimed = member.claim().await;
-    assert_eq!(claimed.committed(), stored.unwrap_or(-1));
+    assert_eq!(claimed.commits.committed(), stored.unwrap_or(-1));
     (member, claimed, other)
 }
 
@@ -62,7 +62,7 @@ async fn at_20(more: &str) -> (Member, ScriptedBrokers, Arc<OwnedPartition>) {
     let (member, brokers, other) = alone(more).await;
     brokers.store(0, 20);
     let claimed = member.claim_number(0).await;
-    assert_eq!((claimed.acked(), claimed.committed(), other.stored()), (20, 20, None));
+    assert_eq!((claimed.positions.acked(), claimed.commits.committed(), other.stored()), (20, 20, None));
     brokers.begin();
     (member, brokers, claimed)
 }
@@ -80,7 +80,7 @@ async fn in_both(
     in_zookeeper.into_iter().for_each(|offset| other.commit(offset));
     in_kafka.into_iter().for_each(|offset| brokers.store(0, offset));
     let claimed = member.claim_number(0).await;
-    assert_eq!(claimed.acked(), in_zookeeper.max(in_kafka).unwrap_or(-1), "the larger");
+    assert_eq!(claimed.positions.acked(), in_zookeeper.max(in_kafka).unwrap_or(-1), "the larger");
     brokers.begin();
     member.zk.begin();
     (member, brokers, other, claimed)

@@ -1,6 +1,7 @@
 //! Rule 7: a member reads the position after it has claimed the partition.
 
 use super::*;
+use kafka_troupe_actors::Subscription;
 
 /// A group with the committed offset 40 and no members.
 fn group() -> (ScriptedZooKeeper, Other, Log) {
@@ -13,7 +14,8 @@ fn group() -> (ScriptedZooKeeper, Other, Log) {
 
 async fn start(zk: &ScriptedZooKeeper, log: &Log) -> ConsumerHandle {
     let config = ConsumerConfig::builder().zookeeper_connect("memory").group_id("g");
-    let member = ConsumerSystem::builder(config.property("consumer.id", "a").build().unwrap()).pull("t", 1);
+    let member = ConsumerSystem::builder(config.property("consumer.id", "a").build().unwrap())
+        .subscription(Subscription::topic("t").pull());
     member.connector(Arc::new(zk.clone())).in_memory(log.brokers.clone()).start().await.unwrap()
 }
 

@@ -24,7 +24,7 @@ async fn a_position_is_stored_before_the_first_fetch() {
         fetch(&member, &claimed, &log);
         assert_eq!(log.first_fetch().await, (expected, Some(expected)));
         assert_eq!(member.zk.steps(), ["create offset"]);
-        assert_eq!((claimed.acked(), claimed.committed()), (expected, expected));
+        assert_eq!((claimed.positions.acked(), claimed.commits.committed()), (expected, expected));
     }
 }
 
@@ -52,7 +52,7 @@ async fn the_next_owner_keeps_the_position_after_an_early_crash() {
     log.forget_fetches();
     let second = Member::join(&other, "b", true, None).await;
     let claimed = second.claim().await;
-    assert_eq!(claimed.fetched(), 100);
+    assert_eq!(claimed.positions.fetched(), 100);
     fetch(&second, &claimed, &log);
     assert_eq!(log.first_fetch().await, (100, Some(100)));
     assert_eq!(log.end_lookups(), 1, "resolved once");
@@ -86,7 +86,7 @@ async fn a_repeated_reset_request_keeps_the_first_position() {
         let asks = [100, 150].map(|end| member.reset_from(&claimed, NO_OFFSET, end));
         assert_eq!(join_all(asks).await, [Ok(100), Ok(100)], "both under way");
         assert_eq!(member.reset_from(&claimed, NO_OFFSET, 200).await, Ok(100), "long after");
-        assert_eq!((claimed.fetched(), other.stored()), (100, stored));
+        assert_eq!((claimed.positions.fetched(), other.stored()), (100, stored));
     }
 }
 
@@ -155,7 +155,7 @@ async fn a_backward_reset_is_stored_even_if_its_reply_is_lost() {
         }
         let made = member.reset(&claimed, if lost { 150 } else { 100 }).await;
         assert_eq!((made, other.stored()), (Ok(100), Some((100, 1))));
-        assert_eq!(claimed.committed(), 100);
+        assert_eq!(claimed.commits.committed(), 100);
     }
 }
 
@@ -168,10 +168,10 @@ async fn a_reset_overwrites_our_own_commit_whose_reply_was_lost() {
         assert!(member.commit(&claimed, 500).await.is_err());
         assert_eq!(other.stored(), Some((500, 1)), "stored despite the error");
         if recreated {
-            claimed.topic_remade();
+            claimed.topic_recreated();
         }
         assert_eq!(member.reset(&claimed, 400).await, Ok(400));
-        assert_eq!((other.stored(), claimed.acked()), (Some((400, 2)), 400));
+        assert_eq!((other.stored(), claimed.positions.acked()), (Some((400, 2)), 400));
     }
 }
 
@@ -180,27 +180,27 @@ async fn a_position_is_discarded_when_the_topic_is_recreated() {
     let (member, claimed, other) = in_zookeeper(None).await;
     member.fail_at(1, MemoryZooKeeper::lose_reply);
     assert!(member.reset(&claimed, 100).await.is_err());
-    claimed.topic_remade();
+    claimed.topic_recreated();
     assert_eq!((member.reset(&claimed, 3).await, other.stored()), (Ok(3), Some((3, 1))));
 }
 
 #[actix_macros::test(system = "Paused")]
 async fn a_topic_recreated_during_a_reset_needs_another_reset() {
     let (member, claimed, other) = in_zookeeper(Some(50)).await;
-    claimed.topic_remade();
+    claimed.topic_recreated();
     let once_more = claimed.clone();
-    member.zk.before(1, move || once_more.topic_remade());
+    member.zk.before(1, move || once_more.topic_recreated());
     assert!(matches!(member.reset(&claimed, 10).await, Err(CommitError::Store { .. })));
-    assert!(claimed.is_of_earlier_topic());
+    assert!(claimed.commits.incarnation.is_outdated());
     assert_eq!((member.reset(&claimed, 3).await, other.stored().unwrap().0), (Ok(3), 3));
-    assert!(!claimed.is_of_earlier_topic());
+    assert!(!claimed.commits.incarnation.is_outdated());
 }
 
 /// The stream would otherwise start with a chunk of the deleted topic.
 #[actix_macros::test(system = "Paused")]
 async fn a_reset_is_rejected_while_a_chunk_is_in_transit() {
     let (member, claimed, other) = in_zookeeper(Some(5)).await;
-    claimed.topic_remade();
+    claimed.topic_recreated();
     let chunk = FetchedChunk::new(claimed.clone(), 5, 9, Default::default(), Vec::new());
     let refused = member.reset(&claimed, 3).await;
     assert!(matches!(refused, Err(CommitError::Store { .. })), "{refused:?}");
@@ -212,7 +212,7 @@ async fn a_reset_is_rejected_while_a_chunk_is_in_transit() {
 #[actix_macros::test(system = "Paused")]
 async fn no_position_is_stored_for_a_claim_that_is_closed() {
     let (member, claimed, other) = in_zookeeper(Some(500)).await;
-    claimed.close();
+    claimed.gate.close();
     assert!(matches!(member.reset(&claimed, 3).await, Err(CommitError::Store { .. })));
     assert_eq!(other.stored(), Some((500, 0)));
 }
@@ -231,9 +231,9 @@ async fn no_position_is_stored_while_fetched_records_are_unhandled() {
 #[actix_macros::test(system = "Paused")]
 async fn no_position_is_stored_while_the_stream_holds_the_partition() {
     let (member, claimed, other) = in_zookeeper(Some(500)).await;
-    claimed.enter(claimed.round());
+    claimed.gate.enter(claimed.gate.round());
     assert!(member.reset(&claimed, 3).await.is_err());
     assert_eq!(other.offset(), Some(500));
-    claimed.leave();
+    claimed.gate.leave();
     assert_eq!(member.reset(&claimed, 3).await, Ok(3));
 }

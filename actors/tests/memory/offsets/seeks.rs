@@ -20,9 +20,17 @@ async fn sought(member: &Member, claimed: &Arc<OwnedPartition>, offset: i64) -> 
 async fn commits_continue_from_a_backward_seek() {
     let (member, claimed, other) = committed_20(true).await;
     let sought = sought(&member, &claimed, 7).await;
-    assert_eq!([sought.fetched(), sought.delivered(), sought.acked(), sought.committed()], [7; 4]);
+    assert_eq!(
+        [
+            sought.positions.fetched(),
+            sought.positions.delivered(),
+            sought.positions.acked(),
+            sought.commits.committed()
+        ],
+        [7; 4]
+    );
     assert_eq!(other.stored(), Some((7, 1)));
-    assert!(claimed.is_closed() && !sought.is_closed());
+    assert!(claimed.gate.is_closed() && !sought.gate.is_closed());
     assert_eq!(member.commit_again().await, Ok(0), "the claim before is not committed any more");
     assert_eq!(member.commit(&sought, 8).await, Ok(1));
     assert_eq!(other.stored(), Some((8, 2)));
@@ -32,7 +40,7 @@ async fn commits_continue_from_a_backward_seek() {
 async fn a_seek_overwrites_a_late_foreign_commit() {
     let (member, claimed, other) = committed_20(true).await;
     other.commit(50);
-    assert_eq!(sought(&member, &claimed, 7).await.committed(), 7);
+    assert_eq!(sought(&member, &claimed, 7).await.commits.committed(), 7);
     assert_eq!(other.stored(), Some((7, 2)));
 }
 
@@ -42,7 +50,7 @@ async fn a_pending_reset_does_not_overwrite_a_seek() {
     let sought = sought(&member, &claimed, 7).await;
     // requested before the seek, but handled after it
     assert!(matches!(member.reset_from(&claimed, NO_OFFSET, 100).await, Err(CommitError::Store { .. })));
-    assert_eq!((other.stored(), sought.fetched()), (Some((7, 0)), 7));
+    assert_eq!((other.stored(), sought.positions.fetched()), (Some((7, 0)), 7));
 }
 
 #[actix_macros::test(system = "Paused")]
@@ -69,7 +77,7 @@ async fn without_automatic_commit_nothing_is_stored_until_the_next_commit() {
     for (offset, written) in [(7, 1), (20, 0), (30, 1)] {
         let (member, claimed, other) = committed_20(false).await;
         let sought = sought(&member, &claimed, offset).await;
-        assert_eq!((other.stored(), sought.acked()), (Some((20, 0)), offset));
+        assert_eq!((other.stored(), sought.positions.acked()), (Some((20, 0)), offset));
         assert_eq!(member.commit_again().await, Ok(written));
         assert_eq!(other.offset(), Some(offset));
     }
@@ -90,7 +98,7 @@ async fn a_seek_with_a_lost_reply_succeeds() {
         let (member, claimed, other) = committed_20(true).await;
         member.zk.begin();
         member.fail_at(1, MemoryZooKeeper::lose_reply);
-        assert_eq!(sought(&member, &claimed, offset).await.committed(), offset);
+        assert_eq!(sought(&member, &claimed, offset).await.commits.committed(), offset);
         assert_eq!(other.stored(), Some((offset, 2)));
     }
 }

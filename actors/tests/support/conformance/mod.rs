@@ -10,7 +10,6 @@ pub mod zookeeper;
 use kafka_troupe_proto::kafka::fetch::{
     FetchPartition, FetchRequest, FetchTopic, FetchedPartition, ForgottenTopic, NO_SESSION_EPOCH,
 };
-use kafka_troupe_proto::kafka::frame::Extended;
 use kafka_troupe_proto::kafka::list_offsets::{
     EARLIEST, LATEST, ListOffsetsRequest, ListOffsetsTopic, ListedOffset,
 };
@@ -132,7 +131,7 @@ async fn metadata_shows_brokers_topics_and_leaders(brokers: &Brokers<'_>) {
 
 async fn list(connection: &mut BrokerConnection, topic: &str, partition: i32, time: i64) -> ListedOffset {
     let topics = vec![ListOffsetsTopic { topic: topic.into(), partitions: vec![(partition, time)] }];
-    let request = Extended(ListOffsetsRequest { read_committed: false, topics });
+    let request = ListOffsetsRequest { read_committed: false, topics };
     let mut listed = connection.call(&request).await.expect("offsets").topics;
     listed.remove(0).partitions.remove(0)
 }

@@ -2,8 +2,8 @@
 
 mod data;
 mod enums;
+mod library;
 mod mapping;
-mod released;
 mod schemas;
 
 use std::fmt::Debug;

@@ -283,6 +283,7 @@ fn compared_with_old_consumer(key: &str) -> (Treatment, String) {
             None => (Treatment::ActedOn, String::new()),
         },
         Known::Renamed(_, successor) => (Treatment::Unknown, advice_for_0_7_key(successor)),
+        Known::Retired { about, .. } => (Treatment::NotNeeded, about.to_owned()),
         Known::External => {
             (Treatment::PassedOver, "keys that start with `external` are left to the application".to_owned())
         }
@@ -313,7 +314,7 @@ fn unreadable(line: usize, error: &ConfigError) -> CheckedProperty {
 /// The value for display. It is hidden if it may be a secret, as the value of any unknown key may.
 fn shown_value(key: &str, value: &str) -> String {
     let is_known = key == "config.providers"
-        || matches!(Known::of(key), Known::Renamed(..))
+        || matches!(Known::of(key), Known::Renamed(..) | Known::Retired { .. })
         || keys().any(|known| known == key);
     let is_url = key == "schema.registry.url" || key.ends_with("proxy");
 

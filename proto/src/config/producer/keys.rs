@@ -24,7 +24,6 @@ const COMMON: &[&str] = &[
     BUFFER,
     "troupe.output.batch.max.bytes",
     RECORD_SIZE,
-    "troupe.opentelemetry.conventions",
 ];
 
 type Set = fn(&mut ConsumerConfigBuilder, &str) -> Result<(), String>;

@@ -45,13 +45,6 @@ pub struct ProducerConfig {
 }
 
 impl ProducerConfig {
-    /// Returns the builder of members, which must end with `build_producer`: its `build` makes a member's
-    /// configuration. Prefer [`ProducerConfigBuilder`].
-    #[cfg_attr(not(semver_checks), doc(hidden))]
-    pub fn builder() -> ConsumerConfigBuilder {
-        ConsumerConfigBuilder::default()
-    }
-
     /// The settings that a producer has in common with a member. Those of the group are placeholders.
     #[doc(hidden)]
     pub fn client(&self) -> &ConsumerConfig {
@@ -163,7 +156,6 @@ impl ConsumerConfigBuilder {
             output_max_bytes: self.output_max_bytes,
             output_batch_max_bytes: self.output_batch_max_bytes,
             output_record_max_bytes: self.output_record_max_bytes,
-            opentelemetry_conventions: self.opentelemetry_conventions,
             security: if needs_zookeeper { self.security } else { self.security.without_zookeeper() },
             providers: self.providers,
             given: self.given,

@@ -61,26 +61,31 @@ impl Gather {
     }
 
     /// The most batches that the handler has at once, at least 1.
+    #[doc(hidden)]
     pub const fn most_in_flight(&self) -> usize {
         self.in_flight
     }
 
     /// Whether two batches in flight can share a partition.
+    #[doc(hidden)]
     pub const fn allows_reordering(&self) -> bool {
         self.reorders && self.in_flight > 1
     }
 
     /// The most records in a batch.
+    #[doc(hidden)]
     pub const fn most_records(&self) -> usize {
         self.records
     }
 
     /// The most bytes in a batch of several records.
+    #[doc(hidden)]
     pub const fn most_bytes(&self) -> usize {
         self.bytes
     }
 
     /// How long the first record of a batch waits for others.
+    #[doc(hidden)]
     pub const fn longest_wait(&self) -> Duration {
         self.wait
     }

@@ -98,21 +98,25 @@ impl InFlight {
     }
 
     /// The maximum number of records in flight, at least 1.
+    #[doc(hidden)]
     pub const fn most(&self) -> usize {
         self.most
     }
 
     /// Whether records of one key are handled one after the other.
+    #[doc(hidden)]
     pub const fn is_by_key(&self) -> bool {
         matches!(self.order, Order::ByKey)
     }
 
     /// Whether several partitions are handled at once, each with one record at a time.
+    #[doc(hidden)]
     pub const fn is_by_partition(&self) -> bool {
         matches!(self.order, Order::ByPartition)
     }
 
     /// Whether a stream handles one record at a time.
+    #[doc(hidden)]
     pub const fn is_one(&self) -> bool {
         self.most == 1
     }
@@ -120,6 +124,7 @@ impl InFlight {
     /// Returns a record's lane, or `None` if it is unordered. The records of a lane are handled one at a
     /// time. Different keys may share a lane.
     #[inline]
+    #[doc(hidden)]
     pub fn lane(&self, partition: &TopicPartition, key: Option<&[u8]>) -> Option<u64> {
         let shared_bytes = match self.order {
             Order::None => return None,

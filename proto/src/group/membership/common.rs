@@ -148,7 +148,7 @@ impl Common {
         state.in_flight = true;
         state.sent = self.now;
 
-        self.out.push(Effect::Send { lane: track, request, timeout });
+        self.out.push(Effect::Send { track, request, timeout });
     }
 
     /// Abandons the requests in flight.

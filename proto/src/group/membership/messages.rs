@@ -42,9 +42,6 @@ pub enum Track {
     Heartbeat,
 }
 
-/// The released name of [`Track`]. The fields that hold a track keep this name too.
-pub use Track as Lane;
-
 /// A request to the group coordinator. The driver adds the fields that the settings determine.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Request {
@@ -139,6 +136,7 @@ pub enum Response {
     },
 }
 
+#[doc(hidden)]
 impl From<ErrorCode> for Response {
     fn from(code: ErrorCode) -> Self {
         if code.is_ok() { Self::Accepted } else { Self::Error { code, message: None } }
@@ -154,11 +152,11 @@ pub enum Input {
     Revoked(u64),
     /// The partitions that a bridge holds. Its classic joins report these instead of the grant.
     Holding(Partitions),
-    /// The broker at the address `coordinator` responded to the request in flight on the track `lane`.
-    Answered { lane: Track, coordinator: Arc<str>, response: Response },
-    /// The request in flight on the track `lane` got no usable response, but may have been executed. An
+    /// The broker at the address `coordinator` responded to the request in flight on `track`.
+    Answered { track: Track, coordinator: Arc<str>, response: Response },
+    /// The request in flight on `track` got no usable response, but may have been executed. An
     /// urgent failure needs an operator, and is reported without a delay.
-    Failed { lane: Track, why: String, is_urgent: bool },
+    Failed { track: Track, why: String, is_urgent: bool },
     /// A broker responded to a commit of the current session, which was sent at the time `sent`.
     Committed { coordinator: Arc<str>, generation: i32, sent: u64, error: ErrorCode },
     /// Time has passed.
@@ -171,7 +169,7 @@ pub enum Input {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Effect {
     /// Send the request, and wait up to `timeout` for its response.
-    Send { lane: Track, request: Request, timeout: u64 },
+    Send { track: Track, request: Request, timeout: u64 },
     /// Abandon the requests in flight. Their outcomes must not reach the machine.
     Cancel,
     /// Look up the group coordinator again before the next request.

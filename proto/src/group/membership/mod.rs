@@ -176,7 +176,7 @@ impl MembershipMachine {
     }
 
     fn apply(&mut self, input: Input) {
-        if let Input::Answered { lane: track, .. } | Input::Failed { lane: track, .. } = input {
+        if let Input::Answered { track, .. } | Input::Failed { track, .. } = input {
             let track = self.common.track(track);
             if !track.in_flight {
                 // The expiry in this step may have cancelled the request.
@@ -204,10 +204,10 @@ impl MembershipMachine {
                     classic.holding = Some(partitions);
                 }
             }
-            Input::Answered { lane: track, coordinator, response } => {
+            Input::Answered { track, coordinator, response } => {
                 self.answered(track, &coordinator, response);
             }
-            Input::Failed { lane: track, why, is_urgent } => {
+            Input::Failed { track, why, is_urgent } => {
                 self.common.out.push(Effect::FindCoordinator);
                 self.retry(track, why, is_urgent);
             }

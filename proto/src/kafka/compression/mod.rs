@@ -1,20 +1,10 @@
 //! Decompression of record batches into bounded, reused buffers, and compression of the records that Troupe
 //! writes.
-//!
-//! Each codec is a default crate feature of the same name. A batch with a disabled codec causes an error.
 
-#[cfg(feature = "gzip")]
 mod gzip;
-#[cfg(feature = "lz4")]
 mod lz4;
-#[cfg_attr(
-    not(all(feature = "gzip", feature = "lz4", feature = "snappy", feature = "zstd")),
-    allow(dead_code, reason = "each codec uses a part of it")
-)]
 mod output;
-#[cfg(feature = "snappy")]
 mod snappy;
-#[cfg(feature = "zstd")]
 mod zstd;
 
 use bytes::Bytes;
@@ -27,21 +17,15 @@ pub const DEFAULT_LIMIT: usize = 64 << 20;
 /// The bits of the attributes of a batch or message that hold the number of its codec.
 pub(crate) const CODEC_MASK: i16 = 0x07;
 
-/// Compresses `input` as Kafka's Java client reads it. Returns `None` without a codec, or if its feature is
-/// disabled.
+/// Compresses `input` as Kafka's Java client reads it. Returns `None` without a codec, or if the codec fails.
 #[doc(hidden)]
-#[allow(unused_variables, reason = "without codecs there is nothing to run")]
 pub fn compress(codec: Compression, input: &[u8]) -> Option<Vec<u8>> {
     match codec {
-        #[cfg(feature = "gzip")]
         Compression::Gzip => gzip::compress(input),
-        #[cfg(feature = "snappy")]
         Compression::Snappy => snappy::compress(input),
-        #[cfg(feature = "lz4")]
         Compression::Lz4 => Some(lz4::compress(input)),
-        #[cfg(feature = "zstd")]
         Compression::Zstd => ::zstd::bulk::compress(input, ::zstd::DEFAULT_COMPRESSION_LEVEL).ok(),
-        _ => None,
+        Compression::None => None,
     }
 }
 
@@ -105,9 +89,6 @@ pub enum CompressionError {
     /// A codec number that Kafka does not define.
     #[error("codec number {0} is unknown")]
     UnknownCodec(i16),
-    /// The codec's crate feature is disabled.
-    #[error("codec {0} is not built in: enable the crate feature `{0}`")]
-    NotBuilt(Compression),
     /// The output would exceed the limit.
     #[error("{codec} data decompresses to more than the limit of {limit} bytes")]
     TooLarge {
@@ -127,10 +108,6 @@ pub enum CompressionError {
 }
 
 impl CompressionError {
-    #[cfg_attr(
-        not(all(feature = "gzip", feature = "lz4", feature = "snappy", feature = "zstd")),
-        allow(dead_code, reason = "only the codecs use it")
-    )]
     fn corrupt(codec: Compression, reason: impl fmt::Display) -> Self {
         Self::Corrupt { codec, reason: reason.to_string() }
     }
@@ -153,7 +130,6 @@ pub enum Lz4Header {
 pub struct Decompressor {
     limit: usize,
     pool: Pool,
-    #[cfg(feature = "zstd")]
     zstd: zstd::State,
 }
 
@@ -167,12 +143,7 @@ impl Decompressor {
     /// Creates a decompressor that limits each batch to `limit` bytes (at most 2 GiB). Growing a buffer
     /// copies it, so peak memory can approach twice the limit.
     pub fn new(limit: usize) -> Self {
-        Self {
-            limit: limit.min(i32::MAX as usize),
-            pool: Pool::default(),
-            #[cfg(feature = "zstd")]
-            zstd: zstd::State::default(),
-        }
+        Self { limit: limit.min(i32::MAX as usize), pool: Pool::default(), zstd: zstd::State::default() }
     }
 
     /// Decompresses `input`. Uncompressed input is returned without a copy.
@@ -194,7 +165,6 @@ impl Decompressor {
         outcome.map(|()| decompressed)
     }
 
-    #[allow(unused_variables, reason = "without codecs there is nothing to run")]
     fn run_codec(
         &mut self,
         codec: Compression,
@@ -203,34 +173,14 @@ impl Decompressor {
         output: &mut Output,
     ) -> Result<(), CompressionError> {
         match codec {
-            #[cfg(feature = "gzip")]
             Compression::Gzip => gzip::decompress(input, output),
-            #[cfg(feature = "snappy")]
             Compression::Snappy => snappy::decompress(input, output),
-            #[cfg(feature = "lz4")]
             Compression::Lz4 => lz4::decompress(input, lz4_header, output),
-            #[cfg(feature = "zstd")]
             Compression::Zstd => self.zstd.decompress(input, output),
-            #[allow(unreachable_patterns, reason = "reached when a codec is left out")]
-            other => Err(CompressionError::NotBuilt(other)),
+            Compression::None => unreachable!("`decompress` returns uncompressed input as it is"),
         }
     }
 }
 
-#[cfg(all(test, feature = "gzip", feature = "lz4", feature = "snappy", feature = "zstd"))]
+#[cfg(test)]
 mod tests;
-
-#[cfg(all(test, not(feature = "zstd")))]
-mod without_zstd {
-    use super::*;
-
-    #[test]
-    fn a_codec_that_is_left_out_is_named() {
-        let input = Bytes::from_static(b"any");
-        let error = Decompressor::default().decompress(Compression::Zstd, &input, Lz4Header::Standard);
-        assert_eq!(
-            error.unwrap_err().to_string(),
-            "codec zstd is not built in: enable the crate feature `zstd`"
-        );
-    }
-}

@@ -148,9 +148,7 @@ proptest! {
     fn delete_groups_request(groups in vec(text(), 0..5)) {
         let request = DeleteGroupsRequest { groups };
         let judged: judge::DeleteGroupsRequest = judge_decode(&request, 0);
-        for version in [0, 1] {
-            prop_assert_eq!(&judged, &judge_decode(&crate::kafka::frame::Extended(request.clone()), version));
-        }
+        prop_assert_eq!(&judged, &judge_decode(&request, 1));
         prop_assert_eq!(names(&judged.groups_names), request.groups);
     }
 

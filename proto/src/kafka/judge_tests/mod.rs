@@ -10,7 +10,6 @@ mod membership;
 mod metadata;
 mod offset_delete;
 mod produce;
-#[cfg(all(feature = "gzip", feature = "lz4", feature = "snappy", feature = "zstd"))]
 mod records;
 mod requests;
 mod responses;

@@ -2,7 +2,6 @@ use super::{judge_decode, text};
 use crate::kafka::api_versions::{ApiVersionsRequest, NamedApiVersionsRequest};
 use crate::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 use crate::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
-use crate::kafka::frame::Extended;
 use crate::kafka::list_offsets::{ListOffsetsRequest, ListOffsetsTopic};
 use crate::kafka::offset_commit::{CommitPartition, CommitTopic, MemberCommitRequest, OffsetCommitRequest};
 use crate::kafka::offset_fetch::{OffsetFetchRequest, StableOffsetFetchRequest};
@@ -75,7 +74,7 @@ proptest! {
     fn list_offsets(version in 0..=5i16, read_committed: bool, asked in topics(any::<(i32, i64)>())) {
         let topics = asked.into_iter().map(|(topic, partitions)| ListOffsetsTopic { topic, partitions });
         let request = ListOffsetsRequest { read_committed, topics: topics.collect() };
-        let judged: judge::ListOffsetsRequest = judge_decode(&Extended(request.clone()), version);
+        let judged: judge::ListOffsetsRequest = judge_decode(&request, version);
         if version <= 2 {
             prop_assert_eq!(&judged, &judge_decode(&request, version));
         }
@@ -152,10 +151,9 @@ proptest! {
             judge_decode(&FindCoordinatorRequest { group: group.clone() }, 0);
         prop_assert_eq!(&*judged.key, &*group);
         for (kind, key) in (0..).zip([CoordinatorKey::Group, CoordinatorKey::Transaction]) {
-            let judged: judge::FindCoordinatorRequest = judge_decode(&key(group.clone()), 1);
-            prop_assert_eq!((judged.key_type, &*judged.key), (kind, &*group));
             for version in [1, 2] {
-                prop_assert_eq!(&judged, &judge_decode(&Extended(key(group.clone())), version));
+                let judged: judge::FindCoordinatorRequest = judge_decode(&key(group.clone()), version);
+                prop_assert_eq!((judged.key_type, &*judged.key), (kind, &*group));
             }
         }
     }

@@ -56,5 +56,5 @@ pub use writer::Sequence;
 pub(crate) use writer::{BatchHeader, legacy_set};
 pub use writer::{NewRecord, RecordBatchWriter, write_messages, write_record};
 
-#[cfg(all(test, feature = "gzip", feature = "lz4", feature = "snappy", feature = "zstd"))]
+#[cfg(test)]
 mod tests;

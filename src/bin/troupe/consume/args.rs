@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kafka_troupe::admin::StartAt;
-use kafka_troupe::{ConsumerHandle, KafkaStream, TopicFilter, TopicFilterError};
+use kafka_troupe::error::TopicFilterError;
+use kafka_troupe::pull::KafkaStream;
+use kafka_troupe::{ConsumerHandle, TopicFilter};
 
 use crate::flag_values::key_value;
 use crate::servers::Servers;

@@ -182,7 +182,7 @@ async fn connect(config: &ConsumerConfig) -> Result<ZooKeeperAdmin, AdminError> 
 
 #[cfg(test)]
 mod tests {
-    use kafka_troupe::actors::testkit::MemoryZooKeeper;
+    use kafka_troupe_actors::testkit::MemoryZooKeeper;
 
     use super::*;
 

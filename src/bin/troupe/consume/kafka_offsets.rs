@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use kafka_troupe::ConsumerConfig;
-use kafka_troupe::actors::broker_connection::ConnectOptions;
 use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
-use kafka_troupe::proto::config::OffsetsStorage;
+use kafka_troupe_actors::broker_connection::ConnectOptions;
+use kafka_troupe_proto::config::OffsetsStorage;
 
 use crate::exit::Failure;
 

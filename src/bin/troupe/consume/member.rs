@@ -5,12 +5,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use kafka_troupe::proto::config::{Coordination, OffsetsStorage};
-use kafka_troupe::proto::zk::paths::GroupPaths;
+use kafka_troupe::error::{ConsumeError, SeekError};
+use kafka_troupe::pull::KafkaStream;
 use kafka_troupe::{
-    Builder, ConsumeError, ConsumerConfig, ConsumerHandle, ConsumerSystem, KafkaStream, Record, SeekError,
-    TopicPartition,
+    Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, Record, Subscription, TopicPartition,
 };
+use kafka_troupe_proto::config::{Coordination, OffsetsStorage};
+use kafka_troupe_proto::zk::paths::GroupPaths;
 
 use super::args::Args;
 use super::group::{self, Readiness};
@@ -65,8 +66,12 @@ pub async fn run(
     let printing = printing.with_default_timeout(config.consumer_timeout);
     let builder = ConsumerSystem::builder(config.clone());
     let builder = match (filter, &args.topics.topic) {
-        (Some(filter), _) => builder.pull_matching(filter, args.threads),
-        (None, topic) => builder.pull(topic.as_deref().unwrap_or_default(), args.threads),
+        (Some(filter), _) => {
+            builder.subscription(Subscription::matching(filter).streams(args.threads).pull())
+        }
+        (None, topic) => builder.subscription(
+            Subscription::topic(topic.as_deref().unwrap_or_default()).streams(args.threads).pull(),
+        ),
     };
     let outcome = consume(args, builder, &config.group_id, printing, &mut signals).await;
 

@@ -4,8 +4,9 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::Duration;
 
+use kafka_troupe::Record;
 use kafka_troupe::decoder::NotReady;
-use kafka_troupe::{ConsumeError, Record};
+use kafka_troupe::error::ConsumeError;
 use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio::time::timeout;

@@ -1,7 +1,7 @@
 //! Merges the consumer's properties from files and flags.
 
 use kafka_troupe::ConsumerConfig;
-use kafka_troupe::proto::config::{Parsed, PropertyNotice, nearest};
+use kafka_troupe_proto::config::{Parsed, PropertyNotice, nearest};
 
 use super::args::Args;
 use super::formatter::{self, Properties};

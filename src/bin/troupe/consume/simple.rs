@@ -8,8 +8,9 @@ use std::time::UNIX_EPOCH;
 use kafka_troupe::admin::{
     KafkaAdmin, PartitionReadError, PartitionReadOptions, PartitionReader, ReadUntil, StartAt,
 };
-use kafka_troupe::proto::config::OffsetReset;
-use kafka_troupe::{ConsumeError, ConsumerConfig, Record, TopicPartition};
+use kafka_troupe::error::ConsumeError;
+use kafka_troupe::{ConsumerConfig, Record, TopicPartition};
+use kafka_troupe_proto::config::OffsetReset;
 
 use super::args::Args;
 use super::printing::{LastRecord, Printed, Printing, Source, remark};
@@ -107,13 +108,8 @@ fn read_options(args: &Args, settings: &Settings, config: &ConsumerConfig) -> Pa
     }
 
     options.fetch_bytes = saturated(config.fetch_message_max_bytes);
-
-    // Without this property, a fetch may grow to the reader's default of 100 MiB, because this process does
-    // nothing else with its memory.
-    if is_set("troupe.fetch.message.max.bytes.limit") {
-        options.most_fetch_bytes = saturated(config.fetch_message_max_bytes_limit);
-    }
-    options.most_fetch_bytes = options.most_fetch_bytes.max(options.fetch_bytes);
+    let largest_batch = saturated(config.decompressed_batch_max_bytes);
+    options.most_fetch_bytes = options.most_fetch_bytes.max(largest_batch).max(options.fetch_bytes);
 
     options
 }

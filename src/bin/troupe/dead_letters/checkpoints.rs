@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use kafka_troupe::admin::{AdminError, KafkaAdmin, LogOffsets, StartAt};
-use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
 use kafka_troupe::{Record, TopicPartition};
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 
 use super::checkpoint::Checkpoint;
 use super::{partition_of, partitions};

@@ -3,8 +3,8 @@
 use std::io::{self, Write};
 
 use kafka_troupe::admin::StartAt;
-use kafka_troupe::proto::letters::StoredLetter;
 use kafka_troupe::{LetterFormat, Record};
+use kafka_troupe_proto::letters::StoredLetter;
 use serde_json::{Value, json};
 
 use super::{belongs_to, letter_in, of_brokers, partitions, place};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kafka_troupe::proto::letters::StoredLetter;
+use kafka_troupe_proto::letters::StoredLetter;
 
 use super::belongs_to;
 use super::redrive::Args;

@@ -17,8 +17,8 @@ mod placement;
 mod plan;
 mod redrive;
 
-use kafka_troupe::proto::letters::{self, StoredLetter};
 use kafka_troupe::{Record, TopicPartition};
+use kafka_troupe_proto::letters::{self, StoredLetter};
 
 pub use checkpoints::commits_of_reset;
 

@@ -3,8 +3,8 @@
 //! Such a letter names its record in text headers. It has the record's key and value only if the group has
 //! `errors.deadletterqueue.copy.record.enable=true`, and never the record's own headers.
 
-use kafka_troupe::proto::letters::StoredLetter;
 use kafka_troupe::{DeadLetter, LetterFormat, Record};
+use kafka_troupe_proto::letters::StoredLetter;
 
 const PREFIX: &str = "__dlq.errors.";
 

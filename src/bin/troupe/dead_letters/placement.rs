@@ -2,8 +2,8 @@
 
 use std::num::NonZeroU32;
 
-use kafka_troupe::Partitioner;
-use kafka_troupe::proto::schemas::dead_letter::v1::DeadLetter;
+use kafka_troupe::producer::Partitioner;
+use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 
 use crate::exit::Failure;
 

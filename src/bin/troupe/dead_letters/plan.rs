@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_troupe::Record;
 use kafka_troupe::admin::KafkaAdmin;
-use kafka_troupe::proto::letters::StoredLetter;
-use kafka_troupe::proto::schemas::dead_letter::v1::DeadLetter;
+use kafka_troupe_proto::letters::StoredLetter;
+use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use serde::Serialize;
 
 use super::mix::Mix;

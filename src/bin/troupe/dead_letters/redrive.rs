@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use clap::builder::NonEmptyStringValueParser;
 use futures_util::future::join_all;
+use kafka_troupe::Record;
 use kafka_troupe::admin::KafkaAdmin;
-use kafka_troupe::proto::letters::{self, StoredLetter};
-use kafka_troupe::{Partitioner, Record};
+use kafka_troupe::producer::Partitioner;
+use kafka_troupe_proto::letters::{self, StoredLetter};
 
 use super::checkpoints::Checkpoints;
 use super::plan::Plan;

@@ -1,7 +1,7 @@
 //! `troupe groups set-cluster`: assigns a stopped group in ZooKeeper to another Kafka cluster.
 
 use kafka_troupe::admin::{LogOffsets, OffsetNode, ZooKeeperAdmin};
-use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use serde::Serialize;
 
 use crate::exit::{Answer, Outcome, finish};

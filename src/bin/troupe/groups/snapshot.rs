@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_troupe::TopicPartition;
 use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroup, KafkaMember, MoveStage, ZooKeeperAdmin};
-use kafka_troupe::proto::kafka::describe_share_group_offsets::ShareProgress;
-use kafka_troupe::proto::kafka::list_offsets::LATEST;
-use kafka_troupe::proto::schemas::group::total_lag;
-use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition};
-use kafka_troupe::{GroupView, TopicPartition};
+use kafka_troupe::status::GroupView;
+use kafka_troupe_proto::kafka::describe_share_group_offsets::ShareProgress;
+use kafka_troupe_proto::kafka::list_offsets::LATEST;
+use kafka_troupe_proto::schemas::group::total_lag;
+use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition};
 
 use super::Coordination;
 use crate::time::now_ms;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use futures_util::TryStreamExt;
 use futures_util::future::try_join3;
 use kafka_troupe::admin::{AdminError, OffsetNode, ZooKeeperAdmin};
-use kafka_troupe::proto::zk::offsets_file::OffsetLine;
-use kafka_troupe::proto::zk::paths::GroupPaths;
+use kafka_troupe_proto::zk::offsets_file::OffsetLine;
+use kafka_troupe_proto::zk::paths::GroupPaths;
 use serde::Serialize;
 
 use crate::exit::{self, Failure, Outcome, finish};

@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use kafka_troupe::TopicFilter;
-use kafka_troupe::actors::topic_metadata::KnownTopic;
-use kafka_troupe::proto::TopicPartition;
-use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
+use kafka_troupe_actors::topic_metadata::KnownTopic;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use serde::Serialize;
 
 use super::partition_pattern::PartitionPattern;

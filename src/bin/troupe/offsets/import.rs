@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use futures_util::TryStreamExt;
 use kafka_troupe::admin::{OffsetNode, ZooKeeperAdmin};
 use kafka_troupe::files::FileKind;
-use kafka_troupe::proto::TopicPartition;
-use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
-use kafka_troupe::proto::zk::offsets_file::{self, OffsetLine};
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
+use kafka_troupe_proto::zk::offsets_file::{self, OffsetLine};
 
 use crate::exit::{Failure, Outcome};
 use crate::input_file;

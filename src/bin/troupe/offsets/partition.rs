@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use kafka_troupe::proto::kafka::offsets_topic::{OFFSETS_TOPIC, partition_for_group};
+use kafka_troupe_proto::kafka::offsets_topic::{OFFSETS_TOPIC, partition_for_group};
 use serde::Serialize;
 
 use crate::exit::{Answer, Failure, Outcome};

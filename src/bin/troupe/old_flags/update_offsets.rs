@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use kafka_troupe::ConsumerConfig;
-use kafka_troupe::proto::config::SecurityConfig;
+use kafka_troupe_proto::config::SecurityConfig;
 
 use super::words::text;
 use crate::exit::Failure;

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use kafka_troupe::proto::config::ProducerConfig;
+use kafka_troupe::config::ProducerConfigBuilder;
+use kafka_troupe_proto::config::ProducerConfig;
 
 use super::encoding::Encoding;
 use super::format::Format;
@@ -120,11 +121,11 @@ impl Args {
             }
         }
 
-        let mut builder = ProducerConfig::builder();
+        let mut builder = ProducerConfigBuilder::new();
         for (key, value) in &properties {
             builder = builder.property(key, value);
         }
-        builder.build_producer().map_err(Failure::usage)
+        builder.build().map_err(Failure::usage)
     }
 }
 

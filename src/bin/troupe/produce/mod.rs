@@ -11,8 +11,9 @@ mod text_checks;
 
 use std::io::{self, IsTerminal, Read};
 
+use kafka_troupe::ConsumerConfig;
 use kafka_troupe::admin::KafkaAdmin;
-use kafka_troupe::{ConsumerConfig, Producer};
+use kafka_troupe::producer::Producer;
 
 pub use args::Args;
 use lines::Lines;

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use kafka_troupe::{Delivery, Outgoing, Producer};
+use kafka_troupe::producer::{Delivery, Outgoing, Producer};
 use tokio::sync::{Notify, Semaphore, mpsc};
 
 use super::Args;

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display};
 
-use kafka_troupe::OutputError;
+use kafka_troupe::error::OutputError;
 use serde::Serialize;
 
 use crate::output::joined;

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use kafka_troupe::actors::terminal::{discard_input, edits_lines};
+use kafka_troupe_actors::terminal::{discard_input, edits_lines};
 
 /// The bytes of one line that Linux keeps. Other systems refuse further keys instead of dropping them.
 const LONGEST_LINE: usize = 4_095;

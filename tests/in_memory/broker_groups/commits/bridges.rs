@@ -1,6 +1,6 @@
 //! A bridge's commits to both stores.
 
-use kafka_troupe::proto::group::bridge::{MARKER, MARKER_DATA, TAG};
+use kafka_troupe_proto::group::bridge::{MARKER, MARKER_DATA, TAG};
 
 use super::*;
 

@@ -5,7 +5,7 @@ mod proofs;
 
 use std::sync::Mutex;
 
-use kafka_troupe::actors::testkit::OffsetsFault;
+use kafka_troupe_actors::testkit::OffsetsFault;
 
 use crate::harness::*;
 

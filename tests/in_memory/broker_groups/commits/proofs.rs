@@ -66,7 +66,8 @@ fn a_topic_whose_commits_fail_does_not_pause_the_others() {
     under_both(async |cluster| {
         cluster.create_topic("broken", 1);
         let (seen, make) = recording();
-        let member = builder(cluster, "a", &[("auto.commit.interval.ms", "100")]).pull("broken", 1);
+        let member = builder(cluster, "a", &[("auto.commit.interval.ms", "100")])
+            .subscription(Subscription::topic("broken").pull());
         let _a = member.subscription(topic().handle(make)).start().await.unwrap();
         group(cluster).until_owned("broken").await;
         for _ in 0..200 {

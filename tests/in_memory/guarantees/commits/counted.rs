@@ -18,7 +18,14 @@ async fn counting(
 ) -> (ConsumerHandle, Recorder) {
     let script = Script::always(Action::Sleep(millis(1)));
     let builder = builder(cluster, "a", &[commits]).commit_after(after);
-    (builder.handle("orders", streams, script.factory()).start().await.unwrap(), script.done)
+    (
+        builder
+            .subscription(Subscription::topic("orders").streams(streams).handle(script.factory()))
+            .start()
+            .await
+            .unwrap(),
+        script.done,
+    )
 }
 
 /// Checks that the count alone gets `offset` committed.
@@ -144,10 +151,17 @@ fn an_added_member_inherits_the_count_and_commits_at_each_multiple() {
     run(async |cluster| {
         let written = observe_writes(cluster);
         fill(cluster, "more", 1, 30);
-        let builder = builder(cluster, "a", &[DAILY_COMMIT]).commit_after(10).pull("orders", 1);
+        let builder = builder(cluster, "a", &[DAILY_COMMIT])
+            .commit_after(10)
+            .subscription(Subscription::topic("orders").pull());
         let handle = builder.start().await.unwrap();
         let script = Script::always(Action::Sleep(millis(1)));
-        handle.subscribe().handle("more", 1, script.factory()).start().await.unwrap();
+        handle
+            .subscribe()
+            .subscription(Subscription::topic("more").handle(script.factory()))
+            .start()
+            .await
+            .unwrap();
         script.done.reaches(30).await;
         handle.shutdown().await;
         assert_eq!(written("more/0"), [0, 10, 20, 30]);

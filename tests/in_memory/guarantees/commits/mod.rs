@@ -4,7 +4,8 @@ mod counted;
 mod outcomes;
 mod waiting;
 
-use kafka_troupe::{CommittedOffset, Offsets};
+use kafka_troupe::Offsets;
+use kafka_troupe::messages::CommittedOffset;
 
 use crate::harness::*;
 
@@ -84,7 +85,7 @@ fn a_synchronous_handler_commits_through_its_context() {
             ctx.wait(fut::wrap_future(async move { sink.push(commit.await) }));
             Ok(())
         });
-        let handle = builder.handle("orders", 1, make).start().await.unwrap();
+        let handle = builder.subscription(Subscription::topic("orders").handle(make)).start().await.unwrap();
         for offset in 1..=3 {
             assert_eq!(stored(outcomes.next().await), (offset, true));
         }
@@ -97,7 +98,8 @@ fn a_synchronous_handler_commits_through_its_context() {
 fn another_task_can_commit_only_while_the_member_runs() {
     run(async |cluster| {
         produce(cluster, &["0", "1"]);
-        let builder = builder(cluster, "a", &[NO_AUTO_COMMIT]).pull("orders", 1);
+        let builder =
+            builder(cluster, "a", &[NO_AUTO_COMMIT]).subscription(Subscription::topic("orders").pull());
         let offsets: Offsets = builder.offsets();
         let commit = async || actix::spawn(offsets.commit()).await.unwrap()?.all();
         assert_eq!(commit().await, Err(CommitError::NotRunning), "not started");
@@ -137,7 +139,11 @@ fn without_automatic_commits_only_explicit_offsets_are_written() {
     run(async |cluster| {
         let (written, script) = (observe_writes(cluster), Script::default());
         fill_with(cluster, "orders", 2, &["0", "1", "2"]);
-        let join = |id| builder(cluster, id, &[NO_AUTO_COMMIT]).handle("orders", 1, script.factory()).start();
+        let join = |id| {
+            builder(cluster, id, &[NO_AUTO_COMMIT])
+                .subscription(Subscription::topic("orders").handle(script.factory()))
+                .start()
+        };
         let first = join("a").await.unwrap();
         assert_eq!(script.seen.settled().await.len(), 6);
         assert_eq!(first.commit_offsets([(orders(0), 2)]).await.unwrap().all(), Ok(1));

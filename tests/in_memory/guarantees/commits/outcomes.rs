@@ -46,7 +46,8 @@ fn a_commit_covers_the_partitions_of_added_members() {
         ["orders", "more"].iter().for_each(|topic| fill_with(cluster, topic, 1, &["0", "1"]));
         let (handle, mut stream) = pull(cluster, &[NO_AUTO_COMMIT]).await;
         let (added, mut its) = pull_from(handle.subscribe(), "more").await;
-        let third = handle.subscribe().pull("most", 1).start().await.unwrap();
+        let third =
+            handle.subscribe().subscription(Subscription::topic("most").pull()).start().await.unwrap();
         for stream in [&mut stream, &mut its] {
             assert_eq!(take(stream, 2).await, ["0", "1"]);
             stream.ack();
@@ -79,7 +80,8 @@ fn a_member_that_is_shutting_down_does_not_fail_the_commits_of_others() {
         run_timed(async |cluster| {
             let (handle, _stream) = having_read_three_of_each(cluster, 1).await;
             cluster.create_topic("more", 1);
-            let added = handle.subscribe().pull("more", 1).start().await.unwrap();
+            let added =
+                handle.subscribe().subscription(Subscription::topic("more").pull()).start().await.unwrap();
             until_promptly("the added one owns its partition", || group(cluster).owner("more", 0).is_some())
                 .await;
             cluster.zookeeper().set_pace(Arc::new(|| millis(4)));
@@ -119,7 +121,8 @@ fn an_added_member_commits_through_the_first_handle_even_during_shutdown() {
     run(async |cluster| {
         cluster.zookeeper().set_pace(Arc::new(|| millis(4)));
         fill_with(cluster, "more", 1, &["0", "1"]);
-        let builder = builder(cluster, "a", &[NO_AUTO_COMMIT]).pull("orders", 1);
+        let builder =
+            builder(cluster, "a", &[NO_AUTO_COMMIT]).subscription(Subscription::topic("orders").pull());
         let offsets = builder.offsets();
         let handle = builder.start().await.unwrap();
         let (outcomes, sink) = Outcomes::pair();

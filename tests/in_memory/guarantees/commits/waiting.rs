@@ -185,7 +185,7 @@ fn continuous_explicit_commits_do_not_starve_the_automatic_commit() {
             sink.push(offsets.commit_record(&record).await);
             anyhow::Ok(())
         });
-        let builder = builder.subscription(busy).pull("orders", 1);
+        let builder = builder.subscription(busy).subscription(topic().pull());
         let handle = builder.start().await.unwrap();
         let mut stream = handle.streams("orders").remove(0);
         assert_eq!(take(&mut stream, 2).await, ["0", "1"]);

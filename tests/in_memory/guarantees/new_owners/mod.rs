@@ -79,7 +79,7 @@ async fn having_read_ten(cluster: &TestCluster, seen: &Recorder) -> ConsumerHand
 }
 
 async fn skipped_by_reset(handle: &ConsumerHandle) -> u64 {
-    handle.details().await.unwrap()[0].records_skipped_by_reset
+    handle.status().await.unwrap().records_skipped_by_reset
 }
 
 fn has_warned(log: &Log, parts: &[&str]) -> bool {

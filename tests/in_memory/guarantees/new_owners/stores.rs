@@ -1,6 +1,6 @@
 //! Offsets in the other store, and commits that the application did not ask for.
 
-use kafka_troupe::actors::testkit::OffsetsFault;
+use kafka_troupe_actors::testkit::OffsetsFault;
 
 use super::*;
 

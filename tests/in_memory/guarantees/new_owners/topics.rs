@@ -1,6 +1,6 @@
 //! Added partitions, recreated topics and truncated logs.
 
-use kafka_troupe::actors::testkit::OffsetsFault;
+use kafka_troupe_actors::testkit::OffsetsFault;
 
 use super::*;
 
@@ -140,7 +140,11 @@ fn a_topic_that_is_recreated_while_the_listener_prepares_is_read_from_its_beginn
             let script = Script::default();
             let builder =
                 builder(cluster, "b", &[("metadata.max.age.ms", "500")]).rebalance_listener(preparing);
-            let second = builder.handle("orders", 1, script.factory()).start().await.unwrap();
+            let second = builder
+                .subscription(Subscription::topic("orders").handle(script.factory()))
+                .start()
+                .await
+                .unwrap();
             calls.next().await;
             recreate(cluster, 1);
             let new = write(cluster, 0, "new", 20);

@@ -1,6 +1,7 @@
 //! Pulled streams with `enable.auto.offset.store=false`.
 
-use kafka_troupe::{AckToken, Utf8};
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::pull::AckToken;
 
 use crate::harness::*;
 

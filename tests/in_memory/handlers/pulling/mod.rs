@@ -14,7 +14,7 @@ use crate::harness::*;
 
 /// The acknowledged offset that the status reports.
 async fn acked(handle: &ConsumerHandle) -> i64 {
-    let status = handle.metrics().await.unwrap();
+    let status = handle.status().await.unwrap();
     status.partitions.first().map_or(0, |partition| partition.acked)
 }
 

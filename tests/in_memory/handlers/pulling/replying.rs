@@ -1,6 +1,6 @@
 //! A pulled stream whose replies meet the failure policy.
 
-use kafka_troupe::Utf8;
+use kafka_troupe::decoder::Utf8;
 use kafka_troupe::testkit::TestRecord;
 
 use crate::harness::*;

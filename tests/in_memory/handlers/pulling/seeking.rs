@@ -1,7 +1,8 @@
 //! A pulling loop that seeks while it holds a record.
 
 use futures_util::FutureExt as _;
-use kafka_troupe::{SeekError, Utf8};
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::error::SeekError;
 
 use crate::harness::*;
 
@@ -195,7 +196,7 @@ fn a_revocation_waits_for_a_loop_that_commits_its_record_and_then_works() {
         let (member, mut stream) = pull_from(noting, "orders").await;
         member.offsets().commit_record(&next_record(&mut stream).await).await.unwrap();
 
-        actix::spawn(builder(cluster, "b", &[NO_AUTO_COMMIT]).pull("orders", 1).start());
+        actix::spawn(builder(cluster, "b", &[NO_AUTO_COMMIT]).subscription(topic().pull()).start());
         sleep(secs(6)).await;
         assert_eq!(releases.count(), 0);
 
@@ -239,11 +240,12 @@ fn the_output_of_a_committed_record_is_written_before_a_seek_and_refused_after_i
 
         let record = next_record(&mut stream).await;
         member.offsets().commit_record(&record).await.unwrap();
-        output.emit(&record, kafka_troupe::Outgoing::to(OUT).value("early")).unwrap();
+        output.emit(&record, kafka_troupe::producer::Outgoing::to(OUT).value("early")).unwrap();
         member.seek_exactly("orders", 0, 3).await.unwrap();
         assert_eq!(cluster.records(OUT).len(), 1);
 
-        let error = output.emit(&record, kafka_troupe::Outgoing::to(OUT).value("late")).unwrap_err();
+        let error =
+            output.emit(&record, kafka_troupe::producer::Outgoing::to(OUT).value("late")).unwrap_err();
         assert_mentions(&error.to_string(), &["emit before the commit"]);
     });
 }

@@ -176,7 +176,8 @@ fn other_partitions_continue_while_a_new_one_waits() {
         // an eager rebalance has revoked partition 0, which is then part of the failing call
         let halted = status(&member).await.halted;
         let is_kept = halted.iter().all(|halt| halt.partition == 1);
-        let is_eager = cluster.config("g").build().unwrap().assignors == [kafka_troupe::Assignor::Range];
+        let is_eager =
+            cluster.config("g").build().unwrap().assignors == [kafka_troupe::config::Assignor::Range];
         assert!(is_kept || is_eager, "{halted:?}");
         assert_eq!(database.rows.settled().await, if is_kept { &[0, 1][..] } else { &[0] });
     });
@@ -430,7 +431,7 @@ fn a_job_waits_for_the_start_offset_and_a_pulling_loop_begins_there() {
 fn the_start_refuses_closures_beside_a_listeners_actor() {
     run(async |cluster| {
         let both = Database::default().builder(cluster, "a", &[]).rebalance_listener(listener(async |_| {}));
-        let refusal = both.pull("orders", 1).start().await.err().unwrap();
+        let refusal = both.subscription(topic().pull()).start().await.err().unwrap();
 
         assert_mentions(&refusal.to_string(), &["remove either rebalance_listener, or on_assigned"]);
     });

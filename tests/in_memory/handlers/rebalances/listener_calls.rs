@@ -1,6 +1,6 @@
 //! When a rebalance listener is called, and what waits for its reply.
 
-use kafka_troupe::ReleaseReason::{self, Rebalance, Restarted, Shutdown};
+use kafka_troupe::messages::ReleaseReason::{self, Rebalance, Restarted, Shutdown};
 use tokio::sync::watch;
 
 use crate::harness::*;

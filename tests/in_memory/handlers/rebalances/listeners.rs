@@ -1,6 +1,7 @@
 //! Rebalance listeners: how they choose start positions, and flushes that fail.
 
-use kafka_troupe::{BeforeReleasingPartitions, BeforeStartingPartitions, SeekError};
+use kafka_troupe::error::SeekError;
+use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::harness::*;

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe::error::StartError;
 use kafka_troupe::{
-    Builder, ConsumerHandle, FailurePolicy, Gather, Gathered, HandlerResult, InFlight, Record, StartError,
-    Subscription, Then,
+    Builder, ConsumerHandle, FailurePolicy, Gather, Gathered, HandlerResult, InFlight, Record, Subscription,
+    Then,
 };
 use troupe_ways::{Concurrency, Consumer, Group, Way, Work};
 

@@ -1,6 +1,6 @@
 //! A group with slow handlers and a backlog, whose calls are recorded.
 
-use kafka_troupe::proto::group::bridge::{MARKER_DATA, Marker, TAG, acknowledged};
+use kafka_troupe_proto::group::bridge::{MARKER_DATA, Marker, TAG, acknowledged};
 use troupe_audit::Audit;
 
 use super::*;

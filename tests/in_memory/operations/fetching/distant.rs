@@ -54,7 +54,7 @@ fn assert_each_once_in_order(seen: &[(i32, i64)], partitions: usize) {
 
 /// The requests and bytes of all fetches.
 async fn fetched(handle: &ConsumerHandle) -> (u64, u64) {
-    let broker = handle.metrics().await.unwrap().brokers.remove(0);
+    let broker = handle.status().await.unwrap().snapshot.brokers.remove(0);
     (broker.requests, broker.bytes)
 }
 
@@ -87,7 +87,7 @@ fn a_handler_that_stops_during_a_large_response_holds_no_more_memory_and_loses_n
             let (handle, seen) = read(cluster, 1, &[GROWING], stops).await;
             seen.reaches(2_000).await;
             sleep(secs(10)).await;
-            let queued = handle.metrics().await.unwrap().streams[0].queued_bytes as u64;
+            let queued = handle.status().await.unwrap().streams[0].queued_bytes as u64;
             assert!((QUEUED..=QUEUED + RESPONSE).contains(&queued), "{queued} bytes are queued");
             assert_each_once_in_order(&seen.take(RECORDS).await, partitions);
             let (_, bytes) = fetched(&handle).await;
@@ -129,7 +129,7 @@ fn connections_that_are_cut_during_large_responses_lose_and_repeat_nothing() {
             cluster.brokers().cut("g");
         }
         assert_each_once_in_order(&seen.take(RECORDS).await, 2);
-        assert!(handle.metrics().await.unwrap().brokers[0].errors > 0, "no connection was cut");
+        assert!(handle.status().await.unwrap().brokers[0].errors > 0, "no connection was cut");
         handle.shutdown().await;
         assert_eq!(seen.closed().await, []);
     });
@@ -137,51 +137,76 @@ fn connections_that_are_cut_during_large_responses_lose_and_repeat_nothing() {
 
 #[test]
 fn a_second_connection_reads_half_of_a_backlog_and_then_closes() {
-    let read_with = |more: &[Property]| {
+    let read_from = |partitions: usize| {
         let took = Recorder::default();
         run_timed(async |cluster| {
-            fill(cluster, 8);
-            let more = [&[("troupe.fetch.adaptive.max.bytes", "150000")], more].concat();
+            fill(cluster, partitions);
+            let more = [("troupe.fetch.adaptive.max.bytes", "150000")];
             let (handle, seen) = read(cluster, 1, &more, |_, _| Duration::ZERO).await;
             seen.reaches(1).await;
             let (began, before) = (Instant::now(), cluster.brokers().open_connections());
-            assert_each_once_in_order(&seen.take(RECORDS).await, 8);
+            assert_each_once_in_order(&seen.take(RECORDS).await, partitions);
             took.push(began.elapsed());
             sleep(secs(1)).await;
             assert!(cluster.brokers().open_connections() <= before);
-            (0..8).for_each(|partition| produce_to(cluster, partition, &["late"]));
-            seen.take(8).await;
-            assert_eq!(handle.metrics().await.unwrap().brokers[0].partitions, 8);
+            (0..partitions).for_each(|partition| produce_to(cluster, partition as i32, &["late"]));
+            seen.take(partitions).await;
+            assert_eq!(handle.status().await.unwrap().brokers[0].partitions as usize, partitions);
             handle.shutdown().await;
         });
         took.all()[0]
     };
-    let (two, one) = (read_with(&[]), read_with(&[("num.consumer.fetchers", "1")]));
+    // one partition cannot be split between connections
+    let (two, one) = (read_from(8), read_from(1));
     assert!(two < one * 3 / 4, "{two:?} with two connections, {one:?} with one");
 }
 
 /// The link stops the growth of fetches far below their largest size.
 #[test]
 fn a_second_connection_also_fills_the_gaps_on_a_limited_link() {
-    let [two, one] =
-        [&[GROWING][..], &[GROWING, ("troupe.fetch.adaptive.connection", "false")]].map(|more| {
-            let took = Recorder::default();
-            run_timed(async |cluster| {
-                fill(cluster, 8);
-                cluster.brokers().set_script(|request| match request.api == ApiKey::Fetch.code() {
-                    true => Fate::RespondSlowly(500),
-                    false => Fate::Respond,
-                });
-                let ((handle, seen), began) =
-                    (read(cluster, 1, more, |_, _| Duration::ZERO).await, Instant::now());
-                assert_each_once_in_order(&seen.take(RECORDS).await, 8);
-                took.push(began.elapsed());
-                assert!(fetched(&handle).await.1 < 4_400_000, "records were fetched twice");
-                handle.shutdown().await;
-            });
-            took.all()[0]
+    let [two, one] = [8, 1].map(|partitions| {
+        let took = Recorder::default();
+        run_timed(async |cluster| {
+            fill(cluster, partitions);
+            limit_the_link(cluster);
+            let ((handle, seen), began) =
+                (read(cluster, 1, &[GROWING], |_, _| Duration::ZERO).await, Instant::now());
+            assert_each_once_in_order(&seen.take(RECORDS).await, partitions);
+            took.push(began.elapsed());
+            assert!(fetched(&handle).await.1 < 4_400_000, "records were fetched twice");
+            handle.shutdown().await;
         });
+        took.all()[0]
+    });
     assert!(two < one * 3 / 4, "{two:?} with two connections, {one:?} with one");
+}
+
+fn limit_the_link(cluster: &TestCluster) {
+    cluster.brokers().set_script(|request| match request.api == ApiKey::Fetch.code() {
+        true => Fate::RespondSlowly(500),
+        false => Fate::Respond,
+    });
+}
+
+#[test]
+fn only_fetches_that_may_grow_get_a_second_connection() {
+    let fetchers = ("num.consumer.fetchers", "1");
+
+    for (more, has_second) in [(&[][..], false), (&[GROWING], true), (&[GROWING, fetchers], true)] {
+        run_timed(async |cluster| {
+            fill(cluster, 8);
+            limit_the_link(cluster);
+            let fetches = requests(cluster, ApiKey::Fetch);
+            let (handle, seen) = read(cluster, 1, more, |_, _| Duration::ZERO).await;
+            seen.reaches(RECORDS / 2).await;
+
+            // a connection has one fetch in flight, which takes at least a round trip
+            let times = Vec::from_iter(fetches.all().into_iter().map(|(time, _)| time));
+            let overlaps = times.windows(2).any(|pair| pair[1] - pair[0] < millis(20));
+            assert_eq!(overlaps, has_second, "{more:?}");
+            handle.shutdown().await;
+        });
+    }
 }
 
 #[test]
@@ -229,7 +254,7 @@ fn partitions_on_the_second_connection_can_be_paused_and_sought() {
 /// A rotation takes longer than a stall needs to be reported, whether it is one large response or several small ones.
 #[test]
 fn on_a_slow_link_only_a_partition_that_the_broker_passes_over_is_stalled() {
-    for more in [&[GROWING, ("num.consumer.fetchers", "1")][..], &[]] {
+    for more in [&[GROWING][..], &[]] {
         run_timed(async |cluster| {
             let (log, _logging) = Log::begin();
             fill(cluster, 25);

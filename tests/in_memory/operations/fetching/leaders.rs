@@ -25,7 +25,7 @@ fn a_missing_acl_is_reported_once_per_outage_and_retried_every_few_seconds() {
         for outage in 1..=2 {
             cluster.brokers().refuse_fetches(&orders(0), ErrorCode::TopicAuthorizationFailed, 10);
             sleep(secs(20)).await;
-            let waiting = handle.metrics().await.unwrap().waiting;
+            let waiting = handle.status().await.unwrap().snapshot.waiting;
             assert!(waiting[0].failed && waiting[0].why.contains("an ACL is missing"), "{waiting:?}");
             assert_delivered(cluster, &mut stream, "allowed").await;
             let reports = log.lines().filter(|it| it.contains("ERROR") && it.contains("partition failed"));
@@ -112,7 +112,7 @@ fn a_partition_whose_leader_deregisters_without_a_successor_is_reported() {
         cluster.brokers().set_leader(&orders(0), None);
         cluster.zookeeper().remove("/brokers/ids/0");
         sleep(secs(5)).await;
-        let waiting = handle.metrics().await.unwrap().waiting;
+        let waiting = handle.status().await.unwrap().snapshot.waiting;
         assert!(waiting.iter().any(|it| it.why.contains("no leader")), "{waiting:?}");
         cluster.brokers().thaw(0);
         cluster.brokers().start(0);

@@ -40,16 +40,20 @@ async fn committed_at_5(
 
 /// Brokers before 0.10.1 truncate such a batch.
 #[test]
-fn a_batch_above_the_fetch_size_blocks_only_its_partition() {
+fn a_batch_above_the_largest_fetch_size_blocks_only_its_partition() {
     run_with(Generation::Kafka0_8_2, 2, async |cluster| {
         let large = "x".repeat(5_000);
         produce(cluster, &["a", "b", "c", "d", &large, "e"]);
-        let (handle, mut stream) = pull(cluster, &[("fetch.message.max.bytes", "1000")]).await;
+        let limits = [("fetch.message.max.bytes", "1000"), ("troupe.decompressed.batch.max.bytes", "2000")];
+        let (handle, mut stream) = pull(cluster, &limits).await;
         assert_eq!(take(&mut stream, 4).await, ["a", "b", "c", "d"]);
         sleep(secs(5)).await;
         let waiting = status(&handle).await.waiting;
         assert_eq!((waiting.len(), waiting[0].partition), (1, 0));
-        assert_mentions(&waiting[0].why, &["offset 4", "fetch.message.max.bytes (1000)", "of 50"]);
+        assert_mentions(
+            &waiting[0].why,
+            &["offset 4", "troupe.decompressed.batch.max.bytes (2000)", "of 50"],
+        );
         let before = cluster.brokers().fetches(&orders(0));
         for _ in 0..20 {
             cluster.brokers().append(&orders(1), &["other"]);
@@ -67,12 +71,11 @@ fn a_batch_above_the_fetch_size_blocks_only_its_partition() {
 }
 
 #[test]
-fn a_batch_above_the_fetch_size_arrives_if_the_size_may_grow() {
+fn a_batch_above_the_fetch_size_arrives_on_the_defaults() {
     run_with(Generation::Kafka0_8_2, 2, async |cluster| {
-        let large = "x".repeat(5_000);
+        let large = "x".repeat(3 << 20);
         produce(cluster, &["a", &large, "b", &large, "c"]);
-        let limits = [("fetch.message.max.bytes", "1000"), ("troupe.fetch.message.max.bytes.limit", "6000")];
-        let (handle, mut stream) = pull(cluster, &limits).await;
+        let (handle, mut stream) = pull(cluster, &[]).await;
         assert_eq!(take(&mut stream, 5).await, ["a", &large, "b", &large, "c"]);
         assert!(status(&handle).await.waiting.is_empty());
         handle.shutdown().await;

@@ -160,7 +160,8 @@ fn the_first_member_to_rejoin_a_wiped_group_lets_others_restore_their_offsets() 
             let (log, _logged) = Log::begin();
             cluster.create_topic("orders", 2);
             let (first, _stream) = committed_at_5(cluster, false, &[]).await;
-            let second = builder(cluster, "b", &[LARGEST]).pull("orders", 1).start().await.unwrap();
+            let second =
+                builder(cluster, "b", &[LARGEST]).subscription(topic().pull()).start().await.unwrap();
             sleep(secs(5)).await;
             let sessions = ["a", "b"].map(|id| cluster.zookeeper().sessions_of(id)[0]);
             cluster.zookeeper().suspend(sessions[0]);

@@ -1,6 +1,6 @@
 //! Faults have a kind, which no wording changes. The tests of each feature check the kinds of its own faults.
 
-use kafka_troupe::proto::health::ACTOR_ENDED;
+use kafka_troupe_proto::health::ACTOR_ENDED;
 
 use crate::harness::*;
 use crate::state::counter::Store;

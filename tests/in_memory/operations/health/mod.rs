@@ -4,7 +4,7 @@ mod fault_kinds;
 mod progress;
 mod slow_handlers;
 
-use kafka_troupe::proto::health;
+use kafka_troupe_proto::health;
 
 use crate::handlers::rebalances::listeners::listening;
 use crate::harness::*;
@@ -37,7 +37,7 @@ fn a_partition_that_is_stopped_by_its_policy_fails_until_it_is_resumed() {
         produce(cluster, &["one"]);
         let why = fails(&handle).await;
         assert_mentions(&why, &["orders-0", "offset 0", "one is bad"]);
-        let status = handle.metrics().await.unwrap();
+        let status = handle.status().await.unwrap().snapshot;
         assert_eq!(status.health.unwrap().why, [why]);
         script.set("one", Action::Succeed);
         handle.resume([orders(0)]).await.unwrap();
@@ -83,9 +83,9 @@ fn a_lost_broker_fails_health_after_the_grace_period_until_it_returns() {
         assert_kinds(&handle, &[FaultKind::FetchFailed]).await;
         assert!(why.contains("orders-0"), "{why}");
         assert!(stopped.elapsed() < health::GRACE + secs(5), "{:?}", stopped.elapsed());
-        let since = handle.metrics().await.unwrap().partitions[0].unfetched_since_ms;
+        let since = handle.status().await.unwrap().partitions[0].unfetched_since_ms;
         sleep(secs(70)).await;
-        let status = handle.metrics().await.unwrap();
+        let status = handle.status().await.unwrap();
         let lasted = status.taken_ms - status.partitions[0].unfetched_since_ms;
         assert_eq!(status.partitions[0].unfetched_since_ms, since);
         assert!((80_000..100_000).contains(&lasted), "{lasted} ms, by the clock of the timers");
@@ -220,7 +220,7 @@ fn a_late_listener_fails_health_until_it_replies() {
         assert!(why.contains("Listener") && why.contains("orders-0") && why.contains("3000 ms"), "{why}");
         drop(call);
         becomes(&handle, &Health::Healthy).await;
-        let listener = handle.metrics().await.unwrap().listener.unwrap();
+        let listener = handle.status().await.unwrap().snapshot.listener.unwrap();
         assert_eq!((listener.late, &*listener.failing), (1, ""));
         assert!(!listener.last_error.is_empty(), "the last error is kept");
         handle.shutdown().await;
@@ -272,7 +272,7 @@ fn a_subscribed_topic_that_stays_missing_makes_the_member_unready_unless_that_is
 
 #[test]
 fn a_missing_or_hidden_retry_topic_is_reported_once_while_the_other_topic_flows() {
-    use kafka_troupe::actors::testkit::TopicAccess;
+    use kafka_troupe_actors::testkit::TopicAccess;
     for (is_hidden, exactly_once) in [(false, "false"), (false, "true"), (true, "false"), (true, "true")] {
         run_on(
             || TestCluster::without_zookeeper(1),

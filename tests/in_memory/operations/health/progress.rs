@@ -1,6 +1,7 @@
 //! A partition that has work and settles none is failing, whatever the reason, unless it waits on purpose.
 
-use kafka_troupe::{Gather, Outgoing};
+use kafka_troupe::Gather;
+use kafka_troupe::producer::Outgoing;
 
 use crate::harness::*;
 use crate::state::counter::{Count, Counter, Store};

@@ -123,8 +123,8 @@ fn a_slow_handler_throttles_only_its_own_fetches() {
         let properties = [("queued.max.message.chunks", "3"), ("fetch.message.max.bytes", "1000")];
         let (seen, (seen_other, other)) = (&script.seen, recording());
         let builder = builder(cluster, "a", &properties)
-            .handle("orders", 1, script.factory())
-            .handle("other", 1, other);
+            .subscription(Subscription::topic("orders").handle(script.factory()))
+            .subscription(Subscription::topic("other").handle(other));
         let handle = builder.start().await.unwrap();
         produce(cluster, &["slow"]);
         assert_eq!(seen.next().await, "slow");

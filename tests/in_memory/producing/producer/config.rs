@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use kafka_troupe::config::{ProducerConfigBuilder, SaslConfig, TlsConfig, ZooKeeperSecurity};
-use kafka_troupe::proto::config::{ConsumerConfigBuilder, Parsed, ProducerConfig};
+use kafka_troupe::ConsumerConfig;
+use kafka_troupe::config::{
+    ConsumerConfigBuilder, Parsed, ProducerConfig, ProducerConfigBuilder, SaslConfig, TlsConfig,
+    ZooKeeperSecurity,
+};
 
 fn with(text: &str) -> ConsumerConfigBuilder {
-    ProducerConfig::builder().bootstrap_servers("b:9092").properties(text)
+    ConsumerConfig::builder().bootstrap_servers("b:9092").properties(text)
 }
 
 fn warnings(builder: ConsumerConfigBuilder) -> Vec<String> {
@@ -19,19 +22,19 @@ fn refused(builder: ConsumerConfigBuilder) -> String {
 
 #[test]
 fn only_brokers_are_required() {
-    let config = ProducerConfig::builder()
+    let config = ConsumerConfig::builder()
         .property("metadata.broker.list", "b:9092")
         .strict()
         .build_producer()
         .unwrap();
     assert_eq!(config.client().client_id, "troupe-producer");
     assert_eq!((config.delivery_timeout().as_secs(), config.max_block().as_secs()), (120, 60));
-    let in_zookeeper = ProducerConfig::builder().zookeeper_connect("z:2181").group_id("g");
+    let in_zookeeper = ConsumerConfig::builder().zookeeper_connect("z:2181").group_id("g");
     let in_zookeeper = in_zookeeper.property("zookeeper.connection.timeout.ms", "9000").strict();
     let client = in_zookeeper.build_producer().unwrap().client().clone();
     assert_eq!((&*client.client_id, client.zookeeper_connection_timeout.as_secs()), ("troupe-producer", 9));
-    assert_eq!(refused(ProducerConfig::builder()), "missing required property `bootstrap.servers`");
-    let why = refused(ProducerConfig::builder().env("NO_SUCH"));
+    assert_eq!(refused(ConsumerConfig::builder()), "missing required property `bootstrap.servers`");
+    let why = refused(ConsumerConfig::builder().env("NO_SUCH"));
     assert_eq!(why, "property `bootstrap.servers`: required; set NO_SUCH_BOOTSTRAP_SERVERS");
 }
 

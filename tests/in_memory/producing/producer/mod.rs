@@ -8,8 +8,10 @@ mod sending;
 mod storms;
 
 use futures_util::FutureExt as _;
+use kafka_troupe::config::ProducerConfigBuilder;
+use kafka_troupe::error::OutputProblem;
+use kafka_troupe::producer::{Delivery, Outgoing, Producer};
 use kafka_troupe::testkit::StoredRecord;
-use kafka_troupe::{Delivery, Outgoing, OutputProblem, Producer, ProducerConfig};
 
 use crate::harness::*;
 
@@ -17,11 +19,11 @@ const SHORT_TIMEOUT: Property = ("delivery.timeout.ms", "5000");
 
 /// Starts a producer with the address and security of a production configuration.
 async fn producer(cluster: &TestCluster, properties: &[Property<'_>]) -> Producer {
-    let config = ProducerConfig::builder()
+    let config = ProducerConfigBuilder::new()
         .bootstrap_servers("kafka.invalid:9093")
         .property("security.protocol", "SSL");
     let config = properties.iter().fold(config, |config, (key, value)| config.property(key, value));
-    cluster.producer_with(config.strict().build_producer().unwrap()).await.unwrap()
+    cluster.producer_with(config.strict().build().unwrap()).await.unwrap()
 }
 
 fn order(value: &str) -> Outgoing<'static> {

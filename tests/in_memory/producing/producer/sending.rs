@@ -58,8 +58,8 @@ fn the_start_logs_the_warnings_of_the_configuration() {
 
 #[test]
 fn a_member_decodes_the_avro_of_a_producer() {
-    let config = ProducerConfig::builder().bootstrap_servers("kafka.invalid:9092");
-    let config = config.property("schema.registry.url", "http://registry.invalid").build_producer().unwrap();
+    let config = ProducerConfigBuilder::new().bootstrap_servers("kafka.invalid:9092");
+    let config = config.property("schema.registry.url", "http://registry.invalid").build().unwrap();
     assert_mentions(
         &format!("{:?}", Registry::from_producer_config(&config).unwrap()),
         &["registry.invalid"],

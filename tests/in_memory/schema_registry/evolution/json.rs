@@ -1,6 +1,6 @@
 //! JSON Schema, whose records are written by Troupe's encoder.
 
-use kafka_troupe::Json;
+use kafka_troupe::decoder::Json;
 use kafka_troupe::schema_registry::{JsonEncoder, Registry};
 use kafka_troupe::testkit::MemoryRegistry;
 use serde_json::{Value, json};

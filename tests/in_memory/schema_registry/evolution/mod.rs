@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use fastrand::Rng;
-use kafka_troupe::decoder::NotReady;
+use kafka_troupe::Record;
+use kafka_troupe::decoder::{Decoder, NotReady};
 use kafka_troupe::testkit::TestRecord;
-use kafka_troupe::{Decoder, Record};
 
 use crate::harness::*;
 

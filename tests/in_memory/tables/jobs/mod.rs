@@ -4,7 +4,9 @@ mod crashes;
 mod obstacles;
 mod rebalances;
 
-use kafka_troupe::{CatchUpError, Flush, Outgoing, ShutdownOutcome};
+use kafka_troupe::error::CatchUpError;
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::{Flush, ShutdownOutcome};
 
 use crate::harness::*;
 

@@ -1,6 +1,6 @@
 //! For each fault that health knows, a job either waits because the fault can pass, or ends with it.
 
-use kafka_troupe::actors::testkit::TopicAccess;
+use kafka_troupe_actors::testkit::TopicAccess;
 
 use super::*;
 

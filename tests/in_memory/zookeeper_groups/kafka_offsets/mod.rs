@@ -3,7 +3,7 @@
 mod explicit;
 mod retention;
 
-use kafka_troupe::actors::testkit::{OffsetStored, OffsetsFault};
+use kafka_troupe_actors::testkit::{OffsetStored, OffsetsFault};
 
 use crate::harness::*;
 

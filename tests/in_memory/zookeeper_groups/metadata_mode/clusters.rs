@@ -53,7 +53,9 @@ fn nodes(cluster: &TestCluster) -> [Option<Vec<u8>>; 3] {
 /// Why a member does not start; it must not have changed the group.
 async fn refusal(cluster: &TestCluster, member: Builder) -> String {
     let before = nodes(cluster);
-    let Err(error) = member.pull("orders", 1).start().await else { panic!("it started") };
+    let Err(error) = member.subscription(Subscription::topic("orders").pull()).start().await else {
+        panic!("it started")
+    };
     assert_eq!(nodes(cluster), before);
     assert!(error.to_string().contains("troupe groups set-cluster"), "{error}");
     error.to_string()
@@ -142,7 +144,7 @@ fn another_cluster_that_answers_only_after_the_start_is_not_read() {
         away.start(0);
         away.elect();
         assert!(timeout(PATIENCE, stream.next()).await.is_err());
-        let status = handle.metrics().await.unwrap();
+        let status = handle.status().await.unwrap();
         assert!(status.failing.contains("\"away\""), "{status:?}");
         handle.shutdown().await;
         assert_eq!(nodes(home), before);

@@ -38,7 +38,11 @@ fn a_filter_matches_all_but_internal_topics() {
         cluster.create_topic("__share_group_state", 1);
         cluster.create_topic("__consumer_offsets", 1);
         let all = TopicFilter::white_list(".*").unwrap();
-        let handle = builder(cluster, "a", &[]).pull_matching(all, 1).start().await.unwrap();
+        let handle = builder(cluster, "a", &[])
+            .subscription(Subscription::matching(all).pull())
+            .start()
+            .await
+            .unwrap();
         let mut stream = handle.matching_streams().remove(0);
         assert_delivered(cluster, &mut stream, "one").await;
         cluster.create_topic("made later", 1);
@@ -65,7 +69,7 @@ fn a_member_survives_the_loss_of_its_bootstrap_broker_and_of_all_brokers() {
         sleep(secs(60)).await;
         assert_eq!(owner(cluster, 0).as_deref(), Some("g_a-0"), "it stays with us");
         assert!(log.lines().any(|line| line.contains("WARN") && line.contains("keeping the known topics")));
-        let status = handle.metrics().await.unwrap();
+        let status = handle.status().await.unwrap().snapshot;
         let topics = status.topic_metadata.expect("bootstrap.servers is set");
         assert!(topics.age_ms > Some(50_000) && topics.last_error.contains("broker-1:9092"), "{topics:?}");
         cluster.start_broker(1);
@@ -129,7 +133,12 @@ fn a_topic_with_a_superseded_id_waits_while_others_continue() {
         let there = ["ab".repeat(16).as_bytes(), b"\n", &present].concat();
         cluster.zookeeper().put("/consumers/g/topics/orders", &there);
 
-        let handle = builder(cluster, "a", &[]).pull("orders", 1).pull("payments", 1).start().await.unwrap();
+        let handle = builder(cluster, "a", &[])
+            .subscription(topic().pull())
+            .subscription(Subscription::topic("payments").pull())
+            .start()
+            .await
+            .unwrap();
         let (mut orders, mut payments) =
             (handle.streams("orders").remove(0), handle.streams("payments").remove(0));
         produce(cluster, &["one"]);
@@ -170,7 +179,7 @@ fn a_repeated_fetch_error_causes_no_extra_metadata_requests() {
         cluster.brokers().set_generation(1, Generation::HangsUp);
         cluster.brokers().set_leader(&orders(0), Some(1));
         let polls = async || {
-            let status = handle.metrics().await.unwrap();
+            let status = handle.status().await.unwrap().snapshot;
             status.topic_metadata.expect("bootstrap.servers is set").polls
         };
         sleep(secs(5)).await;

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::AtomicUsize;
 
-use kafka_troupe::actors::testkit::MemoryZooKeeper;
-use kafka_troupe::actors::zk_session::port::{
+use kafka_troupe_actors::testkit::MemoryZooKeeper;
+use kafka_troupe_actors::zk_session::port::{
     ConnectSpec, EventSink, MultiAction, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient, ZkConnector,
     ZkFuture, ZkTask,
 };

@@ -30,12 +30,20 @@ fn join(orders: usize, kept: usize) -> (usize, Vec<String>) {
         let requests = Recorder::default();
         let member = |id: &str| {
             let connector = Counting::new(cluster, &requests);
-            builder(cluster, id, &[RARE_FETCHES]).connector(Arc::new(connector)).pull("orders", 1)
+            builder(cluster, id, &[RARE_FETCHES])
+                .connector(Arc::new(connector))
+                .subscription(Subscription::topic("orders").pull())
         };
         let owners = || (0..orders as i32).map(|it| owner(cluster, it).unwrap()).collect::<Vec<_>>();
         let mut members = Vec::new();
         for id in 0..MEMBERS {
-            members.push(member(&id.to_string()).pull("kept", 1).start().await.unwrap());
+            members.push(
+                member(&id.to_string())
+                    .subscription(Subscription::topic("kept").pull())
+                    .start()
+                    .await
+                    .unwrap(),
+            );
         }
         sleep(AFTERMATH).await;
         let (before, _) = (owners(), requests.unread());
@@ -71,7 +79,9 @@ fn members_without_a_topic_a_partition_or_a_readable_peer_do_not_poll_zookeeper(
         let (requests, mut members) = (Recorder::default(), Vec::new());
         for (id, topic) in [("owner", "orders"), ("spare", "orders"), ("waiting", "missing")] {
             let connector = Arc::new(Counting::new(cluster, &requests));
-            let member = builder(cluster, id, &[RARE_FETCHES]).connector(connector).pull(topic, 1);
+            let member = builder(cluster, id, &[RARE_FETCHES])
+                .connector(connector)
+                .subscription(Subscription::topic(topic).pull());
             members.push(member.start().await.unwrap());
         }
         sleep(AFTERMATH).await;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use kafka_troupe::actors::testkit::MemoryZooKeeper;
-use kafka_troupe::actors::zk_session::port::{MultiOutcome, ZkFuture};
-use kafka_troupe::actors::zk_session::{ZkCall, ZkError};
+use kafka_troupe_actors::testkit::MemoryZooKeeper;
+use kafka_troupe_actors::zk_session::port::{MultiOutcome, ZkFuture};
+use kafka_troupe_actors::zk_session::{ZkCall, ZkError};
 
 use super::*;
 

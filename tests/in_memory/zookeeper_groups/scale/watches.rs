@@ -12,7 +12,11 @@ async fn start_counting(cluster: &TestCluster, requests: &Recorder) -> ConsumerH
     let filter = TopicFilter::white_list("orders.*").unwrap();
     let builder = builder(cluster, "a", &[RARE_FETCHES]).connector(connector);
 
-    builder.handle_matching(filter, 1, Script::default().factory()).start().await.unwrap()
+    builder
+        .subscription(Subscription::matching(filter).handle(Script::default().factory()))
+        .start()
+        .await
+        .unwrap()
 }
 
 /// The nodes below `parent` that the member reads after a reconnect, which restores all its watches.

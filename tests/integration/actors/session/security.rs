@@ -1,6 +1,7 @@
 //! Digest authentication, ACLs, and servers that demand more than the settings offer.
 
 use futures_util::StreamExt as _;
+use kafka_troupe::Subscription;
 use kafka_troupe_proto::config::{SecurityConfig, ZooKeeperSecurity};
 use troupe_cluster::secure::PASSWORD;
 use zookeeper_async::{Acl, Permission, ZooKeeper, ZooKeeperExt as _};
@@ -127,7 +128,7 @@ async fn members_and_tools_protect_their_nodes_and_recover_from_a_denial() -> Re
             digest(password)
         );
         let config = ConsumerConfig::from_properties(&file).unwrap().config;
-        ConsumerSystem::builder(config).pull("protected", 1).start().await
+        ConsumerSystem::builder(config).subscription(Subscription::topic("protected").pull()).start().await
     };
     let (member, operator) = (start(PASSWORD).await?, Operator::connect(&connect).await);
     let mut stream = member.streams("protected").remove(0);

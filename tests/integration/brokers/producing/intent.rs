@@ -2,9 +2,10 @@
 //! rejected total.
 
 use actix::prelude::*;
+use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
 use kafka_troupe::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, FailurePolicy, Flush, HandlerError, HandlerResult,
-    Output, OwnershipLost, PartitionClaim, Subscription, Then, TopicPartition,
+    FailurePolicy, Flush, HandlerError, HandlerResult, Output, PartitionClaim, Subscription, Then,
+    TopicPartition,
 };
 use rusqlite::Connection;
 use tokio::sync::watch;

@@ -8,7 +8,9 @@ mod progress;
 mod refusals;
 mod transactions;
 
-use kafka_troupe::{Outgoing, OutputStatus};
+use kafka_troupe::Subscription;
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::status::OutputStatus;
 
 use crate::support::*;
 
@@ -33,7 +35,7 @@ fn copy_as(group: &Group<'_>, name: &str, target: &str, more: &[&str]) -> Local 
         }
         Ok(output.emit(it, copy)?)
     });
-    builder.handle(&*group.topic, 1, handler).started()
+    builder.subscription(Subscription::topic(&*group.topic).handle(handler)).started()
 }
 
 fn output_of(member: &Local) -> OutputStatus {

@@ -1,6 +1,7 @@
 //! A `Producer` whose partitions lose their leader.
 
-use kafka_troupe::{ConsumerConfig, Delivery, Producer};
+use kafka_troupe::ConsumerConfig;
+use kafka_troupe::producer::{Delivery, Producer};
 
 use super::*;
 

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use actix::{Actor, Context, Handler};
+use kafka_troupe::error::SkipError;
 use kafka_troupe::{
-    FailurePolicy, Flush, HandlerError, HandlerResult, InFlight, Output, PartitionClaim, SkipError,
-    Subscription, Then,
+    FailurePolicy, Flush, HandlerError, HandlerResult, InFlight, Output, PartitionClaim, Subscription, Then,
 };
 use tokio::time::sleep;
 

@@ -1,6 +1,6 @@
 //! Topics whose configuration refuses some batches or records.
 
-use kafka_troupe::Health;
+use kafka_troupe::status::Health;
 
 use super::*;
 

@@ -5,11 +5,10 @@
 
 use std::env::var;
 
+use kafka_troupe::config::{Store, TlsConfig};
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::web::{Dashboard, Peers, router};
-use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, FailurePolicy, HandlerResult, Outgoing, Record, Store, Subscription,
-    TlsConfig,
-};
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, FailurePolicy, HandlerResult, Record, Subscription};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {

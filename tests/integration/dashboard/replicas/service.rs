@@ -5,7 +5,8 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 
-use kafka_troupe::{Outgoing, Producer, ProducerConfig};
+use kafka_troupe::config::ProducerConfigBuilder;
+use kafka_troupe::producer::{Outgoing, Producer};
 use serde_json::Value;
 use tempfile::TempDir;
 use troupe_cluster::secure::Keys;
@@ -84,8 +85,9 @@ impl Service {
             replicas.push(Replica { address, process });
         }
 
-        let producer =
-            Producer::start(ProducerConfig::builder().bootstrap_servers(cluster.bootstrap())).await.unwrap();
+        let producer = Producer::start(ProducerConfigBuilder::new().bootstrap_servers(cluster.bootstrap()))
+            .await
+            .unwrap();
         let front = format!("127.0.0.1:{front_port}");
         let mut service = Self { name, cluster, replicas, front, producer, folder, _nginx: nginx };
         service.until_settled();

@@ -4,8 +4,9 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::thread;
 
-use kafka_troupe::actors::admin::KafkaAdmin;
-use kafka_troupe::{ConsumerConfig, DeadLetter, Protobuf, Record};
+use kafka_troupe::decoder::Protobuf;
+use kafka_troupe::{ConsumerConfig, DeadLetter, Record};
+use kafka_troupe_actors::admin::KafkaAdmin;
 use troupe_cluster::Postgres;
 use troupe_http::{Request, get};
 

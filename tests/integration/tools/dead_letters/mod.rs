@@ -4,7 +4,7 @@ mod progress;
 mod routes;
 mod spring;
 
-use kafka_troupe::proto::schemas::dead_letter::v1::DeadLetter;
+use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use prost::Message;
 
 use crate::tools::support::*;

@@ -1,6 +1,6 @@
 //! The topics and partitions to which letters return.
 
-use kafka_troupe::proto::letters::RETRY_TOPIC;
+use kafka_troupe_proto::letters::RETRY_TOPIC;
 use prost::Message;
 
 use super::{DeadLetter, consume, letter, prepare, run, values};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use kafka_troupe::proto::letters::with_origin;
-use kafka_troupe::{FailurePolicy, LetterFormat, Outgoing, Subscription, Then};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::{FailurePolicy, LetterFormat, Subscription, Then};
+use kafka_troupe_proto::letters::with_origin;
 
 use super::{DeadLetter, run};
 use crate::support::{Group, Leave, Start, Wait};

@@ -7,11 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
+use kafka_troupe::config::Coordination;
+use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, ConsumerConfig, ConsumerSystem, Coordination, Flush,
-    Gather, HandlerResult, Outgoing, Output, OwnershipLost, PartitionClaim, Record, Subscribed, Subscription,
+    ConsumerConfig, ConsumerSystem, Flush, Gather, HandlerResult, Output, PartitionClaim, Record, Subscribed,
+    Subscription,
 };
+use kafka_troupe_actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::prelude::*;
 use troupe_killed::journal::Journal;

@@ -46,8 +46,8 @@ impl Reports {
     /// Journals each warning about skipped records that the member's metrics count too, until the member ends.
     pub async fn journal_skips(self, member: ConsumerHandle, journal: Arc<Journal>) {
         let mut explained = 0;
-        while let Ok(details) = member.details().await {
-            let counted: u64 = details.iter().map(|it| it.records_skipped_by_reset).sum();
+        while let Ok(status) = member.status().await {
+            let counted: u64 = status.members().iter().map(|it| it.records_skipped_by_reset).sum();
             lock(&self.warnings).retain(|&(partition, new, skipped)| {
                 let is_counted = explained + skipped.unsigned_abs() <= counted;
                 if is_counted {

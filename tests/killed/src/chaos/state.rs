@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::decoder::Json;
-use kafka_troupe::proto::state::format::{Change, Kind};
 use kafka_troupe::state::{Changelog, Map, State, StateError, Timer};
 use kafka_troupe::{HandlerError, HandlerResult, Record, Subscribed, Subscription};
+use kafka_troupe_proto::state::format::{Change, Kind};
 use troupe_cluster::Cluster;
 use troupe_killed::storage::READ_COMMITTED;
 

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::testkit::{Fate, MemoryBrokers};
 use kafka_troupe_actors::{HandlerResult, Producer, chaos};
-use kafka_troupe_proto::config::ProducerConfig;
+use kafka_troupe_proto::config::ProducerConfigBuilder;
 use kafka_troupe_proto::kafka::frame::ApiKey;
 use kafka_troupe_proto::{Outgoing, TopicPartition};
 
@@ -27,7 +27,7 @@ impl Mirror {
             true => Fate::LoseResponse,
             false => Fate::Respond,
         });
-        let config = ProducerConfig::builder().bootstrap_servers("broker-0:9092");
+        let config = ProducerConfigBuilder::new().bootstrap_servers("broker-0:9092");
         let producer =
             Producer::in_memory(config, brokers.clone()).await.map_err(|error| format!("mirror: {error}"))?;
         Ok(Self { brokers, producer, confirmed: Mutex::default() })

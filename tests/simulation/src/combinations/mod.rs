@@ -311,7 +311,7 @@ impl Scene {
         claims
             .iter()
             .rfind(|it| it.topic_partition == *key)
-            .map(|it| it.committed())
+            .map(|it| it.commits.committed())
             .filter(|offset| *offset >= 0)
     }
 

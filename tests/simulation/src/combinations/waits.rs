@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::state::Timer;
-use kafka_troupe::{Builder, HandlerError, Outgoing, Record, Subscription, TopicPartition};
+use kafka_troupe::{Builder, HandlerError, Record, Subscription, TopicPartition};
 use tokio::time::sleep;
 
 use super::Choice::{Delay, FedBy};

@@ -56,7 +56,7 @@ pub async fn resume(world: Rc<World>) {
         sleep(POLL).await;
         for member in world.running() {
             let Some(handle) = world.handle(&member) else { continue };
-            let Ok(status) = handle.metrics().await else { continue };
+            let Ok(status) = handle.status().await.map(|status| status.snapshot) else { continue };
             let stopped = status.halted.into_iter().filter(|halted| halted.reason == "failed");
             let stopped: Vec<_> = stopped.map(|it| TopicPartition::new(it.topic, it.partition)).collect();
             world.history.add("stopped partitions", stopped.len() as u64);

@@ -165,7 +165,7 @@ fn commit_by_hand(world: &Rc<World>) {
 async fn count_rebalances(world: &World) {
     for member in world.running() {
         let Some(handle) = world.handle(&member) else { continue };
-        let Ok(snapshot) = handle.metrics().await else { continue };
+        let Ok(snapshot) = handle.status().await.map(|status| status.snapshot) else { continue };
         let Some(rebalances) = snapshot.rebalances else { continue };
         world.history.add("rebalances", rebalances.count);
         for rebalance in rebalances.last {

@@ -161,7 +161,7 @@ impl Plan {
             self.channel_timeout
         );
         let small = "fetch.message.max.bytes=300\ntroupe.fetch.response.max.bytes=600\n\
-                     troupe.fetch.adaptive.max.bytes=2000\ntroupe.fetch.adaptive.connection=true\n";
+                     troupe.fetch.adaptive.max.bytes=2000\n";
         match ConsumerConfig::from_properties(&(properties + if self.small_fetches { small } else { "" })) {
             Ok(parsed) => parsed.config,
             Err(errors) => unreachable!("the plan has invalid properties: {errors:?}"),

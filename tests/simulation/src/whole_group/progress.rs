@@ -54,7 +54,7 @@ pub async fn watch(world: Rc<World>) {
         sleep(CHECK).await;
         let mut before = std::mem::take(&mut followed);
         for handle in world.running().iter().filter_map(|member| world.handle(member)) {
-            let Ok(status) = handle.metrics().await else { continue };
+            let Ok(status) = handle.status().await else { continue };
             // a process pause restarts all deadlines
             for owned in status.partitions.iter().filter(|_| !world.freezes.is_within(CHECK)) {
                 let partition = TopicPartition::new(&*owned.topic, owned.partition);

@@ -80,9 +80,8 @@ async fn check_counted(world: Rc<World>, explained: Rc<RefCell<Explained>>, skip
             sleep(Duration::from_millis(10)).await;
         }
         let Some(handle) = world.handle(&member) else { return };
-        let details = handle.details().await.unwrap_or_default();
-        let Some(it) = details.first() else { return };
-        let counted = (it.skipping_resets, it.records_skipped_by_reset);
+        let Ok(status) = handle.status().await else { return };
+        let counted = (status.skipping_resets, status.records_skipped_by_reset);
         explained.borrow_mut().counted.insert(member.process().to_owned(), counted);
     }
     let Explained { counted, warned } = &mut *explained.borrow_mut();

@@ -55,14 +55,14 @@ fn a_name_selects_the_same_seeds_as_its_range() {
 }
 
 #[test]
-fn a_name_or_its_flag_selects_fresh_seeds_with_all_choices() {
-    for argument in ["brokers", "combinations", "--combinations", "--share", "--stores"] {
+fn a_name_selects_fresh_seeds_with_all_choices() {
+    for argument in ["brokers", "combinations", "share", "stores"] {
         let seeds = selected_by(argument);
         assert_eq!(seeds.len(), 20);
 
         for seed in seeds {
             let (family, number) = seed.split_once(' ').unwrap();
-            assert_eq!(family, argument.trim_start_matches('-'));
+            assert_eq!(family, argument);
             assert!(number.parse::<u64>().unwrap() >= ALL_CHOICES, "{seed}");
         }
     }
@@ -92,7 +92,6 @@ fn contradicting_arguments_are_refused() {
         ("combinations --from 120000000033", "combinations has no seed 120000000033"),
         ("share --from 10000000000", "share has no seed 10000000000"),
         ("share --with Kills", "only combinations have choices"),
-        ("share --stores", "cannot be used with"),
         ("sharing", "invalid value"),
     ];
 

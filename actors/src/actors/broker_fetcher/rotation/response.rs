@@ -220,9 +220,8 @@ pub(super) fn raised(asked: i32, size: Option<usize>, settings: &FetchSettings) 
 fn too_large(offset: i64, size: Option<usize>, settings: &FetchSettings) -> String {
     let size = size.map_or("of unknown size".to_owned(), |size| format!("of {size} bytes"));
     format!(
-        "the batch at offset {offset}, {size}, exceeds fetch.message.max.bytes ({}): raise it, or \
-         troupe.fetch.message.max.bytes.limit ({})",
-        settings.partition_max_bytes, settings.partition_max_bytes_limit
+        "the batch at offset {offset}, {size}, exceeds troupe.decompressed.batch.max.bytes ({}): raise it",
+        settings.partition_max_bytes_limit
     )
 }
 

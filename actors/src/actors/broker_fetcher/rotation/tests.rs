@@ -280,7 +280,7 @@ async fn an_oversized_batch_fails_only_its_partition() {
     let outcome = bench.rotation.apply(answer, &small(100));
     let (partition, disposition, why) = &outcome.oversize[0];
     assert_eq!((partition.topic_partition.partition, *disposition), (0, Disposition::Retry));
-    for told in ["offset 0", &format!("{} bytes", large.len()), "fetch.message.max.bytes (100)"] {
+    for told in ["offset 0", &format!("{} bytes", large.len()), "troupe.decompressed.batch.max.bytes (100)"] {
         assert!(why.contains(told), "{why}");
     }
     assert_eq!((outcome.chunks.len(), outcome.failed.len(), bench.rotation.len()), (1, 0, 2));

@@ -67,7 +67,7 @@ pub(crate) struct Rewind(pub(crate) Vec<Arc<OwnedPartition>>);
 
 /// The settings and dependencies of the transactor.
 #[derive(Clone)]
-pub(crate) struct TransactorSetup {
+pub struct TransactorSetup {
     pub(crate) shared: Arc<Transacting>,
     pub(crate) client: ClusterClient,
     pub(crate) group: Arc<str>,

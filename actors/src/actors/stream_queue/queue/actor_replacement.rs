@@ -8,7 +8,6 @@ use crate::actors::stream_queue::errors::panicking::Ending;
 use crate::actors::stream_queue::failure::lost_actor::{
     ActorEnded, ActorReplaced, StandInRelieved, halt_for_ended_actor, why_stopped,
 };
-use crate::base::log_target;
 use crate::data::registry::{HaltCause, HaltReason, OwnedPartition};
 
 fn awaits_actor(claim: &OwnedPartition) -> bool {
@@ -32,11 +31,7 @@ impl StreamQueue {
 
         let had_lost_actor = self.parts.credit.actor_replaced();
         if had_lost_actor {
-            tracing::info!(
-                target: log_target::ENDED_ACTOR,
-                stream = self.parts.name,
-                "the stream continues with a new actor"
-            );
+            tracing::info!(stream = self.parts.name, "the stream continues with a new actor");
             self.report.lock().status.stopped = self.failed.as_ref().map(|failure| failure.why.clone());
         }
 
@@ -55,12 +50,7 @@ impl Handler<ActorEnded> for StreamQueue {
 
         if !claim.gate.is_closed() {
             let why = why_stopped(&self.last_ending);
-            tracing::error!(
-                target: log_target::ENDED_ACTOR,
-                stream = self.parts.name,
-                why,
-                "the stream is stopped"
-            );
+            tracing::error!(stream = self.parts.name, why, "the stream is stopped");
             self.report.lock().status.stopped = Some(why);
 
             for assigned in self.assigned_partitions() {

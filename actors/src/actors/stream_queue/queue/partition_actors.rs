@@ -12,7 +12,6 @@ use crate::actors::stream_queue::delivery::partition_actors::{Admission, Loaded,
 use crate::actors::stream_queue::turns::messages::Request;
 use crate::actors::stream_queue::turns::turn::Wait;
 use crate::actors::stream_queue::{Ending, FailedWith, KnownFailures, StreamQueue};
-use crate::base::log_target;
 use crate::base::mailbox::Address;
 use crate::base::supervise::RestartBudget;
 use crate::data::registry::{HaltReason, OwnedPartition};
@@ -169,7 +168,6 @@ impl StreamQueue {
         }
 
         tracing::info!(
-            target: log_target::PARTITION_ACTORS,
             %partition,
             old = old.positions.settled(),
             new = offset,
@@ -256,7 +254,6 @@ impl Handler<Loaded> for StreamQueue {
             Some((offset, Start::Move)) => return self.seek_to_start(claim, offset),
             Some((offset, Start::Stay(WhyIgnored::OtherLog(change)))) => {
                 tracing::warn!(
-                    target: log_target::PARTITION_ACTOR_LOADING,
                     %partition,
                     offset,
                     why = change.to_string(),
@@ -265,7 +262,6 @@ impl Handler<Loaded> for StreamQueue {
             }
             Some((offset, Start::Stay(WhyIgnored::OutputMayBeMissing))) => {
                 tracing::warn!(
-                    target: log_target::PARTITION_ACTORS,
                     %partition,
                     offset,
                     committed = acked,
@@ -284,7 +280,6 @@ impl Handler<Loaded> for StreamQueue {
                 }
 
                 tracing::info!(
-                    target: log_target::PARTITION_ACTORS,
                     %partition,
                     old = acked,
                     new = offset,

@@ -13,7 +13,6 @@ use crate::actors::stream_queue::failure::messages::{
 use crate::actors::stream_queue::failure::policy::PARTITION_STOPPED;
 use crate::actors::stream_queue::{FailedWith, FetchedChunk, HandlerGone, KnownFailures, StreamQueue};
 use crate::base::failure_log::{FailureLog, log_failure};
-use crate::base::log_target;
 use crate::base::supervise::RestartBudget;
 use crate::data::decisions::{Verdict, report_verdict};
 use crate::data::registry::{Halt, HaltReason, OwnedPartition};
@@ -73,7 +72,6 @@ impl StreamQueue {
         let message = "restarting the handler";
         let why = &self.last_ending.describe_panic().unwrap_or_else(|| "handler ended".to_owned());
         log_failure!(
-            target: log_target::FAILING,
             self.failure_log(),
             error,
             message,
@@ -159,7 +157,6 @@ impl Handler<PartitionFailed> for StreamQueue {
         failure.name();
         report_verdict(|| failure.judged(Verdict::StopPartition));
         tracing::error!(
-            target: log_target::FAILING,
             %failure,
             advice = %failure.advice(self.group()),
             "{PARTITION_STOPPED}"
@@ -181,7 +178,6 @@ impl Handler<StreamFailed> for StreamQueue {
 
         let stream = &self.parts.name;
         tracing::error!(
-            target: log_target::FAILING,
             stream,
             %failure,
             advice = %failure.advice(self.group()),
@@ -204,7 +200,7 @@ impl Handler<Skipped> for StreamQueue {
 
     fn handle(&mut self, Skipped(failure): Skipped, _: &mut Self::Context) {
         report_verdict(|| failure.judged(Verdict::Skip));
-        tracing::error!(target: log_target::FAILING, %failure, "the record is skipped by the failure policy");
+        tracing::error!(%failure, "the record is skipped by the failure policy");
         self.known.take_at(&failure.partition, failure.offset);
         self.report.count_skipped(1, failure);
     }

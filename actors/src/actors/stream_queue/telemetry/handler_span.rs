@@ -9,7 +9,7 @@ use super::running_calls::{DeliveryId, RunningCall};
 use crate::data::observed;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::{Gathered, HandlerResult, Record, RecordId};
-use crate::data::traces::{Conventions, expect_layer};
+use crate::data::traces::{FOLLOWS_CONVENTIONS, expect_layer};
 
 /// The spans' target. Users name it in filters, so it is independent of the module path.
 const TARGET: &str = "kafka_troupe::handler";
@@ -18,9 +18,6 @@ const TARGET: &str = "kafka_troupe::handler";
 pub(crate) trait Spanned {
     /// Creates a span with the topic, partition and offset.
     fn span(&self) -> Span;
-
-    /// Relates a new span to the records' traces without `troupe.opentelemetry.conventions`.
-    fn continue_w3c_trace(&self, _: &Span) {}
 
     /// Names a new span by the conventions, and relates it to the records' traces.
     fn follow_conventions(&self, span: &Span);
@@ -46,12 +43,6 @@ impl<T> Spanned for Record<T> {
         );
         messaging::record(&span, self);
         span
-    }
-
-    fn continue_w3c_trace(&self, span: &Span) {
-        if cfg!(feature = "opentelemetry") {
-            messaging::continue_w3c_trace(span, &self.undecoded());
-        }
     }
 
     fn follow_conventions(&self, span: &Span) {
@@ -146,19 +137,8 @@ pub(crate) fn is_wanted() -> bool {
 
 /// Completes the new span of a call. Under the conventions, the message leads to the span until the result is
 /// dropped.
-pub(crate) fn describe(
-    span: &Span,
-    message: &dyn Spanned,
-    group: &str,
-    conventions: Conventions,
-) -> Option<RunningCall> {
-    if span.is_disabled() {
-        return None;
-    }
-
-    if !conventions.is_on() {
-        messaging::process(span, Some(group));
-        message.continue_w3c_trace(span);
+pub(crate) fn describe(span: &Span, message: &dyn Spanned, group: &str) -> Option<RunningCall> {
+    if !FOLLOWS_CONVENTIONS || span.is_disabled() {
         return None;
     }
 

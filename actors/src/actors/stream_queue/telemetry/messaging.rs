@@ -55,14 +55,6 @@ pub(super) fn batch(span: &Span, records: usize, topic: Option<&str>, partition:
     attributes::batch_size(span, records);
 }
 
-/// Makes the span a child of the context in the record's W3C headers, if there is one.
-pub(super) fn continue_w3c_trace(span: &Span, record: &Record) {
-    let parent = TraceContext::of_w3c_headers(&record.for_tracing().headers);
-    if parent.has_span() {
-        parent.set_as_parent_of(span);
-    }
-}
-
 /// Makes the span a child of the record's context, with its baggage. A record without a context begins a
 /// trace.
 pub(super) fn continue_trace(span: &Span, record: &Record) {

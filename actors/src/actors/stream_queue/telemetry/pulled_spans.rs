@@ -9,7 +9,7 @@ use super::messaging;
 use crate::data::record::Record;
 use crate::data::record::batch::RecordBatch;
 use crate::data::registry::OwnedPartition;
-use crate::data::traces::{Conventions, attributes, expect_layer};
+use crate::data::traces::{FOLLOWS_CONVENTIONS, attributes, expect_layer};
 
 /// The target of the spans `receive`. Users name it in filters, so it is independent of the module path.
 const TARGET: &str = "kafka_troupe::pull";
@@ -20,14 +20,13 @@ impl<T> Record<T> {
     /// `debug`.
     ///
     /// Use it for a pulled record, for a record of a batch, and with `send_to` or `pull_with_replies`. Each
-    /// use creates a span, except while a handler's call with this record is running under
-    /// `troupe.opentelemetry.conventions`. Then it returns the span of that call, which gets the result of
-    /// your reply. To mark a new span as failed, log an `error` inside it. The span of one record of a batch
-    /// is in that record's trace, and links to the current span.
+    /// use creates a span, except with the feature `opentelemetry` while a handler's call with this record is
+    /// running. Then it returns the span of that call, which gets the result of your reply. To mark a new
+    /// span as failed, log an `error` inside it. The span of one record of a batch is in that record's trace,
+    /// and links to the current span.
     ///
-    /// With the feature `opentelemetry`, the span follows the conventions even without that property, and
-    /// reads the record's context with the global propagator. A malformed header is ignored, even if the
-    /// propagator panics at it, and so is a value above 8,192 bytes.
+    /// With that feature, the span reads the record's context with the global propagator. A malformed header
+    /// is ignored, even if the propagator panics at it, and so is a value above 8,192 bytes.
     ///
     /// ```no_run
     /// use futures_util::StreamExt as _;
@@ -71,8 +70,8 @@ fn process_span(message: &dyn Spanned, claim: Option<&Arc<OwnedPartition>>) -> S
 
 /// Whether pulls have the spans `receive`.
 #[inline(always)]
-pub(crate) fn is_wanted(conventions: Conventions) -> bool {
-    conventions.is_on() && tracing::span_enabled!(target: TARGET, tracing::Level::DEBUG)
+pub(crate) fn is_wanted() -> bool {
+    FOLLOWS_CONVENTIONS && tracing::span_enabled!(target: TARGET, tracing::Level::DEBUG)
 }
 
 /// Marks the moment at which a pull returns this record.

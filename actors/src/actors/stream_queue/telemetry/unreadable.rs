@@ -9,7 +9,6 @@ use kafka_troupe_proto::collections::OrderedMap;
 
 use crate::actors::stream_queue::errors::advice::Advice;
 use crate::base::clock;
-use crate::base::log_target;
 use crate::base::retry::backoff;
 use crate::data::record::ConsumeError;
 use crate::data::registry::OwnedPartition;
@@ -60,7 +59,6 @@ impl UnreadablePartitions {
         let offsets = error.offset..error.resume_at;
         let advice = Advice { group, partition: &claim.topic_partition, offsets };
         tracing::error!(
-            target: log_target::UNREADABLE,
             stream,
             %error,
             %advice,

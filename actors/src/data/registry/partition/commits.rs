@@ -9,8 +9,9 @@ use crate::base::sync::lock;
 use crate::data::registry::{Position, Recalled};
 
 /// A claim's knowledge of its committed offsets.
-pub(crate) struct Commits {
-    pub(crate) incarnation: Incarnation,
+pub struct Commits {
+    /// Tells the topic from a deleted one of the same name.
+    pub incarnation: Incarnation,
     /// Shared with renewed copies of the claim, so that they learn the outcome of commits in flight.
     stored: Arc<Mutex<StoredOffsets>>,
     unanswered: Mutex<Option<UnansweredWrite>>,
@@ -70,7 +71,7 @@ struct UnansweredWrite {
 /// The claim is at 500 when its topic is recreated. A commit of 500 would make the next owner skip records of
 /// the new log, so the positions are outdated until a reset has moved them. The reset writes the positions,
 /// and then clears the flag. A reader must therefore read the flag before the positions.
-pub(crate) struct Incarnation(AtomicU64);
+pub struct Incarnation(AtomicU64);
 
 impl Incarnation {
     /// Bit 0 of the word: the positions belong to a deleted topic.
@@ -78,12 +79,12 @@ impl Incarnation {
     /// The other bits count the recreations.
     const NUMBER_SHIFT: u32 = 1;
 
-    pub(crate) fn number(&self) -> u64 {
+    pub fn number(&self) -> u64 {
         self.0.load(Acquire) >> Self::NUMBER_SHIFT
     }
 
     /// Whether the positions belong to a deleted topic of the same name, and so must not be committed.
-    pub(crate) fn is_outdated(&self) -> bool {
+    pub fn is_outdated(&self) -> bool {
         self.0.load(Acquire) & Self::OUTDATED != 0
     }
 
@@ -177,7 +178,7 @@ impl Commits {
     }
 
     /// The offset at which a successor would start: the larger of both stores, or [`NO_OFFSET`].
-    pub(crate) fn committed(&self) -> i64 {
+    pub fn committed(&self) -> i64 {
         let stored = self.stored();
         stored.zookeeper.max(stored.kafka)
     }
@@ -194,7 +195,7 @@ impl Commits {
     }
 
     /// When a commit last succeeded under this claim, even with nothing new to store, in epoch milliseconds.
-    pub(crate) fn committed_ms(&self) -> Option<i64> {
+    pub fn committed_ms(&self) -> Option<i64> {
         self.stored().committed_ms
     }
 
@@ -221,16 +222,16 @@ impl Commits {
         lock(&self.stored).committed_seal = seal;
     }
 
-    pub(crate) fn in_zookeeper(&self) -> i64 {
+    pub fn in_zookeeper(&self) -> i64 {
         self.stored().zookeeper
     }
 
     /// The version that the next write of the offset node must match, or [`NO_VERSION`](super::NO_VERSION).
-    pub(crate) fn offset_version(&self) -> i32 {
+    pub fn offset_version(&self) -> i32 {
         self.stored().version
     }
 
-    pub(crate) fn set_in_zookeeper(&self, offset: i64, version: i32) {
+    pub fn set_in_zookeeper(&self, offset: i64, version: i32) {
         self.written(|stored| {
             stored.zookeeper = offset;
             stored.version = version;
@@ -255,11 +256,11 @@ impl Commits {
         (is_behind_zookeeper || is_from_earlier_claim) && self.may_commit() && !is_resetting
     }
 
-    pub(crate) fn in_kafka(&self) -> i64 {
+    pub fn in_kafka(&self) -> i64 {
         self.stored().kafka
     }
 
-    pub(crate) fn set_in_kafka(&self, offset: i64) {
+    pub fn set_in_kafka(&self, offset: i64) {
         self.written(|stored| {
             stored.kafka = offset;
             stored.sent_to_kafka = NO_OFFSET;

@@ -78,7 +78,7 @@ pub struct Round(u64);
 
 /// Enforces INV-1 and INV-2: records are delivered only between [`enter`](Self::enter) and
 /// [`leave`](Self::leave).
-pub(crate) struct DeliveryGate {
+pub struct DeliveryGate {
     lease: Arc<Lease>,
     /// The session in which the partition was claimed. The lease of a later session does not open the gate.
     session: SessionEpoch,
@@ -114,7 +114,7 @@ impl DeliveryGate {
     }
 
     /// Begins delivering a chunk of `round`. After [`Gate::Open`] the caller must [`leave`](Self::leave).
-    pub(crate) fn enter(&self, round: Round) -> Gate {
+    pub fn enter(&self, round: Round) -> Gate {
         // The flag is set before the check. A concurrent drain then either sees the flag and waits, or has
         // closed the gate before the check. In the other order, a drain could end between both steps, and a
         // record would be delivered after the final commit.
@@ -160,7 +160,7 @@ impl DeliveryGate {
 
     /// A cheaper [`check`](Self::check) for each further record before the stream leaves.
     #[inline]
-    pub(crate) fn recheck(&self, round: Round, checked: &mut LeaseCheck) -> Gate {
+    pub fn recheck(&self, round: Round, checked: &mut LeaseCheck) -> Gate {
         self.check_with(round, || self.lease.is_still_live_in(self.session, checked))
     }
 
@@ -177,7 +177,7 @@ impl DeliveryGate {
     }
 
     /// Records that the handler has finished the delivered records.
-    pub(crate) fn leave(&self) {
+    pub fn leave(&self) {
         let before = self.word.fetch_and(!HELD, SeqCst);
         if before & SHUT != 0 {
             self.changed.notify_waiters();
@@ -185,12 +185,12 @@ impl DeliveryGate {
     }
 
     /// Whether a handler holds a record.
-    pub(crate) fn is_held(&self) -> bool {
+    pub fn is_held(&self) -> bool {
         self.word.load(SeqCst) & HELD != 0
     }
 
     /// Whether the lease is live in the session of the claim. Delivery and commits both need it.
-    pub(crate) fn is_leased(&self) -> bool {
+    pub fn is_leased(&self) -> bool {
         self.lease.is_live_in(self.session)
     }
 
@@ -203,7 +203,7 @@ impl DeliveryGate {
     }
 
     /// The remaining time of the lease. For a bridge, only the ZooKeeper lease counts.
-    pub(crate) fn lease_left(&self) -> Duration {
+    pub fn lease_left(&self) -> Duration {
         self.lease.remaining_in(self.session)
     }
 
@@ -213,12 +213,12 @@ impl DeliveryGate {
     }
 
     /// Whether another member may be handling the partition: the claim or the lease has ended.
-    pub(crate) fn is_fenced(&self) -> bool {
+    pub fn is_fenced(&self) -> bool {
         self.is_closed() || !self.is_leased()
     }
 
     /// Ends delivery permanently, and any drain.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         let _ = self.word.fetch_update(SeqCst, SeqCst, |word| Some((word & !DRAINING) | CLOSED));
         self.changed.notify_waiters();
     }
@@ -271,13 +271,13 @@ impl DeliveryGate {
         }
     }
 
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.word() & CLOSED != 0
     }
 
     /// Waits until no handler holds a record, and a drain has finished the buffered ones. Returns `false`
     /// after `limit`; the next owner then repeats those records.
-    pub(crate) async fn drained(&self, limit: Duration) -> bool {
+    pub async fn drained(&self, limit: Duration) -> bool {
         tokio::time::timeout(limit, self.until(|| self.is_drained())).await.is_ok()
     }
 
@@ -315,12 +315,12 @@ impl DeliveryGate {
 
     /// The round of chunks that are queued now.
     #[inline]
-    pub(crate) fn round(&self) -> Round {
+    pub fn round(&self) -> Round {
         Round(self.word() & !SHUT)
     }
 
     /// Whether chunks of `round` may still be delivered.
-    pub(crate) fn is_current(&self, round: Round) -> bool {
+    pub fn is_current(&self, round: Round) -> bool {
         self.word() == round.0
     }
 
@@ -365,7 +365,7 @@ impl DeliveryGate {
     }
 
     /// Whether fetching and delivery are suspended.
-    pub(crate) fn is_halted(&self) -> bool {
+    pub fn is_halted(&self) -> bool {
         self.word() & (SHUT & !CLOSED) != 0
     }
 

@@ -13,7 +13,7 @@ use crate::base::clock;
 use crate::base::sync::lock;
 
 /// The topic id, the end offset, the leader epochs and the timestamps of a claim's log.
-pub(crate) struct LogState {
+pub struct LogState {
     topic_id: Mutex<Option<TopicId>>,
     end: Mutex<LogEnd>,
     leader_epoch: AtomicI32,
@@ -107,12 +107,12 @@ impl LogState {
     }
 
     /// Whether the partition was created while the group ran, so that `troupe.new.partitions.reset` applies.
-    pub(crate) fn has_appeared(&self) -> bool {
+    pub fn has_appeared(&self) -> bool {
         self.appeared.load(Acquire)
     }
 
     /// The leader epoch in the latest metadata (KIP-320), or [`NO_EPOCH`].
-    pub(crate) fn leader_epoch(&self) -> i32 {
+    pub fn leader_epoch(&self) -> i32 {
         self.leader_epoch.load(Acquire)
     }
 
@@ -122,27 +122,27 @@ impl LogState {
         own != NO_EPOCH && own < epoch
     }
 
-    pub(crate) fn set_leader_epoch(&self, epoch: i32) {
+    pub fn set_leader_epoch(&self, epoch: i32) {
         self.leader_epoch.store(epoch, Release);
     }
 
     /// The leader epoch of the last fetched batch, which detects truncation, or [`NO_EPOCH`].
-    pub(crate) fn last_epoch(&self) -> i32 {
+    pub fn last_epoch(&self) -> i32 {
         self.last_epoch.load(Acquire)
     }
 
-    pub(crate) fn set_last_epoch(&self, epoch: i32) {
+    pub fn set_last_epoch(&self, epoch: i32) {
         self.last_epoch.store(epoch, Release);
     }
 
     /// The end offset that a broker last reported, or [`NO_OFFSET`]. Under `read_committed` this is the last
     /// stable offset.
-    pub(crate) fn high_watermark(&self) -> i64 {
+    pub fn high_watermark(&self) -> i64 {
         lock(&self.end).offset
     }
 
     /// Records the end offset from a fetch response.
-    pub(crate) fn set_high_watermark(&self, offset: i64) {
+    pub fn set_high_watermark(&self, offset: i64) {
         *lock(&self.end) = LogEnd::fetched(offset);
     }
 

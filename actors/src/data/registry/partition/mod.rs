@@ -110,11 +110,15 @@ pub struct OwnedPartition {
     pub credit: Arc<Credit>,
     /// What this partition holds of `credit`.
     pub(crate) queue: QueueLoad,
-    pub(crate) gate: DeliveryGate,
-    pub(crate) positions: Positions,
+    /// Decides whether a record may be delivered now.
+    pub gate: DeliveryGate,
+    /// How far the partition is fetched, delivered and acknowledged.
+    pub positions: Positions,
     overtakers: Overtakers,
-    pub(crate) log: LogState,
-    pub(crate) commits: Commits,
+    /// What fetches have shown of the log.
+    pub log: LogState,
+    /// The stored offsets.
+    pub commits: Commits,
     pub(crate) evidence: CommitEvidence,
     /// Whether the group had read anything when the partition was claimed.
     pub(crate) has_history: bool,
@@ -397,7 +401,7 @@ impl OwnedPartition {
     }
 
     /// Records that the topic was deleted or recreated. Nothing is committed until the next reset.
-    pub(crate) fn topic_recreated(&self) {
+    pub fn topic_recreated(&self) {
         self.log.recreated();
         self.evidence.recreated();
         self.commits.incarnation.advance();

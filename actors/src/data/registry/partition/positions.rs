@@ -84,7 +84,7 @@ impl DeferredRun {
 ///
 /// Each is the offset after the last record that has reached its stage, and `acked <= delivered <= fetched`
 /// (INV-4).
-pub(crate) struct Positions {
+pub struct Positions {
     fetched: AtomicI64,
     delivered: AtomicI64,
     acked: AtomicI64,
@@ -296,18 +296,18 @@ impl Positions {
     }
 
     /// The next offset to fetch.
-    pub(crate) fn fetched(&self) -> i64 {
+    pub fn fetched(&self) -> i64 {
         self.fetched.load(Acquire)
     }
 
     /// The next offset to deliver.
-    pub(crate) fn delivered(&self) -> i64 {
+    pub fn delivered(&self) -> i64 {
         self.delivered.load(Acquire)
     }
 
     /// The first offset that is not handled.
     #[inline]
-    pub(crate) fn acked(&self) -> i64 {
+    pub fn acked(&self) -> i64 {
         self.acked.load(Acquire)
     }
 
@@ -421,7 +421,7 @@ impl Positions {
     /// Chunks can overlap or leave a gap, because one may be in transit while a fetcher restarts or the
     /// stream rewinds. The chunk `200..300` is in transit when the stream rewinds to 150. To accept it would
     /// skip 150 to 199.
-    pub(crate) fn advance_fetched(&self, from: i64, to: i64) -> Joint {
+    pub fn advance_fetched(&self, from: i64, to: i64) -> Joint {
         let fetched = self.fetched();
         if from > fetched {
             return Joint::Gap;
@@ -439,13 +439,13 @@ impl Positions {
 
     /// Records that the record before `next` is being delivered.
     #[inline]
-    pub(crate) fn advance_delivered(&self, next: i64) {
+    pub fn advance_delivered(&self, next: i64) {
         raise(&self.delivered, next);
     }
 
     /// Records that everything before `next` is handled.
     #[inline]
-    pub(crate) fn ack(&self, next: i64) {
+    pub fn ack(&self, next: i64) {
         debug_assert!(next <= self.delivered(), "INV-4: offset {next} acked past delivered");
         raise(&self.acked, next);
 
@@ -475,7 +475,7 @@ impl Positions {
     }
 
     /// Moves the other positions back to the acknowledged one, and returns it.
-    pub(crate) fn rewind(&self) -> i64 {
+    pub fn rewind(&self) -> i64 {
         self.progress(|progress| {
             let acked = progress.acked();
             progress.fail(acked..self.delivered());
@@ -507,7 +507,7 @@ impl Positions {
     }
 
     /// Whether a chunk is on its way to the stream, or any fetched record is not settled yet.
-    pub(crate) fn has_unhandled(&self) -> bool {
+    pub fn has_unhandled(&self) -> bool {
         let in_transit = self.has_chunk_in_transit();
         let settled = self.settled();
         in_transit || (settled != NO_OFFSET && settled < self.fetched())
@@ -515,20 +515,20 @@ impl Positions {
 
     /// Counts one delivered record.
     #[inline]
-    pub(crate) fn count(&self, bytes: u64) {
+    pub fn count(&self, bytes: u64) {
         self.count_all(1, bytes);
     }
 
     /// Counts delivered records.
     #[inline]
-    pub(crate) fn count_all(&self, records: u64, bytes: u64) {
+    pub fn count_all(&self, records: u64, bytes: u64) {
         // Only the stream counts, so a load and a store suffice.
         self.records.store(self.records.load(Relaxed) + records, Relaxed);
         self.bytes.store(self.bytes.load(Relaxed) + bytes, Relaxed);
     }
 
     /// The records and bytes delivered under this claim.
-    pub(crate) fn counted(&self) -> (u64, u64) {
+    pub fn counted(&self) -> (u64, u64) {
         (self.records.load(Relaxed), self.bytes.load(Relaxed))
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::{STATE_UNUSABLE, times};
+use kafka_troupe_proto::health::times;
 use tokio::time::Instant;
 
 use super::{Halt, HaltCause, HaltReason, OwnedPartition, Retried};
@@ -184,7 +184,7 @@ impl FailingTimer {
 
 /// The text of the halt of a partition whose state cannot be used.
 fn describe_stop(why: &str) -> String {
-    format!("{STATE_UNUSABLE}: {why}")
+    format!("its state cannot be used: {why}")
 }
 
 /// What it means that a changelog is gone while its state is in use.

@@ -69,6 +69,7 @@ impl ZooKeeperAdmin {
     ///
     /// # Errors
     /// As [`connect`](Self::connect).
+    #[doc(hidden)]
     pub async fn over(
         connector: &dyn ZkConnector,
         servers: ConnectString,

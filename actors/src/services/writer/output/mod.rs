@@ -15,7 +15,7 @@ use super::{Buffer, Collector, OutputError, Written, trace_context};
 use crate::data::hazards::Hazard;
 use crate::data::record::Record;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
-use crate::data::traces::{Conventions, SendSpan};
+use crate::data::traces::SendSpan;
 
 /// Writes records with a member's brokers and security settings. Get it from
 /// [`Builder::output`](crate::consumer_system::Builder::output); clones are cheap and share one producer.
@@ -47,7 +47,6 @@ struct Shared {
     /// With transactions, the collector's id. An input's claim must have the same value, so that its offset
     /// and its output are committed in the transactions of one member.
     transactional_writer: Option<u32>,
-    conventions: Conventions,
 }
 
 impl fmt::Debug for Output {
@@ -84,8 +83,7 @@ impl Output {
     /// handler, so that the failure policy applies.
     #[inline]
     pub fn emit<'a, T>(&self, input: &'a Record<T>, mut record: Outgoing<'a>) -> Result<(), OutputError> {
-        let span =
-            trace_context::begin_output(&mut record, input, self.0.conventions, self.0.record_max_bytes);
+        let span = trace_context::begin_output(&mut record, input, self.0.record_max_bytes);
 
         match input.source() {
             #[cfg(feature = "share")]
@@ -110,8 +108,7 @@ impl Output {
         mut record: Outgoing<'a>,
     ) -> Result<(), OutputError> {
         let Some((claim, attempt)) = input.source() else { return self.emit(input, record) };
-        let span =
-            trace_context::begin_output(&mut record, input, self.0.conventions, self.0.record_max_bytes);
+        let span = trace_context::begin_output(&mut record, input, self.0.record_max_bytes);
 
         let error = |problem| OutputError::in_span(record.topic(), problem, &span);
         record.check(self.0.record_max_bytes).map_err(error)?;
@@ -159,7 +156,7 @@ impl Output {
         claim: Option<&Arc<OwnedPartition>>,
         mut record: Outgoing<'_>,
     ) -> Result<(), OutputError> {
-        let span = trace_context::begin(&mut record, self.0.conventions, self.0.record_max_bytes);
+        let span = trace_context::begin(&mut record, self.0.record_max_bytes);
 
         let error = |problem| OutputError::in_span(record.topic(), problem, &span);
         record.check(self.0.record_max_bytes).map_err(error)?;
@@ -273,7 +270,7 @@ impl Output {
         &self,
         mut record: Outgoing<'_>,
     ) -> impl Future<Output = Result<Written, OutputError>> + Send + use<> {
-        let span = trace_context::begin(&mut record, self.0.conventions, self.0.record_max_bytes);
+        let span = trace_context::begin(&mut record, self.0.record_max_bytes);
 
         // The record is encoded at once, so that the future borrows nothing.
         let shared = Arc::clone(&self.0);
@@ -308,7 +305,6 @@ impl Output {
         buffer: Arc<Buffer>,
         record_max_bytes: usize,
         is_transactional: bool,
-        conventions: Conventions,
     ) -> Self {
         Self(Arc::new(Shared {
             is_running: AtomicBool::new(false),
@@ -316,7 +312,6 @@ impl Output {
             collector,
             buffer,
             record_max_bytes: record_max_bytes.min(LARGEST_RECORD),
-            conventions,
         }))
     }
 
@@ -326,10 +321,6 @@ impl Output {
 
     pub(crate) fn buffer(&self) -> &Arc<Buffer> {
         &self.0.buffer
-    }
-
-    pub(crate) fn conventions(&self) -> Conventions {
-        self.0.conventions
     }
 
     pub(crate) fn set_running(&self, is_running: bool) {

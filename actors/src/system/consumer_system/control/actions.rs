@@ -12,7 +12,6 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 
 use crate::actors::stream_queue::{Destination, Failure, Handling};
-use crate::base::log_target;
 use crate::data::record::Record;
 use crate::data::registry::{BY_OPERATOR, BlockingInput, HaltReason, OwnedPartition};
 use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Reason, Recovery};
@@ -302,7 +301,6 @@ impl ConsumerSystem {
         let group = &self.parts.config.group_id;
         let why = result.as_ref().err().map(ToString::to_string);
         tracing::warn!(
-            target: log_target::ACTIONS,
             action = action.name(),
             group,
             %partition,

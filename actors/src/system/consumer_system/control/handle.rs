@@ -23,7 +23,6 @@ use crate::base::tasks::with_runtime;
 use crate::data::record::ReadOptions;
 use crate::data::record::decoder::Decoder;
 use crate::data::registry::{AckStyle, Puller, TopicRegistry};
-use crate::data::traces::Conventions;
 use crate::system::consumer_system::life::Life;
 use crate::system::consumer_system::start::ports::Ports;
 use crate::system::consumer_system::status::collecting::describe_actors;
@@ -184,8 +183,7 @@ impl ConsumerHandle {
         let ack_counter = Tally::new(self.commit_after.clone());
         let pulled =
             KafkaStream::new(stream.queue.clone(), options, ack_counter, self.config.consumer_timeout)
-                .seeking_through(self.offsets.system().inbox())
-                .following(Conventions::of(&self.config));
+                .seeking_through(self.offsets.system().inbox());
         if self.config.auto_offset_store && !needs_acks {
             return pulled;
         }

@@ -14,6 +14,7 @@ pub(super) mod offsets;
 pub(super) mod pausing;
 pub(super) mod replacing;
 pub(super) mod seeking;
+pub(super) mod shutdown;
 pub(super) mod skipping;
 mod terminated;
 mod unflushed;

@@ -7,7 +7,6 @@ use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 
 use crate::actors::stream_queue::HaltsChanged;
-use crate::base::log_target;
 use crate::base::tasks;
 use crate::data::registry::OwnedPartition;
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
@@ -199,12 +198,7 @@ impl Handler<Pause> for ConsumerSystem {
     type Result = PauseReply;
 
     fn handle(&mut self, Pause(partitions): Pause, _: &mut Self::Context) -> Self::Result {
-        tracing::info!(
-            target: log_target::PAUSING,
-            partitions = list(&partitions),
-            why = "the application",
-            "paused"
-        );
+        tracing::info!(partitions = list(&partitions), why = "the application", "paused");
 
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {
@@ -223,12 +217,7 @@ impl Handler<Resume> for ConsumerSystem {
     type Result = PauseReply;
 
     fn handle(&mut self, Resume(partitions): Resume, _: &mut Self::Context) -> Self::Result {
-        tracing::info!(
-            target: log_target::PAUSING,
-            partitions = list(&partitions),
-            why = "the application",
-            "resumed"
-        );
+        tracing::info!(partitions = list(&partitions), why = "the application", "resumed");
 
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {
@@ -245,7 +234,7 @@ impl Handler<PauseTopic> for ConsumerSystem {
     type Result = PauseReply;
 
     fn handle(&mut self, pause: PauseTopic, _: &mut Self::Context) -> Self::Result {
-        tracing::info!(target: log_target::PAUSING, topic = pause.0, why = "the application", "paused");
+        tracing::info!(topic = pause.0, why = "the application", "paused");
 
         let claims = self.parts.registry.pause_topic(&pause.0);
         self.parts.notify_halts(claims);
@@ -258,7 +247,7 @@ impl Handler<ResumeTopic> for ConsumerSystem {
     type Result = PauseReply;
 
     fn handle(&mut self, resume: ResumeTopic, _: &mut Self::Context) -> Self::Result {
-        tracing::info!(target: log_target::PAUSING, topic = resume.0, why = "the application", "resumed");
+        tracing::info!(topic = resume.0, why = "the application", "resumed");
 
         let claims = self.parts.registry.resume_topic(&resume.0);
         self.parts.notify_halts(claims);

@@ -191,7 +191,7 @@ impl Parts {
             ..Default::default()
         };
         // the reader must manage every record that the fetchers do
-        let limit_of_fetchers = self.config.fetch_message_max_bytes_limit.cast_signed();
+        let limit_of_fetchers = i32::try_from(self.config.decompressed_batch_max_bytes).unwrap_or(i32::MAX);
         options.most_fetch_bytes = options.most_fetch_bytes.max(limit_of_fetchers);
 
         let start = [(claim.topic_partition.clone(), StartAt::Offset(offset))];

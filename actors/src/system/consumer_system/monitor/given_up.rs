@@ -5,7 +5,6 @@ use std::time::Duration;
 use actix::prelude::*;
 
 use super::Ctx;
-use crate::base::log_target;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 
@@ -43,7 +42,6 @@ pub(super) fn watch(ctx: &mut Ctx) {
 
         let per_second = format!("{:.1}", (skipped + dead_letters) as f64 / INTERVAL.as_secs_f64());
         tracing::warn!(
-            target: log_target::GIVEN_UP,
             skipped,
             dead_letters,
             within = ?INTERVAL,

@@ -16,7 +16,6 @@ use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use tokio::time::Instant;
 
 use super::Ctx;
-use crate::base::log_target;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{BrokerAddress, ClusterClient, LEADER_LIFETIME, LeaderConnection};
 use crate::data::registry::OwnedPartition;
@@ -95,7 +94,7 @@ impl LagRefresh {
             system.monitor.lag.is_looking_up = false;
             match found {
                 Ok(_) => system.monitor.lag.refresh_ends(&system.parts, ctx),
-                Err(why) => tracing::debug!(target: log_target::LAG, why, "leader lookup for the lag failed"),
+                Err(why) => tracing::debug!(why, "leader lookup for the lag failed"),
             }
         }));
     }
@@ -114,7 +113,6 @@ impl LagRefresh {
                 let requests = |connection| refresh(LeaderConnection { connection, read_committed }, &claims);
                 if let Err(why) = client.ask(&leader, requests).await {
                     tracing::debug!(
-                        target: log_target::LAG,
                         broker = broker_id,
                         %why,
                         "request for end offsets failed"

@@ -15,7 +15,6 @@ use kafka_troupe_proto::health::{Fault, FaultKind, GRACE};
 use tokio::time::Instant;
 
 use super::Ctx;
-use crate::base::log_target;
 use crate::base::sync::lock;
 use crate::services::admin::KafkaAdmin;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
@@ -103,15 +102,8 @@ impl NamedTopics {
             }
 
             match (&system.monitor.topics.separation, &separation) {
-                (None, Some(why)) => tracing::error!(
-                    target: log_target::NAMED_TOPICS,
-                    why,
-                    "records with the same key do not meet"
-                ),
-                (Some(_), None) => tracing::info!(
-                    target: log_target::NAMED_TOPICS,
-                    "the co-partitioned topics are no longer separated"
-                ),
+                (None, Some(why)) => tracing::error!(why, "records with the same key do not meet"),
+                (Some(_), None) => tracing::info!("the co-partitioned topics are no longer separated"),
                 _ => {}
             }
             system.monitor.topics.separation = separation;
@@ -175,7 +167,6 @@ impl NamedTopics {
             let is_newly_missing = self.missing_for_letters.insert(topic.to_string());
             if is_newly_missing {
                 tracing::error!(
-                    target: log_target::NAMED_TOPICS,
                     %topic,
                     "the dead-letter topic does not exist, or an ACL hides it, so its first letter would \
                      block a partition; correct the name, create the topic, or grant Write on it"
@@ -186,7 +177,7 @@ impl NamedTopics {
 
         let was_missing = self.missing_for_letters.remove(&*topic);
         if was_missing {
-            tracing::info!(target: log_target::NAMED_TOPICS, %topic, "the dead-letter topic exists now");
+            tracing::info!(%topic, "the dead-letter topic exists now");
         }
 
         if self.settings_read.get(&topic).is_none_or(|at| at.elapsed() >= SETTINGS_INTERVAL) {
@@ -202,7 +193,7 @@ async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, is_for_letters: bool
     let is_retry_topic = parts.writing.delays.contains_key(&topic);
     let is_compacted = brokers.is_compacted(&topic).await == Ok(true);
 
-    let report = |message: &str| tracing::error!(target: log_target::NAMED_TOPICS, %topic, "{message}");
+    let report = |message: &str| tracing::error!(%topic, "{message}");
     if is_compacted && is_for_letters {
         report(
             "the dead-letter topic is compacted, so it keeps only the last letter of each key; set \
@@ -216,7 +207,6 @@ async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, is_for_letters: bool
     let retention = brokers.topic_setting(&topic, "retention.ms").await.ok().flatten();
     match retention.and_then(|text| text.parse::<i64>().ok()) {
         Some(retention_ms) if (0..=delay.as_millis() as i64).contains(&retention_ms) => tracing::error!(
-            target: log_target::NAMED_TOPICS,
             %topic,
             retention_ms,
             ?delay,
@@ -224,7 +214,6 @@ async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, is_for_letters: bool
         ),
         Some(_) => {}
         None => tracing::info!(
-            target: log_target::NAMED_TOPICS,
             %topic,
             "the retention of the {kind} was not checked, which needs Kafka 1.1 and the ACL DescribeConfigs"
         ),

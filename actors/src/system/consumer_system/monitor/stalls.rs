@@ -28,7 +28,6 @@ use tokio::time::Instant;
 use super::Ctx;
 use crate::actors::zk_session::ReadData;
 use crate::base::clock;
-use crate::base::log_target;
 use crate::data::registry::OwnedPartition;
 use crate::services::admin::KafkaAdmin;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
@@ -156,7 +155,6 @@ impl FetchWait {
         match (&self.stall, &stall) {
             (None, Some(why)) => {
                 tracing::warn!(
-                    target: log_target::STALLS,
                     %partition,
                     offset,
                     lag = self.claim.lag(),
@@ -166,7 +164,6 @@ impl FetchWait {
             }
             (Some(_), None) => {
                 tracing::info!(
-                    target: log_target::STALLS,
                     %partition,
                     offset,
                     after = ?self.began.elapsed(),

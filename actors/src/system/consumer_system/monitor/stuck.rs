@@ -11,7 +11,6 @@ use tokio::time::Instant;
 
 use super::Ctx;
 use crate::base::clock;
-use crate::base::log_target;
 use crate::data::registry::{ActorStep, OwnedPartition, TopicRegistry};
 use crate::system::consumer_system::Parts;
 
@@ -141,7 +140,6 @@ impl RunningCall {
             };
             let Self { claim, acked, .. } = self;
             tracing::warn!(
-                target: log_target::STUCK,
                 partition = %claim.topic_partition,
                 offset = *acked,
                 thread = %claim.thread,
@@ -156,7 +154,6 @@ impl RunningCall {
         if self.is_stuck {
             let Self { claim, acked, since, .. } = self;
             tracing::info!(
-                target: log_target::STUCK,
                 partition = %claim.topic_partition,
                 offset = *acked,
                 after = ?since.monotonic.elapsed(),

@@ -24,7 +24,6 @@ use kafka_troupe_proto::TopicPartition;
 use super::{Parts, SeekError};
 use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip};
 use crate::actors::stream_queue::{Clear, Failure, Letter, TakenBack};
-use crate::base::log_target;
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
 
 /// Why a claim is replaced.
@@ -209,14 +208,12 @@ impl<'a> Recovery<'a> {
         let partition = self.partition();
         if matches!(self.reason, Reason::GiveUp(..)) {
             tracing::warn!(
-                target: log_target::SKIPPING,
                 %partition,
                 why = "skip",
                 "timed out waiting for the handler; giving up the record anyway"
             );
         } else {
             tracing::warn!(
-                target: log_target::SKIPPING,
                 %partition,
                 why = "seek",
                 "timed out waiting for the handler; seeking anyway"
@@ -239,7 +236,6 @@ impl<'a> Recovery<'a> {
 
                 let partition = self.partition();
                 tracing::info!(
-                    target: log_target::SEEKING,
                     %partition,
                     old,
                     new = offset,
@@ -259,7 +255,6 @@ impl<'a> Recovery<'a> {
                 copy.gate.lift(&[HaltReason::Failed]);
 
                 tracing::debug!(
-                    target: log_target::REWINDING,
                     partition = %self.partition(),
                     offset = copy.positions.acked(),
                     "rewinding after an abort"
@@ -295,7 +290,6 @@ impl<'a> Recovery<'a> {
                         // forget which records were reported as holding up the partition
                         self.parts.registry.named.forget(&partition);
                         tracing::info!(
-                            target: log_target::SEEKING,
                             %partition,
                             old,
                             new = offset,
@@ -335,7 +329,6 @@ impl<'a> Recovery<'a> {
 
             let letters = positions.progress(|progress| progress.released().letters().len());
             tracing::warn!(
-                target: log_target::SEEKING,
                 %partition,
                 from = held,
                 letters,
@@ -410,7 +403,6 @@ impl<'a> Recovery<'a> {
         let BlockingInput { offsets, why, attempts, .. } = record.clone();
         let failure = Failure { partition: Arc::clone(&self.claim), offset: offsets.start, why, attempts };
         tracing::warn!(
-            target: log_target::SKIPPING,
             %failure,
             next = offsets.end,
             "the record is skipped by the application or an operator"

@@ -14,7 +14,6 @@ use kafka_troupe_proto::group::{Remedy, Unstored};
 
 use super::{GiveUpKind, Outcome, Reason, Recovery};
 use crate::actors::stream_queue::{Destination, Failure, Handling, Letter, Skipped, StreamQueue};
-use crate::base::log_target;
 use crate::base::mailbox::Address;
 use crate::base::tasks;
 use crate::clients::brokers::RETRY_QUIET_PERIOD;
@@ -55,7 +54,6 @@ impl ConsumerSystem {
                 let is_new_cause = parts.brokers.is_new_cause(partition, &why, RETRY_QUIET_PERIOD);
                 if is_new_cause {
                     tracing::error!(
-                        target: log_target::REJECTIONS,
                         %partition,
                         why,
                         "a record with rejected output is not given up yet; retrying"

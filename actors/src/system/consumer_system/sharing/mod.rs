@@ -154,7 +154,7 @@ fn new_stream(
     let group = parts.config.group_id.as_str();
     let handling = handling.for_stream(&parts.config, &report.meter);
     let letters =
-        DeadLetters::of_member(&parts.writing.output, LetterWait::Always, group, parts.consumer_id.as_str());
+        DeadLetters::new(&parts.writing.output, LetterWait::Always, group, parts.consumer_id.as_str());
 
     Some(Stream {
         name,

@@ -9,13 +9,12 @@ use actix::prelude::*;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::{ConsumerConfig, Coordination};
 use kafka_troupe_proto::zk::ConsumerId;
-use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
 use super::application::Application;
 use super::co_partitioned::CoPartitioned;
 #[cfg(feature = "state")]
 use super::durable_state;
-use super::first_join::{self, StartGuard};
+use super::first_join::StartGuard;
 use super::ports::{Arbiters, Ports};
 use super::selecting;
 #[cfg(feature = "state")]
@@ -27,7 +26,6 @@ use crate::actors::offset_committer::{Inherited, MemoryStore};
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::ClientHolder;
 use crate::base::actor_meter::ActorMeter;
-use crate::base::log_target;
 use crate::base::mailbox::Address;
 use crate::base::platform;
 use crate::base::random;
@@ -37,7 +35,6 @@ use crate::clients::brokers::ClusterClient;
 use crate::clients::zookeeper::{ZkError, port::ZkConnector};
 use crate::data::hazards::Hazards;
 use crate::data::lease::Lease;
-use crate::data::record::Record;
 use crate::data::registry::{Credit, TopicRegistry};
 use crate::data::start_offset::Declaration;
 use crate::services::admin::cluster_of;
@@ -53,8 +50,8 @@ use crate::system::consumer_system::sharing;
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle};
 use crate::system::stream_runtime::StreamRuntime;
 use crate::system::subscription::fed_topics::FedTopics;
+use crate::system::subscription::retry_topics;
 use crate::system::subscription::subscribed::{self, Subscribed};
-use crate::system::subscription::{Subscription, retry_topics};
 
 /// Why a member or a producer could not start. A failed start leaves nothing running.
 #[derive(Debug, thiserror::Error)]
@@ -63,9 +60,12 @@ pub enum StartError {
     /// ZooKeeper is unreachable or unusable. The error names the connect string or the path.
     #[error(transparent)]
     ZooKeeper(#[from] ZkError),
-    /// The member could not register in its group or, if it has no group, could not read its topics.
-    #[error(fmt = first_join::describe_failure)]
+    /// The member could not register in its group.
+    #[error("could not join the group: {0}")]
     Group(String),
+    /// The member has no group, and could not read its topics.
+    #[error("could not start the member: {0}")]
+    WithoutGroup(String),
     /// The subscriptions are invalid.
     #[error("{0}")]
     Subscription(String),
@@ -165,66 +165,14 @@ impl Builder {
         self
     }
 
-    /// Adds a [`Subscription`]: the topics to read, with their decoder, handler and failure policy.
+    /// Adds a [`Subscription`](crate::Subscription): the topics to read, with their decoder, handler and failure policy.
     pub fn subscription(mut self, subscription: Subscribed) -> Self {
         self.subscribed.push(subscription);
         self
     }
 
-    /// Subscribes to a topic with `streams` handler actors. `make` creates each actor on its own thread, and
-    /// creates a replacement if it panics or stops.
-    ///
-    /// Records are delivered one at a time, in order per partition, and acknowledged when the handler
-    /// succeeds. A failed record is retried until it succeeds, and its partition waits; see
-    /// [`Subscription::on_failure`] to change that.
-    #[cfg_attr(not(semver_checks), doc(hidden))]
-    pub fn handle<H>(
-        self,
-        topic: impl Into<String>,
-        streams: u32,
-        make: impl Fn() -> H + Send + Sync + 'static,
-    ) -> Self
-    where
-        H: Actor<Context = Context<H>> + Handler<Record>,
-        <H as Handler<Record>>::Result: 'static,
-    {
-        self.subscription(Subscription::topic(topic).streams(streams).handle(make))
-    }
-
-    /// Subscribes `streams` handler actors to every current and future topic that matches `filter`, like
-    /// `createMessageStreamsByFilter`. All matching topics share these streams. A topic created while the
-    /// member runs is read from its beginning. Internal topics are excluded unless `exclude.internal.topics`
-    /// is false.
-    #[cfg_attr(not(semver_checks), doc(hidden))]
-    pub fn handle_matching<H>(
-        self,
-        filter: TopicFilter,
-        streams: u32,
-        make: impl Fn() -> H + Send + Sync + 'static,
-    ) -> Self
-    where
-        H: Actor<Context = Context<H>> + Handler<Record>,
-        <H as Handler<Record>>::Result: 'static,
-    {
-        self.subscription(Subscription::matching(filter).streams(streams).handle(make))
-    }
-
-    /// Subscribes to a topic with streams that the application pulls. Get them from
-    /// [`ConsumerHandle::streams`].
-    #[cfg_attr(not(semver_checks), doc(hidden))]
-    pub fn pull(self, topic: impl Into<String>, streams: u32) -> Self {
-        self.subscription(Subscription::topic(topic).streams(streams).pull())
-    }
-
-    /// Subscribes to the topics that match `filter`, like [`handle_matching`](Self::handle_matching), with
-    /// streams that the application pulls. Get them from [`ConsumerHandle::matching_streams`].
-    #[cfg_attr(not(semver_checks), doc(hidden))]
-    pub fn pull_matching(self, filter: TopicFilter, streams: u32) -> Self {
-        self.subscription(Subscription::matching(filter).streams(streams).pull())
-    }
-
     /// Declares that these subscribed topics are joined by key, so that one member must own the partitions
-    /// with the same number. Within one [`Subscription::topics`], those partitions also share a stream. Call
+    /// with the same number. Within one [`Subscription::topics`](crate::Subscription::topics), those partitions also share a stream. Call
     /// this once for each set.
     ///
     /// The member then uses the range assignor, and the start refuses a setting that selects another. If the
@@ -246,7 +194,7 @@ impl Builder {
     }
 
     /// Sets the actor that is notified before partitions start or are released, and after they are lost, like
-    /// `setConsumerRebalanceListener`. See [`rebalance_listener`](crate::rebalance_listener). There is none
+    /// `setConsumerRebalanceListener`. The module `messages` has its rules. There is none
     /// by default, and an [added](ConsumerHandle::subscribe) member does not inherit it.
     ///
     /// An actor needs an actix `System`. Under `#[tokio::main]`, or to retry after an error, use
@@ -375,6 +323,7 @@ impl Builder {
     }
 
     /// Replaces the default ZooKeeper client.
+    #[doc(hidden)]
     pub fn connector(mut self, connector: Arc<dyn ZkConnector>) -> Self {
         self.ports.connector = connector;
         self
@@ -449,7 +398,7 @@ impl Builder {
     )]
     async fn begin(mut self, on_outage: OnOutage) -> Result<StartGuard, StartError> {
         for notice in self.config.unreported() {
-            tracing::warn!(target: log_target::BUILDER, "{notice}");
+            tracing::warn!("{notice}");
         }
 
         let fed_topics = Arc::new(self.prepare_subscriptions().map_err(StartError::Subscription)?);

@@ -1,7 +1,6 @@
 //! A member's first join. The actor waits for it, so that a failure ends the member even if the application
 //! never asks.
 
-use std::fmt;
 use std::sync::Arc;
 
 use actix::prelude::*;
@@ -10,7 +9,6 @@ use kafka_troupe_proto::config::ConsumerConfig;
 use crate::actors::coordinator::WaitRegistered;
 use crate::actors::offset_committer::Acceptance;
 use crate::actors::zk_session::{ConnectAgain, WaitConnected};
-use crate::base::log_target;
 use crate::base::mailbox::Address;
 use crate::clients::zookeeper::ZkError;
 use crate::services::topic_metadata;
@@ -24,8 +22,19 @@ use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts, Shut
 pub(crate) enum JoinError {
     ZooKeeper(ZkError),
     Group(String),
+    WithoutGroup(String),
     Security(String),
     Output(String),
+}
+
+impl JoinError {
+    /// Adapts the error of a rebalance coordinator, which a member without a group has too.
+    fn for_member(self, config: &ConsumerConfig) -> Self {
+        match self {
+            Self::Group(why) if !config.has_group() => Self::WithoutGroup(why),
+            error => error,
+        }
+    }
 }
 
 impl From<JoinError> for StartError {
@@ -33,33 +42,16 @@ impl From<JoinError> for StartError {
         match error {
             JoinError::ZooKeeper(error) => Self::ZooKeeper(error),
             JoinError::Group(why) => Self::Group(why),
+            JoinError::WithoutGroup(why) => Self::WithoutGroup(why),
             JoinError::Security(why) => Self::Security(why),
             JoinError::Output(why) => Self::Output(why),
         }
     }
 }
 
-/// Begins the text of a [`StartError::Group`] of a member without a group. Released programs match that
-/// variant for such a member too, so it cannot get one of its own.
-const WITHOUT_GROUP: &str = "could not start the member: ";
-
-/// The text of a [`StartError::Group`] for the member with this configuration.
-fn failure_text(config: &ConsumerConfig, why: &str) -> String {
-    if config.has_group() { why.to_owned() } else { format!("{WITHOUT_GROUP}{why}") }
-}
-
-/// Displays a [`StartError::Group`].
-pub(super) fn describe_failure(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    if text.starts_with(WITHOUT_GROUP) {
-        f.write_str(text)
-    } else {
-        write!(f, "could not join the group: {text}")
-    }
-}
-
 /// The error for a start or a join that a shutdown has prevented.
 pub(crate) fn has_shut_down(config: &ConsumerConfig) -> StartError {
-    StartError::Group(failure_text(config, "the consumer system has shut down"))
+    JoinError::Group("the consumer system has shut down".to_owned()).for_member(config).into()
 }
 
 /// Begins to wait for the first join. The reply also shows that the children exist, which a handle relies on.
@@ -79,10 +71,7 @@ impl Handler<WatchJoin> for ConsumerSystem {
 impl ConsumerSystem {
     /// Publishes the result of the first join, and shuts the member down if that has failed.
     fn end_first_join(&self, joined: Result<(), JoinError>, ctx: &mut Context<Self>) {
-        let joined = match joined {
-            Err(JoinError::Group(why)) => Err(JoinError::Group(failure_text(&self.parts.config, &why))),
-            joined => joined,
-        };
+        let joined = joined.map_err(|error| error.for_member(&self.parts.config));
 
         let life = self.stop_guard.life();
         match &joined {
@@ -96,7 +85,7 @@ impl ConsumerSystem {
                 let error = StartError::from(error.clone());
                 // a caller that waits for the join receives the error instead
                 if life.joined.receiver_count() == 0 {
-                    tracing::error!(target: log_target::FIRST_JOIN, %error, "the member could not start");
+                    tracing::error!(%error, "the member could not start");
                 }
 
                 life.add_to_outcome(error.to_string());
@@ -133,7 +122,6 @@ async fn join_through_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), 
         };
 
         tracing::error!(
-            target: log_target::FIRST_JOIN,
             why,
             "the member has reached no server yet, and keeps trying; check the address and the network"
         );
@@ -233,8 +221,9 @@ impl ConsumerHandle {
     /// timeout. It learns the id after one round trip, or on brokers before 2.2 when the join completes.
     ///
     /// # Errors
-    /// Returns the error that `start` would have returned, or [`StartError::Group`] if the member was shut
-    /// down before it joined. Either way, the member has ended.
+    /// Returns the error that `start` would have returned, or [`StartError::Group`] or
+    /// [`StartError::WithoutGroup`] if the member was shut down before it joined. Either way, the member has
+    /// ended.
     pub async fn joined(&self) -> Result<(), StartError> {
         // while this receiver exists, `join_through_outages` returns an outage instead of retrying
         let _waiting_caller = self.life.awaited.subscribe();

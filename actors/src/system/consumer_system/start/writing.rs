@@ -12,7 +12,6 @@ use crate::base::random;
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 use crate::clients::brokers::ClusterClient;
-use crate::data::traces::Conventions;
 use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
 use crate::system::consumer_system::children::{LETTERS, WRITER};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, StartError};
@@ -68,7 +67,7 @@ impl Writing {
         }
 
         let has_letters = !letter_topics.is_empty() || !delays.is_empty();
-        // a member with dead letters keeps the name of earlier releases, because it is a metric label
+        // the manual shows both names as labels of metrics
         let name = if letter_topics.is_empty() { WRITER } else { LETTERS };
         let is_needed = has_letters || output.is_some() || config.exactly_once;
 
@@ -101,13 +100,7 @@ impl Writing {
 
         let collector = Collector::new(writer, config.output_linger, config.output_max_bytes as usize);
         let buffer = Buffer::new(direct, Limits::AWAITED);
-        Output::new(
-            collector,
-            buffer,
-            config.output_record_max_bytes as usize,
-            config.exactly_once,
-            Conventions::of(config),
-        )
+        Output::new(collector, buffer, config.output_record_max_bytes as usize, config.exactly_once)
     }
 
     pub(crate) fn stop(&self) {

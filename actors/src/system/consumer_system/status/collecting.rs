@@ -37,19 +37,8 @@ use crate::services::dead_letters;
 use crate::services::topic_metadata;
 use crate::services::topic_metadata::TopicMetadataStatus;
 use crate::system::consumer_system::monitor::Monitor;
-use crate::system::consumer_system::{
-    ConsumerSystem, GetStatus, GroupMembership, Metrics, Parts, Status, children,
-};
+use crate::system::consumer_system::{ConsumerSystem, GetStatus, GroupMembership, Parts, Status, children};
 use crate::system::group_view;
-
-impl Handler<Metrics> for ConsumerSystem {
-    type Result = ResponseFuture<StatusSnapshot>;
-
-    fn handle(&mut self, _: Metrics, ctx: &mut Self::Context) -> Self::Result {
-        let status = self.handle(GetStatus, ctx);
-        Box::pin(async { status.await.snapshot })
-    }
-}
 
 impl Handler<GetStatus> for ConsumerSystem {
     type Result = ResponseFuture<Status>;

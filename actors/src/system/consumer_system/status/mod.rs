@@ -2,8 +2,6 @@
 //!
 //! It is collected from the actors' replies, the registry and the `Monitor`. Health, the advice, the
 //! snapshot's reports and the dashboard's states follow from each fault's `FaultKind`, and not from its text.
-//! The exception is `health::snapshot`, which infers the kinds of a released snapshot that arrives without
-//! its faults.
 
 pub(super) mod collecting;
 mod partitions;

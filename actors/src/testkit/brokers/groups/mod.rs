@@ -180,6 +180,7 @@ impl MemoryBrokers {
 
     /// Sets the session timeout and the heartbeat interval of KIP-848 groups. The defaults are 45 and 5
     /// seconds.
+    #[doc(hidden)]
     pub fn set_consumer_session(&self, timeout: Duration, heartbeat_interval: Duration) {
         let mut state = self.state();
         let groups = state.coordinator.groups();

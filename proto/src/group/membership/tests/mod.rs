@@ -182,16 +182,16 @@ impl Story {
 
     fn main(&mut self, response: impl Into<Response>) -> String {
         let (coordinator, response) = (self.broker.into(), response.into());
-        self.step(Input::Answered { lane: Track::Main, coordinator, response })
+        self.step(Input::Answered { track: Track::Main, coordinator, response })
     }
 
     fn beat(&mut self, response: impl Into<Response>) -> String {
         let (coordinator, response) = (self.broker.into(), response.into());
-        self.step(Input::Answered { lane: Track::Heartbeat, coordinator, response })
+        self.step(Input::Answered { track: Track::Heartbeat, coordinator, response })
     }
 
     fn fail(&mut self, track: Track) -> String {
-        self.step(Input::Failed { lane: track, why: "timeout".to_owned(), is_urgent: false })
+        self.step(Input::Failed { track, why: "timeout".to_owned(), is_urgent: false })
     }
 
     fn commit(&mut self, generation: i32, error: ErrorCode) -> String {

@@ -1,7 +1,7 @@
 //! The `ChecksumMessageFormatter` of Kafka 1.1 and earlier.
 
 use kafka_troupe::Record;
-use kafka_troupe::proto::kafka::records::message_checksum;
+use kafka_troupe_proto::kafka::records::message_checksum;
 
 use super::layout::Layout;
 

@@ -1,8 +1,8 @@
 //! The properties of Kafka's formatters.
 
-use kafka_troupe::actors::schema_registry::console::Indexing;
 use kafka_troupe::schema_registry::IndexCounting;
 use kafka_troupe::{Record, TimestampType};
+use kafka_troupe_actors::schema_registry::console::Indexing;
 
 use crate::consume::decoder::Decoder;
 

@@ -10,8 +10,8 @@ mod offsets_json;
 use std::sync::Arc;
 
 use kafka_troupe::Record;
-use kafka_troupe::proto::kafka::offsets_topic::{OFFSETS_TOPIC, OffsetsFormatter, OffsetsRecord, decode};
 use kafka_troupe::schema_registry::Registry;
+use kafka_troupe_proto::kafka::offsets_topic::{OFFSETS_TOPIC, OffsetsFormatter, OffsetsRecord, decode};
 
 use super::args::Args;
 use super::decoder::{Decoder, Registered, Undecoded};

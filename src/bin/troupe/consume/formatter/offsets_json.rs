@@ -4,7 +4,7 @@
 //! `version`, as in 3.9; Kafka 4.x prints it as `type`.
 
 use kafka_troupe::Record;
-use kafka_troupe::proto::kafka::offsets_topic::{
+use kafka_troupe_proto::kafka::offsets_topic::{
     CommittedOffset, GroupMember, GroupMetadata, OffsetsRecord, RecordValue, decode,
 };
 use serde::Serialize;

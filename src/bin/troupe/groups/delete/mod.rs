@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use futures_util::future::try_join4;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use kafka_troupe::admin::{AdminError, KafkaAdmin, ZooKeeperAdmin};
-use kafka_troupe::proto::zk::paths::GroupPaths;
+use kafka_troupe_proto::zk::paths::GroupPaths;
 use serde::Serialize;
 
 use super::places::Places;

@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
-use kafka_troupe::proto::schemas::group::PartitionProblem;
-use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition};
+use kafka_troupe_proto::schemas::group::PartitionProblem;
+use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition};
 
 use super::super::snapshot::{Snapshot, hidden_members, non_empty};
 use super::super::{Coordination, zookeeper_state};

@@ -1,7 +1,7 @@
 //! A group as `kafka-consumer-groups.sh --describe` and `ConsumerOffsetChecker` print it.
 
-use kafka_troupe::actors::fetcher_manager::BrokerAddress;
 use kafka_troupe::admin::KafkaAdmin;
+use kafka_troupe_actors::fetcher_manager::BrokerAddress;
 
 use super::rows::PartitionRow;
 use super::{Coordination, Described, View};

@@ -1,5 +1,5 @@
-use kafka_troupe::GroupView;
-use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition};
+use kafka_troupe::status::GroupView;
+use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition};
 use serde_json::{Value, json};
 
 use super::rows::PartitionRow;

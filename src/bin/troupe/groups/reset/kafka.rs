@@ -2,8 +2,8 @@
 //! group.
 
 use kafka_troupe::admin::{KafkaAdmin, KafkaGroup};
-use kafka_troupe::proto::group::reset::StoredOffsets;
-use kafka_troupe::proto::group::start::Stamp;
+use kafka_troupe_proto::group::reset::StoredOffsets;
+use kafka_troupe_proto::group::start::Stamp;
 
 use super::plan::{Found, Plan, Written};
 use crate::dead_letters::commits_of_reset;

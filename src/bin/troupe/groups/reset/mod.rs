@@ -16,7 +16,7 @@ use std::io::{self, Write};
 
 use futures_util::stream::{self, StreamExt};
 use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
-use kafka_troupe::proto::group::reset::file::ResetRow;
+use kafka_troupe_proto::group::reset::file::ResetRow;
 
 use super::AT_A_TIME;
 use crate::exit::{self, Failure, Outcome, finish};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_troupe::admin::{KafkaAdmin, LogOffsets};
-use kafka_troupe::proto::TopicPartition;
-use kafka_troupe::proto::group::reset::{LogRange, PlannedOffset, ResetTarget, StoredOffsets};
-use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::reset::{LogRange, PlannedOffset, ResetTarget, StoredOffsets};
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 
 use super::target::Target;
 use crate::offset_row::OffsetRow;

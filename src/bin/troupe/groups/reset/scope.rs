@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kafka_troupe::admin::KafkaAdmin;
-use kafka_troupe::proto::TopicPartition;
+use kafka_troupe_proto::TopicPartition;
 
 use super::plan::Found;
 use super::target::Target;
@@ -133,7 +133,7 @@ fn parse_topic(text: &str) -> Result<NamedTopic, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use kafka_troupe::proto::group::reset::ResetTarget;
+    use kafka_troupe_proto::group::reset::ResetTarget;
 
     use super::*;
 

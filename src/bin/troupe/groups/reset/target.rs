@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kafka_troupe::files::FileKind;
-use kafka_troupe::proto::TopicPartition;
-use kafka_troupe::proto::config::parse_duration;
-use kafka_troupe::proto::group::reset::ResetTarget;
-use kafka_troupe::proto::group::reset::file::{self, ResetRow};
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::parse_duration;
+use kafka_troupe_proto::group::reset::ResetTarget;
+use kafka_troupe_proto::group::reset::file::{self, ResetRow};
 
 use crate::exit::Failure;
 use crate::{input_file, time};

@@ -7,10 +7,10 @@
 //! A group that has moved to the brokers is reset in Kafka only. That suffices even if it still has bridges,
 //! because they prefer an offset that a reset has set in Kafka to the one in ZooKeeper.
 
-use kafka_troupe::actors::zk_session::ZkError;
 use kafka_troupe::admin::{AdminError, KafkaAdmin, OffsetNode, ZooKeeperAdmin};
-use kafka_troupe::proto::group::bridge::TAG;
-use kafka_troupe::proto::group::reset::Stores;
+use kafka_troupe_actors::zk_session::ZkError;
+use kafka_troupe_proto::group::bridge::TAG;
+use kafka_troupe_proto::group::reset::Stores;
 
 use super::plan::{Found, Plan, Written};
 use crate::exit::Failure;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition};
-use kafka_troupe::proto::schemas::group::{PartitionProblem, per_second};
+use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition};
+use kafka_troupe_proto::schemas::group::{PartitionProblem, per_second};
 use serde::Serialize;
 
 use super::super::snapshot::{Snapshot, non_empty};

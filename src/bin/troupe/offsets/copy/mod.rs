@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroup, OffsetNode, ZooKeeperAdmin};
-use kafka_troupe::proto::TopicPartition;
-use kafka_troupe::proto::group::offsets_copy::{Copying, Step};
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::offsets_copy::{Copying, Step};
 
 use crate::exit::{Failure, Outcome, is_answer};
 use crate::groups::describe_if_exists;

@@ -1,6 +1,6 @@
 use std::cell::RefCell;
 
-use kafka_troupe::actors::zk_session::{ZkCall, ZkError};
+use kafka_troupe_actors::zk_session::{ZkCall, ZkError};
 
 use super::*;
 

@@ -8,10 +8,10 @@ use std::num::NonZeroU32;
 use std::str::FromStr;
 
 use kafka_troupe::admin::StartAt;
-use kafka_troupe::proto::kafka::offsets_topic::{
+use kafka_troupe::{Record, TopicPartition};
+use kafka_troupe_proto::kafka::offsets_topic::{
     OFFSETS_TOPIC, OffsetsFormatter, OffsetsRecord, decode, partition_for_group,
 };
-use kafka_troupe::{Record, TopicPartition};
 
 use crate::exit::{Answer, Failure, Outcome};
 use crate::output::Output;

@@ -1,7 +1,7 @@
 //! The JSON form of a record of `__consumer_offsets`.
 
 use kafka_troupe::Record;
-use kafka_troupe::proto::kafka::offsets_topic::{
+use kafka_troupe_proto::kafka::offsets_topic::{
     CommittedOffset, ConsumerAssignment, GroupMember, GroupMetadata, OffsetsRecord, RecordValue,
 };
 use serde::Serialize;

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use kafka_troupe::Outgoing;
-use kafka_troupe::proto::config::nearest;
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe_proto::config::nearest;
 
 use super::encoding::Encoding;
 use super::lines::find;

@@ -4,10 +4,10 @@ mod file;
 
 use std::error::Error;
 
-use kafka_troupe::Protobuf;
-use kafka_troupe::actors::schema_registry::console::{Indexing, MessagePrinter};
+use kafka_troupe::decoder::Protobuf;
 use kafka_troupe::schema_registry::{IndexCounting, Registry};
 use kafka_troupe::testkit::MemoryRegistry;
+use kafka_troupe_actors::schema_registry::console::{Indexing, MessagePrinter};
 use prost::encoding;
 use serde_json::{Value, json};
 

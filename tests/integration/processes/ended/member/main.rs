@@ -14,10 +14,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
-use kafka_troupe::{
-    ConsumerConfig, ConsumerConfigBuilder, ConsumerHandle, ConsumerSystem, HandlerResult, Record, StartError,
-};
+use kafka_troupe::config::ConsumerConfigBuilder;
+use kafka_troupe::error::StartError;
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, Subscription};
+use kafka_troupe_actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
 
@@ -44,11 +44,12 @@ impl Told {
         let builder = ConsumerSystem::builder(self.config(name));
         let (told, application) = (self.clone(), System::try_current().map(|system| system.id()));
         let worker = move || Worker { told: told.clone(), application };
-        builder.handle(self.topic.clone(), 1, worker).start().await
+        builder.subscription(Subscription::topic(self.topic.clone()).handle(worker)).start().await
     }
 
     async fn start_pulling(&self, name: &str) -> ConsumerHandle {
-        let builder = ConsumerSystem::builder(self.config(name)).pull(self.topic.clone(), 1);
+        let builder = ConsumerSystem::builder(self.config(name))
+            .subscription(Subscription::topic(self.topic.clone()).pull());
         builder.start().await.expect("it starts")
     }
 

@@ -156,7 +156,9 @@ pub async fn members_in_turn(told: Told, count: usize) {
         };
 
         let loading = Arc::clone(&pool);
-        let builder = builder(&told).stream_runtime(&runtime).handle(told.topic.clone(), 2, actor);
+        let builder = builder(&told)
+            .stream_runtime(&runtime)
+            .subscription(Subscription::topic(told.topic.clone()).streams(2).handle(actor));
         let builder = builder.on_assigned(async move |_| loading.acquire().await.query().await);
         let member = builder.start().await.expect("it starts");
 

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use kafka_troupe::{Outgoing, Producer};
+use kafka_troupe::producer::{Outgoing, Producer};
 
 use super::Told;
 

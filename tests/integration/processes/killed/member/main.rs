@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use commits::Commits;
-use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Subscription};
+use kafka_troupe_actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 use troupe_killed::journal::Journal;

@@ -50,7 +50,7 @@ pub fn add(run: &Run, scene: &Arc<Scene>) {
         }
         actix::spawn(operator::watch(process, member));
 
-        Ok::<_, kafka_troupe::StartError>(())
+        Ok::<_, kafka_troupe::error::StartError>(())
     });
 }
 

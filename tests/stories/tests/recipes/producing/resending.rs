@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use kafka_troupe::Subscription;
-use kafka_troupe::actors::testkit::Fate;
 use kafka_troupe::producer::Outgoing;
-use kafka_troupe::proto::kafka::frame::ApiKey;
-use kafka_troupe::testkit::{Run, Simulation, TestCluster};
+use kafka_troupe::testkit::{Fate, Run, Simulation, TestCluster};
+use kafka_troupe_proto::kafka::frame::ApiKey;
 use troupe_stories::{Store, number};
 use troupe_ways::Group;
 

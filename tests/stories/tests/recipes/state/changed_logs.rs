@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe::proto::TopicId;
 use kafka_troupe::testkit::{Fault, Run, Simulation};
 use kafka_troupe::{Flush, HandlerResult, PartitionClaim, Record, Subscription};
+use kafka_troupe_proto::TopicId;
 use troupe_stories::{Connection, number};
 use troupe_ways::Group;
 

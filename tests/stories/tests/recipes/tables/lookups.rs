@@ -1,8 +1,7 @@
 //! tables.md, "Tables": a handler that stores each order that has a price.
 
 use kafka_troupe::decoder::{Json, Utf8};
-use kafka_troupe::proto::kafka::error_code::ErrorCode;
-use kafka_troupe::testkit::{Run, TestRecord};
+use kafka_troupe::testkit::{ErrorCode, Run, TestRecord};
 use kafka_troupe::{HandlerResult, Record, Subscription, Table};
 use troupe_stories::Connection;
 use troupe_ways::Group;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kafka_troupe::proto::kafka::records::NewRecord;
 use kafka_troupe::testkit::{Run, TestCluster};
 use kafka_troupe::{Builder, Record, Subscription, TopicPartition};
+use kafka_troupe_proto::kafka::records::NewRecord;
 use troupe_stories::{Connection, number};
 use troupe_ways::Group;
 

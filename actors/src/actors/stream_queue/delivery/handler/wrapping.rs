@@ -35,7 +35,7 @@ fn call_in_span<M: Spanned + Called>(handler: &mut dyn Call<M>, message: M, hand
     }
 
     let span = message.span();
-    let running = describe(&span, &message, &handling.group, handling.conventions);
+    let running = describe(&span, &message, &handling.group);
     let call = ObservedCall::begin(|| message.ids());
 
     match span.in_scope(|| call.in_scope(|| call_in_isolation(handler, message, handling))) {

@@ -21,7 +21,6 @@ use crate::actors::stream_queue::delivery::sequential::callee::ChunkCallee;
 use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::{Flush, Mode, PartitionClaim};
 use crate::base::failure_log::log_failure;
-use crate::base::log_target;
 use crate::base::occupancy::Stay;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerResult, Record};
@@ -280,7 +279,6 @@ impl PartitionDriver {
             let why = format!("the flush failed: {error:#}");
             let message = "the partition's actor is dropped, and its uncommitted records will be redelivered";
             log_failure!(
-                target: log_target::HOSTED,
                 self.host.driver.handling().log,
                 error,
                 message,

@@ -33,7 +33,6 @@ use crate::data::observed::{self, Delivery};
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Undecoded};
 use crate::data::record::{ConsumeError, Record, RecordId};
-use crate::data::traces::Conventions;
 use seeking::StreamSeek;
 
 /// How long a stream waits before it asks a restarting queue again.
@@ -85,7 +84,6 @@ pub struct KafkaStream {
     pub(crate) has_backlog: bool,
     /// Where the stream asks its member for a seek. `None` without a member.
     seeks: Option<Inbox<StreamSeek>>,
-    conventions: Conventions,
     ended: bool,
 }
 
@@ -108,23 +106,12 @@ impl KafkaStream {
             timeout,
             has_backlog: false,
             seeks: None,
-            conventions: Conventions::default(),
             ended: false,
         }
     }
 
-    /// Creates a stream that reads from a standalone queue, without a member.
-    #[cfg_attr(not(semver_checks), doc(hidden))]
-    pub fn of(queue: Slot<StreamQueue>, options: ReadOptions) -> Self {
-        Self::new(queue, options, Tally::default(), None)
-    }
-
     pub(crate) fn seeking_through(self, member: Inbox<StreamSeek>) -> Self {
         Self { seeks: Some(member), ..self }
-    }
-
-    pub(crate) fn following(self, conventions: Conventions) -> Self {
-        Self { conventions, ..self }
     }
 
     /// Makes the stream's records wait for explicit acknowledgements, which `open` counts.
@@ -164,7 +151,7 @@ impl KafkaStream {
     pub(crate) fn hand_out_record<T>(&mut self, record: &Record<T>) {
         self.hand_out(|| [record.offset()]);
 
-        if pulled_spans::is_wanted(self.conventions) {
+        if pulled_spans::is_wanted() {
             pulled_spans::record_received(record.undecoded());
         }
     }
@@ -332,7 +319,7 @@ impl KafkaStream {
         if let Ok(batch) = &item {
             self.hand_out(|| batch.records().map(|record| record.offset()));
 
-            if pulled_spans::is_wanted(self.conventions) {
+            if pulled_spans::is_wanted() {
                 pulled_spans::batch_received(batch);
             }
         }
@@ -354,7 +341,7 @@ impl KafkaStream {
         self.commit_tally.add();
 
         // Only `hand_out_record` tells a simulation of a record, and gives it a span.
-        if observed::is_wanted() || pulled_spans::is_wanted(self.conventions) {
+        if observed::is_wanted() || pulled_spans::is_wanted() {
             return None;
         }
         reader.next_usual()

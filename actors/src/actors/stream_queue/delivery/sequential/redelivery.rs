@@ -16,7 +16,6 @@ use crate::actors::stream_queue::failure::policy::FailureOutcome;
 use crate::actors::stream_queue::shared_actor::blame::{Blame, CallView, EndSeen, INTERRUPTED};
 use crate::actors::stream_queue::shared_actor::suspects::CalledRecord;
 use crate::base::failure_log::log_failure;
-use crate::base::log_target;
 use crate::data::record::{Detached, HandlerError};
 
 impl Driver {
@@ -119,7 +118,6 @@ impl Driver {
         let message =
             "a call has failed after it had settled deferred records; recreating the partition's actor";
         log_failure!(
-            target: log_target::SEQUENTIAL_FAILED,
             self.handling.log,
             warn,
             message,

@@ -24,7 +24,6 @@ use super::stuck::is_with_handler;
 use super::{Ctx, Monitor};
 use crate::actors::stream_queue::Mode;
 use crate::base::clock;
-use crate::base::log_target;
 use crate::base::sync::lock;
 use crate::clients::brokers::RETRY_QUIET_PERIOD;
 use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
@@ -465,7 +464,6 @@ impl Settling {
         // `is_new_cause` drops a warning whose cause was seen lately
         if needs_warning && parts.brokers.is_new_cause("settling", why, RETRY_QUIET_PERIOD) {
             tracing::warn!(
-                target: log_target::SETTLING,
                 %partition,
                 offset = sample.settled,
                 lag = claim.lag(),

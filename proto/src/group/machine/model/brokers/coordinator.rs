@@ -87,7 +87,7 @@ impl World {
         if let Some(call) =
             self.members[name].calls[track as usize].as_mut().filter(|it| it.progress == Progress::Waiting)
         {
-            call.progress = Progress::Answered(Input::Answered { lane: track, coordinator, response });
+            call.progress = Progress::Answered(Input::Answered { track, coordinator, response });
             call.arrives = self.now + call.response_delay;
         }
     }
@@ -97,8 +97,7 @@ impl World {
         if let Some(call) =
             self.members[name].calls[track as usize].as_mut().filter(|it| it.progress == Progress::Waiting)
         {
-            call.progress =
-                Progress::Answered(Input::Failed { lane: track, why: String::new(), is_urgent: false });
+            call.progress = Progress::Answered(Input::Failed { track, why: String::new(), is_urgent: false });
         }
     }
 

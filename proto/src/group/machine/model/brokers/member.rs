@@ -176,7 +176,7 @@ impl World {
         let mut events = Vec::new();
         for effect in member.membership.step(now, input) {
             match effect {
-                Effect::Send { lane: track, request, timeout } => {
+                Effect::Send { track, request, timeout } => {
                     // the margin of a JoinGroup's timeout is scaled down like all other times
                     let deadline = now + timeout.min(REBALANCE + 2 * TICK);
                     let call =
@@ -274,11 +274,7 @@ impl World {
                 self.execute(scenario, name, track, request);
             }
             Progress::Answered(input) if call.arrives <= now => self.input(scenario, name, input),
-            _ => self.input(
-                scenario,
-                name,
-                Input::Failed { lane: track, why: String::new(), is_urgent: false },
-            ),
+            _ => self.input(scenario, name, Input::Failed { track, why: String::new(), is_urgent: false }),
         }
     }
 

@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use kafka_troupe::actors::schema_registry::console::{
+use kafka_troupe::Record;
+use kafka_troupe::avro::{Avro, Generic};
+use kafka_troupe::decoder::{Decoder as _, json_payload};
+use kafka_troupe::schema_registry::Registry;
+use kafka_troupe_actors::schema_registry::console::{
     Format, FormatDetector, Indexing, MessagePrinter, avro_decoder,
 };
-use kafka_troupe::avro::{Avro, Generic};
-use kafka_troupe::decoder::json_payload;
-use kafka_troupe::schema_registry::Registry;
-use kafka_troupe::{Decoder as _, Record};
 
 use super::{Undecoded, compact_json};
 

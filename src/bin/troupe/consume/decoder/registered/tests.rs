@@ -1,8 +1,8 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
-use kafka_troupe::actors::schema_registry::console::parse_file;
 use kafka_troupe::decoder::NotReady;
 use kafka_troupe::schema_registry::IndexCounting;
 use kafka_troupe::testkit::{MemoryRegistry, TestRecord, run};
+use kafka_troupe_actors::schema_registry::console::parse_file;
 use prost::Message;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use kafka_troupe::proto::schemas::group::v1::GroupPartition;
+use kafka_troupe_proto::schemas::group::v1::GroupPartition;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use serde::Serialize;
 

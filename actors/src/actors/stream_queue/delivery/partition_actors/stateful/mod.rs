@@ -33,7 +33,6 @@ use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::parts::DriverParts;
 use crate::actors::stream_queue::turns::turn::OwnTurns;
 use crate::base::failure_log::log_failure;
-use crate::base::log_target;
 use crate::base::occupancy::Stay;
 use crate::data::record::HandlerResult;
 use crate::data::registry::{Gate, HaltReason, OwnedPartition, Round, TopicRegistry};
@@ -153,7 +152,6 @@ impl StateDriver {
         if self.session.has_entries() {
             let partition = &self.host.claim.topic_partition;
             tracing::warn!(
-                target: log_target::STATEFUL,
                 %partition,
                 offset = self.host.claim.positions.acked(),
                 "the offset was reset; the partition keeps its durable state"
@@ -176,7 +174,6 @@ impl StateDriver {
 
         let partition = &claim.topic_partition;
         tracing::info!(
-            target: log_target::STATEFUL,
             %partition,
             "the partition continues, because its write fits now"
         );
@@ -349,7 +346,6 @@ impl StateDriver {
         let partition = &self.host.claim.topic_partition;
         let why = format!("{timer}: {error:#}");
         log_failure!(
-            target: log_target::STATEFUL,
             self.host.driver.handling().log,
             warn,
             "a timer has failed; retrying",
@@ -407,7 +403,6 @@ impl StateDriver {
     fn stop(&mut self, why: &str) {
         let partition = &self.host.claim.topic_partition;
         tracing::error!(
-            target: log_target::STATEFUL,
             %partition,
             why,
             "the partition is stopped, because its state cannot be used"

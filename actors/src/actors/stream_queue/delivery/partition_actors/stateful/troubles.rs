@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::base::log_target;
 use crate::base::retry::backoff;
 use crate::data::registry::{FailingTimer, OwnedPartition};
 use crate::services::state::{Session, Timer};
@@ -78,7 +77,6 @@ impl Troubles {
         self.chain = None;
 
         tracing::warn!(
-            target: log_target::STATEFUL_TIMERS,
             partition = %self.claim.topic_partition,
             why = skipped.report.why,
             "the timer is skipped by the application or an operator"

@@ -1,4 +1,4 @@
-//! Release 0.1.1 used the mappings of `apache-avro`, so the library judges what its programs can rely on.
+//! Other Rust programs read and write the same topics with `apache-avro`, so that library judges their data.
 
 use std::net::Ipv4Addr;
 
@@ -10,7 +10,7 @@ use super::*;
 
 /// Checks that the library and Troupe write the same data, and that Troupe reads it back.
 #[track_caller]
-fn as_released<T: Serialize + DeserializeOwned + Debug + PartialEq>(schema: &str, value: T) {
+fn like_the_library<T: Serialize + DeserializeOwned + Debug + PartialEq>(schema: &str, value: T) {
     let parsed = apache_avro::Schema::parse_str(&quoted(schema)).unwrap();
     let library = |is_readable| {
         let (writer, mut out) =
@@ -23,7 +23,7 @@ fn as_released<T: Serialize + DeserializeOwned + Debug + PartialEq>(schema: &str
 
 /// Checks that Troupe reads what the library reads through a generic value.
 #[track_caller]
-fn read_as_released<T: DeserializeOwned + Debug + PartialEq>(schema: &str, hex: &str) {
+fn read_like_the_library<T: DeserializeOwned + Debug + PartialEq>(schema: &str, hex: &str) {
     let parsed = apache_avro::Schema::parse_str(&quoted(schema)).unwrap();
     let value =
         GenericDatumReader::builder(&parsed).build().unwrap().read_value(&mut &bytes(hex)[..]).unwrap();
@@ -36,7 +36,7 @@ struct Card {
 }
 
 #[test]
-fn variants_without_a_matching_name_keep_their_position() {
+fn variants_without_a_matching_name_are_matched_by_position() {
     #[derive(Debug, Deserialize, Serialize, PartialEq)]
     enum Colour {
         Red,
@@ -58,11 +58,11 @@ fn variants_without_a_matching_name_keep_their_position() {
     let schema = format!("['null','long','string',{card},{}]", record("Cash", ""));
     use Payment::{Cash, Cents, Plastic, Text, Unpaid};
     for payment in [Unpaid, Cents(1), Text("Cash".into()), Plastic(Card { n: Some(1) }), Cash] {
-        as_released(&schema, payment);
+        like_the_library(&schema, payment);
     }
-    as_released("['null','string']", Maybe::<String>::Nothing);
-    as_released("['null','string']", Maybe::Just("Nothing".to_owned()));
-    as_released("['null',{'type':'enum','name':'C','symbols':['Red']}]", Maybe::Just(Colour::Red));
+    like_the_library("['null','string']", Maybe::<String>::Nothing);
+    like_the_library("['null','string']", Maybe::Just("Nothing".to_owned()));
+    like_the_library("['null',{'type':'enum','name':'C','symbols':['Red']}]", Maybe::Just(Colour::Red));
 }
 
 #[test]
@@ -77,28 +77,28 @@ fn the_schemas_that_the_library_derives_keep_their_types() {
         Square(i32, i32),
     }
     let fixed = |name, size| format!("{{'type':'fixed','name':'org.apache.avro.rust.{name}','size':{size}}}");
-    as_released(&record("Unit", ""), Unit);
-    as_released(
+    like_the_library(&record("Unit", ""), Unit);
+    like_the_library(
         &record("Newtype", &format!("{{'name':'field_0','type':{}}}", fixed("u64", 8))),
         Newtype(u64::MAX),
     );
-    as_released(&format!("['long',{}]", fixed("i128", 16)), -2_i128);
-    as_released(&fixed("u128", 16), 2_u128);
-    as_released("'int'", (1,));
-    as_released("{'type':'array','items':'int'}", (vec![1],));
+    like_the_library(&format!("['long',{}]", fixed("i128", 16)), -2_i128);
+    like_the_library(&fixed("u128", 16), 2_u128);
+    like_the_library("'int'", (1,));
+    like_the_library("{'type':'array','items':'int'}", (vec![1],));
     let ints =
         |count| (0..count).map(|n| format!("{{'name':'f{n}','type':'int'}}")).collect::<Vec<_>>().join(",");
-    as_released(&record("Octets", &ints(4)), Ipv4Addr::LOCALHOST);
-    as_released("'string'", Ipv4Addr::LOCALHOST);
+    like_the_library(&record("Octets", &ints(4)), Ipv4Addr::LOCALHOST);
+    like_the_library("'string'", Ipv4Addr::LOCALHOST);
     let circle =
         record("Circle", &ints(1)).replacen('{', "{'org.apache.avro.rust.union_of_records':true,", 1);
     for shape in [Shape::Circle(1), Shape::Square(1, 2)] {
-        as_released(&format!("[{circle},{}]", record("Square", &ints(2))), shape);
+        like_the_library(&format!("[{circle},{}]", record("Square", &ints(2))), shape);
     }
 }
 
 #[test]
-fn the_types_of_the_library_still_work() {
+fn the_types_of_the_library_work() {
     #[derive(Debug, Deserialize, Serialize, PartialEq)]
     struct All {
         #[serde(with = "apache_avro::serde::bytes")]
@@ -127,39 +127,38 @@ fn the_types_of_the_library_still_work() {
     let fields = fields.map(|(name, its)| format!("{{'name':'{name}','type':{its}}}")).join(",");
     let d = || Decimal::new([3]).unwrap();
     let all = || All { b: vec![1], f: [2], big: 7.into(), d: d(), u: Uuid::max(), t: [4; 12].into() };
-    as_released(&record("All", &fields), all());
-    as_released(&record("Other", &fields), Flat { all: all() });
+    like_the_library(&record("All", &fields), all());
+    like_the_library(&record("Other", &fields), Flat { all: all() });
 }
 
 #[test]
-fn what_was_read_through_a_generic_value_is_still_read() {
+fn what_the_library_reads_through_a_generic_value_is_read() {
     #[derive(Debug, Deserialize, PartialEq)]
     enum Tagged {
         A(i32),
         B,
     }
     let tagged = record("T", "{'name':'type','type':'string'},{'name':'value','type':['null','int']}");
-    read_as_released::<Vec<Tagged>>(
+    read_like_the_library::<Vec<Tagged>>(
         &format!("{{'type':'array','items':{tagged}}}"),
         "04 0242 00 0241 02 0e 00",
     );
-    read_as_released::<Vec<i32>>("['null',{'type':'array','items':'int'}]", "00");
-    read_as_released::<Card>(&format!("['null',{}]", record("C", "")), "00");
-    read_as_released::<f32>("'double'", "182d4454fb210940");
-    read_as_released::<f64>("'int'", "02");
-    read_as_released::<String>("['bytes']", "00 0261");
-    read_as_released::<String>("{'type':'enum','name':'E','symbols':['A']}", "00");
-    read_as_released::<char>("{'type':'fixed','name':'F','size':4}", "61000000");
+    read_like_the_library::<Vec<i32>>("['null',{'type':'array','items':'int'}]", "00");
+    read_like_the_library::<Card>(&format!("['null',{}]", record("C", "")), "00");
+    read_like_the_library::<f32>("'double'", "182d4454fb210940");
+    read_like_the_library::<f64>("'int'", "02");
+    read_like_the_library::<String>("['bytes']", "00 0261");
+    read_like_the_library::<String>("{'type':'enum','name':'E','symbols':['A']}", "00");
+    read_like_the_library::<char>("{'type':'fixed','name':'F','size':4}", "61000000");
 }
 
 #[test]
 fn a_float_reads_an_integer_rounded() {
     // 2^53 + 1 and 2^24 + 1, the first integers that these types do not hold
-    read_as_released::<f64>("'long'", "8280808080808020");
-    read_as_released::<f32>("'int'", "82808010");
+    read_like_the_library::<f64>("'long'", "8280808080808020");
+    read_like_the_library::<f32>("'int'", "82808010");
 }
 
-/// The library gave bytes to such a type, and release 0.1.2 gives text. A reader's schema chooses the bytes.
 #[test]
 fn a_type_that_accepts_any_value_gets_a_decimal_as_the_readers_schema_says() {
     #[derive(Debug, Deserialize, PartialEq)]

@@ -8,9 +8,6 @@ use actix::prelude::*;
 use kafka_troupe_proto::config::{ConsumerConfig, OffsetsStorage};
 use tokio::time::{Instant, timeout};
 
-use super::life::{Life, ShutdownOutcome};
-use super::status::collecting::DESCRIBE_TIMEOUT;
-use super::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::actors::coordinator;
 use crate::actors::fetcher_manager;
 use crate::actors::group_session;
@@ -21,6 +18,9 @@ use crate::actors::zk_session::SessionState;
 use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, Outbox, OwnedPartition};
 use crate::services::topic_metadata;
+use crate::system::consumer_system::life::{Life, ShutdownOutcome};
+use crate::system::consumer_system::status::collecting::DESCRIBE_TIMEOUT;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::system::group_view;
 
 /// The time for committing and releasing, on top of the drain timeout.
