@@ -42,7 +42,3 @@ pub use kafka_troupe_actors::decoder::Json;
 pub use kafka_troupe_actors::decoder::{
     AsValue, DecodeError, Decoder, Framed, NotReady, Protobuf, Undecoded, Utf8, WithSchema,
 };
-#[doc(hidden)]
-pub use kafka_troupe_actors::decoder::{
-    json_payload, protobuf_payload, protobuf_without_indexes, schema_id_of,
-};

@@ -140,7 +140,7 @@ impl Handler<Vanish> for ConsumerSystem {
 /// Makes all fetchers panic.
 #[derive(Message, Clone, Copy, Debug)]
 #[rtype(result = "()")]
-pub struct CrashFetchers;
+pub(crate) struct CrashFetchers;
 
 impl Handler<CrashFetchers> for FetcherManager {
     type Result = ();

@@ -67,7 +67,8 @@ pub use services::avro;
 #[cfg(feature = "state")]
 pub use services::state;
 pub use services::{admin, rebalance_listener};
-pub use system::{consumer_system, subscription};
+pub use system::consumer_system;
+pub(crate) use system::subscription;
 
 pub use broker_connection::{ConnectOptions, Transport};
 pub use consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, ShutdownOutcome, StartError};
@@ -76,7 +77,7 @@ pub use data::record::{
     TimestampType,
 };
 pub use dead_letters::{DeadLetterError, DeadLetterProblem};
-pub use decoder::{DecodeError, Decoder};
+pub use decoder::DecodeError;
 pub use fetcher_manager::BrokerAddress;
 pub use group_view::GroupViewError;
 pub use offset_committer::{CommitError, CommitOutcome, CommittedOffset, ToCommit};
@@ -92,7 +93,6 @@ pub use subscription::{Reply, ReplyStream, Subscription, on_runtime, on_runtime_
 pub use system::producer::{Producer, ProducerStatus};
 pub use system::stream_runtime::StreamRuntime;
 pub use system::table::{Table, TableBuilder, TableError, TableProblem};
-pub use topic_metadata::KnownTopic;
 
 #[doc(hidden)]
 pub use base::platform::{Signals, terminal};
@@ -102,11 +102,14 @@ pub use clients::http::dashboard::RemoteDashboard;
 
 // The actors and their parts, which tests start on their own.
 #[doc(hidden)]
-pub use {
-    actors::{broker_fetcher, coordinator, fetcher_manager, offset_committer, stream_queue, zk_session},
-    base::supervise,
-    clients::broker_connection,
-    data::{lease, registry},
-    services::{dead_letters, topic_metadata},
-    system::group_view,
-};
+pub use actors::{fetcher_manager, offset_committer, stream_queue, zk_session};
+#[doc(hidden)]
+pub use base::supervise;
+#[doc(hidden)]
+pub use clients::broker_connection;
+#[doc(hidden)]
+pub use data::{lease, registry};
+pub(crate) use services::dead_letters;
+#[doc(hidden)]
+pub use services::topic_metadata;
+pub(crate) use system::group_view;

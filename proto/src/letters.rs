@@ -156,13 +156,6 @@ fn is_original_header(header: &Header<'_>) -> bool {
     !is_of_failure(header.key)
 }
 
-/// The group in which a record of a retry topic has failed, unless that is `own` or unknown. Spring Kafka
-/// uses another group for each retry topic, so a record may name several. The result is `None` if any of them
-/// is `own`.
-pub fn other_group<'a>(headers: impl Iterator<Item = Header<'a>>, own: &str) -> Option<String> {
-    group_other_than(headers, &[own])
-}
-
 /// Like [`other_group`], for a group that has had several names.
 #[doc(hidden)]
 pub fn group_other_than<'a>(headers: impl Iterator<Item = Header<'a>>, own_names: &[&str]) -> Option<String> {

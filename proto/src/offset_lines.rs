@@ -13,11 +13,11 @@ use crate::input::{self, HAS_NUL, excerpt};
 #[non_exhaustive]
 pub struct LineError {
     /// The line, from 1.
-    pub number: usize,
+    pub(crate) number: usize,
     /// The text of the line, shortened if it is long.
-    pub text: String,
+    pub(crate) text: String,
     /// Why the line is invalid or skipped.
-    pub why: String,
+    pub(crate) why: String,
 }
 
 /// The invalid lines of a file, one per line of the message. Reading stops at the twentieth.
@@ -47,7 +47,7 @@ const MAX_LINE: usize = 64 << 10;
 
 impl LineErrors {
     /// Iterates over the errors in file order. There is at least one.
-    pub fn iter(&self) -> std::slice::Iter<'_, LineError> {
+    pub(crate) fn iter(&self) -> std::slice::Iter<'_, LineError> {
         self.0.iter()
     }
 }

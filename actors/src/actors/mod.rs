@@ -1,7 +1,7 @@
 //! The actors of a member. `fetcher_manager` starts the broker fetchers and assigns partitions to them.
 
-pub mod broker_fetcher;
-pub mod coordinator;
+pub(crate) mod broker_fetcher;
+pub(crate) mod coordinator;
 pub mod fetcher_manager;
 pub(crate) mod group_session;
 pub mod offset_committer;

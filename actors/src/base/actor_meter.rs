@@ -101,24 +101,6 @@ impl Counter {
     }
 }
 
-/// The messages of an actor that a program can also start by itself, outside a member.
-///
-/// Such an actor has no meter, and its messages arrive without the envelope that counts them. Its handlers
-/// count them here.
-#[derive(Debug, Default)]
-pub(crate) struct HandledMessages(u64);
-
-impl HandledMessages {
-    pub(crate) fn count(&mut self) {
-        self.0 += 1;
-    }
-
-    /// The count of the running actor's meter, or outside a member that of its handlers.
-    pub(crate) fn total(&self) -> u64 {
-        CURRENT.try_with(ActorMeter::messages).unwrap_or(self.0)
-    }
-}
-
 /// Counts for an actor of the application, over all its streams.
 #[derive(Default)]
 pub(crate) struct SharedMeter {

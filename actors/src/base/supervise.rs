@@ -20,9 +20,9 @@ use crate::base::mailbox::{Address, Outlet};
 #[rtype(result = "()")]
 pub struct ChildExited {
     /// The name that the parent gave the child.
-    pub child: String,
+    pub(crate) child: String,
     /// The child's instance number, so that a late notice is not attributed to its replacement.
-    pub life: u64,
+    pub(crate) life: u64,
 }
 
 /// Sends [`ChildExited`] to the parent when dropped, unless it was dismissed. `thread::panicking()` cannot
@@ -44,7 +44,7 @@ impl ExitGuard {
 
     /// Marks the exit as intended. Do not call this in `Actor::stopped`, which actix also calls after a
     /// panic.
-    pub fn dismiss(&mut self) {
+    pub(crate) fn dismiss(&mut self) {
         self.notice = None;
     }
 }
@@ -59,11 +59,11 @@ impl Drop for ExitGuard {
 
 /// Limits a child to 10 restarts in 60 s. The delay starts at 100 ms and doubles up to 5 s.
 #[derive(Default)]
-pub struct RestartBudget {
+pub(crate) struct RestartBudget {
     /// The times of the restarts in the current window, oldest first.
     recent: VecDeque<Instant>,
     /// The total number of restarts.
-    pub restarts: u64,
+    pub(crate) restarts: u64,
 }
 
 impl RestartBudget {
@@ -73,7 +73,7 @@ impl RestartBudget {
     const MAX_DELAY: Duration = Duration::from_secs(5);
 
     /// Counts a restart and returns its delay, or `None` if the budget is exhausted.
-    pub fn next_delay(&mut self) -> Option<Duration> {
+    pub(crate) fn next_delay(&mut self) -> Option<Duration> {
         let now = Instant::now();
         while self.recent.front().is_some_and(|restart| now - *restart > Self::WINDOW) {
             self.recent.pop_front();
@@ -125,12 +125,12 @@ impl<A: Actor> Slot<A> {
     }
 
     /// Empties the slot, because the actor will not be restarted.
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// Returns the address of the current instance.
-    pub fn get(&self) -> Option<Addr<A>> {
+    pub(crate) fn get(&self) -> Option<Addr<A>> {
         self.address().map(|address| address.uncounted().clone())
     }
 
@@ -141,7 +141,7 @@ impl<A: Actor> Slot<A> {
 
     /// Sends without waiting. The message is dropped if the actor is not running; a restart rebuilds its
     /// state.
-    pub fn do_send<M>(&self, message: M)
+    pub(crate) fn do_send<M>(&self, message: M)
     where
         M: Message + Send + 'static,
         M::Result: Send,
@@ -157,7 +157,7 @@ impl<A: Actor> Slot<A> {
     ///
     /// # Errors
     /// [`MailboxError::Closed`] if the actor is not running or exits before it replies.
-    pub fn send<M>(
+    pub(crate) fn send<M>(
         &self,
         message: M,
     ) -> impl Future<Output = Result<M::Result, MailboxError>> + Send + use<A, M>

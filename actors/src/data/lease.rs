@@ -63,7 +63,7 @@ impl std::ops::Add<Duration> for BootInstant {
 
 /// The cached result of the last [`Lease::is_still_live_in`] call, which makes per-record checks cheap.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct LeaseCheck {
+pub(crate) struct LeaseCheck {
     /// The deadline at the last check, or [`CLOSED`] if that check failed.
     deadline: u64,
     /// The coarse time of that check.
@@ -156,7 +156,7 @@ impl Lease {
     /// machine sees a new tick. The lease can be overrun by less than one tick, which is negligible compared
     /// with its safety margin (a third of the session timeout with ZooKeeper).
     #[inline]
-    pub fn is_still_live_in(&self, session: SessionEpoch, last: &mut LeaseCheck) -> bool {
+    pub(crate) fn is_still_live_in(&self, session: SessionEpoch, last: &mut LeaseCheck) -> bool {
         let deadline = self.deadline.load(Ordering::Acquire);
         let tick = clock::tick();
 
@@ -242,7 +242,7 @@ impl Lease {
 
     /// Permanently closes `session` and all earlier ones: delivery stops at the next check. A newer session
     /// is not affected.
-    pub fn close(&self, session: SessionEpoch) {
+    pub(crate) fn close(&self, session: SessionEpoch) {
         let mut writer = lock(&self.writer);
         writer.closed = writer.closed.max(session);
 

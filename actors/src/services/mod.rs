@@ -4,7 +4,7 @@
 pub mod admin;
 #[cfg(feature = "avro")]
 pub mod avro;
-pub mod dead_letters;
+pub(crate) mod dead_letters;
 #[cfg(feature = "registry")]
 pub(crate) mod json_schema;
 #[cfg(feature = "protobuf")]

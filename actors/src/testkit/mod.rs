@@ -18,7 +18,7 @@ use std::time::Duration;
 
 pub use brokers::{
     BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, OffsetStored, OffsetsFault, Quota,
-    RequestSeen, RequestWatch, ScriptedRequest, Spoilt, StoredRecord, TopicAccess,
+    RequestSeen, ScriptedRequest, Spoilt, StoredRecord, TopicAccess,
 };
 #[cfg(feature = "share")]
 pub use brokers::{LockEnd, ShareLock, ShareRecord, ShareState, ShareSupport};
@@ -28,7 +28,7 @@ pub use records::gathered;
 pub use records::record_at;
 #[cfg(feature = "registry")]
 pub use registry::MemoryRegistry;
-pub use zookeeper::{MemoryConnector, MemoryZooKeeper, Znode};
+pub use zookeeper::{MemoryZooKeeper, Znode};
 
 use crate::actors::broker_fetcher::FetchSettings;
 #[doc(hidden)]

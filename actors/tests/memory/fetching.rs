@@ -127,13 +127,3 @@ async fn immediate_empty_responses_cause_no_busy_loop() {
     fetching.manager.do_send(Stop);
     until_async("the fetchers stop with their manager", async || brokers.open_connections() == 0).await;
 }
-
-#[actix_macros::test(system = "Paused")]
-async fn a_manager_outside_a_member_counts_its_messages() {
-    let brokers = brokers_with(1, "t", 1);
-    let fetching = Fetching::start(&brokers, "t", &[Some(0)], brokers.settings(OffsetReset::Largest)).await;
-    let before = fetching.describe().await.messages;
-
-    fetching.fetch();
-    assert_eq!(fetching.describe().await.messages, before + 2, "the request, and the request for the status");
-}

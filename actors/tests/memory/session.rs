@@ -193,12 +193,3 @@ async fn a_replaced_registration_is_reported_as_missing() {
     assert_eq!(session.event().await, SessionEvent::RegistrationMissing);
     assert!(Addr::<ZkSession>::connected(&session.actor));
 }
-
-#[actix_macros::test(system = "Paused")]
-async fn a_session_outside_a_member_counts_its_messages() {
-    let session = over(&MemoryZooKeeper::default()).await;
-    let before = session.status().await.messages;
-
-    session.ask(WaitConnected).await.unwrap();
-    assert_eq!(session.status().await.messages, before + 2, "the request, and the request for the status");
-}

@@ -40,7 +40,5 @@ pub use schema::Schema;
 pub use ser::ByPosition;
 pub use text::compact;
 
-pub use crate::json_text::without_white_space;
-
 #[cfg(test)]
 mod tests;

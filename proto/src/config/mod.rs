@@ -65,7 +65,7 @@ pub use offset_reset::OffsetReset;
 #[doc(hidden)]
 pub use producer::keys::producer_properties;
 pub use producer::{ProducerConfig, ProducerConfigBuilder};
-pub use property::{Effect, Property, RENAMED, properties};
+pub use property::{Effect, Property, properties};
 pub use security::{
     Credentials, KerberosConfig, OAuthConfig, OAuthToken, SaslConfig, Secret, SecurityConfig, Store,
     StoreSource, TlsConfig, TlsVersion, TokenCallback, TokenEndpoint, TokenSource, ZooKeeperSasl,

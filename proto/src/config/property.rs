@@ -66,7 +66,7 @@ pub fn properties() -> impl Iterator<Item = &'static Property> {
 
 /// Kafka 0.7 properties and their replacements. These are not aliases: like Kafka 0.8 and later, Troupe
 /// ignores them with a warning.
-pub const RENAMED: &[(&str, Option<&str>)] = &[
+pub(crate) const RENAMED: &[(&str, Option<&str>)] = &[
     ("zk.connect", Some("zookeeper.connect")),
     ("zk.sessiontimeout.ms", Some("zookeeper.session.timeout.ms")),
     ("zk.connectiontimeout.ms", Some("zookeeper.connection.timeout.ms")),

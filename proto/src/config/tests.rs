@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
+use super::property::RENAMED;
 use super::*;
 
 const BASE: &str = "zookeeper.connect=zk/kafka\ngroup.id=g\n";

@@ -296,12 +296,6 @@ impl FailurePolicy {
         self
     }
 
-    /// Decides on a record after `failures` consecutive failures, including the current one.
-    #[doc(hidden)]
-    pub fn decide(&self, failures: u32, undecodable: bool) -> Decision {
-        if undecodable { self.decide_undecodable() } else { self.decide_failed(failures) }
-    }
-
     /// Decides on a record that cannot be decoded, which is never retried.
     #[doc(hidden)]
     pub fn decide_undecodable(&self) -> Decision {
@@ -408,44 +402,44 @@ mod tests {
         let policy = FailurePolicy::retry(4)
             .backoff(Duration::from_millis(10), Duration::from_millis(45))
             .then(Then::Skip);
-        let decisions: Vec<_> = (1..=6).map(|failures| policy.decide(failures, false)).collect();
+        let decisions: Vec<_> = (1..=6).map(|failures| policy.decide_failed(failures)).collect();
         assert_eq!(decisions, [ms(10), ms(20), ms(40), ms(45), Decision::Skip, Decision::Skip]);
-        assert_eq!(FailurePolicy::retry(0).decide(1, false), Decision::StopPartition);
+        assert_eq!(FailurePolicy::retry(0).decide_failed(1), Decision::StopPartition);
     }
 
     #[test]
     fn the_default_policy_skips_nothing() {
         let policy = FailurePolicy::default();
         let pauses: Duration = (1..=10)
-            .map(|failures| match policy.decide(failures, false) {
+            .map(|failures| match policy.decide_failed(failures) {
                 Decision::RetryAfter(pause) => pause,
                 other => panic!("{other:?} after {failures}"),
             })
             .sum();
         assert_eq!(pauses, Duration::from_millis(42_700));
-        assert_eq!(policy.decide(11, false), Decision::StopPartition);
-        assert_eq!(policy.decide(1, true), Decision::StopPartition);
+        assert_eq!(policy.decide_failed(11), Decision::StopPartition);
+        assert_eq!(policy.decide_undecodable(), Decision::StopPartition);
         assert_eq!(policy.dead_letter_topics().count(), 0);
     }
 
     #[test]
     fn retry_forever_never_runs_out() {
         let policy = FailurePolicy::retry_forever().then(Then::Skip);
-        assert_eq!(policy.decide(u32::MAX, false), ms(10_000));
+        assert_eq!(policy.decide_failed(u32::MAX), ms(10_000));
         let odd = policy.backoff(Duration::MAX, Duration::MAX);
-        assert_eq!(odd.decide(u32::MAX, false), Decision::RetryAfter(Duration::MAX));
+        assert_eq!(odd.decide_failed(u32::MAX), Decision::RetryAfter(Duration::MAX));
         assert_eq!(odd.pause_after(0), Duration::MAX);
-        assert_eq!(odd.decide(1, true), Decision::Skip, "decode errors are not retried");
+        assert_eq!(odd.decide_undecodable(), Decision::Skip, "decode errors are not retried");
     }
 
     #[test]
     fn a_decode_error_is_not_retried_and_has_its_own_action() {
         let policy = FailurePolicy::retry(3).undecodable(Then::DeadLetter("dead".into()));
-        assert_eq!(policy.decide(1, true), Decision::DeadLetter("dead".into()));
-        assert_eq!(policy.decide(4, false), Decision::StopPartition);
+        assert_eq!(policy.decide_undecodable(), Decision::DeadLetter("dead".into()));
+        assert_eq!(policy.decide_failed(4), Decision::StopPartition);
         let both = policy.then(Then::DeadLetter("other".into()));
-        assert_eq!(both.decide(4, false), Decision::DeadLetter("other".into()));
+        assert_eq!(both.decide_failed(4), Decision::DeadLetter("other".into()));
         assert_eq!(both.dead_letter_topics().map(|topic| &**topic).collect::<Vec<_>>(), ["other", "dead"]);
-        assert_eq!(FailurePolicy::retry(0).then(Then::StopStream).decide(1, false), Decision::StopStream);
+        assert_eq!(FailurePolicy::retry(0).then(Then::StopStream).decide_failed(1), Decision::StopStream);
     }
 }

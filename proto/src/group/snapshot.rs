@@ -65,7 +65,7 @@ impl GroupSnapshot {
     }
 
     /// All thread ids subscribed to a topic, in the order that every member sorts them (UTF-16 text).
-    pub fn threads(&self, topic: &str) -> BTreeSet<ConsumerThreadId> {
+    pub(crate) fn threads(&self, topic: &str) -> BTreeSet<ConsumerThreadId> {
         self.members
             .iter()
             .filter_map(|member| member.topics.get(topic).map(|streams| (member, *streams)))
@@ -74,12 +74,12 @@ impl GroupSnapshot {
     }
 
     /// Every topic that any member subscribes to.
-    pub fn subscribed_topics(&self) -> BTreeSet<Arc<str>> {
+    pub(crate) fn subscribed_topics(&self) -> BTreeSet<Arc<str>> {
         self.members.iter().flat_map(|member| member.topics.keys().cloned()).collect_tree()
     }
 
     /// The partitions of a topic, ascending; empty when it does not exist.
-    pub fn partitions_of(&self, topic: &str) -> &[i32] {
+    pub(crate) fn partitions_of(&self, topic: &str) -> &[i32] {
         self.partitions.get(topic).map_or(&[], Vec::as_slice)
     }
 }

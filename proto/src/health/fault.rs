@@ -188,7 +188,7 @@ impl Fault {
     }
 
     /// Whether the fault has lasted for [`GRACE`].
-    pub fn is_overdue(&self) -> bool {
+    pub(crate) fn is_overdue(&self) -> bool {
         self.since.is_some() && self.lasted >= GRACE
     }
 

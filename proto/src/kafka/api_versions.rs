@@ -19,7 +19,7 @@ const MIN_API_BYTES: usize = 6;
 
 /// Requests the version table.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ApiVersionsRequest;
+pub(crate) struct ApiVersionsRequest;
 
 /// Requests the version table, and from version 3 names the client for the broker's metrics and request log
 /// (KIP-511).
@@ -93,7 +93,7 @@ impl ApiVersions {
     }
 
     /// The highest version of `api` that the broker and `ours` share.
-    pub fn choose(&self, api: ApiKey, ours: VersionRange) -> Option<i16> {
+    pub(crate) fn choose(&self, api: ApiKey, ours: VersionRange) -> Option<i16> {
         self.range(api)?.highest_common(ours)
     }
 

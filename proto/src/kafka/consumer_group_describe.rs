@@ -29,7 +29,7 @@ pub struct ConsumerGroupDescribeRequest {
 #[non_exhaustive]
 pub struct ConsumerGroupDescribeResponse {
     /// How long to wait before the next request, in ms.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// One entry per name.
     pub groups: Vec<DescribedConsumerGroup>,
 }
@@ -41,7 +41,7 @@ pub struct DescribedConsumerGroup {
     /// The group's error code: 69 if it does not exist or uses another protocol.
     pub error: ErrorCode,
     /// The broker's error message.
-    pub message: Option<Arc<str>>,
+    pub(crate) message: Option<Arc<str>>,
     /// The group id.
     pub group: Arc<str>,
     /// `Stable`, `Assigning`, `Reconciling`, `Empty`.
@@ -67,7 +67,7 @@ pub struct DescribedConsumer {
     /// The member's current assignment.
     pub partitions: Vec<TopicPartition>,
     /// The member's target assignment, reached when reconciliation completes.
-    pub target: Vec<TopicPartition>,
+    pub(crate) target: Vec<TopicPartition>,
     /// The topics that the member subscribes to by name.
     pub topics: Vec<Arc<str>>,
 }

@@ -39,13 +39,13 @@ pub struct ConsumerGroupHeartbeatRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerGroupHeartbeatResponse {
     /// How long to wait before the next request, in ms.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// The error code.
     pub error: ErrorCode,
     /// The broker's error message.
     pub message: Option<Arc<str>>,
     /// The member id.
-    pub member: Option<Arc<str>>,
+    pub(crate) member: Option<Arc<str>>,
     /// The member epoch.
     pub epoch: i32,
     /// How long to wait before the next heartbeat.

@@ -19,7 +19,7 @@ const RACK_FROM: i16 = 3;
 const MIN_TOPIC_BYTES: usize = 6;
 
 /// The protocol type of consumer groups.
-pub const PROTOCOL_TYPE: &str = "consumer";
+pub(crate) const PROTOCOL_TYPE: &str = "consumer";
 /// The generation of a member that has received no assignment, or does not report its generation.
 pub const NO_GENERATION: i32 = -1;
 /// The version that Troupe writes.

@@ -26,7 +26,7 @@ pub struct CreatePartitionsRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatePartitionsResponse {
     /// How long to wait before the next request, in ms.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// Error codes and the broker's messages.
     pub results: Vec<(ErrorCode, Option<Arc<str>>)>,
 }

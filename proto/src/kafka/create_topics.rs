@@ -69,7 +69,7 @@ pub struct CreateTopicsRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateTopicsResponse {
     /// How long to wait before the next request, in ms; 0 below version 2.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// Error codes and, from version 1, the broker's messages.
     pub results: Vec<(ErrorCode, Option<Arc<str>>)>,
 }

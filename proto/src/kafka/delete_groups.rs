@@ -22,7 +22,7 @@ pub struct DeleteGroupsRequest {
 #[non_exhaustive]
 pub struct DeleteGroupsResponse {
     /// How long to wait before the next request, in ms.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// Group ids and error codes: 68 if the group has members, 69 if it does not exist.
     pub results: Vec<(Arc<str>, ErrorCode)>,
 }

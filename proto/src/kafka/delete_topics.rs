@@ -27,7 +27,7 @@ pub struct DeleteTopicsRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteTopicsResponse {
     /// How long to wait before the next request, in ms; 0 in version 0.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// The error codes.
     pub results: Vec<ErrorCode>,
 }

@@ -27,7 +27,7 @@ pub struct DescribeConfigsRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribeConfigsResponse {
     /// How long to wait before the next request, in ms.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// One entry per resource.
     pub results: Vec<DescribedConfigs>,
 }
@@ -38,7 +38,7 @@ pub struct DescribedConfigs {
     /// The resource's error code.
     pub error: ErrorCode,
     /// The broker's error message.
-    pub message: Option<Arc<str>>,
+    pub(crate) message: Option<Arc<str>>,
     /// Names with their effective values; `None` if unset or sensitive.
     pub configs: Vec<(Arc<str>, Option<Arc<str>>)>,
 }

@@ -34,7 +34,7 @@ pub struct DescribeGroupsRequest {
 #[non_exhaustive]
 pub struct DescribeGroupsResponse {
     /// How long to wait before the next request, in ms; 0 below version 1.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// One entry per name.
     pub groups: Vec<DescribedGroup>,
 }

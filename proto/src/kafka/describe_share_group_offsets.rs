@@ -29,7 +29,7 @@ pub struct DescribeShareGroupOffsetsRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribeShareGroupOffsetsResponse {
     /// How long to wait before the next request, in ms.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// The result for the whole group.
     pub result: Result<(), Refusal>,
     /// The partitions for which the group has a state.

@@ -100,23 +100,23 @@ pub struct VersionRange {
 
 impl VersionRange {
     /// `min` to `max`, both included.
-    pub const fn new(min: i16, max: i16) -> Self {
+    pub(crate) const fn new(min: i16, max: i16) -> Self {
         Self { min, max }
     }
 
     /// Whether `version` lies in the range.
-    pub const fn contains(self, version: i16) -> bool {
+    pub(crate) const fn contains(self, version: i16) -> bool {
         self.min <= version && version <= self.max
     }
 
     /// The highest version that both ranges hold.
-    pub fn highest_common(self, other: Self) -> Option<i16> {
+    pub(crate) fn highest_common(self, other: Self) -> Option<i16> {
         let version = self.max.min(other.max);
         (version >= self.min.max(other.min)).then_some(version)
     }
 
     /// Returns an error for the message `what` if `version` is outside the range.
-    pub fn check(self, what: &'static str, version: i16) -> Result<(), WireError> {
+    pub(crate) fn check(self, what: &'static str, version: i16) -> Result<(), WireError> {
         if self.contains(version) {
             return Ok(());
         }
@@ -177,7 +177,7 @@ pub struct RequestHeader<'a> {
 
 impl RequestHeader<'_> {
     /// Writes the header.
-    pub fn encode(&self, out: &mut Writer) {
+    pub(crate) fn encode(&self, out: &mut Writer) {
         out.i16(self.api.code());
         out.i16(self.version);
         out.i32(self.correlation_id);

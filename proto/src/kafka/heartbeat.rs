@@ -27,7 +27,7 @@ pub struct HeartbeatRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeartbeatResponse {
     /// How long to wait before the next request, in ms; 0 below version 1.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// The error code: 27 if the member must rejoin.
     pub error: ErrorCode,
 }

@@ -15,7 +15,7 @@ pub struct InitProducerIdRequest(pub Option<(std::sync::Arc<str>, i32)>);
 /// A producer id and its epoch, unless `error` is set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitProducerIdResponse {
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     pub error: ErrorCode,
     pub producer_id: i64,
     pub epoch: i16,

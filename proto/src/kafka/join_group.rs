@@ -47,13 +47,13 @@ pub struct JoinGroupRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinGroupResponse {
     /// How long to wait before the next request, in ms; 0 below version 2.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// The error code. With code 79, `member` is the id to join with.
     pub error: ErrorCode,
     /// The new generation.
     pub generation: i32,
     /// From version 7: the group's protocol type.
-    pub protocol_type: Option<Arc<str>>,
+    pub(crate) protocol_type: Option<Arc<str>>,
     /// The assignor that the coordinator selected; empty on error.
     pub protocol: Arc<str>,
     /// The leader's member id.
@@ -79,11 +79,11 @@ pub struct JoinedMember {
 
 impl JoinGroupRequest {
     /// The first version with a rebalance timeout (Kafka 0.10.1).
-    pub const REBALANCE_TIMEOUT_FROM: i16 = 1;
+    pub(crate) const REBALANCE_TIMEOUT_FROM: i16 = 1;
     /// The first version with static membership (Kafka 2.3). Earlier versions omit the instance id.
-    pub const INSTANCE_FROM: i16 = 5;
+    pub(crate) const INSTANCE_FROM: i16 = 5;
     /// The first version that informs a restarted static leader of its role (Kafka 3.2).
-    pub const SKIP_ASSIGNMENT_FROM: i16 = 9;
+    pub(crate) const SKIP_ASSIGNMENT_FROM: i16 = 9;
 }
 
 impl Request for JoinGroupRequest {

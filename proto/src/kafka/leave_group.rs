@@ -22,7 +22,7 @@ pub struct LeaveGroupRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaveGroupResponse {
     /// How long to wait before the next request, in ms; 0 below version 1.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// The error code: 25 if the member was already removed.
     pub error: ErrorCode,
 }

@@ -28,7 +28,7 @@ pub struct ListGroupsRequest;
 #[non_exhaustive]
 pub struct ListGroupsResponse {
     /// How long to wait before the next request, in ms; 0 below version 1.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// The error code: 14 while the group coordinator is loading, in which case the list is incomplete.
     pub error: ErrorCode,
     /// The groups, in no particular order.

@@ -48,7 +48,7 @@ pub struct ListOffsetsTopic {
 #[non_exhaustive]
 pub struct ListOffsetsResponse {
     /// How long to wait before the next request, in ms; 0 below version 2.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// One entry per topic.
     pub topics: Vec<ListedTopic>,
 }
@@ -72,7 +72,7 @@ pub struct ListedOffset {
     /// The partition's error code.
     pub error: ErrorCode,
     /// The record's time in ms, where a time was searched; `None` for an end of the log and in version 0.
-    pub timestamp: Option<i64>,
+    pub(crate) timestamp: Option<i64>,
     /// The offset; `None` if all records are older. Version 0 returns the start of a segment.
     pub offset: Option<i64>,
 }

@@ -50,7 +50,7 @@ pub struct MetadataRequest {
 #[non_exhaustive]
 pub struct MetadataResponse {
     /// How long to wait before the next request, in ms; 0 below version 3.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// Brokers that are alive.
     pub brokers: Vec<Broker>,
     /// From version 2: the cluster id, if there is one.
@@ -72,7 +72,7 @@ pub struct Broker {
     /// Port.
     pub port: i32,
     /// From version 1: the broker's rack, if configured.
-    pub rack: Option<Arc<str>>,
+    pub(crate) rack: Option<Arc<str>>,
 }
 
 /// One topic.

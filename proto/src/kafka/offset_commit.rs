@@ -78,7 +78,7 @@ pub struct OffsetCommitResponse {
     /// One entry per topic.
     pub topics: Vec<CommittedTopic>,
     /// How long to wait before the next request, in ms; 0 below version 3.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
 }
 
 /// The outcome in one topic.

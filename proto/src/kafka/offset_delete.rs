@@ -26,7 +26,7 @@ pub struct OffsetDeleteResponse {
     /// The group's error code: 69 if it does not exist, 68 if it has members that are not consumers.
     pub error: ErrorCode,
     /// How long to wait before the next request, in ms.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// One entry per topic.
     pub topics: Vec<DeletedTopic>,
 }
@@ -36,7 +36,7 @@ pub struct OffsetDeleteResponse {
 #[non_exhaustive]
 pub struct DeletedTopic {
     /// The topic name.
-    pub topic: Arc<str>,
+    pub(crate) topic: Arc<str>,
     /// Partition numbers with their outcome: 86 while a member subscribes to the topic.
     pub partitions: Vec<(i32, ErrorCode)>,
 }

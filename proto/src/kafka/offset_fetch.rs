@@ -42,7 +42,7 @@ pub struct OffsetFetchResponse {
     /// From version 2: the top-level error code. On error, `topics` is empty even if offsets exist.
     pub error: ErrorCode,
     /// How long to wait before the next request, in ms; 0 below version 3.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
 }
 
 /// The committed offsets of one topic.

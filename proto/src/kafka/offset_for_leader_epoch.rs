@@ -45,7 +45,7 @@ pub struct EpochPartition {
 #[non_exhaustive]
 pub struct OffsetForLeaderEpochResponse {
     /// How long to wait before the next request, in ms.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// One entry per topic.
     pub topics: Vec<EpochEndTopic>,
 }

@@ -75,7 +75,7 @@ pub struct ProduceResponse {
     /// One entry per topic.
     pub topics: Vec<ProducedTopic>,
     /// How long to wait before the next request, in ms; 0 in version 0.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
 }
 
 /// The results for one topic.

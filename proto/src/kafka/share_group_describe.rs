@@ -24,7 +24,7 @@ pub struct ShareGroupDescribeRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareGroupDescribeResponse {
     /// How long to wait before the next request, in ms.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// One entry per name. The members have neither an instance id nor a target assignment.
     pub groups: Vec<DescribedConsumerGroup>,
 }

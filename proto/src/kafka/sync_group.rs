@@ -30,7 +30,7 @@ pub struct SyncGroupRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncGroupResponse {
     /// How long to wait before the next request, in ms; 0 below version 1.
-    pub throttle_ms: i32,
+    pub(crate) throttle_ms: i32,
     /// The error code.
     pub error: ErrorCode,
     /// The encoded assignment; empty on error, or if the leader omitted this member.

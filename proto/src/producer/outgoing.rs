@@ -204,7 +204,7 @@ impl<'a> Outgoing<'a> {
     }
 
     /// Sets the partition to `number` modulo the topic's partition count.
-    pub fn partition_modulo(mut self, number: i32) -> Self {
+    pub(crate) fn partition_modulo(mut self, number: i32) -> Self {
         self.target = Target::Modulo(number);
         self
     }

@@ -160,7 +160,7 @@ impl OutputProblem {
 
     /// Whether an attempt that has failed in this way may have appended its batch. A leader can lose its
     /// leadership or its replicas after the append, so only the errors of its earlier checks rule that out.
-    pub fn leaves_doubt(&self) -> bool {
+    pub(crate) fn leaves_doubt(&self) -> bool {
         let error = match self {
             Self::Refused { error, .. } => error,
             Self::NoAnswer { .. } => return true,

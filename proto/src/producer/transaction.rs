@@ -106,7 +106,7 @@ impl Transaction {
     }
 
     /// Whether the last transaction is over, and the next cannot begin yet.
-    pub fn is_recovering(&self) -> bool {
+    pub(crate) fn is_recovering(&self) -> bool {
         matches!(self.phase, Phase::Fencing { .. } | Phase::Resolving)
     }
 

@@ -31,7 +31,7 @@ impl GivenUp {
     }
 
     /// Whether the record at `offset` is given up.
-    pub fn contains(&self, offset: i64) -> bool {
+    pub(crate) fn contains(&self, offset: i64) -> bool {
         self.0.contains_key(&offset)
     }
 

@@ -52,10 +52,11 @@ pub use attempts::Attempt;
 use attempts::EndedAttempts;
 use cuts::{CommitBarrier, Cuts};
 use dropped::Dropped;
-pub use given_up::{GivenUp, Omission};
+pub(crate) use given_up::GivenUp;
+pub use given_up::Omission;
 use postponed::{Action, Postponed};
-pub use released::Released;
-pub use seals::{Sealing, Seals};
+pub(crate) use released::Released;
+pub(crate) use seals::Seals;
 use staging::{Role, Staging};
 
 /// The bytes that the machine and the writer need to track one output record.

@@ -67,7 +67,7 @@ impl Progress {
 
     /// Whether a transaction may already have the offset after `input`, so that further output would miss it.
     #[inline]
-    pub fn is_cut_after(&self, input: i64) -> bool {
+    pub(crate) fn is_cut_after(&self, input: i64) -> bool {
         self.cuts.as_ref().is_some_and(|cuts| (cuts.replayed..cuts.released).contains(&input))
     }
 

@@ -19,7 +19,8 @@ mod layers;
 mod model;
 mod short_bytes;
 
-pub use entries::{Entry, Size};
+pub use entries::Entry;
+pub(crate) use entries::Size;
 pub use format::Mark;
 pub use judging::{Claimant, Continuation, Finding, judge};
 pub use layers::{Layers, View};

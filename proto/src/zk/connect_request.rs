@@ -68,7 +68,7 @@ pub struct ConnectResponse {
     /// The password needed to resume the session.
     pub password: Vec<u8>,
     /// Whether the server has lost its quorum and is read-only. Always `false` before ZooKeeper 3.4.
-    pub read_only: bool,
+    pub(crate) read_only: bool,
 }
 
 /// An invalid `ConnectResponse`: the peer is not a ZooKeeper server, or the frame is truncated.

@@ -29,19 +29,9 @@ impl ConsumerId {
         Self(format!("{group}_{consumer_id}").into())
     }
 
-    /// Creates an id from the name of a node under `ids`.
-    pub fn from_node(name: &str) -> Self {
-        Self(name.into())
-    }
-
     /// The id as text.
     pub fn as_str(&self) -> &str {
         &self.0
-    }
-
-    /// The id of this member's thread (that is: stream) number `index`, from 0.
-    pub fn thread(&self, index: u32) -> ConsumerThreadId {
-        ConsumerThreadId::new(&self.0, index)
     }
 }
 
@@ -159,7 +149,7 @@ mod tests {
     fn ids_are_made_as_the_old_consumer_makes_them() {
         let id = ConsumerId::generate("lcsg1", "vm", 1795989640439, 0x8f02_c2d2_1234_5678);
         assert_eq!(id.as_str(), "lcsg1_vm-1795989640439-8f02c2d2");
-        assert_eq!(id.thread(0).to_string(), "lcsg1_vm-1795989640439-8f02c2d2-0");
+        assert_eq!(ConsumerThreadId::new(id.as_str(), 0).to_string(), "lcsg1_vm-1795989640439-8f02c2d2-0");
         assert_eq!(ConsumerId::configured("lcsg5", "fix").as_str(), "lcsg5_fix");
     }
 
@@ -172,12 +162,12 @@ mod tests {
     #[test]
     fn order_is_java_string_order_of_the_whole_thread_id() {
         let ids = ["10", "9", "B-1-x", "a-c-1-x", "a.c-1-x", "b-1-x"];
-        assert!(ids.map(ConsumerId::from_node).is_sorted());
+        assert!(ids.map(|id| ConsumerId(id.into())).is_sorted());
         let threads = ["x-0", "x-1", "x-1-0", "x-1-1", "x-10", "x-2", "x-9"];
         let threads = threads.map(|text| ConsumerThreadId::parse(text).unwrap());
         assert!(threads.is_sorted(), "{threads:?}");
         // U+FFFD is one unit above the surrogates of U+10000, though its code point is below
-        assert!(ConsumerId::from_node("\u{10000}") < ConsumerId::from_node("\u{fffd}"));
+        assert!(ConsumerId("\u{10000}".into()) < ConsumerId("\u{fffd}".into()));
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub mod broker;
 pub mod cluster_id;
 pub mod connect_request;
 pub mod connect_string;
-pub mod consumer_id;
+pub(crate) mod consumer_id;
 pub mod offset;
 pub mod offsets_file;
 pub mod paths;

@@ -12,9 +12,9 @@ use thiserror::Error;
 #[non_exhaustive]
 pub struct OffsetError {
     /// The node, relative to the chroot.
-    pub path: String,
+    pub(crate) path: String,
     /// The first bytes of the node's content.
-    pub content: String,
+    pub(crate) content: String,
 }
 
 /// Reads an offset node. `None` for a negative value: the old consumer writes `-1` for "no position yet".

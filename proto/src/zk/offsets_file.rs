@@ -27,15 +27,11 @@ impl fmt::Display for OffsetLine {
     }
 }
 
-/// Reads a file; lines come sorted by group, topic and partition, each partition once.
+/// Reads a file. Its rows come sorted by group, topic and partition, each partition once. The result also has
+/// the title lines that were skipped.
 ///
 /// # Errors
 /// The first lines that are invalid, or that contradict an earlier line about the same partition.
-pub fn parse(text: &str) -> Result<Vec<OffsetLine>, LineErrors> {
-    read(text).map(|file| file.rows)
-}
-
-/// Reads a file as [`parse`] does, and also returns the title lines that were skipped.
 pub fn read(text: &str) -> Result<OffsetRows<OffsetLine>, LineErrors> {
     let to_row = |(group, key), offset| OffsetLine { group, key, offset };
     offset_lines::read(text, parse_line, may_be_title, to_row)
@@ -98,6 +94,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    fn parse(text: &str) -> Result<Vec<OffsetLine>, LineErrors> {
+        read(text).map(|file| file.rows)
+    }
 
     fn line(group: &str, topic: &str, partition: i32, offset: i64) -> OffsetLine {
         OffsetLine { group: group.to_owned(), key: TopicPartition::new(topic, partition), offset }

@@ -11,9 +11,9 @@ use crate::collections::SharedSort;
 #[non_exhaustive]
 pub struct TopicError {
     /// The topic's name.
-    pub topic: String,
+    pub(crate) topic: String,
     /// What is wrong with the node.
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 /// Partition numbers of a topic, in numeric order, from its JSON of version 1 (Kafka ≤2.3), 2 or 3 (≥2.8).

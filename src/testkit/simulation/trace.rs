@@ -47,11 +47,6 @@ impl Trace {
         self.began.elapsed()
     }
 
-    /// Seconds since the beginning.
-    pub fn seconds(&self) -> f64 {
-        self.elapsed().as_secs_f64()
-    }
-
     /// Adds a sentence to the story.
     pub(super) fn tell(&self, sentence: String, quote: Option<String>) {
         let time = self.elapsed();

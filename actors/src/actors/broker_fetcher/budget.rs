@@ -12,7 +12,7 @@ use crate::data::registry::Credit;
 
 /// The byte reservations that the fetchers of one broker share. The default is for a single fetcher.
 #[derive(Debug, Default)]
-pub struct Budget {
+pub(crate) struct Budget {
     /// `num.consumer.fetchers`.
     fetchers: usize,
     /// Reserved bytes by [`stream_key`]. Unused with a single fetcher.
@@ -35,7 +35,7 @@ struct ReservedPart {
 
 impl Budget {
     /// Creates a budget for the given number of fetchers.
-    pub fn new(fetchers: u32) -> Self {
+    pub(crate) fn new(fetchers: u32) -> Self {
         Self { fetchers: usize::try_from(fetchers).unwrap_or(usize::MAX), asked: Mutex::default() }
     }
 

@@ -22,56 +22,56 @@ pub struct Assigned {
 /// Starts fetching partitions, each from its fetched offset.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct AddPartitions {
+pub(crate) struct AddPartitions {
     /// The partitions and their streams.
-    pub partitions: Vec<Assigned>,
+    pub(crate) partitions: Vec<Assigned>,
     /// Whether the broker is a follower. If so, an out-of-range offset is retried at the leader, not reset
     /// (KIP-392).
-    pub follows: bool,
+    pub(crate) follows: bool,
 }
 
 /// Omits `client.rack` from requests for a time, so that the leader stops redirecting to a replica that has
 /// failed.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct NameNoReplica {
+pub(crate) struct NameNoReplica {
     /// When to resume sending `client.rack`.
-    pub until: Instant,
+    pub(crate) until: Instant,
 }
 
 /// Stops fetching the given partitions.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct RemovePartitions(pub Vec<TopicPartition>);
+pub(crate) struct RemovePartitions(pub(crate) Vec<TopicPartition>);
 
 /// Stops the fetcher and closes its connection.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Stop;
+pub(crate) struct Stop;
 
 /// A partition that failed: its claim, how to recover, and the error message.
-pub type FailedPartition = (Arc<OwnedPartition>, Disposition, String);
+pub(crate) type FailedPartition = (Arc<OwnedPartition>, Disposition, String);
 
 /// Returns failed partitions from a fetcher to the manager.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct PartitionsFailed {
+pub(crate) struct PartitionsFailed {
     /// The id of the fetcher's broker.
-    pub broker: i32,
+    pub(crate) broker: i32,
     /// The partitions and their errors.
-    pub partitions: Vec<FailedPartition>,
+    pub(crate) partitions: Vec<FailedPartition>,
     /// A backoff that overrides `refresh.leader.backoff.ms` when a retry is expensive or unlikely to succeed
     /// soon.
-    pub rest: Option<Duration>,
+    pub(crate) rest: Option<Duration>,
 }
 
 /// Returns partitions to the manager because their leader redirected them to a replica in the client's rack
 /// (KIP-392).
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct ReplicaPreferred {
+pub(crate) struct ReplicaPreferred {
     /// The id of the leader.
-    pub broker: i32,
+    pub(crate) broker: i32,
     /// The claims, each with the broker id of its preferred replica.
-    pub partitions: Vec<(Arc<OwnedPartition>, i32)>,
+    pub(crate) partitions: Vec<(Arc<OwnedPartition>, i32)>,
 }

@@ -69,7 +69,7 @@ use crate::base::supervise::ExitGuard;
 use crate::clients::broker_connection::BrokerConnection;
 use crate::clients::brokers::{BrokerAddress, OUTAGE_QUIET_PERIOD};
 use crate::data::registry::{Credit, CreditGranted};
-pub use budget::Budget;
+pub(crate) use budget::Budget;
 use budget::Reservation;
 use fetch::{dial, fetch, has_total_limit};
 use kafka_troupe_proto::kafka::fetch::FetchRequest;
@@ -79,14 +79,14 @@ use rotation::{Plan, PlannedFetch, Rotation, Support};
 use session::FetchSession;
 pub use settings::FetchSettings;
 use slow_reads::SlowReads;
-pub use stats::FetcherStats;
+pub(crate) use stats::FetcherStats;
 
 /// The backoff for a partition whose next batch exceeds the fetch size limit. Each retry transfers a full
 /// fetch.
-pub const OVERSIZE_REST: Duration = Duration::from_secs(5);
+pub(crate) const OVERSIZE_REST: Duration = Duration::from_secs(5);
 
 /// The actor that runs one fetch loop for one broker. See the [module documentation](self).
-pub struct BrokerFetcher {
+pub(crate) struct BrokerFetcher {
     broker: BrokerAddress,
     /// This fetcher's index among those of the broker, for logs.
     index: u32,
@@ -134,37 +134,17 @@ struct FetchConnection {
 }
 
 /// The recipients to which a fetcher returns partitions.
-#[derive(Clone)]
-pub struct Manager {
-    /// Receives partitions that failed.
-    pub failed: Recipient<PartitionsFailed>,
-    /// Receives partitions that the leader redirected to another replica.
-    pub moved: Recipient<ReplicaPreferred>,
-}
-
-/// Like [`Manager`], for a manager whose messages are counted.
 pub(crate) struct ManagerOutlets {
+    /// Receives partitions that failed.
     pub(crate) failed: Outlet<PartitionsFailed>,
+    /// Receives partitions that the leader redirected to another replica.
     pub(crate) moved: Outlet<ReplicaPreferred>,
 }
 
 impl BrokerFetcher {
     /// Creates a fetcher, which connects when it gets its first partitions. `index` identifies it among the
     /// broker's fetchers, which must share `budget`.
-    pub fn new(
-        broker: BrokerAddress,
-        index: u32,
-        settings: Arc<FetchSettings>,
-        manager: Manager,
-        guard: ExitGuard,
-        stats: Arc<FetcherStats>,
-        budget: Arc<Budget>,
-    ) -> Self {
-        let manager = ManagerOutlets { failed: manager.failed.into(), moved: manager.moved.into() };
-        Self::with(broker, index, settings, manager, guard, stats, budget)
-    }
-
-    pub(crate) fn with(
+    pub(crate) fn new(
         broker: BrokerAddress,
         index: u32,
         settings: Arc<FetchSettings>,

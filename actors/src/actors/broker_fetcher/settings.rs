@@ -17,7 +17,7 @@ use crate::services::topic_metadata::TopicMetadata;
 #[non_exhaustive]
 pub struct FetchSettings {
     /// `client.id` and `socket.timeout.ms`.
-    pub connect: ConnectOptions,
+    pub(crate) connect: ConnectOptions,
     /// `num.consumer.fetchers` (1): fetchers, each with a connection, that share the partitions of one
     /// broker.
     pub fetchers: u32,
@@ -25,32 +25,32 @@ pub struct FetchSettings {
     pub wait_max: Duration,
     /// `fetch.min.bytes` (1): the number of available bytes at which a broker responds without further
     /// waiting.
-    pub min_bytes: i32,
+    pub(crate) min_bytes: i32,
     /// `fetch.message.max.bytes` (1 MiB): the limit per partition and response. The first batch may exceed
     /// it.
-    pub partition_max_bytes: i32,
+    pub(crate) partition_max_bytes: i32,
     /// `troupe.decompressed.batch.max.bytes` (64 MiB): how far the partition limit may be raised for an
     /// oversized batch. Applies to brokers before 0.10.1.
-    pub partition_max_bytes_limit: i32,
+    pub(crate) partition_max_bytes_limit: i32,
     /// `troupe.fetch.response.max.bytes` (8 MiB): the limit per response. Values below 4 MiB cost broker and
     /// client more CPU per byte; values above 8 MiB only use more memory.
-    pub response_max_bytes: i32,
+    pub(crate) response_max_bytes: i32,
     /// `client.rack` (empty): the client's rack. Leaders may redirect fetches to a replica in that rack
     /// (KIP-392).
-    pub rack: Arc<str>,
+    pub(crate) rack: Arc<str>,
     /// `refresh.leader.backoff.ms` (200): the wait before a failed partition's leader is looked up again.
     pub leader_backoff: Duration,
     /// `auto.offset.reset` (largest): where a partition starts if its offset is missing or out of range.
     pub offset_reset: OffsetReset,
     /// `troupe.new.partitions.reset` (smallest): where a partition starts if it appeared while the group was
     /// running.
-    pub new_partitions_reset: OffsetReset,
+    pub(crate) new_partitions_reset: OffsetReset,
     /// `isolation.level` (read_uncommitted): with read_committed, a log ends at its last stable offset, which
     /// is the start of the oldest open transaction.
     pub isolation: IsolationLevel,
     /// The actor that checks for deleted or recreated topics when partitions fail. Empty without
     /// `bootstrap.servers`.
-    pub metadata: Slot<TopicMetadata>,
+    pub(crate) metadata: Slot<TopicMetadata>,
     /// The retry topics, which are always read committed, and reset to their earliest offset.
     pub(crate) retry_topics: Vec<Arc<str>>,
     /// The topics with `Subscription::fed_by`, which are reset in the same way.

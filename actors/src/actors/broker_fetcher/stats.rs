@@ -9,7 +9,7 @@ use crate::data::throttling::Throttling;
 
 /// The counters of one fetcher, accumulated across restarts.
 #[derive(Debug, Default)]
-pub struct FetcherStats {
+pub(crate) struct FetcherStats {
     connected: AtomicBool,
     partitions: AtomicUsize,
     requests: AtomicU64,
@@ -23,37 +23,37 @@ pub struct FetcherStats {
 
 impl FetcherStats {
     /// Returns whether the fetcher is running and its last request got a response.
-    pub fn connected(&self) -> bool {
+    pub(crate) fn connected(&self) -> bool {
         self.connected.load(Relaxed)
     }
 
     /// Returns the number of partitions assigned to the fetcher.
-    pub fn partitions(&self) -> usize {
+    pub(crate) fn partitions(&self) -> usize {
         self.partitions.load(Relaxed)
     }
 
     /// Returns the number of completed fetch requests.
-    pub fn requests(&self) -> u64 {
+    pub(crate) fn requests(&self) -> u64 {
         self.requests.load(Relaxed)
     }
 
     /// Returns the total size of the received record sets, in bytes.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
     }
 
     /// Returns the number of failed fetch requests and connection attempts.
-    pub fn errors(&self) -> u64 {
+    pub(crate) fn errors(&self) -> u64 {
         self.errors.load(Relaxed)
     }
 
     /// Returns the total time spent waiting for fetch responses.
-    pub fn waited(&self) -> Duration {
+    pub(crate) fn waited(&self) -> Duration {
         Duration::from_micros(self.waited.load(Relaxed))
     }
 
     /// Returns the message of the last connection or request failure.
-    pub fn last_error(&self) -> Option<String> {
+    pub(crate) fn last_error(&self) -> Option<String> {
         lock(&self.last_error).clone()
     }
 

@@ -108,7 +108,7 @@ use topics::{Incarnation, TopicSource, Topics};
 /// Requests this member's view of the group.
 #[derive(Message)]
 #[rtype(result = "GroupStatus")]
-pub struct DescribeGroup;
+pub(crate) struct DescribeGroup;
 
 /// Requests what this member reads. The reply is `None` until the member has read its topics.
 #[derive(Message)]
@@ -126,42 +126,40 @@ pub(crate) struct Assignment {
 /// Waits until this member is registered. Returns the session id, or the reason why registration failed.
 #[derive(Message)]
 #[rtype(result = "Result<SessionNumber, String>")]
-pub struct WaitRegistered;
+pub(crate) struct WaitRegistered;
 
 /// Stops, commits and releases all partitions, then replies. A second request can shorten the deadline.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Shutdown {
+pub(crate) struct Shutdown {
     /// The time limit for handlers to finish and for the final commit.
-    pub drain: Duration,
+    pub(crate) drain: Duration,
 }
 
 /// Another actor of this member was restarted, so its state must be sent or read again.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct ActorRestarted;
+pub(crate) struct ActorRestarted;
 
 /// The reply to [`DescribeGroup`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct GroupStatus {
+pub(crate) struct GroupStatus {
     /// The phase of the rebalance machine.
-    pub phase: Phase,
+    pub(crate) phase: Phase,
     /// The current rebalance.
-    pub generation: Generation,
+    pub(crate) generation: Generation,
     /// The number of completed rebalances.
-    pub rebalances: u64,
+    pub(crate) rebalances: u64,
     /// The total duration of all rebalances, including failed ones.
-    pub took: Duration,
+    pub(crate) took: Duration,
     /// The most recent rebalances, oldest first.
-    pub traces: Vec<RebalanceTrace>,
+    pub(crate) traces: Vec<RebalanceTrace>,
     /// The reason, while assigned partitions have remained unclaimed or unable to start for too long.
-    pub failing: Option<String>,
+    pub(crate) failing: Option<String>,
     /// Other members that stopped rebalancing or compute a different assignment. This member may still be
     /// healthy.
-    pub peers: Vec<PeerFault>,
-    /// Messages that this actor has handled.
-    pub messages: u64,
+    pub(crate) peers: Vec<PeerFault>,
 }
 
 /// The dependencies of a rebalance coordinator.
@@ -199,7 +197,7 @@ pub(crate) struct CoordinatorParts {
 }
 
 /// The actor that runs this member's rebalances. See the [module documentation](self).
-pub struct RebalanceCoordinator {
+pub(crate) struct RebalanceCoordinator {
     core: Core,
     backend: Box<dyn Backend>,
     events: Arc<EventCounter>,
@@ -432,7 +430,6 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
             traces: core.traces.past.iter().cloned().collect(),
             failing: core.lasting_dispute().or_else(|| failure.map(str::to_owned)).or_else(|| core.denials()),
             peers: backend.peers().map(|peers| peers.faults().to_vec()).unwrap_or_default(),
-            messages: ActorMeter::current().messages(),
         })
     }
 }

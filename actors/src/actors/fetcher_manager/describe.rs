@@ -16,8 +16,6 @@ pub struct Describe;
 #[derive(Clone, Debug, MessageResponse)]
 #[non_exhaustive]
 pub struct FetchingStatus {
-    /// Messages that the manager has handled.
-    pub messages: u64,
     /// Every fetcher that has run, ordered by broker id and fetcher index.
     pub brokers: Vec<BrokerStatus>,
     /// Partitions that are not currently assigned to a fetcher.
@@ -29,28 +27,28 @@ pub struct FetchingStatus {
 #[non_exhaustive]
 pub struct BrokerStatus {
     /// The broker's `broker.id`.
-    pub broker: i32,
+    pub(crate) broker: i32,
     /// The fetcher's zero-based index among those of the broker: the Scala consumer's `fetcherId`.
-    pub fetcher: u32,
+    pub(crate) fetcher: u32,
     /// The name in metrics: `broker-fetcher/<broker>`, or `broker-fetcher/<fetcher>-<broker>` if there are
     /// several.
     pub name: String,
     /// The broker's address, as `host:port`.
-    pub address: String,
+    pub(crate) address: String,
     /// Whether the last request was answered and the fetcher still runs.
     pub connected: bool,
     /// The number of partitions assigned to the fetcher.
     pub partitions: usize,
     /// The number of completed fetch requests.
-    pub requests: u64,
+    pub(crate) requests: u64,
     /// The total size of the received record sets, in bytes.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// The number of failed fetch requests and connection attempts.
-    pub errors: u64,
+    pub(crate) errors: u64,
     /// The total time spent waiting for fetch responses.
-    pub waited: Duration,
+    pub(crate) waited: Duration,
     /// The number of restarts after a panic.
-    pub restarts: u64,
+    pub(crate) restarts: u64,
     /// The message of the last connection or request failure.
     pub last_error: Option<String>,
     /// Whether the broker's quota has lately throttled a fetch.

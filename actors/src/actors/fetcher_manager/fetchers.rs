@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::dev::ToEnvelope;
-use actix::{Addr, ArbiterHandle, Context, Handler, Message};
+use actix::{ArbiterHandle, Context, Handler, Message};
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::IsolationLevel;
 
 use super::mapping::{FetcherId, FetcherMapping};
 use super::{BrokerAddress, BrokerStatus, FetchSettings, FetcherManager};
-use crate::actors::broker_fetcher::{BrokerFetcher, Budget, FetcherStats, Manager, ManagerOutlets, Stop};
+use crate::actors::broker_fetcher::{BrokerFetcher, Budget, FetcherStats, ManagerOutlets, Stop};
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Address;
 use crate::base::supervise::{ChildExited, ExitGuard, RestartBudget};
@@ -131,7 +131,7 @@ impl Fetchers {
 
         let stats = Arc::clone(&history.stats);
         let manager = ManagerOutlets { failed: manager.outlet(), moved: manager.outlet() };
-        let fetcher = BrokerFetcher::with(address.clone(), id.index, settings, manager, guard, stats, budget);
+        let fetcher = BrokerFetcher::new(address.clone(), id.index, settings, manager, guard, stats, budget);
         let mailbox = Address::start(&self.arbiter, history.meter.clone(), |_| fetcher);
 
         Running { address: address.clone(), life, mailbox }
@@ -196,11 +196,5 @@ impl Fetchers {
             is_throttled: history.stats.throttling.is_recent(),
         };
         self.histories.iter().map(status).collect()
-    }
-}
-
-impl From<Addr<FetcherManager>> for Manager {
-    fn from(manager: Addr<FetcherManager>) -> Self {
-        Self { failed: manager.clone().recipient(), moved: manager.recipient() }
     }
 }

@@ -57,21 +57,20 @@ use kafka_troupe_proto::kafka::error_code::Disposition;
 use tokio::time::Instant;
 
 use crate::actors::broker_fetcher::RemovePartitions;
-pub use crate::actors::broker_fetcher::{
-    Assigned, FailedPartition, FetchSettings, PartitionsFailed, ReplicaPreferred,
-};
-use crate::base::actor_meter::HandledMessages;
+pub use crate::actors::broker_fetcher::{Assigned, FetchSettings};
+pub(crate) use crate::actors::broker_fetcher::{PartitionsFailed, ReplicaPreferred};
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ChildExited, ExitGuard};
-pub use crate::clients::brokers::{BrokerAddress, Cluster, SetBrokers};
+pub use crate::clients::brokers::{BrokerAddress, SetBrokers};
 use crate::clients::brokers::{ClusterClient, Leaders};
 use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::PollNow;
-pub use describe::{BrokerStatus, Describe, FetchingStatus, WaitingPartition};
+pub(crate) use describe::BrokerStatus;
+pub use describe::{Describe, FetchingStatus, WaitingPartition};
 use fetchers::{ExitedFetcher, Fetchers};
 use mapping::FetcherId;
 use placements::{FailureReport, FetchedAt, Place, Placements};
-pub use positions::ResetStore;
+pub(crate) use positions::ResetStore;
 
 /// The delay of [`Drive`] for each 100 partitions, once the member has 500: with 2,000, starts are gathered
 /// for 20 ms.
@@ -95,7 +94,7 @@ pub struct StopFetching(pub Vec<TopicPartition>);
 /// records have been handled.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct TopicsRemade(pub Vec<TopicPartition>);
+pub(crate) struct TopicsRemade(pub(crate) Vec<TopicPartition>);
 
 /// Stops the manager and all its fetchers.
 #[derive(Message)]
@@ -132,7 +131,6 @@ pub struct FetcherManager {
     refreshing: Option<SpawnHandle>,
     /// The timer of the next lookup.
     timer: Option<SpawnHandle>,
-    messages: HandledMessages,
 }
 
 impl FetcherManager {
@@ -166,7 +164,6 @@ impl FetcherManager {
             is_drive_queued: false,
             refreshing: None,
             timer: None,
-            messages: HandledMessages::default(),
         }
     }
 
@@ -231,8 +228,6 @@ impl Handler<StartFetching> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, StartFetching(assigned): StartFetching, ctx: &mut Context<Self>) {
-        self.messages.count();
-
         for assigned in assigned {
             let partition = assigned.partition.topic_partition.clone();
             if let Some(broker) = self.placements.start(assigned, Instant::now()) {
@@ -267,8 +262,6 @@ impl Handler<StopFetching> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, StopFetching(partitions): StopFetching, ctx: &mut Context<Self>) {
-        self.messages.count();
-
         self.take_from_fetchers(partitions, Placements::stop);
         self.drive(ctx);
     }
@@ -278,8 +271,6 @@ impl Handler<SetBrokers> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, SetBrokers(brokers): SetBrokers, ctx: &mut Context<Self>) {
-        self.messages.count();
-
         self.set_registered(brokers, ctx);
         self.drive(ctx);
     }
@@ -289,8 +280,6 @@ impl Handler<TopicsRemade> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, TopicsRemade(partitions): TopicsRemade, ctx: &mut Context<Self>) {
-        self.messages.count();
-
         let now = Instant::now();
         self.take_from_fetchers(partitions, |placements, partition| {
             placements.topic_recreated(partition, now)
@@ -303,8 +292,6 @@ impl Handler<PartitionsFailed> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, failed: PartitionsFailed, ctx: &mut Context<Self>) {
-        self.messages.count();
-
         let broker = failed.broker;
         let at = Place::Fetching { broker };
         let retry_at = failed.rest.map_or(self.retry_at(), |rest| Instant::now() + rest);
@@ -335,8 +322,6 @@ impl Handler<ReplicaPreferred> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, preferred: ReplicaPreferred, ctx: &mut Context<Self>) {
-        self.messages.count();
-
         let now = Instant::now();
         let leader = preferred.broker;
         let mut redirected = preferred.partitions;
@@ -367,8 +352,6 @@ impl Handler<ChildExited> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, exited: ChildExited, ctx: &mut Context<Self>) {
-        self.messages.count();
-
         if let Some(ExitedFetcher { fetcher, restart_delay }) = self.fetchers.exited(&exited) {
             self.fetcher_gone(fetcher, "its fetcher exited", Instant::now() + restart_delay);
         }
@@ -380,13 +363,7 @@ impl Handler<Describe> for FetcherManager {
     type Result = FetchingStatus;
 
     fn handle(&mut self, _: Describe, _: &mut Context<Self>) -> FetchingStatus {
-        self.messages.count();
-
-        FetchingStatus {
-            messages: self.messages.total(),
-            brokers: self.fetchers.describe(),
-            waiting: describe::waiting(&self.placements),
-        }
+        FetchingStatus { brokers: self.fetchers.describe(), waiting: describe::waiting(&self.placements) }
     }
 }
 
@@ -394,8 +371,6 @@ impl Handler<Stop> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
-        self.messages.count();
-
         // This is not done in `stopped`, which actix calls after a panic as well.
         self.guard.dismiss();
         ctx.stop();

@@ -73,7 +73,6 @@ impl CommitQueue {
             to_kafka: totals.to_kafka.get(),
             coordinator: kafka.as_ref().and_then(|kafka| kafka.channel.coordinator()),
             failures: totals.failures.get(),
-            messages: 0,
             last_error: lock(&self.last_error).clone(),
             failing: self.failing().values().cloned().collect(),
         }

@@ -76,7 +76,6 @@ pub(crate) use seeking::{CommitSkip, CommitSought, CommitStart};
 pub(crate) use transactor::{Acceptance, Rewind, Transacting, TransactorSetup};
 
 use crate::actors::zk_session::ZkSession;
-use crate::base::actor_meter::HandledMessages;
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
 use crate::base::tasks;
@@ -122,7 +121,7 @@ pub struct FlushGeneration {
 /// Stops the offset committer.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Stop;
+pub(crate) struct Stop;
 
 /// Requests a [`CommitterStatus`].
 #[derive(Message)]
@@ -134,9 +133,9 @@ pub struct Describe;
 #[rtype(result = "()")]
 pub struct PartitionsLost {
     /// The lost partition.
-    pub partition: TopicPartition,
+    pub(crate) partition: TopicPartition,
     /// A description of the current owner.
-    pub why: String,
+    pub(crate) why: String,
 }
 
 /// The offset committer's counters and current failures.
@@ -153,26 +152,24 @@ pub struct CommitterStatus {
     pub coordinator: Option<String>,
     /// Failed commits. The next commit retries their offsets.
     pub failures: u64,
-    /// Messages that this actor has handled.
-    pub messages: u64,
     /// The last failure.
     pub last_error: Option<String>,
     /// The partitions whose last commit failed, including those released since.
-    pub failing: Vec<FailingCommit>,
+    pub(crate) failing: Vec<FailingCommit>,
 }
 
 /// A partition whose last commit failed.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct FailingCommit {
+pub(crate) struct FailingCommit {
     /// The affected partition.
-    pub partition: TopicPartition,
+    pub(crate) partition: TopicPartition,
     /// The latest error, including the znode or broker.
-    pub why: String,
+    pub(crate) why: String,
     /// The time of the first of the consecutive failures.
-    pub since: SystemTime,
+    pub(crate) since: SystemTime,
     /// The number of consecutive failures.
-    pub attempts: u32,
+    pub(crate) attempts: u32,
 }
 
 /// The dependencies and settings of an [`OffsetCommitter`].
@@ -215,7 +212,6 @@ pub struct OffsetCommitter {
     final_commit_limit: Option<Duration>,
     /// Whether a periodic commit is queued or running.
     is_committing: bool,
-    messages: HandledMessages,
 }
 
 impl OffsetCommitter {
@@ -270,15 +266,7 @@ impl OffsetCommitter {
             tasks.push(refreshing.boxed_local());
         }
 
-        Self {
-            setup,
-            queue,
-            rewriter,
-            tasks,
-            final_commit_limit,
-            is_committing: false,
-            messages: HandledMessages::default(),
-        }
+        Self { setup, queue, rewriter, tasks, final_commit_limit, is_committing: false }
     }
 
     fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
@@ -358,8 +346,6 @@ impl Handler<CommitNow> for OffsetCommitter {
     type Result = ResponseFuture<CommitOutcome>;
 
     fn handle(&mut self, CommitNow { what, why }: CommitNow, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let output_stored = wait_for_output(&what, &self.setup.registry);
         let commit = self.commit(what, why);
         Box::pin(output_stored.then(|()| commit))
@@ -415,8 +401,6 @@ impl Handler<FlushGeneration> for OffsetCommitter {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, flush: FlushGeneration, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let queue = Arc::clone(&self.queue);
         let automatic = self.setup.automatic;
         let limit = self.final_commit_limit;
@@ -440,10 +424,7 @@ impl Handler<Describe> for OffsetCommitter {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
-        let messages = self.messages.total();
-        MessageResult(CommitterStatus { messages, ..self.queue.describe() })
+        MessageResult(self.queue.describe())
     }
 }
 
@@ -451,8 +432,6 @@ impl Handler<SetBrokers> for OffsetCommitter {
     type Result = ();
 
     fn handle(&mut self, SetBrokers(brokers): SetBrokers, _: &mut Self::Context) {
-        self.messages.count();
-
         self.setup.inherited.cluster.set(&brokers);
     }
 }

@@ -84,8 +84,6 @@ impl Handler<ReadStores> for OffsetCommitter {
     type Result = ResponseFuture<Result<Found, CommitError>>;
 
     fn handle(&mut self, ReadStores { read, is_granted }: ReadStores, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let queue = Arc::clone(&self.queue);
         Box::pin(async move { queue.stores.read(&read.partition, read.topics, is_granted).await })
     }

@@ -36,8 +36,6 @@ impl Handler<CommitReset> for OffsetCommitter {
     type Result = ResponseFuture<Result<i64, CommitError>>;
 
     fn handle(&mut self, reset: CommitReset, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let queue = Arc::clone(&self.queue);
         let automatic = self.setup.automatic;
 

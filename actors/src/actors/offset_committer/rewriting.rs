@@ -174,8 +174,6 @@ impl Handler<ProveMembership> for OffsetCommitter {
     type Result = ();
 
     fn handle(&mut self, _: ProveMembership, _: &mut Self::Context) {
-        self.messages.count();
-
         self.rewriter.to_prove.notify_one();
         self.rewriter.to_tag.notify_one();
     }
@@ -185,8 +183,6 @@ impl Handler<TagOffsets> for OffsetCommitter {
     type Result = ResponseFuture<Result<(), CommitError>>;
 
     fn handle(&mut self, _: TagOffsets, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let rewriter = Arc::clone(&self.rewriter);
         Box::pin(async move { rewriter.tag().await })
     }

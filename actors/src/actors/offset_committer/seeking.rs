@@ -77,8 +77,6 @@ impl Handler<CommitSkip> for OffsetCommitter {
 
 impl OffsetCommitter {
     fn seek(&mut self, seek: CommitSeek, reason: SeekReason) -> SeekReply {
-        self.messages.count();
-
         let queue = Arc::clone(&self.queue);
         let registry = Arc::clone(&self.setup.registry);
         let automatic = self.setup.automatic;
@@ -185,8 +183,6 @@ impl Handler<CommitSought> for OffsetCommitter {
     type Result = ();
 
     fn handle(&mut self, CommitSought(claim): CommitSought, ctx: &mut Self::Context) {
-        self.messages.count();
-
         if !self.setup.automatic {
             return;
         }

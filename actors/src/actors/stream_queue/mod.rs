@@ -77,11 +77,11 @@ use kafka_troupe_proto::collections::OrderedMap;
 use tokio::time::Instant;
 
 pub use crate::data::record::ReadOptions;
-pub use crate::data::registry::{Credit, CreditGranted, FetchedChunk};
+pub use crate::data::registry::{Credit, FetchedChunk};
 pub(crate) use delivery::cancelling::leave_to_driver;
-pub use delivery::commit_after::CommitAfter;
+pub(crate) use delivery::commit_after::CommitAfter;
 pub(crate) use delivery::commit_after::{CommitDue, Tally};
-pub use delivery::factory::HandlerFactory;
+pub(crate) use delivery::factory::HandlerFactory;
 pub(crate) use delivery::handler::{Actors, Host, SharedClosure};
 pub(crate) use delivery::outbound;
 pub use delivery::partition_actors::{Flush, PartitionClaim, Receipt};
@@ -96,11 +96,11 @@ pub use delivery::sequential::Attach;
 pub(crate) use delivery::sequential::records::RecordHost;
 pub(crate) use delivery::sequential::{Addressed, ExistingActor};
 pub(crate) use errors::cause::Postponed;
-pub use errors::failed_record::{Failure, PassedOver};
+pub(crate) use errors::failed_record::{Failure, PassedOver};
 pub(crate) use errors::panicking::{Ending, panic_error};
 use failure::known_failures::{FailedWith, KnownFailures};
 pub(crate) use failure::lost_actor::ActorReplaced;
-pub use failure::messages::{
+pub(crate) use failure::messages::{
     ChunkFailed, DeadLettered, HaltsChanged, HandlerGone, PartitionFailed, Skipped, StreamFailed,
 };
 pub(crate) use handling::Handling;
@@ -108,7 +108,7 @@ pub(crate) use mode::Mode;
 pub(crate) use queue::partition_actors::Claimed;
 use queue::partition_actors::PartitionActorEntry;
 use queue::queues::Queues;
-pub use queue::streams::{StreamHandle, Streams};
+pub(crate) use queue::streams::{StreamHandle, Streams};
 pub(crate) use shared_actor::SharedActor;
 #[cfg(feature = "share")]
 pub(crate) use shared_actor::blame::INTERRUPTED;
@@ -118,10 +118,10 @@ pub(crate) use shared_actor::suspects::{Called, Survival};
 pub(crate) use shared_actor::target::{AnyTarget, Current, Damage, Mailbox, Target};
 pub use telemetry::meter::HandlerStatus;
 pub(crate) use telemetry::report::StreamReport;
-pub use telemetry::report::StreamStatus;
-pub use telemetry::restart_loop::HandlerEnding;
-pub use telemetry::unreadable::Unreadable;
-pub use turns::messages::NextChunk;
+pub(crate) use telemetry::report::StreamStatus;
+pub(crate) use telemetry::restart_loop::HandlerEnding;
+pub(crate) use telemetry::unreadable::Unreadable;
+pub(crate) use turns::messages::NextChunk;
 #[cfg(feature = "share")]
 pub(crate) use {
     delivery::in_flight::{Cancelled, Pending, PendingOutcome},
@@ -148,38 +148,38 @@ pub(crate) use failure::letters::{Destination, Letter};
 /// Drops the queued chunks of partitions whose claims were closed.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Clear(pub Vec<TopicPartition>);
+pub(crate) struct Clear(pub(crate) Vec<TopicPartition>);
 
 /// Requests the stream's [`StreamStatus`].
 #[derive(Message)]
 #[rtype(result = "StreamStatus")]
-pub struct Describe;
+pub(crate) struct Describe;
 
 /// Ends the stream and notifies its consumer.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Stop;
+pub(crate) struct Stop;
 
 /// The settings and dependencies of a [`StreamQueue`].
-pub struct StreamParts {
+pub(crate) struct StreamParts {
     /// The stream's name in logs and metrics.
-    pub name: String,
+    pub(crate) name: String,
     /// The queue limits, shared with the stream's partitions and their fetchers.
-    pub credit: Arc<Credit>,
+    pub(crate) credit: Arc<Credit>,
     /// How chunks are turned into records.
-    pub options: ReadOptions,
+    pub(crate) options: ReadOptions,
     /// The handler factory; `None` for a pulled stream.
-    pub handler: Option<HandlerFactory>,
+    pub(crate) handler: Option<HandlerFactory>,
     /// The counter of acknowledged records, if `commit_after` is enabled.
-    pub commit_after: Option<Arc<CommitAfter>>,
+    pub(crate) commit_after: Option<Arc<CommitAfter>>,
     /// The handle to the dead-letter writer, if a subscription names a dead-letter topic.
-    pub letters: Option<DeadLetters>,
+    pub(crate) letters: Option<DeadLetters>,
     /// The partitions that the member owns.
-    pub registry: Arc<TopicRegistry>,
+    pub(crate) registry: Arc<TopicRegistry>,
     /// The fetcher manager, for refetching partitions.
-    pub fetchers: Slot<FetcherManager>,
+    pub(crate) fetchers: Slot<FetcherManager>,
     /// Reports a panic to the parent.
-    pub guard: ExitGuard,
+    pub(crate) guard: ExitGuard,
 }
 
 impl StreamParts {
@@ -211,7 +211,7 @@ impl StreamParts {
 
 /// The actor that queues one stream's chunks and supervises its handler. See the
 /// [module documentation](self).
-pub struct StreamQueue {
+pub(crate) struct StreamQueue {
     parts: StreamParts,
     queues: Queues,
     /// When the stream last yielded to its runtime between two turns.
@@ -248,17 +248,8 @@ pub struct StreamQueue {
 }
 
 impl StreamQueue {
-    /// Creates the actor without starting it.
-    pub fn new(parts: StreamParts) -> Self {
-        Self::in_member(parts, StreamReport::default(), Slot::default())
-    }
-
     /// Creates an actor that publishes its status in `report`.
-    pub(crate) fn in_member(
-        parts: StreamParts,
-        report: StreamReport,
-        committer: Slot<OffsetCommitter>,
-    ) -> Self {
+    pub(crate) fn new(parts: StreamParts, report: StreamReport, committer: Slot<OffsetCommitter>) -> Self {
         report.restart();
 
         Self {

@@ -23,7 +23,7 @@ fn stream(credit: &Arc<Credit>, handler: Option<HandlerFactory>) -> Addr<StreamQ
         fetchers: Slot::default(),
         guard: ExitGuard::new("stream", 1, Sink.start().recipient()),
     };
-    StreamQueue::new(parts).start()
+    StreamQueue::new(parts, StreamReport::default(), Slot::default()).start()
 }
 
 fn chunk(partition: &Arc<OwnedPartition>, from: i64) -> FetchedChunk {

@@ -201,15 +201,13 @@ pub struct SessionStatus {
     /// The smaller of the requested and the granted session timeout.
     pub session_timeout: Option<Duration>,
     /// How long the member may deliver and commit without another heartbeat.
-    pub lease_remaining: Duration,
+    pub(crate) lease_remaining: Duration,
     /// The number of reconnects, to the same session or a new one.
     pub reconnects: u64,
-    /// Messages that the actor has handled.
-    pub messages: u64,
     /// The number of operations awaiting a reply.
     pub in_flight: usize,
     /// The number of [`CreateEphemeral`] and [`Delete`] requests that may still be sent or retried.
-    pub claims: usize,
+    pub(crate) claims: usize,
 }
 
 /// State of the session.

@@ -57,7 +57,6 @@ use self::holder::LiveSession;
 pub use self::messages::*;
 use self::port::{ConnectSpec, NodeChange, ZkClient, ZkConnector, ZkEvent};
 use self::watches::{WatchKey, WatchKind};
-use crate::base::actor_meter::HandledMessages;
 use crate::base::mailbox::{Address, Outlet, metered};
 use crate::base::supervise::ExitGuard;
 use crate::base::tasks;
@@ -65,7 +64,7 @@ pub use crate::clients::zookeeper::{
     CLIENT_THREAD, SessionConfig, ZOOKEEPER_LOG_FILTER, ZkCall, ZkError, ZooKeeperAsync, port,
 };
 use crate::data::lease::BootInstant;
-pub use crate::data::lease::{Lease, SessionEpoch};
+pub use crate::data::lease::SessionEpoch;
 
 /// The `watch` argument of a read that also sets a watch on its node.
 pub(crate) const WATCH: bool = true;
@@ -141,7 +140,6 @@ pub struct ZkSession {
     state: SessionState,
     /// The error of a failed first connect.
     failure: Option<ZkError>,
-    messages: HandledMessages,
 }
 
 impl ZkSession {
@@ -172,7 +170,6 @@ impl ZkSession {
             connect_waiters: Vec::new(),
             state: SessionState::Connecting,
             failure: None,
-            messages: HandledMessages::default(),
         }
     }
 
@@ -403,8 +400,6 @@ impl Handler<Closed> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, _: Closed, ctx: &mut Self::Context) {
-        self.messages.count();
-
         if let Some(guard) = &mut self.guard {
             guard.dismiss();
         }
@@ -416,8 +411,6 @@ impl Handler<ConnectAgain> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, _: ConnectAgain, ctx: &mut Self::Context) {
-        self.messages.count();
-
         if self.state == SessionState::Failed {
             self.state = SessionState::Connecting;
             self.failure = None;
@@ -430,8 +423,6 @@ impl Handler<Opened> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, Opened { session, began, result }: Opened, ctx: &mut Self::Context) {
-        self.messages.count();
-
         match result {
             Ok(client) if self.state == SessionState::Closed => client.end(),
             Ok(client) => self.holder.install(session, began, client),
@@ -445,8 +436,6 @@ impl Handler<SessionNews> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, SessionNews { session, news }: SessionNews, ctx: &mut Self::Context) {
-        self.messages.count();
-
         let Some(live) = self.holder.live().filter(|live| live.session == session) else { return };
 
         match news {

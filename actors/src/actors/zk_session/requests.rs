@@ -27,8 +27,6 @@ impl Handler<ReadChildren> for ZkSession {
     type Result = ResponseFuture<Result<Vec<String>, ZkError>>;
 
     fn handle(&mut self, ReadChildren { path, watch }: ReadChildren, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let key = WatchKey::new(&path, WatchKind::Children);
         if watch {
             self.holder.watches.add(key.clone());
@@ -53,8 +51,6 @@ impl Handler<ReadData> for ZkSession {
     type Result = ResponseFuture<Result<(Vec<u8>, Stat), ZkError>>;
 
     fn handle(&mut self, ReadData { path, watch }: ReadData, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let key = WatchKey::new(&path, WatchKind::Data);
         if watch {
             self.holder.watches.add(key.clone());
@@ -79,8 +75,6 @@ impl Handler<ReadStat> for ZkSession {
     type Result = ResponseFuture<Result<Option<Stat>, ZkError>>;
 
     fn handle(&mut self, ReadStat { path }: ReadStat, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         self.run(
             ZkCall::new("stat", &path),
             Duration::ZERO,
@@ -104,8 +98,6 @@ impl Handler<CreateEphemeral> for ZkSession {
     type Result = ResponseFuture<Result<Claim, ZkError>>;
 
     fn handle(&mut self, request: CreateEphemeral, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let CreateEphemeral { session, path, data } = request;
         let call = ZkCall::new("create", &path);
         let key = WatchKey::new(&path, WatchKind::Data);
@@ -139,8 +131,6 @@ impl Handler<CreatePersistent> for ZkSession {
         CreatePersistent { session, path, data }: CreatePersistent,
         _: &mut Self::Context,
     ) -> Self::Result {
-        self.messages.count();
-
         self.run_in(session, ZkCall::new("create", &path), |live| async move {
             operations::create_persistent(&live, &path, &data).await
         })
@@ -151,8 +141,6 @@ impl Handler<SetData> for ZkSession {
     type Result = ResponseFuture<Result<Stat, ZkError>>;
 
     fn handle(&mut self, request: SetData, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let SetData { session, path, data, version } = request;
         self.run_in(session, ZkCall::new("set data of", &path), |live| async move {
             live.writes.set_data(&path, data, version).await
@@ -164,8 +152,6 @@ impl Handler<Delete> for ZkSession {
     type Result = ResponseFuture<Result<(), ZkError>>;
 
     fn handle(&mut self, Delete { session, path, version }: Delete, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         self.run_in(session, ZkCall::new("delete", &path), |live| {
             let guard = live.begin_claim();
             async move {
@@ -180,8 +166,6 @@ impl Handler<Register> for ZkSession {
     type Result = ResponseFuture<Result<Registered, ZkError>>;
 
     fn handle(&mut self, Register { path, data }: Register, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let extra_time = operations::register_wait(self.config.session_timeout);
         self.run(ZkCall::new("register", &path), extra_time, |live| async move {
             operations::register(&live, &path, &data).await
@@ -193,8 +177,6 @@ impl Handler<Unwatch> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, Unwatch { path }: Unwatch, _: &mut Self::Context) {
-        self.messages.count();
-
         self.holder.watches.unwatch(&path);
     }
 }
@@ -203,8 +185,6 @@ impl Handler<RetainWatches> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, RetainWatches { parent, kept }: RetainWatches, _: &mut Self::Context) {
-        self.messages.count();
-
         // A create with an unknown outcome may still leave a node of ours, which only its watch would reveal
         // (rule 3).
         let live = self.holder.live();
@@ -218,8 +198,6 @@ impl Handler<Subscribe> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, Subscribe(subscriber): Subscribe, ctx: &mut Self::Context) {
-        self.messages.count();
-
         self.handle(SubscribeOutlet(subscriber.into()), ctx);
     }
 }
@@ -250,8 +228,6 @@ impl Handler<WaitConnected> for ZkSession {
     type Result = ResponseFuture<Result<SessionEpoch, ZkError>>;
 
     fn handle(&mut self, _: WaitConnected, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let (sender, receiver) = oneshot::channel();
         match (&self.failure, self.holder.live()) {
             (Some(why), _) => {
@@ -272,8 +248,6 @@ impl Handler<Shutdown> for ZkSession {
     type Result = ResponseFuture<bool>;
 
     fn handle(&mut self, _: Shutdown, ctx: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let was_connected = self.state == SessionState::Connected;
         self.state = SessionState::Closed;
 
@@ -344,8 +318,6 @@ impl Handler<Describe> for ZkSession {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let live = self.holder.live();
         MessageResult(SessionStatus {
             state: self.state,
@@ -353,7 +325,6 @@ impl Handler<Describe> for ZkSession {
             id: live.as_ref().and_then(|live| live.id()),
             session_timeout: live.as_ref().map(|live| live.client.session_timeout()),
             lease_remaining: self.holder.lease.remaining(),
-            messages: self.messages.total(),
             reconnects: self.holder.reconnects.load(Ordering::Relaxed),
             claims: live.as_ref().map_or(0, |live| live.claims()),
             in_flight: live.map_or(0, |live| live.client.in_flight()),

@@ -13,9 +13,9 @@ use kafka_troupe_proto::kafka::wire::WireError;
 #[non_exhaustive]
 pub struct ConnectionError {
     /// The broker's address, as `host:port`.
-    pub address: String,
+    pub(crate) address: String,
     /// What went wrong.
-    pub problem: ConnectionProblem,
+    pub(crate) problem: ConnectionProblem,
     /// The connection was closed before any byte of the response, and so possibly before the request arrived.
     pub(crate) unanswered: bool,
     /// Likely causes, appended to the message.
@@ -31,7 +31,7 @@ impl ConnectionError {
 /// What went wrong with a connection.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum ConnectionProblem {
+pub(crate) enum ConnectionProblem {
     /// An I/O error, such as a refused connection, a reset or a failed DNS lookup.
     #[error(transparent)]
     Io(#[from] std::io::Error),

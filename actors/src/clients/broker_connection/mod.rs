@@ -52,8 +52,7 @@ use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
 pub(crate) use cluster::ExpectedCluster;
-pub use error::{ConnectionError, ConnectionProblem};
-pub use fetch::FetchAnswer;
+pub(crate) use error::{ConnectionError, ConnectionProblem};
 pub(crate) use fetch::FetchReader;
 pub use options::ConnectOptions;
 pub(crate) use pipelining::SentRequest;
@@ -66,7 +65,7 @@ use crate::data::throttling::throttle_time;
 
 /// The largest response that is read, in bytes; a fetch response may be larger by the size that was
 /// requested. The reply of a port that speaks TLS or HTTP looks like a larger response.
-pub const MAX_RESPONSE_BYTES: usize = 128 << 20;
+pub(crate) const MAX_RESPONSE_BYTES: usize = 128 << 20;
 
 /// The initial capacity of a new response buffer. The buffer grows as data arrives, because the announced
 /// size may be wrong.
@@ -184,7 +183,7 @@ impl BrokerConnection {
     }
 
     /// Returns the broker's address as `host:port`.
-    pub fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
@@ -279,7 +278,7 @@ impl BrokerConnection {
     }
 
     /// Returns the remaining throttle time, during which the broker reads no request from this connection.
-    pub fn deaf_for(&self) -> Duration {
+    pub(crate) fn deaf_for(&self) -> Duration {
         self.muted_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
 

@@ -28,7 +28,7 @@ pub(crate) const OUTAGE_QUIET_PERIOD: Duration = Duration::from_secs(10);
 /// The brokers, leaders, coordinators and idle connections that the actors of one member share. They survive
 /// restarts of the actors.
 #[derive(Debug, Default)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     /// The brokers that the rebalance coordinator read last. `AssertUnwindSafe` keeps the channel from
     /// changing the auto traits of this public type.
     registered: AssertUnwindSafe<watch::Sender<Vec<BrokerAddress>>>,
@@ -88,7 +88,7 @@ impl Cluster {
     }
 
     /// Replaces the list of registered brokers.
-    pub fn set(&self, brokers: &[BrokerAddress]) {
+    pub(crate) fn set(&self, brokers: &[BrokerAddress]) {
         if *self.registered.borrow() != brokers {
             lock(&self.leaders).clear();
             self.registered.send_replace(brokers.to_vec());
@@ -96,7 +96,7 @@ impl Cluster {
     }
 
     /// Returns the registered brokers. The list is empty until the rebalance coordinator has read them.
-    pub fn get(&self) -> Vec<BrokerAddress> {
+    pub(crate) fn get(&self) -> Vec<BrokerAddress> {
         self.registered.borrow().clone()
     }
 

@@ -53,7 +53,7 @@ use kafka_troupe_proto::kafka::metadata::MetadataResponse;
 
 pub(crate) use acl::{Acl, denied_topics, hint, topic_denial};
 pub(crate) use client::{ClusterClient, Unanswered};
-pub use cluster::Cluster;
+pub(crate) use cluster::Cluster;
 pub(crate) use cluster::{LEADER_LIFETIME, OUTAGE_QUIET_PERIOD, RETRY_QUIET_PERIOD};
 pub(crate) use leaders::{Leaders, Led};
 pub(crate) use log_ends::{LeaderConnection, Listed};

@@ -14,7 +14,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(6);
 #[non_exhaustive]
 pub struct SessionConfig {
     /// Servers and chroot (`zookeeper.connect`).
-    pub servers: ConnectString,
+    pub(crate) servers: ConnectString,
     /// The requested session timeout (`zookeeper.session.timeout.ms`, 6 s), which the ensemble bounds by its
     /// tick time. A longer timeout tolerates longer pauses, but delays the takeover of a dead member's
     /// partitions.

@@ -36,11 +36,11 @@ pub struct Stat {
     /// Session that holds an ephemeral node; 0 for a persistent one.
     pub ephemeral_owner: i64,
     /// The creation time in milliseconds since the Unix epoch, by the server's clock.
-    pub ctime: i64,
+    pub(crate) ctime: i64,
     /// The time of the last data change, in milliseconds since the Unix epoch.
-    pub mtime: i64,
+    pub(crate) mtime: i64,
     /// Number of children.
-    pub num_children: i32,
+    pub(crate) num_children: i32,
     /// How many children have been created, plus how many have been deleted.
     pub(crate) cversion: i32,
 }
@@ -62,7 +62,7 @@ impl PartialEq for Stat {
 
 impl Stat {
     /// Creates a `Stat` whose other fields are zero, for adapters and fakes.
-    pub fn new(czxid: i64, mzxid: i64, version: i32, ephemeral_owner: i64) -> Self {
+    pub(crate) fn new(czxid: i64, mzxid: i64, version: i32, ephemeral_owner: i64) -> Self {
         Self { czxid, mzxid, version, ephemeral_owner, ..Self::default() }
     }
 }
@@ -159,17 +159,17 @@ pub enum ZkEvent {
 #[non_exhaustive]
 pub struct ConnectSpec {
     /// The local sequence number of the new session.
-    pub session: SessionEpoch,
+    pub(crate) session: SessionEpoch,
     /// Servers and chroot.
     pub servers: ConnectString,
     /// Session timeout to ask for (`zookeeper.session.timeout.ms`); the ensemble may grant another.
-    pub session_timeout: Duration,
+    pub(crate) session_timeout: Duration,
     /// The time limit for establishing the session (`zookeeper.connection.timeout.ms`).
-    pub connection_timeout: Duration,
+    pub(crate) connection_timeout: Duration,
     /// The time limit for one operation.
-    pub operation_timeout: Duration,
+    pub(crate) operation_timeout: Duration,
     /// Credentials, ACLs and TLS.
-    pub security: ZooKeeperSecurity,
+    pub(crate) security: ZooKeeperSecurity,
     /// The lease to cut back whenever the session timeout is renegotiated.
     pub(crate) lease: Option<Arc<Lease>>,
 }

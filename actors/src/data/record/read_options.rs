@@ -9,8 +9,7 @@ use kafka_troupe_proto::kafka::records::{DecodeOptions, RecordsProblem};
 #[non_exhaustive]
 pub struct ReadOptions {
     /// The parsing options, from `check.crcs` (default true).
-    #[doc(hidden)]
-    pub decode: DecodeOptions,
+    pub(crate) decode: DecodeOptions,
     /// Whether to omit aborted transactions, from `isolation.level` (default false).
     pub read_committed: bool,
     /// The size limit of a decompressed batch, from `troupe.decompressed.batch.max.bytes` (default 64 MiB).

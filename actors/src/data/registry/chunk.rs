@@ -19,13 +19,13 @@ pub struct FetchedChunk {
     /// The claim under which the chunk was fetched.
     pub partition: Arc<OwnedPartition>,
     /// The requested offset. Earlier records in the first batch are not delivered.
-    pub fetch_offset: i64,
+    pub(crate) fetch_offset: i64,
     /// The offset of the next fetch, after the last complete batch.
     pub next_offset: i64,
     /// Complete record batches or message sets.
     pub records: Bytes,
     /// The aborted transactions to filter out under `read_committed`.
-    pub aborted: Vec<AbortedTransaction>,
+    pub(crate) aborted: Vec<AbortedTransaction>,
     /// See [`round`](Self::round).
     round: Round,
     /// The chunk has not reached its stream yet.

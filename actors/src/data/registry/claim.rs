@@ -15,16 +15,16 @@ pub struct Position {
     /// The offset in ZooKeeper, if that store is in use.
     pub in_zookeeper: Option<i64>,
     /// The offset in Kafka.
-    pub in_kafka: Option<i64>,
+    pub(crate) in_kafka: Option<i64>,
     /// The offset node's version, or [`NO_VERSION`](super::NO_VERSION).
-    pub version: i32,
+    pub(crate) version: i32,
     /// Whether the offset was committed for a deleted topic of the same name.
     pub earlier_topic: bool,
 }
 
 impl Position {
     /// Nothing is stored.
-    pub const NONE: Self =
+    pub(crate) const NONE: Self =
         Self { offset: None, in_zookeeper: None, in_kafka: None, version: NO_VERSION, earlier_topic: false };
 }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::*};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use actix::{Message, Recipient};
+use actix::Message;
 use kafka_troupe_proto::FailurePolicy;
 
 use super::Puller;
@@ -21,7 +21,7 @@ const UNLIMITED_SHARE: usize = usize::MAX;
 /// A stream that was full has room again; sent to the fetchers that found it full.
 #[derive(Message, Clone, Copy, Debug)]
 #[rtype(result = "()")]
-pub struct CreditGranted;
+pub(crate) struct CreditGranted;
 
 /// Room in the queues of one stream: a number of chunks for each partition, and bytes for all of them
 /// together.
@@ -223,30 +223,19 @@ impl Credit {
         self.openings.load(SeqCst)
     }
 
-    /// Whether the stream as a whole is below both limits. A single partition may have room when this is
-    /// `false`.
-    pub fn has_room(&self) -> bool {
-        self.chunks.load(SeqCst) < self.max_chunks && self.bytes.load(SeqCst) < self.max_bytes
-    }
-
     /// The value of `troupe.queued.max.bytes`.
     pub(crate) fn max_bytes(&self) -> usize {
         self.max_bytes
     }
 
     /// How many more bytes the stream can queue.
-    pub fn free_bytes(&self) -> usize {
+    pub(crate) fn free_bytes(&self) -> usize {
         self.max_bytes.saturating_sub(self.bytes.load(SeqCst))
     }
 
     /// Chunks and bytes that are queued or being handled.
-    pub fn used(&self) -> (usize, usize) {
+    pub(crate) fn used(&self) -> (usize, usize) {
         (self.chunks.load(SeqCst), self.bytes.load(SeqCst))
-    }
-
-    /// Sends [`CreditGranted`] once there is room; returns `false` instead if there is room now.
-    pub fn notify_when_room(&self, fetcher: Recipient<CreditGranted>) -> bool {
-        self.notify_unless(fetcher.into(), || self.has_room())
     }
 
     /// Sends [`CreditGranted`] when a partition may have gained room; returns `false` instead if `has_room`
@@ -270,13 +259,13 @@ impl Credit {
     }
 
     /// Charges a chunk that is being sent to the stream.
-    pub fn take(&self, bytes: usize) {
+    pub(crate) fn take(&self, bytes: usize) {
         self.chunks.fetch_add(1, SeqCst);
         self.bytes.fetch_add(bytes, SeqCst);
     }
 
     /// Returns the credit of a chunk that was handled or dropped.
-    pub fn give_back(&self, bytes: usize) {
+    pub(crate) fn give_back(&self, bytes: usize) {
         self.chunks.fetch_sub(1, SeqCst);
         let bytes_before = self.bytes.fetch_sub(bytes, SeqCst);
 
@@ -373,10 +362,12 @@ mod tests {
     #[actix::test]
     async fn a_fetcher_that_asks_again_waits_once_and_only_for_a_full_stream() {
         let (credit, fetcher) = (Credit::new(2, 100), Fetcher.start());
-        assert!(!credit.notify_when_room(fetcher.clone().recipient()));
+        let notify_when_room =
+            || credit.notify_unless(fetcher.clone().recipient().into(), || credit.free_bytes() > 0);
+        assert!(!notify_when_room());
         credit.take(100);
         for _ in 0..3 {
-            assert!(credit.notify_when_room(fetcher.clone().recipient()));
+            assert!(notify_when_room());
         }
         assert_eq!(credit.waiting.lock().expect("the lock is not poisoned").len(), 1);
         credit.give_back(100);

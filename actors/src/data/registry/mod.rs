@@ -33,9 +33,10 @@ use crate::base::sync::lock;
 use crate::data::traces::SpanDeferral;
 pub use chunk::FetchedChunk;
 pub use claim::{Claim, Position};
+pub use credit::Credit;
+pub(crate) use credit::CreditGranted;
 pub(crate) use credit::QueueLoad;
 use credit::Usage;
-pub use credit::{Credit, CreditGranted};
 pub(crate) use forgetting::RememberedTopics;
 use history::History;
 pub(crate) use history::{Recalled, Resume};
@@ -47,9 +48,8 @@ pub(crate) use partition::{
     GiveUpLimit, HaltCause, LetterNote, ListenerAnswer, ListenerStart, Outbox, OutputReport, ReadEpoch,
     Rejection, Retried, TakenOutput, Unanswered,
 };
-pub use partition::{
-    Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
-};
+pub(crate) use partition::{Gate, NO_EPOCH, NO_VERSION, Round};
+pub use partition::{Halt, HaltReason, Joint, NO_OFFSET, OwnedPartition};
 use partition::{NamedInputs, SkippedByReset};
 pub(crate) use pausing::BY_OPERATOR;
 use pausing::Pauses;
@@ -151,7 +151,7 @@ impl TopicRegistry {
     }
 
     /// The current claim of a partition.
-    pub fn get(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
+    pub(crate) fn get(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
         self.partitions.get(topic_partition).map(|entry| Arc::clone(&entry))
     }
 
@@ -207,7 +207,7 @@ impl TopicRegistry {
     }
 
     /// Clears the pause of a partition that was released to other members.
-    pub fn released(&self, topic_partition: &TopicPartition) {
+    pub(crate) fn released(&self, topic_partition: &TopicPartition) {
         self.paused.forget(topic_partition, pausing::RELEASED);
     }
 
@@ -266,17 +266,17 @@ impl TopicRegistry {
     }
 
     /// Whether the partition is owned, or revoked with its final commit outstanding.
-    pub fn may_be_written(&self, topic_partition: &TopicPartition) -> bool {
+    pub(crate) fn may_be_written(&self, topic_partition: &TopicPartition) -> bool {
         self.committing_claims(topic_partition).next().is_some()
     }
 
     /// The claim of a partition that is owned, or revoked with its final commit not yet started.
-    pub fn committable_one(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
+    pub(crate) fn committable_one(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
         self.get(topic_partition).or_else(|| self.retired_claim(topic_partition))
     }
 
     /// The revoked claims whose final commit is outstanding.
-    pub fn unflushed(&self) -> Vec<Arc<OwnedPartition>> {
+    pub(crate) fn unflushed(&self) -> Vec<Arc<OwnedPartition>> {
         let mut unflushed = sorted_claims(&[&self.retired], |_| true);
 
         let mut committing: Vec<_> =
@@ -294,7 +294,7 @@ impl TopicRegistry {
     }
 
     /// The records and bytes delivered since the member started.
-    pub fn counted(&self) -> (u64, u64) {
+    pub(crate) fn counted(&self) -> (u64, u64) {
         // Without this lock, an entry that is being forgotten could be missing from the total.
         let forgotten = lock(&self.forgotten_deliveries);
 
@@ -310,7 +310,7 @@ impl TopicRegistry {
     }
 
     /// The records and bytes delivered from one partition, under all its claims.
-    pub fn counted_of(&self, claim: &OwnedPartition) -> (u64, u64) {
+    pub(crate) fn counted_of(&self, claim: &OwnedPartition) -> (u64, u64) {
         let mut total =
             self.past_deliveries.get(&claim.topic_partition).map(|past| *past).unwrap_or_default();
         total.add(Deliveries::of(claim));
@@ -319,7 +319,7 @@ impl TopicRegistry {
     }
 
     /// All partitions owned now, in order.
-    pub fn all(&self) -> Vec<Arc<OwnedPartition>> {
+    pub(crate) fn all(&self) -> Vec<Arc<OwnedPartition>> {
         self.matching(|_| true)
     }
 
@@ -330,7 +330,7 @@ impl TopicRegistry {
     }
 
     /// The owned partitions and the revoked ones whose final commit has not started, in order.
-    pub fn committable(&self) -> Vec<Arc<OwnedPartition>> {
+    pub(crate) fn committable(&self) -> Vec<Arc<OwnedPartition>> {
         sorted_claims(&[&self.partitions, &self.retired], |_| true)
     }
 }

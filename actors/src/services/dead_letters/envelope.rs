@@ -29,7 +29,7 @@ pub(crate) enum LetterWait {
 
 /// The handle through which a member's streams reach its [`Writer`]. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct DeadLetters {
+pub(crate) struct DeadLetters {
     /// Takes the letters that are output of claims.
     collector: Arc<Collector>,
     /// Takes the letters that a caller awaits.

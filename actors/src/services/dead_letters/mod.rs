@@ -24,7 +24,7 @@ mod writing;
 use actix::prelude::*;
 use kafka_troupe_proto::schemas::status::v1 as status;
 
-pub use envelope::DeadLetters;
+pub(crate) use envelope::DeadLetters;
 pub(crate) use envelope::{LetterWait, MAX_REASON_BYTES};
 pub use error::{DeadLetterError, DeadLetterProblem};
 pub(crate) use writing::{EncodedLetter, LetterAddress, Route};
@@ -35,16 +35,14 @@ use crate::services::writer::{OutputStatus, Writer, WriterSetup};
 /// Requests the writer's [`WriterStatus`].
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "WriterStatus")]
-pub struct Describe;
+pub(crate) struct Describe;
 
 /// The status of a [`Writer`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct WriterStatus {
+pub(crate) struct WriterStatus {
     /// The dead-letter section of the member's status.
-    pub letters: status::DeadLetters,
-    /// Messages that this actor has handled.
-    pub messages: u64,
+    pub(crate) letters: status::DeadLetters,
     pub(crate) output: OutputStatus,
 }
 
@@ -62,13 +60,7 @@ impl Handler<Describe> for Writer {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         let state = lock(&self.setup.state);
-        MessageResult(WriterStatus {
-            letters: state.letters.clone(),
-            messages: self.messages.total(),
-            output: state.describe(),
-        })
+        MessageResult(WriterStatus { letters: state.letters.clone(), output: state.describe() })
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Message;
-use kafka_troupe_proto::config::{ConsumerConfig, ServerAddress};
+use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::kafka::metadata::TopicId;
 
 #[cfg(doc)]
@@ -35,23 +35,23 @@ pub(crate) struct Follow(pub(crate) Scope);
 /// returned only if that fails or takes over a second. Fails if no broker has responded yet.
 #[derive(Message)]
 #[rtype(result = "Result<Arc<MetadataSnapshot>, String>")]
-pub struct ReadTopics;
+pub(crate) struct ReadTopics;
 
 /// Requests an early poll, because a topic may have been deleted or recreated. Such polls are at least
 /// `refresh.leader.backoff.ms` apart.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct PollNow;
+pub(crate) struct PollNow;
 
 /// Reports that the group knows a topic id to be outdated, because the topic was recreated. Brokers that
 /// still report this id are polled last, until a response no longer has it.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Outdated {
+pub(crate) struct Outdated {
     /// The name of the topic.
-    pub topic: Arc<str>,
+    pub(crate) topic: Arc<str>,
     /// The id of the deleted topic.
-    pub id: TopicId,
+    pub(crate) id: TopicId,
 }
 
 /// Withdraws an [`Outdated`], because the brokers have confirmed that id.
@@ -91,53 +91,48 @@ pub(crate) struct Watch(pub(crate) Topics);
 /// Requests the actor's [`TopicMetadataStatus`].
 #[derive(Message)]
 #[rtype(result = "TopicMetadataStatus")]
-pub struct Describe;
+pub(crate) struct Describe;
 
 /// Stops the metadata actor.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Stop;
+pub(crate) struct Stop;
 
 /// The status of a [`TopicMetadata`] actor.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct TopicMetadataStatus {
-    /// Messages that this actor has handled.
-    pub messages: u64,
+pub(crate) struct TopicMetadataStatus {
     /// The number of polls whose response was accepted.
-    pub polls: u64,
+    pub(crate) polls: u64,
     /// The age of the snapshot; `None` before the first response.
-    pub age: Option<Duration>,
+    pub(crate) age: Option<Duration>,
     /// The error of the last failed poll, until a poll succeeds.
-    pub last_error: Option<String>,
+    pub(crate) last_error: Option<String>,
 }
 
 /// The arguments of [`TopicMetadata::new`].
-pub struct TopicMetadataParts {
-    /// `bootstrap.servers`: the initial broker addresses.
-    pub servers: Vec<ServerAddress>,
+pub(crate) struct TopicMetadataParts {
     /// The options for broker connections.
-    pub connect: ConnectOptions,
+    pub(crate) connect: ConnectOptions,
     /// `metadata.max.age.ms`: the interval between regular polls.
-    pub interval: Duration,
+    pub(crate) interval: Duration,
     /// `refresh.leader.backoff.ms`: pause after the first failure.
-    pub backoff: Duration,
+    pub(crate) backoff: Duration,
     /// The callback for metadata changes.
-    pub tell: Box<dyn Fn(Changes) + Send>,
+    pub(crate) tell: Box<dyn Fn(Changes) + Send>,
     /// Notifies the supervisor of a panic.
-    pub guard: ExitGuard,
+    pub(crate) guard: ExitGuard,
 }
 
 impl TopicMetadataParts {
-    /// Creates the arguments, taking the addresses and intervals from `config`.
-    pub fn new(
+    /// Creates the arguments, taking the intervals from `config`.
+    pub(crate) fn new(
         config: &ConsumerConfig,
         connect: ConnectOptions,
         tell: impl Fn(Changes) + Send + 'static,
         guard: ExitGuard,
     ) -> Self {
         Self {
-            servers: config.bootstrap_servers.addresses().to_vec(),
             connect,
             interval: config.metadata_max_age,
             backoff: config.refresh_leader_backoff,

@@ -42,15 +42,16 @@ use kafka_troupe_proto::config::ServerAddress;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::base::actor_meter::{ActorMeter, Counter, HandledMessages};
+use crate::base::actor_meter::{ActorMeter, Counter};
 use crate::base::mailbox::metered;
 use crate::base::retry::backoff;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectionError;
-use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient, Connection, Topics, denied_topics};
-pub use messages::*;
+use crate::clients::brokers::{Cluster, ClusterClient, Connection, Topics, denied_topics};
+pub(crate) use messages::*;
+pub use snapshot::KnownTopic;
 use snapshot::covers;
-pub use snapshot::{Changes, KnownTopic, MetadataSnapshot};
+pub(crate) use snapshot::{Changes, MetadataSnapshot};
 use sources::{Sources, UnconfirmedRemoval};
 
 /// A snapshot younger than this is served without a poll.
@@ -69,7 +70,7 @@ const NO_METADATA: &str = "cannot get metadata from bootstrap.servers";
 const NO_ANSWER: &str = "the brokers of bootstrap.servers have not answered yet";
 
 /// The actor that polls brokers for cluster metadata. See the [module documentation](self).
-pub struct TopicMetadata {
+pub(crate) struct TopicMetadata {
     parts: TopicMetadataParts,
     known: Option<KnownSnapshot>,
     client: ClusterClient,
@@ -103,7 +104,6 @@ pub struct TopicMetadata {
     timer: Option<SpawnHandle>,
     /// The number of accepted responses, which is kept across restarts.
     polls: Arc<Counter>,
-    messages: HandledMessages,
 }
 
 /// The last snapshot, and when it arrived.
@@ -120,14 +120,8 @@ enum PollResponse {
 }
 
 impl TopicMetadata {
-    /// Creates the actor without starting it.
-    pub fn new(parts: TopicMetadataParts) -> Self {
-        let cluster = Cluster::with_seeds(BrokerAddress::seeds(&parts.servers));
-        Self::with(parts, &cluster, ALL_TOPICS)
-    }
-
     /// Creates an actor that polls the topics of `scope` through a member's cluster client.
-    pub(crate) fn with(parts: TopicMetadataParts, cluster: &Arc<Cluster>, scope: Scope) -> Self {
+    pub(crate) fn new(parts: TopicMetadataParts, cluster: &Arc<Cluster>, scope: Scope) -> Self {
         let options = parts.connect.clone().with_timeout(parts.connect.socket_timeout.min(BROKER_TIMEOUT));
         Self {
             client: ClusterClient::new(cluster, options),
@@ -149,7 +143,6 @@ impl TopicMetadata {
             waiting: Vec::new(),
             timer: None,
             polls: ActorMeter::current().kept(),
-            messages: HandledMessages::default(),
         }
     }
 
@@ -422,8 +415,6 @@ impl Handler<ReadScope> for TopicMetadata {
     type Result = Read;
 
     fn handle(&mut self, ReadScope(scope): ReadScope, ctx: &mut Self::Context) -> Read {
-        self.messages.count();
-
         // The polls do not cover these topics, so they are requested once, and the snapshot is not kept.
         if !covers(&self.scope, &scope) {
             let client = self.client.clone();
@@ -453,8 +444,6 @@ impl Handler<Follow> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Follow(scope): Follow, _: &mut Self::Context) {
-        self.messages.count();
-
         self.scope = scope;
     }
 }
@@ -463,8 +452,6 @@ impl Handler<PollNow> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, _: PollNow, ctx: &mut Self::Context) {
-        self.messages.count();
-
         self.prompted = true;
         self.poll_soon(ctx);
     }
@@ -489,8 +476,6 @@ impl Handler<Outdated> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Outdated { topic, id }: Outdated, ctx: &mut Self::Context) {
-        self.messages.count();
-
         let known = self.known.as_ref().map(|known| known.snapshot.as_ref());
         self.sources.mark_outdated(topic, id, known);
         self.poll_soon(ctx);
@@ -501,8 +486,6 @@ impl Handler<Confirmed> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Confirmed { topic, id }: Confirmed, _: &mut Self::Context) {
-        self.messages.count();
-
         self.sources.mark_confirmed(&topic, id);
     }
 }
@@ -511,8 +494,6 @@ impl Handler<ReportAgain> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, ReportAgain { topic, after }: ReportAgain, ctx: &mut Self::Context) {
-        self.messages.count();
-
         let is_new = self.to_report_again.insert(Arc::clone(&topic));
         if is_new {
             ctx.run_later(after, move |this, _| {
@@ -527,8 +508,6 @@ impl Handler<Watch> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Watch(topics): Watch, ctx: &mut Self::Context) {
-        self.messages.count();
-
         let exists =
             |name: &Arc<str>| self.last_snapshot().is_some_and(|known| known.topics.contains_key(name));
         if !topics.difference(&self.watched).all(exists) {
@@ -543,10 +522,7 @@ impl Handler<Describe> for TopicMetadata {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        self.messages.count();
-
         MessageResult(TopicMetadataStatus {
-            messages: self.messages.total(),
             polls: self.polls.get(),
             age: self.known.as_ref().map(|known| known.arrived.elapsed()),
             last_error: self.last_error.clone(),

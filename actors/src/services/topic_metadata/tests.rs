@@ -1,9 +1,12 @@
 use std::sync::Mutex;
 
+use kafka_troupe_proto::config::ServerAddress;
+
 use super::*;
 use crate::base::supervise::{ChildExited, ExitGuard};
 use crate::base::sync::lock;
 use crate::clients::broker_connection::{ConnectOptions, Transport};
+use crate::clients::brokers::BrokerAddress;
 use crate::testkit::{MemoryBrokers, clock};
 
 /// The reported changes, oldest first.
@@ -29,14 +32,15 @@ fn start(brokers: &MemoryBrokers, servers: &[&str]) -> (Addr<TopicMetadata>, Rep
     let mut connect = ConnectOptions::new("test", Duration::from_secs(30));
     connect.transport = Transport::Memory { brokers: brokers.clone(), client: "test".to_owned() };
     let parts = TopicMetadataParts {
-        servers: servers.iter().map(|host| ServerAddress::new(*host, 9092)).collect(),
         connect,
         interval: Duration::from_secs(5),
         backoff: Duration::from_millis(200),
         tell: Box::new(move |changes| lock(&heard).push(changes)),
         guard: ExitGuard::new("topic-metadata", 1, Parent.start().recipient()),
     };
-    (TopicMetadata::new(parts).start(), reported)
+    let servers = Vec::from_iter(servers.iter().map(|host| ServerAddress::new(*host, 9092)));
+    let cluster = Cluster::with_seeds(BrokerAddress::seeds(&servers));
+    (TopicMetadata::new(parts, &cluster, ALL_TOPICS).start(), reported)
 }
 
 /// Runs a test once the first poll of `count` brokers with the topic `a` has been reported.
@@ -267,15 +271,5 @@ fn a_broker_with_stale_metadata_does_not_bring_back_the_id_of_a_recreated_topic(
         pass(POLL * 30).await;
         assert_eq!(take(&reported).len(), 1, "only the first answer is news");
         metadata.do_send(Stop);
-    });
-}
-
-#[test]
-fn an_actor_outside_a_member_counts_its_messages() {
-    after_first_poll(1, &["broker-0"], async |_, metadata, _| {
-        let before = status(metadata).await.messages;
-
-        read(metadata).await.expect("an answer");
-        assert_eq!(status(metadata).await.messages, before + 2, "the read, and the request for the status");
     });
 }

@@ -56,7 +56,7 @@ pub(crate) use settings::Settings;
 pub(crate) use source::Source;
 pub use status::{OutputStatus, TransactionStatus};
 
-use crate::base::actor_meter::{ActorMeter, HandledMessages};
+use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Address;
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Slot};
@@ -167,7 +167,6 @@ pub struct Writer {
     timers: [Option<ScheduledTimer>; 3],
     is_poll_scheduled: bool,
     guard: Option<ExitGuard>,
-    pub(crate) messages: HandledMessages,
 }
 
 /// The writer's handle to a running [`ProduceConnection`].
@@ -201,7 +200,6 @@ impl Writer {
             timers: [None; 3],
             is_poll_scheduled: false,
             guard,
-            messages: HandledMessages::default(),
         }
     }
 
@@ -212,8 +210,6 @@ impl Writer {
         ctx: &mut Context<Self>,
         update: impl FnOnce(&mut WriterState, &[Arc<dyn Source>]) -> T,
     ) -> T {
-        self.messages.count();
-
         if !self.is_poll_scheduled {
             self.is_poll_scheduled = true;
             ctx.spawn(fut::ready(()).map(|(), this: &mut Self, ctx| this.poll(ctx)));

@@ -196,7 +196,7 @@ impl ConsumerSystem {
         let cluster = Arc::clone(&parts.brokers);
         let max_age = parts.config.filter_max_age;
         let start = move |_: &mut Context<TopicMetadata>| {
-            TopicMetadata::with(metadata, &cluster, named_topics).listing_within(max_age)
+            TopicMetadata::new(metadata, &cluster, named_topics).listing_within(max_age)
         };
         parts.metadata.put(parts.start_child(METADATA, start));
     }
@@ -359,7 +359,7 @@ impl ConsumerSystem {
         let arbiter = own_arbiter.unwrap_or(&self.parts.control);
 
         let committer = self.parts.committer.clone();
-        let start = move |_: &mut Context<StreamQueue>| StreamQueue::in_member(parts, report, committer);
+        let start = move |_: &mut Context<StreamQueue>| StreamQueue::new(parts, report, committer);
         stream.queue.put(Address::start(arbiter, stream.credit.queue_meter.clone(), start));
     }
 

@@ -42,17 +42,17 @@ use crate::services::topic_metadata::TopicMetadata;
 use member::ViewReader;
 
 /// How long a view is cached.
-pub const FRESH: Duration = Duration::from_secs(1);
+pub(crate) const FRESH: Duration = Duration::from_secs(1);
 
 /// The timeout for reading a whole view.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Requests a view of the whole group. A cached view is returned if it is younger than [`FRESH`].
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<GroupView, GroupViewError>")]
-pub struct ReadGroup {
+pub(crate) struct ReadGroup {
     /// The member ids of the requesting system, which the view marks with `is_own`.
-    pub own: Vec<String>,
+    pub(crate) own: Vec<String>,
 }
 
 /// The group could not be read.
@@ -75,29 +75,29 @@ impl GroupViewError {
 /// Requests the number of messages that the [`GroupReader`] has handled.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "u64")]
-pub struct Describe;
+pub(crate) struct Describe;
 
 /// Stops the [`GroupReader`].
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
-pub struct Stop;
+pub(crate) struct Stop;
 
 /// The dependencies of a [`GroupReader`].
-pub struct ReaderParts {
+pub(crate) struct ReaderParts {
     /// The member's configuration.
-    pub config: Arc<ConsumerConfig>,
+    pub(crate) config: Arc<ConsumerConfig>,
     /// The member's id.
-    pub consumer_id: String,
+    pub(crate) consumer_id: String,
     /// The member's ZooKeeper session; empty with `troupe.coordination=kafka`.
-    pub session: Slot<ZkSession>,
+    pub(crate) session: Slot<ZkSession>,
     /// The source of topic metadata; empty without `bootstrap.servers`.
-    pub metadata: Slot<TopicMetadata>,
+    pub(crate) metadata: Slot<TopicMetadata>,
     /// The brokers to query for log end offsets.
-    pub brokers: Arc<Cluster>,
+    pub(crate) brokers: Arc<Cluster>,
     /// The options for broker connections.
-    pub connect: ConnectOptions,
+    pub(crate) connect: ConnectOptions,
     /// Notifies the supervisor of a panic.
-    pub guard: ExitGuard,
+    pub(crate) guard: ExitGuard,
 }
 
 /// The result of the last read. A failure is cached too.
@@ -107,7 +107,7 @@ struct CachedView {
 }
 
 /// The actor that reads and caches the view of a group. See the [module documentation](self).
-pub struct GroupReader {
+pub(crate) struct GroupReader {
     reader: Arc<ViewReader>,
     /// Locked during a read, so that concurrent requests share its result.
     cache: Arc<tokio::sync::Mutex<Option<CachedView>>>,
@@ -116,7 +116,7 @@ pub struct GroupReader {
 
 impl GroupReader {
     /// Creates the actor without starting it.
-    pub fn new(parts: ReaderParts) -> Self {
+    pub(crate) fn new(parts: ReaderParts) -> Self {
         let (reader, guard) = ViewReader::new(parts);
         Self { reader: Arc::new(reader), cache: Arc::default(), guard }
     }

@@ -345,8 +345,8 @@ impl MemoryBrokers {
     }
 
     /// Makes `broker` report an empty broker list, as it would just after starting. `None` ends this.
-    #[doc(hidden)]
-    pub fn keep_brokers_from(&self, broker: Option<i32>) {
+    #[cfg(test)]
+    pub(crate) fn keep_brokers_from(&self, broker: Option<i32>) {
         self.state().without_peers = broker;
     }
 

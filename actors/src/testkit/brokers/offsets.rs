@@ -34,7 +34,7 @@ const NOT_COORDINATOR: i16 = 16;
 #[non_exhaustive]
 pub struct OffsetStored {
     /// The group id.
-    pub group: Arc<str>,
+    pub(crate) group: Arc<str>,
     /// The partition that the offset belongs to.
     pub partition: TopicPartition,
     /// The offset as sent, which may be negative.

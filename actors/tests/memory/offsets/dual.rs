@@ -180,13 +180,3 @@ async fn a_refresh_does_not_undo_a_backward_seek_whose_response_was_lost() {
     until_async("a refresh", async || brokers.seen().iter().any(|it| it.starts_with("commit"))).await;
     assert_eq!((other.offset(), brokers.stored(0)), (Some(7), Some(7)));
 }
-
-#[actix_macros::test(system = "Paused")]
-async fn a_committer_outside_a_member_counts_its_messages() {
-    let (member, _brokers, _other, claimed) = in_both(Some(20), Some(20)).await;
-    let messages = async || member.committer.send(Describe).await.unwrap().messages;
-    let before = messages().await;
-
-    assert_eq!(member.commit(&claimed, 30).await, Ok(1));
-    assert_eq!(messages().await, before + 2, "the commit, and the request for the status");
-}

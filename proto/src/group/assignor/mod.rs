@@ -55,12 +55,12 @@ impl Strategy {
     }
 
     /// Computes the assignment of the whole group.
-    pub fn assign(self, snapshot: &GroupSnapshot) -> Plan {
+    pub(crate) fn assign(self, snapshot: &GroupSnapshot) -> Plan {
         self.pairs(snapshot).into_iter().collect_tree()
     }
 
     /// Computes one member's share of the assignment.
-    pub fn assign_to(self, snapshot: &GroupSnapshot, consumer_id: &str) -> Plan {
+    pub(crate) fn assign_to(self, snapshot: &GroupSnapshot, consumer_id: &str) -> Plan {
         self.pairs(snapshot).into_iter().filter(|(_, thread)| thread.consumer() == consumer_id).collect_tree()
     }
 

@@ -26,7 +26,7 @@ pub fn marker_path(paths: &GroupPaths) -> String {
 }
 
 /// `…/bridges`: persistent; its children are the consumer ids of the bridges.
-pub fn bridges_path(paths: &GroupPaths) -> String {
+pub(crate) fn bridges_path(paths: &GroupPaths) -> String {
     format!("{}/bridges", paths.root())
 }
 
@@ -68,12 +68,12 @@ pub struct KafkaOffset {
 
 /// Where a bridge's claim starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Start {
+pub(crate) struct Start {
     /// The next offset to consume, or `None` if neither store has one.
-    pub offset: Option<i64>,
+    pub(crate) offset: Option<i64>,
     /// Whether `offset` must be written to ZooKeeper, even if it is lower, before any tagged commit and any
     /// delivery.
-    pub overwrites_zookeeper: bool,
+    pub(crate) overwrites_zookeeper: bool,
 }
 
 /// Chooses where a bridge's claim starts (rule 20).
@@ -81,7 +81,7 @@ pub struct Start {
 /// That is the larger offset, unless the claim is made under a grant and Kafka's offset is untagged. An
 /// outsider has committed that one, so it counts alone. If ZooKeeper has 9 and an outsider has sought back to
 /// 5, the larger offset would undo the seek.
-pub fn start(in_zookeeper: Option<i64>, in_kafka: Option<KafkaOffset>, is_granted: bool) -> Start {
+pub(crate) fn start(in_zookeeper: Option<i64>, in_kafka: Option<KafkaOffset>, is_granted: bool) -> Start {
     let stored = in_kafka.map(|stored| stored.offset);
 
     let is_outsiders = in_kafka.is_some_and(|stored| !stored.is_tagged);

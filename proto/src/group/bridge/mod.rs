@@ -133,7 +133,7 @@ impl Bridge {
     }
 
     /// The broker session of the latest grant, until it is lost.
-    pub fn session(&self) -> Option<u64> {
+    pub(crate) fn session(&self) -> Option<u64> {
         match &self.stage {
             Stage::Unknown | Stage::Zookeeper => None,
             Stage::Joining { offer, .. } => offer.as_ref().map(|offer| offer.session),

@@ -33,7 +33,7 @@ pub struct Subscriber {
 ///
 /// Cooperative-sticky omits the partitions that a member must revoke first. That member then rejoins, and the
 /// next round assigns them.
-pub fn assign(
+pub(crate) fn assign(
     assignor: Assignor,
     members: &[Subscriber],
     partitions: &BTreeMap<Arc<str>, i32>,

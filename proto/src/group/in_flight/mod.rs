@@ -170,24 +170,13 @@ impl<R> Lanes<R> {
         }
     }
 
-    /// Whether another record may be [taken](Self::take). At most four times the limit may wait in lanes.
-    pub fn has_room(&self) -> bool {
-        self.has_place() && self.waiting < self.most.saturating_mul(4)
-    }
-
-    /// Like [`has_room`](Self::has_room), for a caller that limits the waiting records itself.
+    /// Whether another record may be [taken](Self::take_or). The caller limits the waiting records.
     #[doc(hidden)]
     pub fn has_place(&self) -> bool {
         self.in_flight < self.most
     }
 
-    /// Returns `record` if it may start now, or else queues it in its lane. Check
-    /// [`has_room`](Self::has_room) first.
-    pub fn take(&mut self, lane: Option<u64>, record: R) -> Option<R> {
-        self.take_or(lane, record, |_| {})
-    }
-
-    /// Like [`take`](Self::take), and calls `before_waiting` with a record that is queued.
+    /// Returns `record` if it may start now, or else calls `before_waiting` and queues it in its lane.
     #[doc(hidden)]
     #[inline]
     pub fn take_or(
@@ -228,11 +217,6 @@ impl<R> Lanes<R> {
 
         self.in_flight -= 1;
         None
-    }
-
-    /// The records that wait in this lane, oldest first.
-    pub fn waiting_in(&mut self, lane: u64) -> impl Iterator<Item = &mut R> {
-        self.busy.get_mut(&lane).into_iter().flatten()
     }
 
     /// Removes all waiting records. Those of each lane stay in order.

@@ -8,6 +8,11 @@ fn partition(number: i32) -> TopicPartition {
     TopicPartition::new("topic", number)
 }
 
+/// Takes a run of one record.
+fn take(tracker: &mut OffsetTracker, offset: i64) -> bool {
+    tracker.take_run(offset..offset + 1, 1)
+}
+
 #[test]
 fn a_limit_of_zero_or_one_is_sequential() {
     let limited = [0, 1].into_iter().flat_map(|most| [InFlight::window(most), InFlight::by_key(most)]);
@@ -31,15 +36,15 @@ fn a_lane_belongs_to_a_key_of_a_partition_and_only_by_key() {
 #[test]
 fn gaps_are_acknowledged_with_the_surrounding_records() {
     let mut tracker = OffsetTracker::new(5);
-    assert!(tracker.take(5));
+    assert!(take(&mut tracker, 5));
     // 6 to 8 were compacted away
-    assert!(tracker.take(9));
+    assert!(take(&mut tracker, 9));
     tracker.pass(12);
     assert_eq!((tracker.acked(), tracker.reached()), (5, 12));
     assert!(tracker.finish(5));
     assert_eq!(tracker.acked(), 9);
     assert!(tracker.finish(9));
-    assert_eq!((tracker.acked(), tracker.unfinished()), (12, 0));
+    assert_eq!(tracker.acked(), 12);
     tracker.pass(10);
     assert_eq!(tracker.acked(), 12);
 }
@@ -47,8 +52,8 @@ fn gaps_are_acknowledged_with_the_surrounding_records() {
 #[test]
 fn an_offset_is_taken_and_finished_at_most_once() {
     let mut tracker = OffsetTracker::new(5);
-    assert!(!tracker.finish(5) && !tracker.take(4));
-    assert!(tracker.take(5) && !tracker.take(5));
+    assert!(!tracker.finish(5) && !take(&mut tracker, 4));
+    assert!(take(&mut tracker, 5) && !take(&mut tracker, 5));
     assert!(tracker.finish(5) && !tracker.finish(5));
     assert_eq!(tracker.acked(), 6);
 }
@@ -105,14 +110,14 @@ impl Stream {
     }
 
     fn fill(&mut self) {
-        while self.lanes.has_room() {
+        while self.lanes.has_place() && self.lanes.waiting < 4 * self.lanes.most {
             let Some(record) = self.log.next() else { return };
             let tracker = &mut self.trackers[record.partition];
             let place = (record.partition, tracker.reached() + record.gap);
-            assert!(tracker.take(place.1));
+            assert!(take(tracker, place.1));
             self.unfinished.insert(place);
             self.keys.insert(place, record.key);
-            if let Some(place) = self.lanes.take(self.lane(place), place) {
+            if let Some(place) = self.lanes.take_or(self.lane(place), place, |_| {}) {
                 self.begin(place);
             }
         }
@@ -145,8 +150,12 @@ impl Stream {
         assert_eq!(self.running.len(), self.lanes.in_flight());
         let lanes: Vec<_> = self.running.iter().filter_map(|place| self.lane(*place)).collect();
         assert_eq!(lanes.iter().collect::<BTreeSet<_>>().len(), lanes.len(), "two of a lane at once");
-        let open: usize = self.trackers.iter().map(OffsetTracker::unfinished).sum();
-        assert_eq!(open, self.running.len() + self.lanes.waiting());
+        assert!(
+            self.unfinished
+                .iter()
+                .all(|(partition, offset)| self.trackers[*partition].is_unfinished(*offset))
+        );
+        assert_eq!(self.unfinished.len(), self.running.len() + self.lanes.waiting());
     }
 
     fn in_lane(&self, order: &[(usize, i64)], lane: u64) -> Vec<(usize, i64)> {
@@ -212,7 +221,7 @@ fn by_partition_has_one_lane_for_each_partition() {
 #[test]
 fn the_offsets_of_overtaking_runs_adjoin_across_gaps_and_splits() {
     let mut tracker = OffsetTracker::new(5);
-    tracker.take(5);
+    take(&mut tracker, 5);
     tracker.pass(7);
     tracker.take_run(8..14, 4);
     tracker.split(8, 2, 11);

@@ -41,13 +41,9 @@ impl OffsetTracker {
         Self { reached: position, taken: 0, runs: VecDeque::new(), unfinished: 0 }
     }
 
-    /// Marks `offset` as unfinished, and any gap before it as needing no handling. Does nothing and returns
-    /// `false` if `offset` is below [`reached`](Self::reached).
-    pub fn take(&mut self, offset: i64) -> bool {
-        self.take_run(offset..offset + 1, 1)
-    }
-
-    /// Like [`take`](Self::take), for several `records`. Their first offset stands for all of them.
+    /// Marks `records` at these `offsets` as unfinished, and any gap before them as needing no handling. Their
+    /// first offset stands for all of them. Does nothing and returns `false` if that is below
+    /// [`reached`](Self::reached).
     #[doc(hidden)]
     #[inline]
     pub fn take_run(&mut self, offsets: Range<i64>, records: u32) -> bool {
@@ -159,11 +155,6 @@ impl OffsetTracker {
     pub const fn reached(&self) -> i64 {
         self.reached
     }
-
-    /// The number of unfinished records.
-    pub fn unfinished(&self) -> usize {
-        self.unfinished
-    }
 }
 
 impl PartialEq for OffsetTracker {
@@ -194,7 +185,10 @@ mod tests {
     #[test]
     fn the_records_behind_a_hung_one_take_no_memory() {
         let mut tracker = OffsetTracker::new(0);
-        assert!(tracker.take(0) && (1..1_000).all(|offset| tracker.take(offset) && tracker.finish(offset)));
+        assert!(
+            tracker.take_run(0..1, 1)
+                && (1..1_000).all(|offset| tracker.take_run(offset..offset + 1, 1) && tracker.finish(offset))
+        );
         assert!(tracker.runs.len() < 20 && tracker.finish(0));
         assert_eq!((tracker.acked(), tracker.acked_records()), (1_000, 1_000));
     }

@@ -55,7 +55,7 @@ pub struct Owner {
 
 impl Owner {
     /// Whether the node names `thread` and belongs to `session`.
-    pub fn is(&self, session: SessionNumber, thread: &ConsumerThreadId) -> bool {
+    pub(crate) fn is(&self, session: SessionNumber, thread: &ConsumerThreadId) -> bool {
         self.session == session && self.thread == thread.as_str()
     }
 }

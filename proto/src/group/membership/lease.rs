@@ -13,7 +13,7 @@ const EXPIRY_THIRDS: u64 = 3;
 
 /// One kind of evidence. Each counts from the time at which its request was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Proof {
+pub(crate) enum Proof {
     /// H: the coordinator restarted the member's session timer.
     Heartbeat,
     /// Q: no rebalance timer was running for the member.

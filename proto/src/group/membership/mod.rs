@@ -25,7 +25,7 @@ use classic::Classic;
 use common::{AT_ONCE, Common};
 use consumer::Consumer;
 use errors::{Reaction, reaction};
-pub use lease::Proof;
+pub(crate) use lease::Proof;
 pub use messages::*;
 
 use super::Grant;

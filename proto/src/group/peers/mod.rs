@@ -16,7 +16,9 @@ mod faults;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
-pub use faults::{Likely, PeerFault, Problem};
+pub use faults::PeerFault;
+#[cfg(test)]
+pub(crate) use faults::{Likely, Problem};
 
 use super::assignor::Plan;
 use super::{GroupSnapshot, Owner, Settings};

@@ -77,7 +77,7 @@ impl ReasonKind {
 
     /// Whether only a commit can resolve the problem. A healthy group may take `auto.commit.interval.ms` to
     /// make one.
-    pub fn waits_for_commit(self) -> bool {
+    pub(crate) fn waits_for_commit(self) -> bool {
         matches!(self, Self::OffsetUnreadable | Self::NoOffset | Self::OffsetBeyondEnd | Self::OffsetStuck)
     }
 }

@@ -18,8 +18,7 @@ pub const DEFAULT_LIMIT: usize = 64 << 20;
 pub(crate) const CODEC_MASK: i16 = 0x07;
 
 /// Compresses `input` as Kafka's Java client reads it. Returns `None` without a codec, or if the codec fails.
-#[doc(hidden)]
-pub fn compress(codec: Compression, input: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn compress(codec: Compression, input: &[u8]) -> Option<Vec<u8>> {
     match codec {
         Compression::Gzip => gzip::compress(input),
         Compression::Snappy => snappy::compress(input),
@@ -59,7 +58,7 @@ impl Compression {
     }
 
     /// The codec's number, for a batch's attributes.
-    pub const fn attribute(self) -> i16 {
+    pub(crate) const fn attribute(self) -> i16 {
         match self {
             Self::None => 0,
             Self::Gzip => 1,

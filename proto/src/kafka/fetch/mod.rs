@@ -22,7 +22,9 @@ pub use decoder::{FetchDecoder, FetchPart};
 pub use request::{
     FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, NEW_SESSION_EPOCH, NO_SESSION_EPOCH,
 };
-pub use response::{AbortedTransaction, FetchHead, FetchResponse, FetchedPartition, FetchedTopic};
+#[cfg(test)]
+pub(crate) use response::FetchedTopic;
+pub use response::{AbortedTransaction, FetchHead, FetchResponse, FetchedPartition};
 
 // The first version with each field.
 const THROTTLE_TIME_FROM: i16 = 1;

@@ -39,7 +39,7 @@ pub struct FetchHead {
 #[non_exhaustive]
 pub struct FetchedTopic {
     /// The topic name.
-    pub topic: Arc<str>,
+    pub(crate) topic: Arc<str>,
     /// One entry per partition.
     pub partitions: Vec<FetchedPartition>,
 }
@@ -57,7 +57,7 @@ pub struct FetchedPartition {
     /// From version 4: the offset before which every transaction has ended.
     pub last_stable_offset: Option<i64>,
     /// From version 5: the first offset of the log.
-    pub log_start_offset: Option<i64>,
+    pub(crate) log_start_offset: Option<i64>,
     /// From version 4, with `read_committed`: the transactions whose batches must be skipped.
     pub aborted: Vec<AbortedTransaction>,
     /// From version 11: the replica to read from instead.

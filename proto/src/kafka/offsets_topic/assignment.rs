@@ -8,11 +8,11 @@ use bytes::Bytes;
 #[non_exhaustive]
 pub struct ConsumerAssignment {
     /// The consumer protocol version, which does not affect the layout.
-    pub version: i16,
+    pub(crate) version: i16,
     /// The assigned partitions, in encoded order.
     pub partitions: Vec<TopicPartition>,
     /// The assignor's custom data for the member.
-    pub user_data: Option<Bytes>,
+    pub(crate) user_data: Option<Bytes>,
 }
 
 impl ConsumerAssignment {

@@ -117,7 +117,8 @@ pub enum RecordValue<T> {
 
 impl<T> RecordValue<T> {
     /// Returns the decoded value, if there is one.
-    pub fn read(&self) -> Option<&T> {
+    #[cfg(test)]
+    fn read(&self) -> Option<&T> {
         match self {
             Self::Read(value) => Some(value),
             Self::Tombstone | Self::Unknown { .. } | Self::Damaged { .. } => None,

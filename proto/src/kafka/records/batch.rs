@@ -43,7 +43,8 @@ pub enum ControlType {
 #[non_exhaustive]
 pub struct RecordBatch {
     /// The format: 0, 1 or 2.
-    pub magic: i8,
+    #[cfg_attr(not(test), expect(dead_code, reason = "it shows which formats the tests cover"))]
+    pub(crate) magic: i8,
     /// Offset of the first record, as far as known without decoding; compaction may have removed that record.
     pub base_offset: i64,
     /// The offset after the batch, even if compaction removed its last records.
@@ -51,21 +52,16 @@ pub struct RecordBatch {
     /// The epoch of the leader that appended the batch; -1 below magic 2.
     pub leader_epoch: i32,
     /// The codec that the batch was compressed with.
-    pub compression: Compression,
+    #[cfg_attr(not(test), expect(dead_code, reason = "it shows which formats the tests cover"))]
+    pub(crate) compression: Compression,
     /// What the records' timestamps mean.
     pub timestamp_type: TimestampType,
     /// Whether the batch belongs to a transaction of `producer_id`.
-    pub is_transactional: bool,
+    pub(crate) is_transactional: bool,
     /// Whether the batch holds a marker ([`Self::control_type`]) instead of records.
     pub is_control: bool,
-    /// The highest timestamp in ms; -1 where there is none, and for plain messages.
-    pub max_timestamp: i64,
     /// The id of an idempotent or transactional producer, or -1.
     pub producer_id: i64,
-    /// The producer epoch, or -1.
-    pub producer_epoch: i16,
-    /// The sequence number of the first record, or -1.
-    pub base_sequence: i32,
     /// The record count in the header; 0 if compaction removed all records.
     pub record_count: u32,
     /// The uncompressed bytes of the records, into which [`super::RawRecord`] points.
@@ -144,10 +140,7 @@ pub(super) fn decode(
         timestamp_type: if is_log_append { TimestampType::LogAppend } else { TimestampType::Create },
         is_transactional: attributes & TRANSACTIONAL != 0,
         is_control: attributes & CONTROL != 0,
-        max_timestamp,
         producer_id: int64(bytes, batch_at::PRODUCER_ID).ok_or_else(truncated)?,
-        producer_epoch: int16(bytes, batch_at::PRODUCER_EPOCH).ok_or_else(truncated)?,
-        base_sequence: int32(bytes, batch_at::BASE_SEQUENCE).ok_or_else(truncated)?,
         record_count,
         payload,
         from,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 #[non_exhaustive]
 pub struct DecodeOptions {
     /// Whether to verify the checksum of each batch or message (`check.crcs`). Defaults to true.
-    pub check_crcs: bool,
+    pub(crate) check_crcs: bool,
 }
 
 impl Default for DecodeOptions {
@@ -70,11 +70,6 @@ impl RecordBatches {
     /// The truncated batch at the end of the set, once [`Self::next_batch`] has returned `None`.
     pub fn partial(&self) -> Option<PartialBatch> {
         self.partial
-    }
-
-    /// Bytes of the set not decoded yet.
-    pub fn remaining(&self) -> usize {
-        self.records.len() - self.at
     }
 
     /// Consumes the next entry, or the next run of uncompressed messages. Returns `None` at the end of the

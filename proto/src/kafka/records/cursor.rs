@@ -87,13 +87,13 @@ impl RecordCursor {
     }
 
     /// Skips the records below `offset`, which is much cheaper than decoding them.
-    pub fn from(mut self, offset: i64) -> Self {
+    pub(crate) fn from(mut self, offset: i64) -> Self {
         self.skip_below(offset);
         self
     }
 
     /// Skips the remaining records below `offset`; the in-place form of [`Self::from`].
-    pub fn skip_below(&mut self, offset: i64) {
+    pub(crate) fn skip_below(&mut self, offset: i64) {
         self.from = offset;
         self.position = self.position.max(offset);
 

@@ -28,7 +28,7 @@ pub(super) struct Entry {
 #[non_exhaustive]
 pub struct PartialBatch {
     /// The number of bytes received.
-    pub present: usize,
+    pub(crate) present: usize,
     /// The base offset, if that field was received. A wrapper of magic 0 or 1 stores its last offset here.
     pub base_offset: Option<i64>,
     /// The entry's full size in bytes, if that field was received.

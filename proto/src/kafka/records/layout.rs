@@ -36,8 +36,6 @@ pub(super) mod batch_at {
     pub(crate) const BASE_TIMESTAMP: usize = 27;
     pub(crate) const MAX_TIMESTAMP: usize = 35;
     pub(crate) const PRODUCER_ID: usize = 43;
-    pub(crate) const PRODUCER_EPOCH: usize = 51;
-    pub(crate) const BASE_SEQUENCE: usize = 53;
     pub(crate) const RECORD_COUNT: usize = 57;
 }
 

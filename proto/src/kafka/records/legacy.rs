@@ -191,7 +191,6 @@ pub(super) fn decode_wrapper(
         record_count: extent.count,
         compression,
         timestamp_type,
-        max_timestamp: wrapper.timestamp,
         ..bare_batch(entry.magic, inner, from, form)
     }))
 }
@@ -234,10 +233,7 @@ fn bare_batch(magic: i8, payload: Bytes, from: i64, form: Form) -> RecordBatch {
         timestamp_type: TimestampType::None,
         is_transactional: false,
         is_control: false,
-        max_timestamp: -1,
         producer_id: -1,
-        producer_epoch: -1,
-        base_sequence: -1,
         record_count: 0,
         payload,
         from,

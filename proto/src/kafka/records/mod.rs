@@ -42,17 +42,17 @@ pub use batch::{ControlType, RecordBatch, TimestampType};
 pub use batches::{DecodeOptions, RecordBatches};
 pub use checksum::message_checksum;
 pub use cursor::RecordCursor;
-pub use entry::{PartialBatch, RecordSetExtent, extent};
+pub(crate) use entry::PartialBatch;
+pub use entry::extent;
 #[doc(hidden)]
 pub use epochs::LeaderEpochs;
 pub use error::{RecordsError, RecordsProblem};
 pub(crate) use layout::TRANSACTIONAL;
-pub use raw_record::{Header, Headers, Range32, RawRecord};
+pub use raw_record::{Header, Range32, RawRecord};
 #[doc(hidden)]
-pub use times::{LaterBatch, RecordTimes, first_later};
+pub use times::{RecordTimes, first_later};
 pub use transactions::TransactionFilter;
-#[doc(hidden)]
-pub use writer::Sequence;
+pub(crate) use writer::Sequence;
 pub(crate) use writer::{BatchHeader, legacy_set};
 pub use writer::{NewRecord, RecordBatchWriter, write_messages, write_record};
 

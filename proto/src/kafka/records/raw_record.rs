@@ -22,7 +22,7 @@ impl Range32 {
     /// Returns the bytes of `payload` in the range. Panics if `payload` is too short, as another batch's may
     /// be.
     #[inline]
-    pub fn of(self, payload: &[u8]) -> &[u8] {
+    pub(crate) fn of(self, payload: &[u8]) -> &[u8] {
         &payload[self.start as usize..self.end.get() as usize]
     }
 
@@ -30,18 +30,6 @@ impl Range32 {
     #[inline]
     pub fn len(self) -> usize {
         (self.end.get() - self.start) as usize
-    }
-
-    /// Whether the length is 0.
-    #[inline]
-    pub fn is_empty(self) -> bool {
-        self.len() == 0
-    }
-
-    /// Converts to a `Range`, for [`bytes::Bytes::slice`].
-    #[inline]
-    pub fn range(self) -> std::ops::Range<usize> {
-        self.start as usize..self.end.get() as usize
     }
 }
 
@@ -80,14 +68,6 @@ impl RawRecord {
     #[inline]
     pub fn size(self) -> u64 {
         (self.key.map_or(0, Range32::len) + self.value.map_or(0, Range32::len)) as u64
-    }
-
-    /// Returns the part of `payload` that holds this record, and the record with its ranges relative to that
-    /// part.
-    pub fn cut_from(self, payload: &[u8]) -> (Self, &[u8]) {
-        let mut records = [self];
-        let part = Self::cut_all(&mut records, payload);
-        (records[0], part)
     }
 
     /// Like [`cut_from`](Self::cut_from), for records in the order of their batch.

@@ -132,17 +132,17 @@ impl RecordBatchWriter {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sequence {
-    pub producer_id: i64,
-    pub epoch: i16,
+    pub(crate) producer_id: i64,
+    pub(crate) epoch: i16,
     /// The sequence number of the batch's first record.
-    pub base: i32,
+    pub(crate) base: i32,
 }
 
 impl Sequence {
     pub(crate) const NONE: Self = Self { producer_id: -1, epoch: -1, base: -1 };
 
     /// The sequence that follows a batch of `records`. It wraps from `i32::MAX` to 0.
-    pub fn after(self, records: usize) -> Self {
+    pub(crate) fn after(self, records: usize) -> Self {
         Self { base: self.base.wrapping_add(records as i32) & i32::MAX, ..self }
     }
 }

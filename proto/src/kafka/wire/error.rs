@@ -8,9 +8,9 @@ use super::NULL_LENGTH;
 #[non_exhaustive]
 pub struct WireError {
     /// The field, as message and path, for example `FetchResponse.topics.partitions`.
-    pub what: &'static str,
+    pub(crate) what: &'static str,
     /// Position in the message body, in bytes.
-    pub at: usize,
+    pub(crate) at: usize,
     /// Why the field is invalid.
     pub problem: WireProblem,
 }

@@ -46,12 +46,12 @@ impl<B: AsRef<[u8]>> Reader<B> {
     }
 
     /// Bytes read so far.
-    pub fn position(&self) -> usize {
+    pub(crate) fn position(&self) -> usize {
         self.at
     }
 
     /// Bytes not read yet.
-    pub fn remaining(&self) -> usize {
+    pub(crate) fn remaining(&self) -> usize {
         self.frame.as_ref().len() - self.at
     }
 
@@ -132,7 +132,7 @@ impl<B: AsRef<[u8]>> Reader<B> {
     }
 
     /// Reads an element count, `None` for null, that fits in the rest of the frame at `least` bytes each.
-    pub fn array_len(&mut self, what: &'static str, least: usize) -> Read<Option<usize>> {
+    pub(crate) fn array_len(&mut self, what: &'static str, least: usize) -> Read<Option<usize>> {
         let at = self.at;
         let count = self.length(what, |reader| reader.i32(what).map(i64::from))?;
         if count == i64::from(NULL_LENGTH) {
@@ -188,16 +188,6 @@ impl<B: AsRef<[u8]>> Reader<B> {
     /// Reads a UUID.
     pub fn uuid(&mut self, what: &'static str) -> Read<[u8; 16]> {
         self.fixed_bytes(what)
-    }
-
-    /// Reads a zigzag varint of 32 bits.
-    pub fn varint(&mut self, what: &'static str) -> Read<i32> {
-        self.variable_length(what, varint::varint)
-    }
-
-    /// Reads a zigzag varint of 64 bits.
-    pub fn varlong(&mut self, what: &'static str) -> Read<i64> {
-        self.variable_length(what, varint::varlong)
     }
 
     /// Ends the message. Unread bytes are an error, because they indicate a different layout. Responses are
@@ -270,18 +260,18 @@ impl<B: AsRef<[u8]>> Reader<B> {
 
 impl Reader<Bytes> {
     /// Returns the unread bytes.
-    pub fn rest(self) -> Bytes {
+    pub(crate) fn rest(self) -> Bytes {
         self.frame.slice(self.at..)
     }
 
     /// Reads a byte string as a slice of the frame; null is an error.
-    pub fn bytes(&mut self, what: &'static str) -> Read<Bytes> {
+    pub(crate) fn bytes(&mut self, what: &'static str) -> Read<Bytes> {
         let at = self.at;
         self.nullable_bytes(what)?.ok_or(WireError::null(what, at))
     }
 
     /// Reads a byte string, as a slice of the frame, or null.
-    pub fn nullable_bytes(&mut self, what: &'static str) -> Read<Option<Bytes>> {
+    pub(crate) fn nullable_bytes(&mut self, what: &'static str) -> Read<Option<Bytes>> {
         let at = self.at;
         let length = self.bytes_len(what)?;
         let range = self.content_range(what, at, length)?;
@@ -289,7 +279,7 @@ impl Reader<Bytes> {
     }
 
     /// Consumes the tagged fields, and returns the one with `tag` as a slice of the frame.
-    pub fn tagged_field(&mut self, what: &'static str, tag: usize) -> Read<Option<Bytes>> {
+    pub(crate) fn tagged_field(&mut self, what: &'static str, tag: usize) -> Read<Option<Bytes>> {
         let mut found = None;
         self.each_tagged_field(what, |field_tag, range| {
             if field_tag == tag {

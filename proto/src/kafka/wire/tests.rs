@@ -74,10 +74,10 @@ fn a_text_too_long_for_its_length_comes_out_at_the_end() {
 
 #[test]
 fn varints_that_do_not_end_or_overflow_are_errors() {
-    assert!(reader(&[0x80]).varint("v").is_err());
-    assert!(reader(&[0xff; 11]).varlong("v").is_err());
-    assert!(reader(&[0x80, 0x80, 0x80, 0x80, 0x10]).varint("v").is_err());
-    assert_eq!(reader(&[0xff, 0xff, 0xff, 0xff, 0x0f]).varint("v"), Ok(i32::MIN));
+    assert_eq!(varint::varint(&[0x80], 0), None);
+    assert_eq!(varint::varlong(&[0xff; 11], 0), None);
+    assert_eq!(varint::varint(&[0x80, 0x80, 0x80, 0x80, 0x10], 0), None);
+    assert_eq!(varint::varint(&[0xff, 0xff, 0xff, 0xff, 0x0f], 0), Some((i32::MIN, 5)));
 }
 
 proptest! {
@@ -88,11 +88,9 @@ proptest! {
         let value = value >> shift;
         let mut out = BytesMut::new();
         varint::put(&mut out, value);
-        let mut r = Reader::new(out.clone().freeze());
-        prop_assert_eq!(r.varlong("v"), Ok(value));
-        prop_assert_eq!(r.finish("v"), Ok(()));
-        let narrow = Reader::new(out.freeze()).varint("v");
-        prop_assert_eq!(narrow.ok(), i32::try_from(value).ok());
+        prop_assert_eq!(varint::varlong(&out, 0), Some((value, out.len())));
+        let narrow = varint::varint(&out, 0).map(|(narrow, _end)| narrow);
+        prop_assert_eq!(narrow, i32::try_from(value).ok());
     }
 
     #[test]

@@ -45,7 +45,7 @@ impl Writer {
     }
 
     /// The length of the buffer, including its initial content.
-    pub fn position(&self) -> usize {
+    pub(crate) fn position(&self) -> usize {
         self.out.len()
     }
 
@@ -55,12 +55,12 @@ impl Writer {
     }
 
     /// Writes an int8.
-    pub fn i8(&mut self, value: i8) {
+    pub(crate) fn i8(&mut self, value: i8) {
         self.out.put_i8(value);
     }
 
     /// Writes a boolean as one byte.
-    pub fn bool(&mut self, value: bool) {
+    pub(crate) fn bool(&mut self, value: bool) {
         self.out.put_u8(value.into());
     }
 
@@ -77,11 +77,6 @@ impl Writer {
     /// Writes a big-endian int64.
     pub fn i64(&mut self, value: i64) {
         self.out.put_i64(value);
-    }
-
-    /// Writes a zigzag varint or varlong. Both encode the same value as the same bytes.
-    pub fn varint(&mut self, value: i64) {
-        varint::put(&mut self.out, value);
     }
 
     /// Writes a string of at most 32,767 bytes.
@@ -119,7 +114,7 @@ impl Writer {
     }
 
     /// Writes an array or null.
-    pub fn nullable_array<T>(
+    pub(crate) fn nullable_array<T>(
         &mut self,
         what: &'static str,
         all: Option<&[T]>,

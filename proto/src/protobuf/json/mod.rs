@@ -11,7 +11,6 @@ mod scalar;
 mod wire;
 
 pub use catalog::Catalog;
-pub use printer::MAX_LEVELS;
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use crate::input::excerpt;
 
 /// The deepest nesting of messages, including those inside an `Any`. An unoptimized build needs up to 8 MiB
 /// of stack for it.
-pub const MAX_LEVELS: usize = 1000;
+pub(crate) const MAX_LEVELS: usize = 1000;
 /// The longest JSON. A few bytes of a message can repeat a long name.
 const MAX_JSON_BYTES: usize = 512 << 20;
 /// The most bytes of a name that an error quotes.

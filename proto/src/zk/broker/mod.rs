@@ -10,25 +10,25 @@ use thiserror::Error;
 #[non_exhaustive]
 pub struct BrokerRegistration {
     /// The broker's id: the name of its node.
-    pub id: i32,
+    pub(crate) id: i32,
     /// The listeners in registration order. Version 1 has a single PLAINTEXT listener.
-    pub endpoints: Vec<BrokerEndpoint>,
+    pub(crate) endpoints: Vec<BrokerEndpoint>,
     /// The rack, version 3 and later.
-    pub rack: Option<String>,
+    pub(crate) rack: Option<String>,
 }
 
 /// One listener of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct BrokerEndpoint {
+pub(crate) struct BrokerEndpoint {
     /// The listener's name in upper case, such as `PLAINTEXT` or `INSIDE`.
-    pub listener: String,
+    pub(crate) listener: String,
     /// The security protocol from the broker's listener map, or else the listener's name.
-    pub protocol: String,
+    pub(crate) protocol: String,
     /// The host, without IPv6 brackets. `None` if the broker registered none.
-    pub host: Option<String>,
+    pub(crate) host: Option<String>,
     /// The TCP port; not positive when there is none.
-    pub port: i32,
+    pub(crate) port: i32,
 }
 
 /// Why a broker cannot be used.

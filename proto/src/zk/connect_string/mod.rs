@@ -9,7 +9,7 @@ use crate::secrets::without_credentials;
 use crate::servers::{ServerAddress, split_host_port};
 
 /// The port used for a host without one.
-pub const DEFAULT_PORT: u16 = 2181;
+pub(crate) const DEFAULT_PORT: u16 = 2181;
 
 /// The servers of an ensemble, and the chroot below which Kafka keeps its nodes.
 ///

@@ -86,7 +86,7 @@ pub struct Registration {
     /// The member's subscription.
     pub subscription: Subscription,
     /// The registration time in epoch milliseconds, or 0 if absent. No consumer uses it.
-    pub timestamp: i64,
+    pub(crate) timestamp: i64,
 }
 
 /// A registration that no consumer can read. Scala members cannot rebalance until the node is removed.
@@ -98,9 +98,9 @@ pub struct Registration {
 #[non_exhaustive]
 pub struct RegistrationError {
     /// The member's consumer id: the name of its node.
-    pub member: String,
+    pub(crate) member: String,
     /// Why the registration is invalid.
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 impl Registration {

@@ -14,10 +14,10 @@ pub const INTERNAL_TOPICS: &[&str] = &["__consumer_offsets", TRANSACTION_STATE];
 
 /// The internal topics of Scala consumers before 0.11, for which `.*` also matches the transaction state
 /// topic. See `troupe.internal.topics.peers`.
-pub const INTERNAL_BEFORE_0_11: &[&str] = &["__consumer_offsets"];
+pub(crate) const INTERNAL_BEFORE_0_11: &[&str] = &["__consumer_offsets"];
 
 /// The topic that stores transaction state, since Kafka 0.11.
-pub const TRANSACTION_STATE: &str = "__transaction_state";
+pub(crate) const TRANSACTION_STATE: &str = "__transaction_state";
 
 /// A compiled whitelist or blacklist.
 ///
@@ -103,7 +103,7 @@ impl TopicFilter {
 /// surrounding quotes.
 ///
 /// As a result, a filter cannot match a comma, and `{1,3}` is an error.
-pub fn normalise(filter: &str) -> String {
+pub(crate) fn normalise(filter: &str) -> String {
     // Java's `String.trim` removes every character up to U+0020.
     let trimmed = filter.trim_matches(|c: char| c <= ' ');
     let alternatives = trimmed.replace(',', "|").replace(' ', "");

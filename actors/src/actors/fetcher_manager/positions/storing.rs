@@ -18,7 +18,7 @@ pub struct ResetStore(Arc<dyn Fn(CommitReset) -> BoxFuture<'static, Result<i64, 
 
 impl ResetStore {
     /// Creates a handle to the current actor in `slot`, which stays valid across restarts.
-    pub fn slot<A>(slot: Slot<A>) -> Self
+    pub(crate) fn slot<A>(slot: Slot<A>) -> Self
     where
         A: Handler<CommitReset>,
         A::Context: ToEnvelope<A, CommitReset>,

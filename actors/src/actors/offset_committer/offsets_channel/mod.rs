@@ -70,15 +70,15 @@ use task::Task;
 #[non_exhaustive]
 pub struct ChannelSettings {
     /// `group.id`.
-    pub group: Arc<str>,
+    pub(crate) group: Arc<str>,
     /// `client.id`, and `offsets.channel.socket.timeout.ms` (10 s) for connecting and for each response.
     pub connect: ConnectOptions,
     /// `offsets.commit.max.retries` (5).
-    pub max_retries: u32,
+    pub(crate) max_retries: u32,
     /// `offsets.channel.backoff.ms` (1 s): the delay before a retry.
-    pub backoff: Duration,
+    pub(crate) backoff: Duration,
     /// `dual.commit.enabled` (true): whether offsets are also stored in ZooKeeper.
-    pub dual: bool,
+    pub(crate) dual: bool,
 }
 
 impl ChannelSettings {

@@ -19,7 +19,7 @@ pub(crate) struct CommitDue;
 
 /// The counter behind [`Builder::commit_after`](crate::consumer_system::Builder::commit_after): the records
 /// that a member has acknowledged since the last commit that this counter triggered.
-pub struct CommitAfter {
+pub(crate) struct CommitAfter {
     records: u32,
     acknowledged: AtomicU64,
     /// The threshold: `records`, minus the most that the streams may not have reported yet.

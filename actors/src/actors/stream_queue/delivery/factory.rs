@@ -38,7 +38,7 @@ use crate::services::state::{State, StateSetup, Timer};
 /// Starts instances of a subscription's handler, each with its driver. Hides the types of the handler and its
 /// decoder.
 #[derive(Clone)]
-pub struct HandlerFactory {
+pub(crate) struct HandlerFactory {
     launch: Arc<Launch>,
     /// The subscription's settings for its handler, such as the mode, the timeout and the failure policy.
     handling: Arc<Handling>,

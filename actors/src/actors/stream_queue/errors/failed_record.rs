@@ -15,15 +15,15 @@ use crate::data::registry::OwnedPartition;
 
 /// A record that could not be handled.
 #[derive(Clone)]
-pub struct Failure {
+pub(crate) struct Failure {
     /// The claim under which the record was read.
-    pub partition: Arc<OwnedPartition>,
+    pub(crate) partition: Arc<OwnedPartition>,
     /// The record's offset.
-    pub offset: i64,
+    pub(crate) offset: i64,
     /// The last error from the handler or the decoder.
-    pub why: String,
+    pub(crate) why: String,
     /// The number of attempts to handle the record.
-    pub attempts: u32,
+    pub(crate) attempts: u32,
 }
 
 impl Failure {
@@ -63,17 +63,17 @@ pub(crate) fn stopped_with(failure: &Failure) -> String {
 /// A record that the failure policy skipped or dead-lettered.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct PassedOver {
+pub(crate) struct PassedOver {
     /// The record's partition.
-    pub partition: TopicPartition,
+    pub(crate) partition: TopicPartition,
     /// The record's offset.
-    pub offset: i64,
+    pub(crate) offset: i64,
     /// The last error from the handler or the decoder.
-    pub why: String,
+    pub(crate) why: String,
     /// The number of attempts to handle the record.
-    pub attempts: u32,
+    pub(crate) attempts: u32,
     /// When the record was skipped or dead-lettered.
-    pub at: SystemTime,
+    pub(crate) at: SystemTime,
 }
 
 impl From<Failure> for PassedOver {

@@ -12,22 +12,22 @@ use crate::data::registry::OwnedPartition;
 /// The failure policy stops a partition until a resume, a skip or a seek.
 #[derive(Message, Clone)]
 #[rtype(result = "()")]
-pub struct PartitionFailed(pub Failure);
+pub(crate) struct PartitionFailed(pub(crate) Failure);
 
 /// The failure policy stops all partitions of a stream, including those assigned later.
 #[derive(Message, Clone)]
 #[rtype(result = "()")]
-pub struct StreamFailed(pub Failure);
+pub(crate) struct StreamFailed(pub(crate) Failure);
 
 /// The failure policy skipped a record: it is acknowledged without having been handled.
 #[derive(Message, Clone)]
 #[rtype(result = "()")]
-pub struct Skipped(pub Failure);
+pub(crate) struct Skipped(pub(crate) Failure);
 
 /// The record was written to a dead-letter topic, and is acknowledged.
 #[derive(Message, Clone)]
 #[rtype(result = "()")]
-pub struct DeadLettered(pub Failure);
+pub(crate) struct DeadLettered(pub(crate) Failure);
 
 /// The record at this offset has a dead letter or a retry, and is not delivered again.
 #[derive(Message)]
@@ -37,23 +37,23 @@ pub(crate) struct GivenUp(pub(crate) Arc<OwnedPartition>, pub(crate) i64);
 /// A halt was added to or removed from these partitions.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct HaltsChanged(pub Vec<Arc<OwnedPartition>>);
+pub(crate) struct HaltsChanged(pub(crate) Vec<Arc<OwnedPartition>>);
 
 /// The rest of a chunk is unreadable. The partition is refetched after a backoff, and no later record is
 /// delivered.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct ChunkFailed {
+pub(crate) struct ChunkFailed {
     /// The claim under which the chunk was fetched.
-    pub partition: Arc<OwnedPartition>,
+    pub(crate) partition: Arc<OwnedPartition>,
     /// The offset and cause of the failure.
-    pub error: ConsumeError,
+    pub(crate) error: ConsumeError,
 }
 
 /// The handler has ended: it panicked or stopped itself.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct HandlerGone {
+pub(crate) struct HandlerGone {
     pub(crate) instance: u64,
     /// The record or batch that ended the handler, and any other unresolved failures.
     pub(crate) failed: Vec<FailedWith>,

@@ -10,13 +10,13 @@ use crate::base::supervise::Slot;
 use crate::data::registry::TopicRegistry;
 
 /// The handle through which other actors reach a stream.
-pub struct StreamHandle {
+pub(crate) struct StreamHandle {
     /// `topic-index`, or the index alone for the streams of a topic filter.
-    pub name: String,
+    pub(crate) name: String,
     /// The stream's queue limits and usage.
-    pub credit: Arc<Credit>,
+    pub(crate) credit: Arc<Credit>,
     /// The address of the stream's actor.
-    pub queue: Slot<StreamQueue>,
+    pub(crate) queue: Slot<StreamQueue>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +47,7 @@ struct NamedStreams {
 
 /// The streams of one member; fixed once it has started.
 #[derive(Default)]
-pub struct Streams {
+pub(crate) struct Streams {
     by_key: BTreeMap<StreamKey, StreamEntry>,
     /// The topics that are subscribed to by name, and not by a topic filter.
     named: BTreeMap<Arc<str>, NamedStreams>,
@@ -55,7 +55,7 @@ pub struct Streams {
 
 impl Streams {
     /// Adds a stream and returns its name.
-    pub fn add(&mut self, topic: Option<&str>, index: u32, credit: Credit) -> String {
+    pub(crate) fn add(&mut self, topic: Option<&str>, index: u32, credit: Credit) -> String {
         let name = Self::name(topic, index);
         let report = StreamReport::with(Meter::of(credit.handler_meter.clone()));
         let handle = StreamHandle { name: name.clone(), credit: Arc::new(credit), queue: Slot::default() };
@@ -83,18 +83,18 @@ impl Streams {
     }
 
     /// The stream that receives this topic's partitions for the consumer thread `index`.
-    pub fn of(&self, topic: &str, index: u32) -> Option<&StreamHandle> {
+    pub(crate) fn of(&self, topic: &str, index: u32) -> Option<&StreamHandle> {
         let topic = self.named.get(topic).map_or(topic, |streams| &*streams.first_topic);
         self.get(Some(topic), index).or_else(|| self.get(None, index))
     }
 
     /// The stream that was added with this topic and index.
-    pub fn get(&self, topic: Option<&str>, index: u32) -> Option<&StreamHandle> {
+    pub(crate) fn get(&self, topic: Option<&str>, index: u32) -> Option<&StreamHandle> {
         self.by_key.get(&StreamKey::new(topic, index)).map(|stream| &stream.handle)
     }
 
     /// All streams, by topic and index.
-    pub fn all(&self) -> impl Iterator<Item = &StreamHandle> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &StreamHandle> {
         self.by_key.values().map(|stream| &stream.handle)
     }
 

@@ -15,37 +15,35 @@ use crate::data::registry::{OwnedPartition, TopicRegistry};
 /// The status of one stream.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct StreamStatus {
+pub(crate) struct StreamStatus {
     /// `topic-index`, or the index alone for a topic filter's stream.
-    pub name: String,
+    pub(crate) name: String,
     /// Chunks queued or being handled.
-    pub queued_chunks: usize,
+    pub(crate) queued_chunks: usize,
     /// The size of the chunks queued or being handled.
-    pub queued_bytes: usize,
+    pub(crate) queued_bytes: usize,
     /// Records being handled now. `handle_batches` and pulled streams count one per partition being handled.
-    pub in_flight: usize,
+    pub(crate) in_flight: usize,
     /// The total number of chunks received.
-    pub chunks: u64,
+    pub(crate) chunks: u64,
     /// The number of handler restarts.
-    pub handler_restarts: u64,
-    /// Messages that this actor has handled.
-    pub messages: u64,
+    pub(crate) handler_restarts: u64,
     /// The error of the last unreadable chunk.
-    pub last_error: Option<String>,
+    pub(crate) last_error: Option<String>,
     /// Partitions that are blocked by an unreadable record.
-    pub unreadable: Vec<Unreadable>,
+    pub(crate) unreadable: Vec<Unreadable>,
     /// Records that the failure policy or the application skipped.
-    pub skipped: u64,
+    pub(crate) skipped: u64,
     /// The last skipped record.
-    pub last_skipped: Option<PassedOver>,
+    pub(crate) last_skipped: Option<PassedOver>,
     /// Records that were written to a dead-letter topic.
-    pub dead_letters: u64,
+    pub(crate) dead_letters: u64,
     /// The last dead-lettered record.
-    pub last_dead_letter: Option<PassedOver>,
+    pub(crate) last_dead_letter: Option<PassedOver>,
     /// Why a failure policy has stopped the stream.
-    pub stopped: Option<String>,
+    pub(crate) stopped: Option<String>,
     /// Set while the handler keeps ending right after it is created.
-    pub handler_ending: Option<HandlerEnding>,
+    pub(crate) handler_ending: Option<HandlerEnding>,
 }
 
 /// Written by a stream and read by any thread. The lock is never held while application code runs.
@@ -123,7 +121,6 @@ impl StreamReport {
         let mut reported = self.lock();
         StreamStatus {
             name: name.to_owned(),
-            messages: credit.queue_meter.messages(),
             queued_chunks,
             queued_bytes,
             in_flight: held.max(reported.running.load(Relaxed) as usize),

@@ -13,13 +13,13 @@ use crate::base::clock;
 /// A handler that keeps ending without handling any record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct HandlerEnding {
+pub(crate) struct HandlerEnding {
     /// When the handler first ended.
-    pub since: SystemTime,
+    pub(crate) since: SystemTime,
     /// How many times the handler has ended.
-    pub times: u32,
+    pub(crate) times: u32,
     /// The most recent cause, as far as it is known.
-    pub why: String,
+    pub(crate) why: String,
     /// The handler is an actor of the application that has ended, so only a new actor helps.
     pub(crate) awaits_actor: bool,
 }

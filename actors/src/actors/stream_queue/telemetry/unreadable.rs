@@ -21,13 +21,13 @@ const LONGEST_BACKOFF: Duration = Duration::from_secs(30);
 /// A partition that is blocked by an unreadable record.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Unreadable {
+pub(crate) struct Unreadable {
     /// The record's location, the cause, and the offset that skips it.
-    pub error: ConsumeError,
+    pub(crate) error: ConsumeError,
     /// When the error first occurred.
-    pub since: SystemTime,
+    pub(crate) since: SystemTime,
     /// The number of failed reads.
-    pub attempts: u32,
+    pub(crate) attempts: u32,
 }
 
 /// The unreadable partitions of one stream.

@@ -10,7 +10,7 @@ use crate::base::mailbox::Address;
 /// Requests the next chunk. The reply waits until a chunk is ready, and is `None` at the end of the stream.
 #[derive(Message)]
 #[rtype(result = "Option<FetchedChunk>")]
-pub struct NextChunk;
+pub(crate) struct NextChunk;
 
 /// A consumer's pending request for a chunk.
 pub(crate) type Request = oneshot::Sender<Option<FetchedChunk>>;

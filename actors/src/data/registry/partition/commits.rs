@@ -195,7 +195,7 @@ impl Commits {
     }
 
     /// When a commit last succeeded under this claim, even with nothing new to store, in epoch milliseconds.
-    pub fn committed_ms(&self) -> Option<i64> {
+    pub(crate) fn committed_ms(&self) -> Option<i64> {
         self.stored().committed_ms
     }
 
@@ -222,16 +222,16 @@ impl Commits {
         lock(&self.stored).committed_seal = seal;
     }
 
-    pub fn in_zookeeper(&self) -> i64 {
+    pub(crate) fn in_zookeeper(&self) -> i64 {
         self.stored().zookeeper
     }
 
     /// The version that the next write of the offset node must match, or [`NO_VERSION`](super::NO_VERSION).
-    pub fn offset_version(&self) -> i32 {
+    pub(crate) fn offset_version(&self) -> i32 {
         self.stored().version
     }
 
-    pub fn set_in_zookeeper(&self, offset: i64, version: i32) {
+    pub(crate) fn set_in_zookeeper(&self, offset: i64, version: i32) {
         self.written(|stored| {
             stored.zookeeper = offset;
             stored.version = version;
@@ -256,11 +256,11 @@ impl Commits {
         (is_behind_zookeeper || is_from_earlier_claim) && self.may_commit() && !is_resetting
     }
 
-    pub fn in_kafka(&self) -> i64 {
+    pub(crate) fn in_kafka(&self) -> i64 {
         self.stored().kafka
     }
 
-    pub fn set_in_kafka(&self, offset: i64) {
+    pub(crate) fn set_in_kafka(&self, offset: i64) {
         self.written(|stored| {
             stored.kafka = offset;
             stored.sent_to_kafka = NO_OFFSET;

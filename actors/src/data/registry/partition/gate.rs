@@ -160,7 +160,7 @@ impl DeliveryGate {
 
     /// A cheaper [`check`](Self::check) for each further record before the stream leaves.
     #[inline]
-    pub fn recheck(&self, round: Round, checked: &mut LeaseCheck) -> Gate {
+    pub(crate) fn recheck(&self, round: Round, checked: &mut LeaseCheck) -> Gate {
         self.check_with(round, || self.lease.is_still_live_in(self.session, checked))
     }
 
@@ -185,7 +185,7 @@ impl DeliveryGate {
     }
 
     /// Whether a handler holds a record.
-    pub fn is_held(&self) -> bool {
+    pub(crate) fn is_held(&self) -> bool {
         self.word.load(SeqCst) & HELD != 0
     }
 
@@ -203,7 +203,7 @@ impl DeliveryGate {
     }
 
     /// The remaining time of the lease. For a bridge, only the ZooKeeper lease counts.
-    pub fn lease_left(&self) -> Duration {
+    pub(crate) fn lease_left(&self) -> Duration {
         self.lease.remaining_in(self.session)
     }
 
@@ -213,7 +213,7 @@ impl DeliveryGate {
     }
 
     /// Whether another member may be handling the partition: the claim or the lease has ended.
-    pub fn is_fenced(&self) -> bool {
+    pub(crate) fn is_fenced(&self) -> bool {
         self.is_closed() || !self.is_leased()
     }
 
@@ -277,7 +277,7 @@ impl DeliveryGate {
 
     /// Waits until no handler holds a record, and a drain has finished the buffered ones. Returns `false`
     /// after `limit`; the next owner then repeats those records.
-    pub async fn drained(&self, limit: Duration) -> bool {
+    pub(crate) async fn drained(&self, limit: Duration) -> bool {
         tokio::time::timeout(limit, self.until(|| self.is_drained())).await.is_ok()
     }
 
@@ -320,7 +320,7 @@ impl DeliveryGate {
     }
 
     /// Whether chunks of `round` may still be delivered.
-    pub fn is_current(&self, round: Round) -> bool {
+    pub(crate) fn is_current(&self, round: Round) -> bool {
         self.word() == round.0
     }
 
@@ -365,7 +365,7 @@ impl DeliveryGate {
     }
 
     /// Whether fetching and delivery are suspended.
-    pub fn is_halted(&self) -> bool {
+    pub(crate) fn is_halted(&self) -> bool {
         self.word() & (SHUT & !CLOSED) != 0
     }
 

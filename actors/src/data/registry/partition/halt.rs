@@ -38,13 +38,13 @@ impl HaltReason {
 #[non_exhaustive]
 pub struct Halt {
     /// The offset of the failed or unreadable record; `None` for a pause.
-    pub offset: Option<i64>,
+    pub(crate) offset: Option<i64>,
     /// When the partition was halted.
-    pub since: SystemTime,
+    pub(crate) since: SystemTime,
     /// The cause, as text.
     pub why: String,
     /// The number of attempts at the record; 0 for a pause.
-    pub attempts: u32,
+    pub(crate) attempts: u32,
     pub(crate) cause: HaltCause,
 }
 

@@ -107,12 +107,12 @@ impl LogState {
     }
 
     /// Whether the partition was created while the group ran, so that `troupe.new.partitions.reset` applies.
-    pub fn has_appeared(&self) -> bool {
+    pub(crate) fn has_appeared(&self) -> bool {
         self.appeared.load(Acquire)
     }
 
     /// The leader epoch in the latest metadata (KIP-320), or [`NO_EPOCH`].
-    pub fn leader_epoch(&self) -> i32 {
+    pub(crate) fn leader_epoch(&self) -> i32 {
         self.leader_epoch.load(Acquire)
     }
 
@@ -122,16 +122,16 @@ impl LogState {
         own != NO_EPOCH && own < epoch
     }
 
-    pub fn set_leader_epoch(&self, epoch: i32) {
+    pub(crate) fn set_leader_epoch(&self, epoch: i32) {
         self.leader_epoch.store(epoch, Release);
     }
 
     /// The leader epoch of the last fetched batch, which detects truncation, or [`NO_EPOCH`].
-    pub fn last_epoch(&self) -> i32 {
+    pub(crate) fn last_epoch(&self) -> i32 {
         self.last_epoch.load(Acquire)
     }
 
-    pub fn set_last_epoch(&self, epoch: i32) {
+    pub(crate) fn set_last_epoch(&self, epoch: i32) {
         self.last_epoch.store(epoch, Release);
     }
 
@@ -142,7 +142,7 @@ impl LogState {
     }
 
     /// Records the end offset from a fetch response.
-    pub fn set_high_watermark(&self, offset: i64) {
+    pub(crate) fn set_high_watermark(&self, offset: i64) {
         *lock(&self.end) = LogEnd::fetched(offset);
     }
 

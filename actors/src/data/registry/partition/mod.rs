@@ -76,7 +76,7 @@ pub(crate) use outbox::{Binding, LetterNote, Outbox, OutputReport, TakenOutput};
 use overtakers::Overtakers;
 pub use positions::Joint;
 pub(crate) use positions::Positions;
-pub use problems::UnwrittenLetter;
+pub(crate) use problems::UnwrittenLetter;
 pub(crate) use problems::{DecoderWait, Problems, Retried, SkippedByReset};
 
 use super::{Claim, Credit, QueueLoad};
@@ -84,11 +84,11 @@ use crate::base::clock;
 use crate::data::lease::{Lease, SessionEpoch};
 
 /// The version of an offset node that does not exist.
-pub const NO_VERSION: i32 = -1;
+pub(crate) const NO_VERSION: i32 = -1;
 /// An unknown offset.
 pub const NO_OFFSET: i64 = -1;
 /// An unknown leader epoch.
-pub const NO_EPOCH: i32 = -1;
+pub(crate) const NO_EPOCH: i32 = -1;
 /// How often a drain checks whether the application has acknowledged its pulled records.
 const ACKNOWLEDGEMENT_POLL: Duration = Duration::from_millis(5);
 
@@ -500,7 +500,7 @@ impl OwnedPartition {
     }
 
     /// The first record that is being retried, unless the partition is halted.
-    pub fn retried(&self) -> Option<Retried> {
+    pub(crate) fn retried(&self) -> Option<Retried> {
         if let Some(failure) = self.actor_failure() {
             return Some(failure);
         }
@@ -685,7 +685,7 @@ impl OwnedPartition {
 
     /// The dead letter that the partition's commit waits for, with the offset of its record. A halted
     /// partition has none.
-    pub fn unwritten_letters(&self) -> Vec<(i64, UnwrittenLetter)> {
+    pub(crate) fn unwritten_letters(&self) -> Vec<(i64, UnwrittenLetter)> {
         match self.positions.with(|outbox| outbox.unwritten_letter()) {
             Some(letter) if !self.gate.is_halted() => vec![letter],
             _ => Vec::new(),

@@ -475,7 +475,7 @@ impl Positions {
     }
 
     /// Moves the other positions back to the acknowledged one, and returns it.
-    pub fn rewind(&self) -> i64 {
+    pub(crate) fn rewind(&self) -> i64 {
         self.progress(|progress| {
             let acked = progress.acked();
             progress.fail(acked..self.delivered());
@@ -507,7 +507,7 @@ impl Positions {
     }
 
     /// Whether a chunk is on its way to the stream, or any fetched record is not settled yet.
-    pub fn has_unhandled(&self) -> bool {
+    pub(crate) fn has_unhandled(&self) -> bool {
         let in_transit = self.has_chunk_in_transit();
         let settled = self.settled();
         in_transit || (settled != NO_OFFSET && settled < self.fetched())
@@ -515,20 +515,20 @@ impl Positions {
 
     /// Counts one delivered record.
     #[inline]
-    pub fn count(&self, bytes: u64) {
+    pub(crate) fn count(&self, bytes: u64) {
         self.count_all(1, bytes);
     }
 
     /// Counts delivered records.
     #[inline]
-    pub fn count_all(&self, records: u64, bytes: u64) {
+    pub(crate) fn count_all(&self, records: u64, bytes: u64) {
         // Only the stream counts, so a load and a store suffice.
         self.records.store(self.records.load(Relaxed) + records, Relaxed);
         self.bytes.store(self.bytes.load(Relaxed) + bytes, Relaxed);
     }
 
     /// The records and bytes delivered under this claim.
-    pub fn counted(&self) -> (u64, u64) {
+    pub(crate) fn counted(&self) -> (u64, u64) {
         (self.records.load(Relaxed), self.bytes.load(Relaxed))
     }
 }

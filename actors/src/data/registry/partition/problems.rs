@@ -63,17 +63,17 @@ struct WaitingRecord {
 /// A failed record that will be retried.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Retried {
+pub(crate) struct Retried {
     /// The record's offset.
-    pub offset: i64,
+    pub(crate) offset: i64,
     /// The number of failed attempts.
-    pub attempts: u32,
+    pub(crate) attempts: u32,
     /// The wall-clock time of the first failure.
-    pub since: SystemTime,
+    pub(crate) since: SystemTime,
     /// The monotonic time of the first failure.
-    pub began: Instant,
+    pub(crate) began: Instant,
     /// The handler's last error.
-    pub why: String,
+    pub(crate) why: String,
     /// The application has resumed the partition since the last attempt.
     is_resumed: bool,
     /// Since when the status shows the partition as stopped at this record, although the record is still
@@ -120,15 +120,15 @@ impl Retried {
 /// A dead letter that is not written yet.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct UnwrittenLetter {
+pub(crate) struct UnwrittenLetter {
     /// The dead-letter topic.
-    pub topic: Arc<str>,
+    pub(crate) topic: Arc<str>,
     /// When the first attempt began.
-    pub since: SystemTime,
+    pub(crate) since: SystemTime,
     /// The error of the last attempt, if one has failed.
-    pub why: Option<String>,
+    pub(crate) why: Option<String>,
     /// Whether the error persists until an operator intervenes.
-    pub is_lasting: bool,
+    pub(crate) is_lasting: bool,
 }
 
 /// A member's count of offset resets that skipped records. All claims share it, so it outlives rebalances.

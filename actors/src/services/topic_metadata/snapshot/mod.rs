@@ -14,13 +14,13 @@ use crate::clients::brokers::BrokerAddress;
 /// A snapshot of the cluster's topics and brokers, as reported by one broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct MetadataSnapshot {
+pub(crate) struct MetadataSnapshot {
     /// The live brokers, sorted by id. A snapshot built from a response has at least one.
-    pub brokers: Vec<BrokerAddress>,
+    pub(crate) brokers: Vec<BrokerAddress>,
     /// The topics that exist.
-    pub topics: BTreeMap<Arc<str>, KnownTopic>,
+    pub(crate) topics: BTreeMap<Arc<str>, KnownTopic>,
     /// The id of the Kafka cluster; brokers before 0.10.1 report none.
-    pub cluster_id: Option<Arc<str>>,
+    pub(crate) cluster_id: Option<Arc<str>>,
     /// The watched topics that an ACL hides. They may exist, but are not in `topics`.
     pub(crate) denied: BTreeSet<Arc<str>>,
     /// The topics that were requested. Any other may exist, but is not in `topics`.
@@ -43,38 +43,23 @@ pub struct KnownTopic {
 #[derive(Clone, Debug, Default, PartialEq, Eq, actix::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
-pub struct Changes {
+pub(crate) struct Changes {
     /// Whether topics were created or deleted.
-    pub topics: bool,
+    pub(crate) topics: bool,
     /// Whether the live brokers, their addresses or the cluster id changed.
-    pub brokers: bool,
+    pub(crate) brokers: bool,
     /// The topics whose partitions changed, including created, deleted and recreated topics.
-    pub partitions: BTreeSet<Arc<str>>,
+    pub(crate) partitions: BTreeSet<Arc<str>>,
 }
 
 impl Changes {
     /// Returns `true` if nothing changed.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
 impl MetadataSnapshot {
-    /// Builds a snapshot from a response. A temporarily unavailable topic keeps its entry from `known`,
-    /// the previous snapshot.
-    ///
-    /// # Errors
-    /// Fails if the response lists no usable broker. Its sender has probably just started, and knows no
-    /// topics either.
-    pub fn next(known: Option<&Self>, response: MetadataResponse) -> Result<Self, String> {
-        let snapshot = Self::of(known, response);
-        if snapshot.brokers.is_empty() {
-            Err("its metadata lists no brokers yet".to_owned())
-        } else {
-            Ok(snapshot)
-        }
-    }
-
     /// Like [`Self::next`], for a response that is known to list brokers.
     pub(crate) fn of(known: Option<&Self>, response: MetadataResponse) -> Self {
         let brokers = BrokerAddress::listed(&response);
@@ -118,7 +103,7 @@ impl MetadataSnapshot {
     }
 
     /// Returns the changes since the snapshot `known`. Without one, everything counts as new.
-    pub fn changes(&self, known: Option<&Self>) -> Changes {
+    pub(crate) fn changes(&self, known: Option<&Self>) -> Changes {
         let nothing = Self::default();
         let known = known.unwrap_or(&nothing);
 
@@ -176,7 +161,7 @@ impl MetadataSnapshot {
 
     /// Returns whether any topic or partition of `known` is missing. A recreated topic may have fewer
     /// partitions.
-    pub fn lacks(&self, known: &Self) -> bool {
+    pub(crate) fn lacks(&self, known: &Self) -> bool {
         known.topics.iter().any(|(name, before)| match self.topics.get(name) {
             None => true,
             Some(now) => now.partitions.len() < before.partitions.len() && !now.is_remade(before),

@@ -38,11 +38,11 @@ fn response(brokers: &[(i32, i32)], topics: &[Reported<'_>]) -> MetadataResponse
 }
 
 fn snapshot(topics: &[Reported<'_>]) -> MetadataSnapshot {
-    MetadataSnapshot::next(None, response(&[(1, 9092)], topics)).expect("a snapshot")
+    MetadataSnapshot::of(None, response(&[(1, 9092)], topics))
 }
 
 fn after(known: &MetadataSnapshot, topics: &[Reported<'_>]) -> MetadataSnapshot {
-    MetadataSnapshot::next(Some(known), response(&[(1, 9092)], topics)).expect("a snapshot")
+    MetadataSnapshot::of(Some(known), response(&[(1, 9092)], topics))
 }
 
 fn partitions(changes: &Changes) -> Vec<&str> {
@@ -72,8 +72,8 @@ fn only_changes_are_reported() {
     assert!(changes.topics && !changes.brokers);
     assert_eq!(partitions(&changes), ["c"]);
     let moved =
-        MetadataSnapshot::next(Some(&known), response(&[(1, 9093)], &[("a", 0, 1, &[0]), ("b", 0, 2, &[0])]));
-    let changes = moved.expect("a snapshot").changes(Some(&known));
+        MetadataSnapshot::of(Some(&known), response(&[(1, 9093)], &[("a", 0, 1, &[0]), ("b", 0, 2, &[0])]));
+    let changes = moved.changes(Some(&known));
     assert!(changes.brokers && !changes.topics && changes.partitions.is_empty());
 }
 
@@ -109,11 +109,7 @@ fn an_unavailable_topic_keeps_its_partitions() {
 }
 
 #[test]
-fn a_response_without_usable_brokers_is_rejected() {
-    let known = snapshot(&[("a", 0, 1, &[0])]);
-    assert!(MetadataSnapshot::next(Some(&known), response(&[], &[])).is_err());
-    assert!(MetadataSnapshot::next(None, response(&[(1, 0), (2, -1), (3, 70000)], &[])).is_err());
-    let some =
-        MetadataSnapshot::next(None, response(&[(2, 9092), (1, -1)], &[])).expect("one can be dialled");
-    assert_eq!(some.brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(), [2]);
+fn a_broker_that_cannot_be_dialled_is_left_out() {
+    let snapshot = MetadataSnapshot::of(None, response(&[(1, 0), (2, 9092), (3, -1), (4, 70000)], &[]));
+    assert_eq!(snapshot.brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(), [2]);
 }

@@ -194,8 +194,8 @@ impl Builder {
     }
 
     /// Sets the actor that is notified before partitions start or are released, and after they are lost, like
-    /// `setConsumerRebalanceListener`. The module `messages` has its rules. There is none
-    /// by default, and an [added](ConsumerHandle::subscribe) member does not inherit it.
+    /// `setConsumerRebalanceListener`. The module `messages` has its rules. There is none by default, and an
+    /// [added](ConsumerHandle::subscribe) member does not inherit it.
     ///
     /// An actor needs an actix `System`. Under `#[tokio::main]`, or to retry after an error, use
     /// [`on_assigned`](Self::on_assigned) instead.

@@ -46,7 +46,7 @@ fn control_batches_hold_no_records() {
         assert_eq!(offsets(set.clone(), 0), [0; 0]);
         let batch = only_batch(set);
         assert!(batch.is_control && batch.is_transactional);
-        assert_eq!((batch.producer_id, batch.producer_epoch, batch.next_offset), (9, 3, 6));
+        assert_eq!((batch.producer_id, batch.next_offset), (9, 6));
         assert_eq!(batch.control_type(), Some(expected));
     }
     assert_eq!(only_batch(batch(0, &[b"data"])).control_type(), None);

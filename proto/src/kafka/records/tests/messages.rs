@@ -29,7 +29,7 @@ fn plain_messages_read_as_the_judge_reads_them() {
 fn a_wrapper_has_the_fields_of_a_batch() {
     let batch = all_batches(wrapper(1, 42, LOG_APPEND, 7, &[0, 2]), 0).remove(0);
     assert_eq!((batch.magic, batch.base_offset, batch.next_offset, batch.record_count), (1, 40, 43, 2));
-    assert_eq!((batch.timestamp_type, batch.max_timestamp), (TimestampType::LogAppend, 7));
+    assert_eq!(batch.timestamp_type, TimestampType::LogAppend);
     assert_eq!((batch.producer_id, batch.leader_epoch, batch.is_control), (-1, -1, false));
 }
 

@@ -3,7 +3,8 @@ mod differential;
 use prost::Message;
 use prost_types::Any;
 
-use super::{Catalog, MAX_LEVELS};
+use super::Catalog;
+use super::printer::MAX_LEVELS;
 use crate::protobuf::File;
 
 fn catalog(texts: &[&str]) -> Catalog {

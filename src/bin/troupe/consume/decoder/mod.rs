@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use kafka_troupe::Record;
-use kafka_troupe::decoder::json_payload;
+use kafka_troupe_actors::decoder::json_payload;
 use kafka_troupe_actors::schema_registry::console::Format;
 use kafka_troupe_proto::json_text::without_white_space;
 use serde::de::IgnoredAny;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kafka_troupe::decoder::{protobuf_payload, protobuf_without_indexes};
 use kafka_troupe::files::{self, FileKind};
+use kafka_troupe_actors::decoder::{protobuf_payload, protobuf_without_indexes};
 use kafka_troupe_proto::input::excerpt;
 use kafka_troupe_proto::protobuf::{Catalog, File};
 use prost::Message;

@@ -1,7 +1,7 @@
 //! Kafka's `DefaultMessageFormatter`.
 
 use kafka_troupe::Record;
-use kafka_troupe::decoder::schema_id_of;
+use kafka_troupe_actors::decoder::schema_id_of;
 
 use super::layout::{Layout, timestamp};
 use crate::consume::decoder::{Decoded, Decoder, Undecoded};

@@ -259,7 +259,7 @@ fn markers_are_read() {
     let mut seen = Vec::new();
     for golden in sets().filter(marker) {
         let [batch] = &batches(&golden.set, 0)[..] else { panic!("{}: one batch", golden.name) };
-        assert_eq!((batch.producer_id, batch.producer_epoch, batch.leader_epoch), (9, 1, 3));
+        assert_eq!((batch.producer_id, batch.leader_epoch), (9, 3));
         seen.push(batch.control_type());
     }
     assert_eq!(seen, [Some(ControlType::Abort), Some(ControlType::Commit)]);

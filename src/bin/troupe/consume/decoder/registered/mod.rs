@@ -4,8 +4,9 @@ use std::fmt;
 
 use kafka_troupe::Record;
 use kafka_troupe::avro::{Avro, Generic};
-use kafka_troupe::decoder::{Decoder as _, json_payload};
+use kafka_troupe::decoder::Decoder as _;
 use kafka_troupe::schema_registry::Registry;
+use kafka_troupe_actors::decoder::json_payload;
 use kafka_troupe_actors::schema_registry::console::{
     Format, FormatDetector, Indexing, MessagePrinter, avro_decoder,
 };
