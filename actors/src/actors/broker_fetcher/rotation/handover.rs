@@ -57,8 +57,13 @@ impl Rotation {
             let growth = &mut other.streams[stream].growth;
             growth.bytes = grown_bytes.max(growth.bytes);
 
+            // A partition that the broker passes over stays overdue. With a new deadline, its stall would
+            // seem to end at each move.
+            let is_overdue = entry.due_by.is_some_and(|due_by| self.record_sets > due_by);
+            let due_by = is_overdue.then_some(0);
+
             let order = other.take_order();
-            other.insert(Entry { stream, order, request: RequestState::None, due_by: None, ..entry });
+            other.insert(Entry { stream, order, request: RequestState::None, due_by, ..entry });
         }
     }
 }
