@@ -26,6 +26,9 @@ BADGES = {
     "web/fn.scope.html": "web",
 }
 
+# The names of other projects in doc comments. They get no link, because their crates are not documented.
+FOREIGN_NAMES = ("Bytes", "MailboxError", "Router")
+
 # From here on, a page repeats the documentation of other crates' traits.
 FOREIGN_PART = re.compile(r'<h2 id="(trait|synthetic|blanket)-implementations"')
 
@@ -68,6 +71,19 @@ def dead_links(page: Path) -> Iterator[str]:
             yield f"the link {link} leads to no file"
         elif url.fragment and not has_anchor(target, url.fragment):
             yield f"the link {link} leads to no heading"
+
+
+def unexported_targets(page: Path) -> Iterator[str]:
+    """The links of a facade's page to items that the facade does not export."""
+    for link in links(page):
+        folders = urlsplit(link).path.split("/")
+        if "src" not in folders and any(crate in folders for crate in INNER_CRATES):
+            yield f"the link {link} leads into an inner crate; export the item, or hide what names it"
+
+    # rustdoc leaves a link to a private or hidden item in its brackets
+    for name in re.findall(r"\[<code>([^<]*)</code>\]", own_part(page)):
+        if not name.startswith(FOREIGN_NAMES):
+            yield f"the link to {name} leads to an item that the reference does not show"
 
 
 def examples(page: Path) -> Iterator[str]:
@@ -118,7 +134,8 @@ def problems(doc: Path) -> Iterator[str]:
             if redirect_of(page):
                 continue
 
-            for problem in (*dead_links(page), *wrong_paths(page, facade)):
+            unexported = unexported_targets(page) if crate == FACADE else ()
+            for problem in (*dead_links(page), *unexported, *wrong_paths(page, facade)):
                 yield f"{page.relative_to(doc)}: {problem}"
 
     for name, feature in BADGES.items():

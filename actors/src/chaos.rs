@@ -25,7 +25,6 @@ const ALL_FETCHERS: &str = "broker-fetchers";
 
 /// Makes every member of this process deliver records even when its lease has ended, so that two members can
 /// read a partition. This exists to show that a checker detects them, and cannot be undone.
-#[doc(hidden)]
 pub fn disable_leases() {
     crate::data::lease::LEASES_DISABLED.store(true, std::sync::atomic::Ordering::SeqCst);
 }
@@ -33,13 +32,11 @@ pub fn disable_leases() {
 /// Makes every transactional member of this process prove its membership with frequent plain commits, which
 /// can discard a transaction's offsets. This exists to show that a checker detects the repeated output, and
 /// cannot be undone.
-#[doc(hidden)]
 pub fn send_plain_commits() {
     crate::actors::offset_committer::PLAIN_PROOFS.store(true, std::sync::atomic::Ordering::SeqCst);
 }
 
 /// Makes the writer of a producer panic.
-#[doc(hidden)]
 pub fn crash_writer(producer: &crate::system::producer::Producer) {
     producer.writer().slot.do_send(Crash);
 }
@@ -47,7 +44,6 @@ pub fn crash_writer(producer: &crate::system::producer::Producer) {
 /// Kills the simulated process of a member at once, and returns it. Returns `None` if the member has no such
 /// process.
 #[cfg(feature = "testkit")]
-#[doc(hidden)]
 pub fn kill_process(member: &ConsumerHandle) -> Option<crate::base::process::MemoryProcess> {
     let process = member.ports.process.clone()?;
 
@@ -61,7 +57,6 @@ pub fn kill_process(member: &ConsumerHandle) -> Option<crate::base::process::Mem
 }
 
 /// Waits until a member has ended, without asking it to.
-#[doc(hidden)]
 pub async fn end_of(member: &ConsumerHandle) -> ShutdownOutcome {
     member.life.over().await
 }

@@ -4,6 +4,7 @@
 //! crate `kafka-troupe`, whose `docs/architecture.md` describes this one. To read about the actors, pass
 //! `--document-private-items` to `cargo doc`.
 #![deny(missing_docs)]
+#![allow(rustdoc::private_intra_doc_links, reason = ".ci/reference checks the pages that users read")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 // The layers, from the bottom. Each imports only those before it, which `layer_tests` checks.
@@ -27,8 +28,8 @@ mod layer_tests;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 
-/// The interface of a ZooKeeper client, for [`Builder::connector`](consumer_system::Builder::connector), and
-/// its errors.
+/// The interface of a ZooKeeper client, which the tests and the demo implement, and its errors.
+#[doc(hidden)]
 pub mod zookeeper {
     pub use crate::zk_session::port::*;
     pub use crate::zk_session::{
@@ -68,20 +69,20 @@ pub use services::avro;
 pub use services::state;
 pub use services::{admin, rebalance_listener};
 pub use system::consumer_system;
-pub(crate) use system::subscription;
 
-pub use broker_connection::{ConnectOptions, Transport};
+pub use broker_connection::ConnectOptions;
+#[doc(hidden)]
+pub use broker_connection::Transport;
 pub use consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, ShutdownOutcome, StartError};
 pub use data::record::{
     ConsumeError, Gathered, HandlerError, HandlerResult, Header, MarkError, MarkedError, Record, RecordId,
     TimestampType,
 };
-pub use dead_letters::{DeadLetterError, DeadLetterProblem};
 pub use decoder::DecodeError;
 pub use fetcher_manager::BrokerAddress;
-pub use group_view::GroupViewError;
 pub use offset_committer::{CommitError, CommitOutcome, CommittedOffset, ToCommit};
 pub use record_batch::RecordBatch;
+pub use services::dead_letters::{DeadLetterError, DeadLetterProblem};
 pub use services::writer::{
     Delivery, Output, OutputError, OutputStatus, TransactionStatus, Undelivered, Written,
 };
@@ -89,9 +90,10 @@ pub use stream_queue::{
     AckToken, AckTokenError, Attach, BlockingStream, DecodedStream, Flush, KafkaStream, PartitionClaim,
     PullError, ReadOptions, Receipt,
 };
-pub use subscription::{Reply, ReplyStream, Subscription, on_runtime, on_runtime_cloned};
+pub use system::group_view::GroupViewError;
 pub use system::producer::{Producer, ProducerStatus};
 pub use system::stream_runtime::StreamRuntime;
+pub use system::subscription::{Reply, ReplyStream, Subscription, on_runtime, on_runtime_cloned};
 pub use system::table::{Table, TableBuilder, TableError, TableProblem};
 
 #[doc(hidden)]
@@ -102,14 +104,10 @@ pub use clients::http::dashboard::RemoteDashboard;
 
 // The actors and their parts, which tests start on their own.
 #[doc(hidden)]
-pub use actors::{fetcher_manager, offset_committer, stream_queue, zk_session};
-#[doc(hidden)]
-pub use base::supervise;
-#[doc(hidden)]
-pub use clients::broker_connection;
-#[doc(hidden)]
-pub use data::{lease, registry};
-pub(crate) use services::dead_letters;
-#[doc(hidden)]
-pub use services::topic_metadata;
-pub(crate) use system::group_view;
+pub use {
+    actors::{fetcher_manager, offset_committer, stream_queue, zk_session},
+    base::supervise,
+    clients::broker_connection,
+    data::{lease, registry},
+    services::topic_metadata,
+};

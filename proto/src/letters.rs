@@ -156,8 +156,9 @@ fn is_original_header(header: &Header<'_>) -> bool {
     !is_of_failure(header.key)
 }
 
-/// Like [`other_group`], for a group that has had several names.
-#[doc(hidden)]
+/// The group in which a record of a retry topic has failed, unless that is unknown. Spring Kafka uses another
+/// group for each retry topic, so a record may name several. The result is `None` if any of them is among
+/// `own_names`.
 pub fn group_other_than<'a>(headers: impl Iterator<Item = Header<'a>>, own_names: &[&str]) -> Option<String> {
     let values = headers.filter(|header| header.key == GROUP.as_bytes()).filter_map(|header| header.value);
     let groups: Vec<_> = values.filter(|group| !group.is_empty()).collect();

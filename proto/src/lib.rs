@@ -13,6 +13,7 @@
 //! - `input`, `offset_lines`: size limits, encodings and errors of the files that users supply.
 //! - `java`: the Java hash arithmetic that Kafka uses.
 #![deny(missing_docs)]
+#![allow(rustdoc::private_intra_doc_links, reason = ".ci/reference checks the pages that users read")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "avro")]
@@ -59,12 +60,19 @@ mod topic_partition;
 #[doc(hidden)]
 pub mod zk;
 
-pub use group::{Decision, FailurePolicy, Gather, Generation, InFlight, Then, assignor::Plan};
+#[doc(hidden)]
+pub use group::Decision;
+pub use group::assignor::Plan;
+pub use group::{FailurePolicy, Gather, Generation, InFlight, Then};
 pub use input::InputError;
+#[doc(hidden)]
 pub use kafka::compression::Compression;
-pub use kafka::error_code::{Disposition, ErrorCode};
+#[doc(hidden)]
+pub use kafka::error_code::Disposition;
+pub use kafka::error_code::ErrorCode;
 pub use kafka::list_offsets::LATEST;
 pub use kafka::metadata::TopicId;
+#[doc(hidden)]
 pub use kafka::records::NewRecord;
 pub use letters::{LetterFormat, Origin};
 pub use partitioner::Partitioner;

@@ -17,18 +17,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use brokers::{
-    BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, OffsetStored, OffsetsFault, Quota,
-    RequestSeen, ScriptedRequest, Spoilt, StoredRecord, TopicAccess,
+    BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, OffsetsFault, Quota, ScriptedRequest,
+    Spoilt, StoredRecord, TopicAccess,
 };
 #[cfg(feature = "share")]
 pub use brokers::{LockEnd, ShareLock, ShareRecord, ShareState, ShareSupport};
+#[doc(hidden)]
+pub use brokers::{OffsetStored, RequestSeen};
 use kafka_troupe_proto::config::ConsumerConfig;
 pub use records::gathered;
 #[doc(hidden)]
 pub use records::record_at;
 #[cfg(feature = "registry")]
 pub use registry::MemoryRegistry;
-pub use zookeeper::{MemoryZooKeeper, Znode};
+pub use zookeeper::MemoryZooKeeper;
+#[doc(hidden)]
+pub use zookeeper::Znode;
 
 use crate::actors::broker_fetcher::FetchSettings;
 #[doc(hidden)]

@@ -9,7 +9,6 @@ use kafka_troupe_proto::kafka::records::{DecodeOptions, NewRecord, RecordBatchWr
 use crate::data::record::{Gathered, ReadFrom, Record, SharedBatch};
 
 /// Encodes a record, and reads it as if it were at `offset` of `partition`.
-#[doc(hidden)]
 pub fn record_at(partition: TopicPartition, offset: i64, record: &NewRecord<'_>) -> Record {
     const READABLE: &str = "a record that was just encoded can be read";
 

@@ -32,7 +32,7 @@ macro_rules! declare {
             #[doc = describe!($key, $unit, $default, $about)]
             pub $field: $ty,
         )+
-            /// TLS, SASL and ZooKeeper credentials: see [`security_properties`](super::security_properties).
+            /// TLS, SASL and ZooKeeper credentials.
             pub security: SecurityConfig,
             /// The assignors that the member offers to a broker group, in order of preference. With
             /// [`Coordination::Kafka`] they come from `partition.assignment.strategy`.

@@ -130,7 +130,8 @@ impl ConsumerConfigBuilder {
         }
     }
 
-    /// Chooses the default of `troupe.fetch.adaptive.max.bytes`, so that fetching stays within the user's limits.
+    /// Chooses the default of `troupe.fetch.adaptive.max.bytes`, so that fetching stays within the user's
+    /// limits.
     fn default_adaptive_fetching(&mut self) {
         let has_size_limit = self.fetch_message_max_bytes.is_some()
             || self.fetch_response_max_bytes.is_some()

@@ -79,7 +79,6 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
 
 /// Returns a warning for each security property, such as the user `CORP\app`, whose backslash Java reads as
 /// an escape, whereas librdkafka would keep it.
-#[doc(hidden)]
 pub fn lost_backslashes(text: &str) -> Vec<PropertyNotice> {
     let mut notices = Vec::new();
 

@@ -65,11 +65,14 @@ pub use offset_reset::OffsetReset;
 #[doc(hidden)]
 pub use producer::keys::producer_properties;
 pub use producer::{ProducerConfig, ProducerConfigBuilder};
+#[doc(hidden)]
 pub use property::{Effect, Property, properties};
+#[doc(hidden)]
+pub use security::security_properties;
 pub use security::{
     Credentials, KerberosConfig, OAuthConfig, OAuthToken, SaslConfig, Secret, SecurityConfig, Store,
     StoreSource, TlsConfig, TlsVersion, TokenCallback, TokenEndpoint, TokenSource, ZooKeeperSasl,
-    ZooKeeperSecurity, security_properties,
+    ZooKeeperSecurity,
 };
 #[doc(hidden)]
 pub use security::{RegistryConfig, RegistryLogin, registry_properties};

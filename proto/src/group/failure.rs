@@ -69,7 +69,6 @@ impl From<&Then> for Decision {
 }
 
 /// The kind of a record that could not be written.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unstored<'a> {
     /// Output that a handler has emitted for one input.
@@ -81,7 +80,6 @@ pub enum Unstored<'a> {
 }
 
 /// What follows a failed write.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remedy {
     /// The write is retried, and its input is not finished meanwhile.

@@ -15,9 +15,7 @@
 #![doc = include_str!("rules.md")]
 
 pub mod assignor;
-#[doc(hidden)]
 pub mod bridge;
-#[doc(hidden)]
 pub mod broker_assignor;
 pub mod commit;
 mod failure;
@@ -25,21 +23,17 @@ mod failure;
 mod golden;
 mod in_flight;
 mod machine;
-#[doc(hidden)]
 pub mod membership;
-#[doc(hidden)]
 pub mod moving;
 pub mod offsets_copy;
 pub mod peers;
 pub mod reset;
 mod snapshot;
-#[doc(hidden)]
 pub mod start;
 pub mod verify;
 
 pub use assignor::Strategy;
 pub use failure::{Decision, FailurePolicy, Then};
-#[doc(hidden)]
 pub use failure::{Remedy, Unstored};
 pub use in_flight::{Gather, InFlight, Lanes, OffsetTracker};
 pub use machine::{

@@ -18,6 +18,7 @@ pub use kind::FaultKind;
 
 /// How long a normally transient problem, such as a leader election, may last before the member counts as
 /// failing.
+#[doc(hidden)]
 pub const GRACE: Duration = Duration::from_secs(15);
 
 /// Why a stream is stopped whose handler is an actor of the application, which has ended.

@@ -26,7 +26,6 @@ pub(crate) struct ApiVersionsRequest;
 ///
 /// Both texts may contain only ASCII letters, digits, `.` and `-`, and must begin and end with a letter or a
 /// digit. Brokers refuse others with `InvalidRequest`.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NamedApiVersionsRequest {
     /// The name of the client library.

@@ -29,7 +29,7 @@ macro_rules! error_codes {
     ($($code:literal $name:ident $disposition:ident $doc:literal;)*) => {
         /// A broker error code (Kafka's `Errors`) that a consumer may receive.
         ///
-        /// Each variant names its number and its [`Disposition`].
+        /// Each variant names its number, and how Troupe reacts to it.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[non_exhaustive]
         pub enum ErrorCode {

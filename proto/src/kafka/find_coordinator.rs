@@ -29,7 +29,6 @@ pub struct FindCoordinatorRequest {
 /// 0.11); [`FindCoordinatorRequest`] finds a group's coordinator on any broker.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub enum CoordinatorKey {
     /// Kafka property `group.id`.
     Group(Arc<str>),

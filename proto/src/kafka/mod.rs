@@ -26,7 +26,7 @@
 //! - The next fetch offset comes from a batch's last offset delta, not from its last record: compaction
 //!   leaves gaps and empty batches. [`records::extent`] finds it without decoding.
 //! - A truncated last batch is normal. If no batch is complete, the first is oversize
-//!   ([`records::RecordSetExtent::is_oversize`]) and needs a larger fetch.
+//!   (`RecordSetExtent::is_oversize`) and needs a larger fetch.
 //! - Decoding stops at a corrupt entry, after returning the records before it. To skip the entry, the caller
 //!   reads or fetches again from the `resume_at` of the [`records::RecordsError`].
 //! - The incorrect LZ4 header checksum of old clients is accepted below magic 2, regardless of the broker's
@@ -55,37 +55,21 @@ pub mod sasl;
 pub mod wire;
 
 // Group membership, share groups, producer ids and topics.
-#[doc(hidden)]
 pub mod consumer_group_heartbeat;
-#[doc(hidden)]
 pub mod consumer_protocol;
-#[doc(hidden)]
 pub mod create_partitions;
-#[doc(hidden)]
 pub mod create_topics;
-#[doc(hidden)]
 pub mod delete_topics;
-#[doc(hidden)]
 pub mod describe_configs;
-#[doc(hidden)]
 pub mod describe_share_group_offsets;
-#[doc(hidden)]
 pub mod heartbeat;
-#[doc(hidden)]
 pub mod init_producer_id;
-#[doc(hidden)]
 pub mod join_group;
-#[doc(hidden)]
 pub mod leave_group;
-#[doc(hidden)]
 pub mod share_fetch;
-#[doc(hidden)]
 pub mod share_group_describe;
-#[doc(hidden)]
 pub mod share_group_heartbeat;
-#[doc(hidden)]
 pub mod sync_group;
-#[doc(hidden)]
 pub mod transactions;
 
 #[cfg(test)]

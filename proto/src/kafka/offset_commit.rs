@@ -40,7 +40,6 @@ pub struct OffsetCommitRequest {
 
 /// Commits offsets in any version, with the fields that only a group's members know. A commit from outside
 /// the group leaves those empty.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberCommitRequest {
     /// The offsets, the member id, and the generation or (from version 9) the member epoch.

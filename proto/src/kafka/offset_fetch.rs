@@ -29,7 +29,6 @@ pub struct OffsetFetchRequest {
 
 /// Requests stable offsets: from version 7, a partition with a pending transactional commit has error 88
 /// (KIP-447).
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StableOffsetFetchRequest(pub OffsetFetchRequest);
 

@@ -87,7 +87,6 @@ pub struct ProducedTopic {
     /// One entry per partition.
     pub partitions: Vec<ProducedBatch>,
     /// From version 8: the explanations of errors, by partition.
-    #[doc(hidden)]
     pub messages: Vec<(i32, Arc<str>)>,
 }
 
@@ -138,7 +137,6 @@ fn encode_head(version: i16, transactional_id: Option<&str>, acks: i16, timeout_
 ///
 /// `sets` has the partition and the size in bytes of each record set, sorted by topic. Returns one piece of
 /// the frame for each set. The caller sends each piece, and then its set.
-#[doc(hidden)]
 pub fn frame_around(
     header: RequestHeader<'_>,
     transactional_id: Option<&str>,

@@ -281,7 +281,6 @@ impl Batch {
     }
 
     /// A copy whose records lack the headers of these names, for a format that has no headers.
-    #[doc(hidden)]
     pub fn omitting_headers(&self, names: &[String]) -> Self {
         let mut copy = Self { items: Vec::new(), payload: Vec::new(), removed_bytes: 0, ..*self };
         for record in self.records() {

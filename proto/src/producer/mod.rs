@@ -36,7 +36,6 @@ use std::sync::Arc;
 use batch::Queued;
 pub use batch::{Batch, RecordSet, TRACE_HEADERS};
 use outgoing::Encoded;
-#[doc(hidden)]
 pub use outgoing::encoded_records;
 pub use outgoing::{IntoField, Outgoing, TOPIC_NAME_RULE, is_topic_name};
 use partition::Partition;
@@ -554,7 +553,6 @@ impl Producer {
     ///
     /// Within an epoch, it must keep even a deleted topic, because the metadata may be stale. If it sent
     /// sequence 0 again, a leader that has stored sequence 0 would confirm the batch without storing it.
-    #[doc(hidden)]
     pub fn has_too_many_idle_topics(&self) -> bool {
         let idle = self.topics.values().filter(|topic| self.shared.now >= topic.used_at + IDLE_TOPIC_MS);
         idle.count() > MAX_IDLE_TOPICS

@@ -118,7 +118,6 @@ impl Transaction {
     }
 
     /// Makes a new epoch follow the commit of the current transaction.
-    #[doc(hidden)]
     pub fn end_epoch(&mut self) {
         self.is_last_of_epoch = true;
     }

@@ -29,7 +29,9 @@ pub mod rebalance {
 
 /// A whole group, as ZooKeeper shows it.
 pub mod group {
-    pub use super::figures::{PartitionProblem, per_second, total_lag};
+    pub use super::figures::PartitionProblem;
+    #[doc(hidden)]
+    pub use super::figures::{per_second, total_lag};
 
     /// Package `troupe.group.v1`.
     pub mod v1 {

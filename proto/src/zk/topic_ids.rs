@@ -57,7 +57,6 @@ impl TopicIds {
     }
 
     /// Whether `id` is the one that the current id has superseded.
-    #[doc(hidden)]
     pub fn is_previous(&self, id: [u8; 16]) -> bool {
         self.0.get(1) == Some(&to_hex(id))
     }

@@ -25,6 +25,28 @@ async fn a_group_keeps_its_key_when_the_first_of_its_systems_answers_last() {
 }
 
 #[actix::test]
+async fn a_member_that_was_added_to_an_added_one_is_shown() {
+    let member = |id: &str, added: Vec<Status>| {
+        let mut snapshot = System::new("g", "t").status;
+        snapshot.consumer_id = id.to_owned();
+        snapshot.added = added.iter().map(|status| status.snapshot.clone()).collect();
+
+        let mut status = observed(snapshot, &[]).status;
+        status.added = added;
+        status
+    };
+    let status = member("g_a", vec![member("g_a.1", vec![member("g_a.1.1", Vec::new())])]);
+
+    let source = Source::from_fn("zk:2181", move |_| std::future::ready(Some(status.clone().into())));
+    let app = app!(Server::ActixWeb, "", Dashboard::new([source]));
+    let groups = first_groups(get!(app, "/events").into_body()).await;
+    assert_eq!(
+        Vec::from_iter(groups["0"]["members"].as_object().unwrap().keys()),
+        ["g_a", "g_a.1", "g_a.1.1"]
+    );
+}
+
+#[actix::test]
 async fn duplicate_health_reasons_are_merged() {
     let (mut one, mut two) = (System::new("g", "t"), System::new("g", "u"));
     two.status.consumer_id = "g_b".to_owned();

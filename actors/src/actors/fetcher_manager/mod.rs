@@ -1,9 +1,9 @@
 //! # FetcherManager: assigns partitions to fetchers
 //!
 //! Finds leaders, resets missing or invalid positions, and supervises the
-//! [`BrokerFetcher`](crate::broker_fetcher::BrokerFetcher)s. Each broker has up to `num.consumer.fetchers` of
-//! them, and one more for retry topics unless the member reads committed. Only those with partitions run
-//! (`mapping.rs`).
+//! [`BrokerFetcher`](crate::actors::broker_fetcher::BrokerFetcher)s. Each broker has up to
+//! `num.consumer.fetchers` of them, and one more for retry topics unless the member reads committed. Only
+//! those with partitions run (`mapping.rs`).
 //!
 //! - *Mailbox*: requests [`StartFetching`], [`StopFetching`], [`SetBrokers`], [`Describe`], [`Stop`]; events
 //!   [`PartitionsFailed`], [`ReplicaPreferred`], [`TopicsRemade`], [`ChildExited`]. Internal: `Drive`, and

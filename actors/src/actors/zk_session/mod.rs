@@ -13,7 +13,7 @@
 //! - *Supervision*: a restarted actor takes over the client, so the session, its ephemeral nodes and the
 //!   lease survive. Subscribers subscribe again, and receive `Connected` and then a change event for every
 //!   watch.
-//! - *Talks to*: the ensemble, through a [`ZkConnector`]; subscribers ([`SessionEvent`]); the [`Lease`],
+//! - *Talks to*: the ensemble, through a [`ZkConnector`]; subscribers ([`SessionEvent`]); the `Lease`,
 //!   which the heartbeat extends from the client's runtime, so that no mailbox delays it.
 //!
 //! ## Connection handling

@@ -113,7 +113,6 @@ impl BrokerConnection {
     ///
     /// # Errors
     /// Fails like [`fetch`](Self::fetch).
-    #[doc(hidden)]
     pub async fn fetch_by_id(
         &mut self,
         request: &FetchRequest,

@@ -61,7 +61,8 @@ impl PartialEq for Stat {
 }
 
 impl Stat {
-    /// Creates a `Stat` whose other fields are zero, for adapters and fakes.
+    /// Creates a `Stat` whose other fields are zero, for the ZooKeeper in memory.
+    #[cfg(feature = "testkit")]
     pub(crate) fn new(czxid: i64, mzxid: i64, version: i32, ephemeral_owner: i64) -> Self {
         Self { czxid, mzxid, version, ephemeral_owner, ..Self::default() }
     }

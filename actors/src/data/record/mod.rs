@@ -36,7 +36,7 @@ pub(crate) use read_options::why_unreadable;
 /// A Kafka record. It shares memory with the other records of its batch, so cloning copies no record bytes,
 /// but every clone can keep the whole fetch response in memory.
 ///
-/// `T` is the output of the subscription's [`Decoder`](crate::Decoder); see [`decoded`](Self::decoded). The
+/// `T` is the output of the subscription's [`Decoder`](decoder::Decoder); see [`decoded`](Self::decoded). The
 /// raw bytes remain available.
 #[derive(Clone)]
 pub struct Record<T = ()> {

@@ -25,8 +25,8 @@ pub(crate) use output_spans::OutputSpans;
 pub(crate) use send_span::SendSpan;
 pub(crate) use sending::{begin_letter, begin_send};
 
-/// Whether spans and headers follow OpenTelemetry's conventions. The compiler removes the code that depends on
-/// this from a build without the feature.
+/// Whether spans and headers follow OpenTelemetry's conventions. The compiler removes the code that depends
+/// on this from a build without the feature.
 pub(crate) const FOLLOWS_CONVENTIONS: bool = cfg!(feature = "opentelemetry");
 
 /// What tracing needs to know of a consumed record.

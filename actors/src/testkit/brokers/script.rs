@@ -24,7 +24,7 @@ pub struct ScriptedRequest {
     pub version: i16,
     /// The request without its header.
     pub body: Bytes,
-    /// The name passed to [`MemoryBrokers::for_process`], or else the client id.
+    /// The name of the member's process in the testkit, or else the client id.
     pub process: Arc<str>,
 }
 

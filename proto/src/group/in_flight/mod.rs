@@ -171,13 +171,11 @@ impl<R> Lanes<R> {
     }
 
     /// Whether another record may be [taken](Self::take_or). The caller limits the waiting records.
-    #[doc(hidden)]
     pub fn has_place(&self) -> bool {
         self.in_flight < self.most
     }
 
     /// Returns `record` if it may start now, or else calls `before_waiting` and queues it in its lane.
-    #[doc(hidden)]
     #[inline]
     pub fn take_or(
         &mut self,
@@ -220,7 +218,6 @@ impl<R> Lanes<R> {
     }
 
     /// Removes all waiting records. Those of each lane stay in order.
-    #[doc(hidden)]
     pub fn take_waiting(&mut self) -> Vec<R> {
         self.waiting = 0;
         self.busy.values_mut().flat_map(std::mem::take).collect()

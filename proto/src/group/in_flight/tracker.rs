@@ -41,10 +41,9 @@ impl OffsetTracker {
         Self { reached: position, taken: 0, runs: VecDeque::new(), unfinished: 0 }
     }
 
-    /// Marks `records` at these `offsets` as unfinished, and any gap before them as needing no handling. Their
-    /// first offset stands for all of them. Does nothing and returns `false` if that is below
+    /// Marks `records` at these `offsets` as unfinished, and any gap before them as needing no handling.
+    /// Their first offset stands for all of them. Does nothing and returns `false` if that is below
     /// [`reached`](Self::reached).
-    #[doc(hidden)]
     #[inline]
     pub fn take_run(&mut self, offsets: Range<i64>, records: u32) -> bool {
         if offsets.start < self.reached {
@@ -62,7 +61,6 @@ impl OffsetTracker {
 
     /// Ends the unfinished run at `first` after `kept` records. The others become a run that begins at
     /// `offset`.
-    #[doc(hidden)]
     pub fn split(&mut self, first: i64, kept: u32, offset: i64) {
         if let Some(at) = self.index_of_unfinished(first) {
             let before = self.runs[at].before + u64::from(kept);
@@ -105,7 +103,6 @@ impl OffsetTracker {
     /// too. They include the gap before the run, so that the offsets of consecutive runs adjoin.
     ///
     /// If the records 5, 8 and 9 are in flight, this is `None` for 5, `6..9` for 8, and `9..10` for 9.
-    #[doc(hidden)]
     #[inline(always)]
     pub fn overtaking(&self, first: i64) -> Option<Range<i64>> {
         if first <= self.acked() { None } else { self.offsets_up_to_end_of(first) }
@@ -120,7 +117,6 @@ impl OffsetTracker {
     }
 
     /// Whether an unfinished run begins at `offset`.
-    #[doc(hidden)]
     pub fn is_unfinished(&self, offset: i64) -> bool {
         self.index_of_unfinished(offset).is_some()
     }
@@ -145,7 +141,6 @@ impl OffsetTracker {
     }
 
     /// How many of the taken records lie before [`acked`](Self::acked).
-    #[doc(hidden)]
     #[inline]
     pub fn acked_records(&self) -> u64 {
         self.runs.front().map_or(self.taken, |run| run.before)

@@ -33,20 +33,17 @@ impl Machine {
     /// Creates the machine of a member without owner nodes, which
     /// [`Input::GrantedIn`](super::Input::GrantedIn) registers. It never emits [`Effect::Claim`],
     /// [`Effect::Rethread`] or [`Effect::ReadOwner`].
-    #[doc(hidden)]
     pub fn for_grants(settings: Settings) -> Self {
         Self { has_owner_nodes: false, ..Self::new(settings) }
     }
 
     /// Places the granted partitions of `topics` by their number, so that equal numbers share a stream.
-    #[doc(hidden)]
     pub fn co_partitioning(self, topics: BTreeSet<Arc<str>>) -> Self {
         Self { co_partitioned: topics, ..self }
     }
 
     /// Adopts the stopped claims of a restarted driver without owner nodes. A grant of `session` resumes or
     /// releases them.
-    #[doc(hidden)]
     pub fn adopt_claims(&mut self, session: SessionNumber, generation: Generation, claims: Plan) {
         self.session = Some(session);
         self.phase = Phase::BackingOff;

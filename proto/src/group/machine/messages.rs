@@ -207,7 +207,6 @@ pub enum Input {
     },
     /// Like [`Granted`](Self::Granted), for a member without owner nodes. The first grant of a session
     /// registers it.
-    #[doc(hidden)]
     GrantedIn {
         /// The membership in which the grant was made.
         session: SessionNumber,

@@ -68,26 +68,22 @@ impl Stamp {
 
     /// The text of the stamp for a claim with durable state, whose commit includes the seal with this number.
     /// It ends with `,state=<seal>`, unless the number is 0.
-    #[doc(hidden)]
     pub fn with_seal(&self, seal: u64) -> String {
         if seal == 0 { self.to_string() } else { format!("{self},{SEAL_FIELD}{seal}") }
     }
 
     /// The number of the seal in an offset's metadata, or 0.
-    #[doc(hidden)]
     pub fn seal_in(text: &str) -> u64 {
         field_in(text, SEAL_FIELD).unwrap_or(0)
     }
 
     /// The text of the stamp for an offset before which the inputs from `output_end` on have had no output.
     /// It ends with `,emitted=<output_end>`.
-    #[doc(hidden)]
     pub fn with_output_end(&self, output_end: i64) -> String {
         format!("{self},{OUTPUT_END_FIELD}{output_end}")
     }
 
     /// The end of the output in an offset's metadata, if it has one.
-    #[doc(hidden)]
     pub fn output_end_in(text: &str) -> Option<i64> {
         field_in(text, OUTPUT_END_FIELD)
     }

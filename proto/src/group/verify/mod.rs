@@ -42,7 +42,6 @@ pub struct Verdict {
 impl Verdict {
     /// Adds a problem for each member of the broker group that reads beside a group which has not been
     /// switched.
-    #[doc(hidden)]
     pub fn add_outsiders(&mut self, group: &str, blockers: &[MoveBlocker]) {
         for outsider in blockers.iter().filter(|blocker| matches!(blocker, MoveBlocker::Outsider { .. })) {
             let why = format!("{outsider}, so partitions may be read twice");

@@ -13,7 +13,6 @@ use crate::kafka::wire::Writer;
 pub(super) const BY_ID_VERSION: i16 = 13;
 
 /// Translates between the names and the ids of the topics in a fetch or a fetch session.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct TopicIds {
     by_name: OrderedMap<Arc<str>, TopicId>,
@@ -56,7 +55,6 @@ impl TopicIds {
 
 /// A fetch that sends the ids of its topics. Only `FetchDecoder::by_id` can read the response, which has no
 /// names.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct FetchByIdRequest<'a> {
     fetch: &'a FetchRequest,

@@ -72,13 +72,11 @@ impl FetchDecoder {
 
     /// Like [`Self::new`], for the response to a `FetchByIdRequest`. `ids` must have all topics of its fetch
     /// session.
-    #[doc(hidden)]
     pub fn by_id(ids: Arc<TopicIds>, body_size: usize) -> Self {
         Self { version: BY_ID_VERSION, position: 0, left: body_size, expects: Expects::Head, ids: Some(ids) }
     }
 
     /// Whether no partition follows those that were returned.
-    #[doc(hidden)]
     pub fn is_past_last_partition(&self) -> bool {
         matches!(
             self.expects,

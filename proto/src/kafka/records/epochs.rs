@@ -10,7 +10,6 @@ const KEPT_EPOCHS: usize = 64;
 /// The *initial offset* is where the reader begins. The record before it is not fetched, so its epoch is
 /// given to [`Self::at`]. That epoch is only an upper bound: after an offset reset, it is the current
 /// leader's.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct LeaderEpochs {
     /// Pairs of an epoch's first known offset and that epoch, by ascending offset. The epoch is -1 below

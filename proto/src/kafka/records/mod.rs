@@ -44,12 +44,10 @@ pub use checksum::message_checksum;
 pub use cursor::RecordCursor;
 pub(crate) use entry::PartialBatch;
 pub use entry::extent;
-#[doc(hidden)]
 pub use epochs::LeaderEpochs;
 pub use error::{RecordsError, RecordsProblem};
 pub(crate) use layout::TRANSACTIONAL;
 pub use raw_record::{Header, Range32, RawRecord};
-#[doc(hidden)]
 pub use times::{RecordTimes, first_later};
 pub use transactions::TransactionFilter;
 pub(crate) use writer::Sequence;

@@ -70,8 +70,8 @@ impl RawRecord {
         (self.key.map_or(0, Range32::len) + self.value.map_or(0, Range32::len)) as u64
     }
 
-    /// Like [`cut_from`](Self::cut_from), for records in the order of their batch.
-    #[doc(hidden)]
+    /// Returns the part of `payload` that holds these records, which are in the order of their batch. Makes
+    /// their ranges relative to that part.
     pub fn cut_all<'p>(records: &mut [Self], payload: &'p [u8]) -> &'p [u8] {
         let mut ranges =
             records.iter().flat_map(|record| [record.key, record.value, record.headers]).flatten();

@@ -20,7 +20,6 @@ const MOST_MARKS: usize = 1_024;
 ///
 /// A *mark* gives a run of offsets the timestamp of its first batch. The marks `(10, t)` and `(25, u)` say
 /// that the offsets before 10 were written at about `t`, and 10 to 24 at about `u`.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct RecordTimes {
     /// Runs of offsets in ascending order, each as its end and its timestamp, which is negative if there is
@@ -150,7 +149,6 @@ fn header_timestamp(entry: &[u8], magic: i8) -> Option<i64> {
 }
 
 /// A batch that [`first_later`] has found.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct LaterBatch {
     /// The bytes before the batch.
@@ -163,7 +161,6 @@ pub struct LaterBatch {
 
 /// Finds the first batch that ends after the offset `from` and may have been written after `time`. That
 /// includes each batch or message without a timestamp.
-#[doc(hidden)]
 pub fn first_later(records: &[u8], from: i64, time: i64) -> Option<LaterBatch> {
     let mut position = 0;
     let mut earlier_end = 0;

@@ -129,7 +129,6 @@ impl RecordBatchWriter {
 }
 
 /// What identifies the batch of an idempotent producer within its partition.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sequence {
     pub(crate) producer_id: i64,

@@ -79,6 +79,5 @@ pub enum WireProblem {
     },
     /// A response has a topic id that no request has named.
     #[error("the topic id was not requested")]
-    #[doc(hidden)]
     UnrequestedTopicId,
 }

@@ -181,11 +181,17 @@ fn a_second_connection_also_fills_the_gaps_on_a_limited_link() {
     assert!(two < one * 3 / 4, "{two:?} with two connections, {one:?} with one");
 }
 
-fn limit_the_link(cluster: &TestCluster) {
-    cluster.brokers().set_script(|request| match request.api == ApiKey::Fetch.code() {
-        true => Fate::RespondSlowly(500),
-        false => Fate::Respond,
+/// Slows the responses to fetches. Returns the connection of each fetch.
+fn limit_the_link(cluster: &TestCluster) -> Recorder<u64> {
+    let (connections, sink) = Recorder::pair();
+    cluster.brokers().set_script(move |request| {
+        if request.api != ApiKey::Fetch.code() {
+            return Fate::Respond;
+        }
+        sink.push(request.connection);
+        Fate::RespondSlowly(500)
     });
+    connections
 }
 
 #[test]
@@ -195,15 +201,12 @@ fn only_fetches_that_may_grow_get_a_second_connection() {
     for (more, has_second) in [(&[][..], false), (&[GROWING], true), (&[GROWING, fetchers], true)] {
         run_timed(async |cluster| {
             fill(cluster, 8);
-            limit_the_link(cluster);
-            let fetches = requests(cluster, ApiKey::Fetch);
+            let connections = limit_the_link(cluster);
             let (handle, seen) = read(cluster, 1, more, |_, _| Duration::ZERO).await;
-            seen.reaches(RECORDS / 2).await;
+            seen.reaches(RECORDS).await;
 
-            // a connection has one fetch in flight, which takes at least a round trip
-            let times = Vec::from_iter(fetches.all().into_iter().map(|(time, _)| time));
-            let overlaps = times.windows(2).any(|pair| pair[1] - pair[0] < millis(20));
-            assert_eq!(overlaps, has_second, "{more:?}");
+            let connections = connections.all();
+            assert_eq!(connections.iter().any(|other| *other != connections[0]), has_second, "{more:?}");
             handle.shutdown().await;
         });
     }

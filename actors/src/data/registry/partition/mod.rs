@@ -585,13 +585,11 @@ impl OwnedPartition {
     }
 
     /// Whether any output that the partition's handler has released is not stored yet.
-    #[doc(hidden)]
     pub fn has_unstored_output(&self) -> bool {
         self.positions.held_by_output().is_some()
     }
 
     /// The time until the next record of a retry topic or a delayed topic is due, if that record waits.
-    #[doc(hidden)]
     pub fn due_in(&self) -> Option<Duration> {
         self.problems.due_wait()?.until.checked_duration_since(Instant::now())
     }

@@ -83,7 +83,6 @@ impl OwnedPartition {
     }
 
     /// Whether finished records of a transactional claim wait for a commit.
-    #[doc(hidden)]
     pub fn is_uncommitted(&self) -> bool {
         let committed = self.commits.rewind_position();
         self.positions.progress(|progress| progress.is_ahead_of(committed))

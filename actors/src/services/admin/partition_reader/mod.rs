@@ -64,8 +64,9 @@ use walk::{Chunk, Walk};
 /// ```no_run
 /// use std::time::Duration;
 /// use kafka_troupe::TopicPartition;
-/// use kafka_troupe_actors::{BrokerAddress, ConnectOptions};
-/// use kafka_troupe::admin::{PartitionReadOptions, PartitionReader, ReadUntil, StartAt};
+/// use kafka_troupe::admin::{
+///     BrokerAddress, ConnectOptions, PartitionReadOptions, PartitionReader, ReadUntil, StartAt,
+/// };
 /// # async fn read() -> Result<(), Box<dyn std::error::Error>> {
 /// let broker = BrokerAddress { id: -1, host: "localhost".to_owned(), port: 9092 };
 /// let connect = ConnectOptions::new("reader", Duration::from_secs(30));

@@ -250,8 +250,7 @@ impl ConsumerHandle {
     }
 
     /// Returns the health of this member and its [added](Self::subscribe) members, for liveness and readiness
-    /// probes. [`health`](kafka_troupe_proto::health) defines the states. The result is [`Health::Ended`] if
-    /// the system has shut down or does not respond within 5 s.
+    /// probes. The result is [`Health::Ended`] if the system has shut down or does not respond within 5 s.
     pub async fn health(&self) -> Health {
         let status = with_runtime(async { timeout(HEALTH_TIMEOUT, self.status()).await }).await;
 

@@ -165,15 +165,16 @@ impl Builder {
         self
     }
 
-    /// Adds a [`Subscription`](crate::Subscription): the topics to read, with their decoder, handler and failure policy.
+    /// Adds a [`Subscription`](crate::Subscription): the topics to read, with their decoder, handler and
+    /// failure policy.
     pub fn subscription(mut self, subscription: Subscribed) -> Self {
         self.subscribed.push(subscription);
         self
     }
 
     /// Declares that these subscribed topics are joined by key, so that one member must own the partitions
-    /// with the same number. Within one [`Subscription::topics`](crate::Subscription::topics), those partitions also share a stream. Call
-    /// this once for each set.
+    /// with the same number. Within one [`Subscription::topics`](crate::Subscription::topics), those
+    /// partitions also share a stream. Call this once for each set.
     ///
     /// The member then uses the range assignor, and the start refuses a setting that selects another. If the
     /// topics' partition counts differ or the group separates their partitions, the member logs an error and

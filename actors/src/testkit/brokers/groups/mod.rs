@@ -59,7 +59,7 @@ pub struct BrokerGroup {
 pub struct BrokerGroupMember {
     /// The member id.
     pub id: String,
-    /// The name passed to [`MemoryBrokers::for_process`], or else the client id.
+    /// The name of the member's process in the testkit, or else the client id.
     pub process: Arc<str>,
     /// The generation, or the member epoch under KIP-848.
     pub epoch: i32,
