@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use actix::prelude::*;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::state::{Changelog, Codec, Map, State, StateError, Timer};
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, Subscription};
 use kafka_troupe::status::FaultKind;
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, Subscription};
 
 use crate::{PARTITIONS, Result};
 

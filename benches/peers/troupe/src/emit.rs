@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kafka_troupe::{ConsumerHandle, ConsumerSystem, FailurePolicy, Output, Subscribed, Subscription, Then};
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::status::OutputStatus;
+use kafka_troupe::{ConsumerHandle, ConsumerSystem, FailurePolicy, Output, Subscribed, Subscription, Then};
 use tally::Course;
 
 use crate::{Result, config, count};

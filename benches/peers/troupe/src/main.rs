@@ -11,8 +11,11 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt;
-use kafka_troupe::{Attach, ConsumerConfig, ConsumerSystem, Flush, Gather, HandlerError, HandlerResult, InFlight, PartitionClaim, Record, RecordBatch, StreamRuntime, Subscription, on_runtime};
-use kafka_troupe::pull::{ReplyStream, KafkaStream};
+use kafka_troupe::pull::{KafkaStream, ReplyStream};
+use kafka_troupe::{
+    Attach, ConsumerConfig, ConsumerSystem, Flush, Gather, HandlerError, HandlerResult, InFlight,
+    PartitionClaim, Record, RecordBatch, StreamRuntime, Subscription, on_runtime,
+};
 use tally::{Counter, Course, Job, Task};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;

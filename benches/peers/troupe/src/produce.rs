@@ -1,8 +1,8 @@
 //! The task `produce`: a `Producer` without a member.
 
 use kafka_troupe::ConsumerConfig;
-use kafka_troupe::producer::{Outgoing, Producer};
 use kafka_troupe::error::OutputError;
+use kafka_troupe::producer::{Outgoing, Producer};
 use tally::{Course, Source};
 
 pub async fn run(course: &'static Course) -> crate::Result {
