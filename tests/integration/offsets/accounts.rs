@@ -42,6 +42,8 @@ pub fn check(group: &Group<'_>) -> usize {
         assert!(stored.is_sorted(), "partition {partition} went backwards in Kafka: {stored:?}");
         stored.extend(zookeeper.written(&group.topic, partition));
         let (mut next, mut previous) = (0, Side::Ours);
+        // every record before this offset has been delivered
+        let mut reached = 0;
         for it in history.of(partition) {
             let may_repeat = match (previous, side(&it.member)) {
                 (_, Side::Scala(_)) | (Side::CooperativeJava, _) => {
@@ -50,7 +52,16 @@ pub fn check(group: &Group<'_>) -> usize {
                 (Side::Scala(_), _) => it.offset + 1 == next,
                 _ => false,
             };
-            assert!(it.offset == next || may_repeat, "expected offset {next}: {it:?}");
+            // 1550 is committed, and a Scala member repeats from a stale offset up to 1480. Its successor
+            // may have read 1550 before that member's commit.
+            let ends_repeat = matches!(previous, Side::Scala(_))
+                && (next..=reached).contains(&it.offset)
+                && stored.contains(&it.offset);
+            assert!(
+                it.offset == next || may_repeat || ends_repeat,
+                "expected offset {next}, with all before {reached} delivered: {it:?}"
+            );
+            reached = reached.max(it.offset + 1);
             (next, previous) = (it.offset + 1, side(&it.member));
         }
     }
