@@ -2,7 +2,7 @@ use crate::{SLACK, alone, arbitrary, changed, peak_of};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 use kafka_troupe_proto::kafka::compression::Decompressor;
-use kafka_troupe_proto::kafka::records::{DecodeOptions, Range32, RecordBatches, extent};
+use kafka_troupe_proto::kafka::records::{DecodeOptions, RecordBatches, extent};
 
 /// The decompression limit.
 const LIMIT: usize = 64 << 10;
@@ -103,8 +103,8 @@ fn a_batch_of_zeros_takes_its_size_and_little_more() {
         let peak = peak_of(|| {
             let mut batches = RecordBatches::new(set, 0, DecodeOptions::default());
             let batch = batches.next_batch(&mut decompressor).expect("a batch").expect("a good batch");
-            let value = batch.records().next().expect("a record").expect("a good record").value;
-            assert_eq!(value.map(Range32::len), Some(ZEROS));
+            let record = batch.records().next().expect("a record").expect("a good record");
+            assert_eq!(record.value(&batch.payload).map(<[u8]>::len), Some(ZEROS));
             batch
         });
         // gzip and zstd know the output size; lz4 and framed snappy grow block by block.

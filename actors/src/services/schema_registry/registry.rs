@@ -321,11 +321,7 @@ impl Shared {
                     "a schema is unavailable; its partitions wait, and the lookup is retried"
                 );
             } else if state == State::Cached && attempts > 1 {
-                tracing::info!(
-                    id = %query.id,
-                    failures = attempts - 1,
-                    "the schema is available again"
-                );
+                tracing::info!(id = %query.id, failures = attempts - 1, "the schema is available again");
             }
 
             // Decoders subscribe under the same lock, so none can join a lookup that is about to end.

@@ -109,22 +109,14 @@ impl Failed {
     pub(super) fn log(self: &Arc<Self>, records: u64) {
         let in_doubt = if self.may_be_stored { records } else { 0 };
         let not_stored = records - in_doubt;
-        tracing::error!(
-            not_stored,
-            in_doubt,
-            error = %self.error(),
-            "{records} records were not delivered"
-        );
+        tracing::error!(not_stored, in_doubt, error = %self.error(), "{records} records were not delivered");
     }
 
     /// Logs the failure once, when a `Delivery` that has outlived its producer is dropped unread.
     pub(super) fn log_late(self: &Arc<Self>) {
         let was_logged = self.is_logged_late.swap(true, Relaxed);
         if !was_logged {
-            tracing::error!(
-                error = %self.error(),
-                "records were not delivered"
-            );
+            tracing::error!(error = %self.error(), "records were not delivered");
         }
     }
 

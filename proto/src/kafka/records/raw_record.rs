@@ -28,7 +28,7 @@ impl Range32 {
 
     /// Length in bytes.
     #[inline]
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         (self.end.get() - self.start) as usize
     }
 }

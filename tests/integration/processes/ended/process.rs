@@ -15,7 +15,7 @@ impl Member {
     pub fn start(how: &str, name: &str, zookeeper: &str, more: &[&str]) -> Self {
         let mut command = Command::new(program("ended_member"));
         command
-            .env("RUST_LOG", "error,kafka_troupe_actors::system::consumer_system::shutdown=info")
+            .env("RUST_LOG", "error,kafka_troupe_actors::system::consumer_system::control::shutdown=info")
             .args([how, name, "auto.offset.reset=smallest", "rebalance.backoff.ms=1000"])
             // no commit but the last, and a session that outlasts the test
             .args(["auto.commit.interval.ms=3600000", "zookeeper.session.timeout.ms=40000"])

@@ -279,13 +279,7 @@ impl Handler<Loaded> for StreamQueue {
                     return Box::pin(fut::ready(None));
                 }
 
-                tracing::info!(
-                    %partition,
-                    old = acked,
-                    new = offset,
-                    why = "start_at",
-                    "position set"
-                );
+                tracing::info!(%partition, old = acked, new = offset, why = "start_at", "position set");
                 self.drop_stale();
                 self.fetch_anew([Arc::clone(&claim)], ctx);
             }

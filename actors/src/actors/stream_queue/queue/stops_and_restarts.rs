@@ -156,11 +156,7 @@ impl Handler<PartitionFailed> for StreamQueue {
 
         failure.name();
         report_verdict(|| failure.judged(Verdict::StopPartition));
-        tracing::error!(
-            %failure,
-            advice = %failure.advice(self.group()),
-            "{PARTITION_STOPPED}"
-        );
+        tracing::error!(%failure, advice = %failure.advice(self.group()), "{PARTITION_STOPPED}");
 
         self.stop_partition(&failure, &claim, failure.why.clone());
     }
@@ -177,12 +173,7 @@ impl Handler<StreamFailed> for StreamQueue {
         report_verdict(|| failure.judged(Verdict::StopStream));
 
         let stream = &self.parts.name;
-        tracing::error!(
-            stream,
-            %failure,
-            advice = %failure.advice(self.group()),
-            "the stream is stopped"
-        );
+        tracing::error!(stream, %failure, advice = %failure.advice(self.group()), "the stream is stopped");
 
         for claim in self.assigned_partitions() {
             let is_own_failure = Arc::ptr_eq(&claim, &failure.partition);

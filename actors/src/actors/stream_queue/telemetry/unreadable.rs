@@ -58,12 +58,7 @@ impl UnreadablePartitions {
 
         let offsets = error.offset..error.resume_at;
         let advice = Advice { group, partition: &claim.topic_partition, offsets };
-        tracing::error!(
-            stream,
-            %error,
-            %advice,
-            "fetched records are unreadable; refetching with backoff"
-        );
+        tracing::error!(stream, %error, %advice, "fetched records are unreadable; refetching with backoff");
 
         let unreadable = Unreadable { error, since: clock::now(), attempts: 1 };
         let blocked = BlockedClaim { claim: Arc::clone(claim), unreadable: unreadable.clone() };

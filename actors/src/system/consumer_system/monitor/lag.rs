@@ -112,11 +112,7 @@ impl LagRefresh {
             let refreshed = async move {
                 let requests = |connection| refresh(LeaderConnection { connection, read_committed }, &claims);
                 if let Err(why) = client.ask(&leader, requests).await {
-                    tracing::debug!(
-                        broker = broker_id,
-                        %why,
-                        "request for end offsets failed"
-                    );
+                    tracing::debug!(broker = broker_id, %why, "request for end offsets failed");
                 }
             };
 

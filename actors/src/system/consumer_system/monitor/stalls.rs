@@ -154,13 +154,7 @@ impl FetchWait {
 
         match (&self.stall, &stall) {
             (None, Some(why)) => {
-                tracing::warn!(
-                    %partition,
-                    offset,
-                    lag = self.claim.lag(),
-                    why,
-                    "partition is stalled"
-                );
+                tracing::warn!(%partition, offset, lag = self.claim.lag(), why, "partition is stalled");
             }
             (Some(_), None) => {
                 tracing::info!(

@@ -213,11 +213,7 @@ impl<'a> Recovery<'a> {
                 "timed out waiting for the handler; giving up the record anyway"
             );
         } else {
-            tracing::warn!(
-                %partition,
-                why = "seek",
-                "timed out waiting for the handler; seeking anyway"
-            );
+            tracing::warn!(%partition, why = "seek", "timed out waiting for the handler; seeking anyway");
         }
     }
 
@@ -235,13 +231,7 @@ impl<'a> Recovery<'a> {
                 copy.replay(old, *offset);
 
                 let partition = self.partition();
-                tracing::info!(
-                    %partition,
-                    old,
-                    new = offset,
-                    why = "replay",
-                    "position set"
-                );
+                tracing::info!(%partition, old, new = offset, why = "replay", "position set");
                 self.install(copy, Outcome::Done)
             }
             Reason::LostBuffer { offset, passed } => {
@@ -289,13 +279,7 @@ impl<'a> Recovery<'a> {
                     Ok(Some(_)) => {
                         // forget which records were reported as holding up the partition
                         self.parts.registry.named.forget(&partition);
-                        tracing::info!(
-                            %partition,
-                            old,
-                            new = offset,
-                            why = "seek",
-                            "position set"
-                        );
+                        tracing::info!(%partition, old, new = offset, why = "seek", "position set");
                         return Some(Outcome::Done);
                     }
                     Ok(None) => return None,

@@ -173,10 +173,7 @@ impl StateDriver {
         }
 
         let partition = &claim.topic_partition;
-        tracing::info!(
-            %partition,
-            "the partition continues, because its write fits now"
-        );
+        tracing::info!(%partition, "the partition continues, because its write fits now");
         claim.retry();
         self.host.driver.queue().do_send(HaltsChanged(vec![Arc::clone(claim)]));
     }
@@ -402,11 +399,7 @@ impl StateDriver {
     /// Stops the partition until it is resumed, because its state cannot be used.
     fn stop(&mut self, why: &str) {
         let partition = &self.host.claim.topic_partition;
-        tracing::error!(
-            %partition,
-            why,
-            "the partition is stopped, because its state cannot be used"
-        );
+        tracing::error!(%partition, why, "the partition is stopped, because its state cannot be used");
         self.host.claim.stop_for_state(why);
         self.host.driver.queue().do_send(HaltsChanged(vec![Arc::clone(&self.host.claim)]));
     }
