@@ -79,7 +79,6 @@ pub use data::record::{
     TimestampType,
 };
 pub use decoder::DecodeError;
-pub use fetcher_manager::BrokerAddress;
 pub use offset_committer::{CommitError, CommitOutcome, CommittedOffset, ToCommit};
 pub use record_batch::RecordBatch;
 pub use services::dead_letters::{DeadLetterError, DeadLetterProblem};

@@ -47,7 +47,7 @@ pub use entry::extent;
 pub use epochs::LeaderEpochs;
 pub use error::{RecordsError, RecordsProblem};
 pub(crate) use layout::TRANSACTIONAL;
-pub use raw_record::{Header, Range32, RawRecord};
+pub use raw_record::{Header, RawRecord};
 pub use times::{RecordTimes, first_later};
 pub use transactions::TransactionFilter;
 pub(crate) use writer::Sequence;

@@ -60,7 +60,8 @@ impl Changes {
 }
 
 impl MetadataSnapshot {
-    /// Like [`Self::next`], for a response that is known to list brokers.
+    /// Builds a snapshot from a response that lists brokers. A temporarily unavailable topic keeps its entry
+    /// from `known`, the previous snapshot.
     pub(crate) fn of(known: Option<&Self>, response: MetadataResponse) -> Self {
         let brokers = BrokerAddress::listed(&response);
         let before = |name: &str| known.and_then(|known| known.topics.get(name));
