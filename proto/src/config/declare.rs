@@ -39,9 +39,10 @@ macro_rules! declare {
             pub assignors: Vec<Assignor>,
             /// Whether `partition.assignment.strategy` applies to a broker group, and was not set.
             pub(super) has_default_assignors: bool,
-            /// In a share group, whether `auto.offset.reset` and `isolation.level` were set, in that order.
-            /// They are then compared with the group's settings on the brokers.
-            pub(super) has_expectations: (bool, bool),
+            /// Whether the application has set `auto.offset.reset`.
+            pub(super) has_offset_reset: bool,
+            /// Whether the application has set `isolation.level`.
+            pub(super) has_isolation_level: bool,
             /// The warnings that `build` could not return, for a member to log.
             pub(super) unreported: Unreported,
             /// The settings of the schema registry. An error affects only a program that uses a registry.
@@ -60,10 +61,9 @@ macro_rules! declare {
             pub(super) max_block: Option<Duration>,
             /// Every key that was set, with its latest text; `None` if that value was typed.
             pub(super) given: BTreeMap<String, Option<Secret>>,
-            // `coordinate` fills in these three for the fields of `ConsumerConfig` with the same names.
+            // `coordinate` fills in these two for the fields of `ConsumerConfig` with the same names.
             pub(super) assignors: Vec<Assignor>,
             pub(super) has_default_assignors: bool,
-            pub(super) has_expectations: (bool, bool),
             pub(super) security: SecurityBuilder,
             pub(super) providers: Providers,
             /// The values that `finish` parses, because they depend on the providers or the security
@@ -100,6 +100,8 @@ macro_rules! declare {
             /// Fills in the defaults and checks each property by itself.
             pub(super) fn resolve(self, security: SecurityConfig) -> (ConsumerConfig, Vec<ConfigError>) {
                 let mut problems = self.problems;
+                let has_offset_reset = self.auto_offset_reset.is_some();
+                let has_isolation_level = self.isolation_level.is_some();
 
                 $(
                     let $field: $ty = match self.$field {
@@ -127,7 +129,8 @@ macro_rules! declare {
                     security,
                     assignors: self.assignors,
                     has_default_assignors: self.has_default_assignors,
-                    has_expectations: self.has_expectations,
+                    has_offset_reset,
+                    has_isolation_level,
                     unreported: Unreported::default(),
                     registry,
                 };

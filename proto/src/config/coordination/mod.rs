@@ -61,16 +61,24 @@ impl ConsumerConfig {
             && self.zookeeper_connect != parse_default(NO_ZOOKEEPER)
     }
 
-    /// `auto.offset.reset` and `isolation.level`, each only if the application has set it. A share group has
-    /// these settings on the brokers, so a member can only compare them with what it expects.
-    pub(crate) fn expectations(&self) -> (Option<OffsetReset>, Option<IsolationLevel>) {
-        let (has_reset, has_level) = self.has_expectations;
-
+    /// `auto.offset.reset`, if the application has set it.
+    #[doc(hidden)]
+    pub fn chosen_offset_reset(&self) -> Option<OffsetReset> {
         // The fields are public, so a value other than the default may have been set after the build.
-        let expects_reset = has_reset || self.auto_offset_reset != OffsetReset::Largest;
-        let expects_level = has_level || self.isolation_level != IsolationLevel::ReadUncommitted;
+        let is_default = self.auto_offset_reset == default_offset_reset(self.coordination);
+        (self.has_offset_reset || !is_default).then_some(self.auto_offset_reset)
+    }
 
-        (expects_reset.then_some(self.auto_offset_reset), expects_level.then_some(self.isolation_level))
+    /// `isolation.level`, if the application has set it.
+    #[doc(hidden)]
+    pub fn chosen_isolation_level(&self) -> Option<IsolationLevel> {
+        let is_default = self.isolation_level == default_isolation_level(self.coordination);
+        (self.has_isolation_level || !is_default).then_some(self.isolation_level)
+    }
+
+    /// What the application expects of a share group, which has these settings on the brokers.
+    pub(crate) fn expectations(&self) -> (Option<OffsetReset>, Option<IsolationLevel>) {
+        (self.chosen_offset_reset(), self.chosen_isolation_level())
     }
 
     /// The same brokers, security and fetch settings, for a member without a group.
@@ -335,7 +343,6 @@ impl ConsumerConfigBuilder {
             self.ignore(key, "a member of a share group owns no partitions and commits no offsets");
         }
 
-        self.has_expectations = (self.auto_offset_reset.is_some(), self.isolation_level.is_some());
         self.offsets_storage = Some(OffsetsStorage::Kafka);
         self.dual_commit_enabled = Some(false);
         self.omit_zookeeper("troupe.coordination=share does not use ZooKeeper");
@@ -474,6 +481,16 @@ impl ConsumerConfigBuilder {
         self.notices.retain(|notice| notice.key() != key);
         self.record(key, Ok(()));
     }
+}
+
+/// The default of `auto.offset.reset`.
+fn default_offset_reset(_: Coordination) -> OffsetReset {
+    OffsetReset::Largest
+}
+
+/// The default of `isolation.level`.
+fn default_isolation_level(_: Coordination) -> IsolationLevel {
+    IsolationLevel::ReadUncommitted
 }
 
 /// Whether a key, in any spelling, suggests that the group is in ZooKeeper.
