@@ -153,7 +153,7 @@ async fn main() -> anyhow::Result<()> {
         .property("auto.offset.reset", "earliest")
         .build()?;
 
-    let changelog = Changelog::topic(format!("{topic}-state"));
+    let changelog = Changelog::topic(format!("{topic}-state")).wall_clock();
     let carts = Subscription::topic(&topic).decoder(Json::<Event>::new()).handle_state(
         changelog,
         async move |state: State| {

@@ -17,6 +17,17 @@ use kafka_troupe::decoder::{Json, Utf8};
 use kafka_troupe::state::{Changelog, Map, State, Timer};
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record, Subscription};
 
+/// Stands in for `Changelog::wall_clock` in the releases whose default that clock is. Where `Changelog` has
+/// the method itself, Rust calls that one.
+#[allow(dead_code)]
+trait WallClockByDefault: Sized {
+    fn wall_clock(self) -> Self {
+        self
+    }
+}
+
+impl WallClockByDefault for Changelog {}
+
 struct Keeper {
     state: State,
     names: Map<i64, String>,
@@ -86,7 +97,7 @@ async fn main() -> anyhow::Result<()> {
         .exactly_once(true)
         .build()?;
 
-    let changelog = Changelog::topic(changelog.as_str());
+    let changelog = Changelog::topic(changelog.as_str()).wall_clock();
     let subscription = Subscription::topic(topic).handle_state(changelog, async |state: State| {
         let names = state.map("names", Utf8)?;
         let numbers = state.map("numbers", Json::new())?;

@@ -7,7 +7,7 @@ use kafka_troupe_actors::consumer_system::actions::Action;
 use super::*;
 
 fn with_policy(policy: FailurePolicy) -> Subscribed {
-    Style::Sync.subscribe(topic().on_failure(policy), Changelog::topic(CHANGELOG), &Switch::default())
+    Style::Sync.subscribe(topic().on_failure(policy), on_wall_clock(), &Switch::default())
 }
 
 #[test]
@@ -140,8 +140,7 @@ fn a_job_with_several_streams_and_little_memory_for_output_commits_everything() 
         }
 
         let little = [ON, ("troupe.output.max.bytes", "20000"), ("troupe.output.record.max.bytes", "10000")];
-        let subscribed =
-            Style::Sync.subscribe(topic().streams(2), Changelog::topic(CHANGELOG), &Switch::default());
+        let subscribed = Style::Sync.subscribe(topic().streams(2), on_wall_clock(), &Switch::default());
         let member = start(cluster, &little, subscribed).await;
         assert!(timeout(secs(600), member.run_to_end()).await.unwrap().unwrap().is_complete());
 

@@ -6,7 +6,7 @@ use super::record_time::{in_record_time, produce_dated};
 use super::*;
 
 fn slow() -> Subscribed {
-    Style::Async.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default())
+    Style::Async.subscribe(topic(), on_wall_clock(), &Switch::default())
 }
 
 /// Leaves each partition with this many overdue timers, and one that is not due.
@@ -79,7 +79,7 @@ fn a_job_in_record_time_commits_the_timers_that_its_last_records_set() {
 
 #[test]
 fn a_timer_that_keeps_failing_blocks_a_job_even_while_records_arrive() {
-    for changelog in [Changelog::topic(CHANGELOG), in_record_time()] {
+    for changelog in [on_wall_clock(), in_record_time()] {
         run_with_state(async |cluster| {
             prepare(cluster, &["wake flaky 30"]).await;
             sleep(secs(60)).await;

@@ -76,6 +76,9 @@ impl Keeper {
             ["fill", key, bytes] => self.counts.put(key, &"0".repeat(bytes.parse()?))?,
             ["insist", key, bytes] => self.counts.put(key, &"0".repeat(bytes.parse()?)).unwrap(),
             ["wake", key, seconds] => self.state.wake_after("alarm", key, secs(seconds.parse()?))?,
+            ["wake", key, "at", second] => {
+                self.state.wake_at("alarm", key, UNIX_EPOCH + secs(second.parse()?))?;
+            }
             ["cancel", key] => self.state.cancel("alarm", key)?,
             ["emit", text] => self.state.emit(Outgoing::to(OUT).value(text))?,
             ["shout", bytes] => self.state.emit(Outgoing::to(OUT).value(incompressible(bytes.parse()?)))?,
@@ -88,8 +91,13 @@ impl Keeper {
     }
 
     fn ring(&self, timer: &Timer) -> anyhow::Result<()> {
-        assert!(timer.name() == "alarm" && timer.time() <= self.state.now());
         let key: String = timer.key()?;
+        assert_eq!(timer.name(), "alarm");
+
+        // These two are timers of a changelog without a clock.
+        if !["stored", "dated"].contains(&&*key) {
+            assert!(timer.time() <= self.state.now());
+        }
 
         self.obey(&format!("add rang-{key}"))?;
         self.obey(&format!("emit {key}"))?;

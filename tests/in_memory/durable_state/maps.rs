@@ -15,7 +15,7 @@ async fn start_as(
     properties: &[Property<'_>],
     subscription: Subscription,
 ) -> ConsumerHandle {
-    let subscribed = style.subscribe(subscription, Changelog::topic(CHANGELOG), &Switch::default());
+    let subscribed = style.subscribe(subscription, on_wall_clock(), &Switch::default());
     start(cluster, properties, subscribed).await
 }
 
@@ -206,7 +206,7 @@ fn a_value_beyond_the_changelogs_limit_fails_in_put_and_blocks_no_transaction() 
 fn a_write_beyond_the_memory_limit_is_retried_whatever_the_policy_says_until_the_limit_is_raised() {
     run_with_state(async |cluster| {
         let limited = |bytes| {
-            let changelog = Changelog::topic(CHANGELOG).max_bytes(bytes);
+            let changelog = on_wall_clock().max_bytes(bytes);
             Style::Sync.subscribe(
                 topic().on_failure(retry(0).then(Then::Skip)),
                 changelog,
@@ -244,7 +244,7 @@ fn a_record_whose_handler_panics_for_lack_of_room_is_not_given_up() {
     run_with_state(async |cluster| {
         let skipping = topic().on_failure(retry(0).then(Then::Skip));
         let subscribed =
-            Style::Sync.subscribe(skipping, Changelog::topic(CHANGELOG).max_bytes(1_000), &Switch::default());
+            Style::Sync.subscribe(skipping, on_wall_clock().max_bytes(1_000), &Switch::default());
         let member = start(cluster, &[ON], subscribed).await;
 
         produce(cluster, &["add a", "insist b 2000"]);
@@ -345,7 +345,7 @@ fn a_backlog_counts_once_under_slow_writes_a_join_and_a_kill() {
                 });
 
                 let properties = [ON, ("fetch.message.max.bytes", "1000")];
-                let subscribed = || style.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default());
+                let subscribed = || style.subscribe(topic(), on_wall_clock(), &Switch::default());
                 let first = start(cluster, &properties, subscribed()).await;
                 until_promptly("a first commit", || committed(cluster, 0) > Some(0)).await;
 

@@ -5,7 +5,7 @@ use super::*;
 const LIMIT: usize = 64_000;
 
 async fn limited(cluster: &TestCluster, id: &str, max_bytes: usize) -> ConsumerHandle {
-    let changelog = Changelog::topic(CHANGELOG).max_bytes(max_bytes);
+    let changelog = on_wall_clock().max_bytes(max_bytes);
     let subscribed = Style::Sync.subscribe(topic().streams(4), changelog, &Switch::default());
     builder(cluster, id, &[ON]).subscription(subscribed).start().await.unwrap()
 }
@@ -229,8 +229,7 @@ fn a_raised_max_message_bytes_takes_effect_without_a_restart() {
         run_with_state(async |cluster| {
             cluster.brokers().set_max_message_bytes(CHANGELOG, 2_000);
             let subscription = topic().on_failure(retry(0).then(then.clone()));
-            let subscribed =
-                Style::Sync.subscribe(subscription, Changelog::topic(CHANGELOG), &Switch::default());
+            let subscribed = Style::Sync.subscribe(subscription, on_wall_clock(), &Switch::default());
             let member = start(cluster, &[ON], subscribed).await;
 
             produce(cluster, &["fill first 3000"]);

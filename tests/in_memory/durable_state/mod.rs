@@ -1,6 +1,7 @@
 //! `Subscription::handle_state`. Each input is a list of commands for the [`Keeper`](keeper::Keeper), such as `add a; emit x`.
 
 mod changelogs;
+mod clocks;
 mod combinations;
 mod jobs;
 mod joins;
@@ -45,8 +46,12 @@ fn changelog(partition: i32) -> TopicPartition {
     TopicPartition::new(CHANGELOG, partition)
 }
 
+fn on_wall_clock() -> Changelog {
+    Changelog::topic(CHANGELOG).wall_clock()
+}
+
 fn keeping() -> Subscribed {
-    Style::Sync.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default())
+    Style::Sync.subscribe(topic(), on_wall_clock(), &Switch::default())
 }
 
 async fn keeper(cluster: &TestCluster, id: &str) -> ConsumerHandle {

@@ -108,7 +108,7 @@ fn expired_keys_make_room_for_a_backlog_as_health_advises() {
             produce_dated(cluster, &Vec::from_iter(inputs.iter().map(|input| (second, &**input))));
         };
         // 600 keys take 60% of this
-        let limited = || Changelog::topic(CHANGELOG).max_bytes(153_000);
+        let limited = || on_wall_clock().max_bytes(153_000);
         let deploy = async |changelog| {
             start(cluster, &[ON], Style::Sync.subscribe(topic(), changelog, &Switch::default())).await
         };

@@ -82,7 +82,7 @@ fn without_permission_to_describe_the_former_group_the_member_warns_and_continue
 fn the_new_name_waits_through_a_cooperative_rebalance_of_the_former() {
     run_with_state(async |cluster| {
         create_topics(cluster, 2);
-        let slow = || Style::Async.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default());
+        let slow = || Style::Async.subscribe(topic(), on_wall_clock(), &Switch::default());
         let old = async || {
             let config = cluster.config("old").exactly_once(true).build().unwrap();
             cluster.builder(config).subscription(slow()).start().await.unwrap()
@@ -134,7 +134,7 @@ fn a_former_member_that_returns_while_the_factory_runs_is_waited_for_again() {
 fn the_new_name_continues_after_what_the_former_has_given_up() {
     run_with_state(async |cluster| {
         let skipping = topic().on_failure(retry(0).then(Then::Skip));
-        let skipping = Style::Sync.subscribe(skipping, Changelog::topic(CHANGELOG), &Switch::default());
+        let skipping = Style::Sync.subscribe(skipping, on_wall_clock(), &Switch::default());
         let config = cluster.config("old").exactly_once(true).build().unwrap();
         let old = cluster.builder(config).subscription(skipping).start().await.unwrap();
 

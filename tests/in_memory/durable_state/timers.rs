@@ -12,7 +12,7 @@ fn a_timer_commits_once_without_input_also_after_a_hand_over_or_a_kill() {
         in_each(one_of(protocols(), Group::Consumer), async |cluster| {
             create_topics(cluster, 1);
             let member = async |id| {
-                let subscribed = style.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default());
+                let subscribed = style.subscribe(topic(), on_wall_clock(), &Switch::default());
                 builder(cluster, id, &[ON]).subscription(subscribed).start().await.unwrap()
             };
 
@@ -124,7 +124,7 @@ fn a_due_timer_waits_for_the_input_that_existed_at_its_time() {
         produce(cluster, &["sleep 3000", "cancel paid; add session"]);
         sleep(secs(60)).await;
 
-        let subscribed = Style::Async.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default());
+        let subscribed = Style::Async.subscribe(topic(), on_wall_clock(), &Switch::default());
         let _member = start(cluster, &[ON], subscribed).await;
         sleep(secs(20)).await;
 
@@ -155,9 +155,7 @@ fn a_failing_timer_is_retried_and_leaves_nothing_while_records_continue() {
         for key in ["flaky", "panic"] {
             run_with_state(async |cluster| {
                 let switch = Switch::default();
-                let member =
-                    start(cluster, &[ON], style.subscribe(topic(), Changelog::topic(CHANGELOG), &switch))
-                        .await;
+                let member = start(cluster, &[ON], style.subscribe(topic(), on_wall_clock(), &switch)).await;
                 commit(cluster, &[&format!("wake {key} 1; wake later 2")]).await;
 
                 sleep(secs(5)).await;
@@ -214,7 +212,7 @@ fn overdue_timers_hold_up_neither_commits_nor_records_nor_a_shutdown() {
         prepare(cluster, &Vec::from_iter(inputs.iter().map(String::as_str))).await;
         sleep(secs(60)).await;
 
-        let slow = Style::Async.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default());
+        let slow = Style::Async.subscribe(topic(), on_wall_clock(), &Switch::default());
         let member = start(cluster, &[ON], slow).await;
         until_promptly("a first commit of timers", || !output(cluster).is_empty()).await;
 

@@ -11,6 +11,9 @@ const DEFAULT_MAX_BYTES: usize = 256 << 20;
 /// Troupe does not create the topic. It needs `cleanup.policy=compact`, at least as many partitions as the
 /// input, and the ACLs Read, Write and DescribeConfigs. Nothing else may write to it.
 ///
+/// An actor that calls `now`, `put_for` or `wake_after` needs [`record_time`](Self::record_time) or
+/// [`wall_clock`](Self::wall_clock), unless it is that of a join.
+///
 /// The restores of a subscription share one thread. A member keeps the state of a partition that has moved
 /// for ten minutes, while there is room. If the partition returns, and after an abort, it reads only the
 /// records that its copy lacks, unless that copy is older than the topic's `delete.retention.ms`.
@@ -19,14 +22,28 @@ const DEFAULT_MAX_BYTES: usize = 256 << 20;
 pub struct Changelog {
     pub(crate) topic: Arc<str>,
     pub(crate) max_bytes: usize,
-    /// The grace of [record time](Self::record_time) in milliseconds. `None` if calls follow the wall clock.
-    pub(crate) grace: Option<i64>,
+    pub(crate) clock: Clock,
+}
+
+/// What the time of a call is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Clock {
+    /// Timers and expiries fire by the wall clock, but a call that reads the time stops its partition.
+    ///
+    /// Neither clock is a safe default. By the wall clock, a lifetime of 60 s covers a whole backlog, even if
+    /// its records are 100 s apart. In record time, records that are later than the grace split a session.
+    Unchosen,
+    Wall,
+    Records {
+        /// In milliseconds.
+        grace: i64,
+    },
 }
 
 impl Changelog {
     /// Stores the state in this topic.
     pub fn topic(name: impl Into<String>) -> Self {
-        Self { topic: name.into().into(), max_bytes: DEFAULT_MAX_BYTES, grace: None }
+        Self { topic: name.into().into(), max_bytes: DEFAULT_MAX_BYTES, clock: Clock::Unchosen }
     }
 
     /// Limits the memory for the state of all partitions that this member owns (default 256 MiB). An entry
@@ -74,12 +91,32 @@ impl Changelog {
     ///
     /// An existing changelog can switch to record time, and keeps its deadlines.
     pub fn record_time(mut self, grace: Duration) -> Self {
-        self.grace = Some(i64::try_from(grace.as_millis()).unwrap_or(i64::MAX));
+        self.clock = Clock::Records { grace: i64::try_from(grace.as_millis()).unwrap_or(i64::MAX) };
         self
+    }
+
+    /// Lets delays and lifetimes count from the moment of the call. If they should be measured between the
+    /// records, as for deduplication, sessions and windows, use [`record_time`](Self::record_time).
+    ///
+    /// Choose the wall clock if the time of handling is what matters, as for a reminder or a retry, or if the
+    /// timestamps cannot be trusted. Results then depend on downtime: a backlog is handled within moments,
+    /// so a value with a lifetime of 60 s is there for all its records, even if they are 100 s apart.
+    pub fn wall_clock(mut self) -> Self {
+        self.clock = Clock::Wall;
+        self
+    }
+
+    /// The grace of record time in milliseconds. `None` without record time.
+    #[inline]
+    pub(crate) fn grace(&self) -> Option<i64> {
+        match self.clock {
+            Clock::Records { grace } => Some(grace),
+            Clock::Unchosen | Clock::Wall => None,
+        }
     }
 
     /// For how many milliseconds after its time a timer waits for further input.
     pub(crate) fn timer_delay(&self) -> i64 {
-        self.grace.map_or(0, |grace| grace.saturating_mul(2))
+        self.grace().map_or(0, |grace| grace.saturating_mul(2))
     }
 }

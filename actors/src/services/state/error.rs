@@ -76,6 +76,13 @@ pub enum StateError {
         /// The codec's error.
         why: String,
     },
+    /// The call of a record or a timer has used `now`, `put_for` or `wake_after`, and the changelog has no
+    /// clock. This stops the partition, and no record is skipped or dead-lettered for it.
+    #[error(
+        "now, put_for and wake_after need a clock, and the Changelog has none; add .record_time(grace) to \
+         count time by the records' timestamps, or .wall_clock() to count it from each call"
+    )]
+    NoClock,
     /// The emitted record is invalid or too large.
     #[error(transparent)]
     Output(#[from] OutputError),

@@ -95,13 +95,17 @@ impl State {
         Ok(Map { session: self.session.clone(), name: name.into(), codec: Rc::new(codec), keys: PhantomData })
     }
 
-    /// The time from which delays and lifetimes count: that of the system's clock, or in the testkit that of
-    /// the test's clock.
+    /// The time from which delays and lifetimes count.
     ///
-    /// With [record time](super::Changelog::record_time), it is the record's timestamp in the call of a
-    /// record, and the timer's time in the call of a timer.
+    /// - With [record time](super::Changelog::record_time), it is the record's timestamp in the call of a
+    ///   record, and the timer's time in the call of a timer.
+    /// - With the [wall clock](super::Changelog::wall_clock), in a join and outside a call, it is the time of
+    ///   the system's clock, or in the testkit that of the test's clock.
+    /// - If the changelog has neither clock, the call fails and its partition stops with
+    ///   [`StateError::NoClock`].
     pub fn now(&self) -> SystemTime {
-        self.session.now()
+        // After an error, the session discards whatever the call makes of this time.
+        self.session.now().unwrap_or_else(|_| clock::now())
     }
 
     /// Sets the timer with this name and key, in place of an earlier one. The actor then receives a
@@ -125,14 +129,14 @@ impl State {
     /// Like [`wake_at`](Self::wake_at), for the time `delay` from [now](Self::now).
     ///
     /// # Errors
-    /// Those of `wake_at`.
+    /// Those of `wake_at`, and [`StateError::NoClock`].
     pub fn wake_after(
         &self,
         name: &str,
         key: &(impl KeyBytes + ?Sized),
         delay: Duration,
     ) -> Result<(), StateError> {
-        self.write_timer(name, key, Some(millis_after(self.now(), delay)))
+        self.write_timer(name, key, Some(millis_after(self.session.now()?, delay)))
     }
 
     /// Deletes the timer with this name and key, if there is one.
@@ -219,11 +223,10 @@ impl<K: Key, V: 'static> Map<K, V> {
     /// [`State::now`].
     ///
     /// An expiry is a timer. So the value stays visible to the input that arrived during its lifetime, even
-    /// if that input is handled later. After downtime, later input sees it too, unless you use
-    /// [record time](super::Changelog::record_time).
+    /// if that input is handled later.
     ///
     /// # Errors
-    /// Those of `put`.
+    /// Those of `put`, and [`StateError::NoClock`].
     pub fn put_for<Q: KeyBytes + ?Sized>(
         &self,
         key: &Q,
@@ -233,7 +236,7 @@ impl<K: Key, V: 'static> Map<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.store(self.key(key), value, Some(millis_after(self.session.now(), lifetime)))
+        self.store(self.key(key), value, Some(millis_after(self.session.now()?, lifetime)))
     }
 
     /// Like [`put_for`](Self::put_for), for a value that is deleted at `expiry`. Use this to change a value
@@ -313,8 +316,7 @@ impl<K: Key, V: 'static> Map<K, V> {
     #[inline]
     fn decode(&self, key: &[u8], entry: &Entry) -> Result<V, StateError> {
         self.codec.decode(&entry.value).map_err(|error| {
-            self.session
-                .undecodable(StateError::Undecodable { entry: describe(key), why: with_causes(&*error) })
+            self.session.stop_for(StateError::Undecodable { entry: describe(key), why: with_causes(&*error) })
         })
     }
 }
@@ -377,7 +379,7 @@ impl<K: Key, V: 'static> Iterator for Scan<K, V> {
         };
 
         let Some(key) = format::Key::parse(encoded).and_then(|parts| Decode::decode(parts.key)) else {
-            return Some(Err(session.undecodable(other_key_type::<K>(encoded))));
+            return Some(Err(session.stop_for(other_key_type::<K>(encoded))));
         };
         Some(self.map.decode(encoded, entry).map(|value| (key, value)))
     }

@@ -12,6 +12,7 @@ use kafka_troupe_proto::progress::{Caller, Progress};
 use kafka_troupe_proto::state::{Continuation, Entry, Layers, Mark, ShortBytes, View, format};
 use kafka_troupe_proto::{Outgoing, TopicPartition};
 
+use super::changelog::Clock;
 use super::checking::RecordLimit;
 use super::error::describe;
 use super::former_groups::Ownership;
@@ -62,7 +63,7 @@ struct Shared {
     /// it fails.
     lack: Cell<Option<Lack>>,
     /// Why the partition must stop.
-    undecodable: RefCell<Option<String>>,
+    stop_cause: RefCell<Option<String>>,
 }
 
 /// What the running call handles.
@@ -125,7 +126,7 @@ impl Session {
             input_partitions: owner.input_partitions,
             record_limit: Cell::new(record_limit),
             is_input_compacted: Cell::new(false),
-            record_time: setup.changelog.grace.map(RecordTime::new),
+            record_time: setup.changelog.grace().map(RecordTime::new),
             continuation,
             store: RefCell::new(Some(store)),
             claim: RefCell::default(),
@@ -135,7 +136,7 @@ impl Session {
             unsealed: Cell::new(Unsealed::Nothing),
             is_seal_full: Cell::new(false),
             lack: Cell::new(None),
-            undecodable: RefCell::default(),
+            stop_cause: RefCell::default(),
         }))
     }
 
@@ -382,7 +383,7 @@ impl Session {
     #[inline]
     pub(crate) fn end_call(&self, result: HandlerResult) -> HandlerResult {
         // In neither case is the record at fault, and the handler's error may have lost that mark.
-        let result = match (&*self.0.undecodable.borrow(), result) {
+        let result = match (&*self.0.stop_cause.borrow(), result) {
             (Some(why), _) => Err(HandlerError::transient(why.clone())),
             (None, Err(error)) => Err(self.judge_error(error)),
             (None, Ok(())) => Ok(()),
@@ -497,10 +498,10 @@ impl Session {
         Some(full.to_string())
     }
 
-    /// Why the partition must stop, if a call has met a value that it cannot decode. The call must have
-    /// ended.
-    pub(crate) fn take_undecodable(&self) -> Option<String> {
-        self.0.undecodable.take()
+    /// Why the partition must stop, if a call has met a value that it cannot decode, or has read the time
+    /// without a clock. The call must have ended.
+    pub(crate) fn take_stop_cause(&self) -> Option<String> {
+        self.0.stop_cause.take()
     }
 }
 
@@ -616,9 +617,15 @@ impl Session {
         self.0.call_time.get().filter(|_| self.view() == View::OfCall)
     }
 
+    /// The time of the code that is running now. Outside a call that is the wall clock's with any clock, so
+    /// only a call needs the choice.
     #[inline]
-    pub(super) fn now(&self) -> SystemTime {
-        self.record_time().map_or_else(clock::now, clock::time_of)
+    pub(super) fn now(&self) -> Result<SystemTime, StateError> {
+        if self.changelog().clock == Clock::Unchosen && self.view() == View::OfCall {
+            return Err(self.stop_for(StateError::NoClock));
+        }
+
+        Ok(self.record_time().map_or_else(clock::now, clock::time_of))
     }
 
     #[inline]
@@ -694,11 +701,11 @@ impl Session {
         Ok(())
     }
 
-    /// Makes an undecodable value stop the partition, if a call has read it. Returns `error`.
+    /// Makes `error` stop the partition if a call has met it, whatever that call returns. Returns `error`.
     #[cold]
-    pub(super) fn undecodable(&self, error: StateError) -> StateError {
+    pub(super) fn stop_for(&self, error: StateError) -> StateError {
         if self.view() == View::OfCall {
-            self.0.undecodable.replace(Some(error.to_string()));
+            self.0.stop_cause.replace(Some(error.to_string()));
         }
         error
     }

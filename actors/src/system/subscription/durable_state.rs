@@ -38,6 +38,9 @@ impl<D: Decoder> Subscription<D> {
     {
         let handling = self.handling_with(&changelog);
         let fed_topic = self.topics.name().filter(|_| handling.sources.is_some()).map(Arc::from);
+
+        // A join cannot have record time, so there is nothing to choose.
+        let changelog = if handling.sources.is_some() { changelog.wall_clock() } else { changelog };
         let setup = Arc::new(StateSetup::new(changelog, fed_topic));
 
         let handler = HandlerFactory::with_state(self.decoder, handling, Arc::clone(&setup), load);
@@ -94,7 +97,7 @@ impl<D: Decoder> Subscription<D> {
                 "each timer would wait for the delayed records; remove delay, and use State::wake_after",
             );
         }
-        if handling.sources.is_some() && changelog.grace.is_some() {
+        if handling.sources.is_some() && changelog.grace().is_some() {
             handling.refusal = Some(
                 "forwarded records are not in the order of their timestamps, so fed_by cannot have record \
                  time; remove record_time, forward each timestamp in a header, and pass deadlines to \

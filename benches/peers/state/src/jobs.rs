@@ -124,7 +124,7 @@ pub struct Place<'a> {
 
 impl Place<'_> {
     fn changelog(&self) -> Changelog {
-        Changelog::topic(format!("{}-changelog", self.group))
+        Changelog::topic(format!("{}-changelog", self.group)).wall_clock()
     }
 
     /// The time of the restore includes the start and the join.

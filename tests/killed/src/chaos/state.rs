@@ -52,7 +52,7 @@ pub fn create_changelog(cluster: &Cluster, group: &str) -> Result {
 pub fn subscribe(worker: Worker, changelog: &str, grace: Option<Duration>) -> Subscribed {
     let changelog = match grace {
         Some(grace) => Changelog::topic(changelog).record_time(grace),
-        None => Changelog::topic(changelog),
+        None => Changelog::topic(changelog).wall_clock(),
     };
 
     Subscription::topic(TOPIC).handle_state(changelog, async move |state: State| {

@@ -41,7 +41,8 @@ fn delay_in_record_time(Id(_, offset): Id) -> Duration {
 
 pub fn subscribe(app: Arc<Application>, topic: Subscription) -> Subscribed {
     let changelog = Changelog::topic(CHANGELOG);
-    let changelog = if app.scene.has(RecordTime) { changelog.record_time(GRACE) } else { changelog };
+    let changelog =
+        if app.scene.has(RecordTime) { changelog.record_time(GRACE) } else { changelog.wall_clock() };
 
     topic.handle_state(changelog, async move |state: State| {
         app.query().await;

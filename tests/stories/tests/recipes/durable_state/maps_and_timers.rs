@@ -195,7 +195,7 @@ fn summing(group: Group) -> Simulation {
             };
 
             let skipping = Subscription::topic("orders").on_failure(FailurePolicy::retry(0).then(Then::Skip));
-            builder.subscription(skipping.handle_state(Changelog::topic("state"), load))
+            builder.subscription(skipping.handle_state(Changelog::topic("state").wall_clock(), load))
         });
 
         let cleaned = cluster.clone();

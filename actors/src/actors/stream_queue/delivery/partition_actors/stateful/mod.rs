@@ -121,7 +121,7 @@ impl StateDriver {
         self.host.return_buffers(unused);
 
         if !self.session.is_in_call()
-            && let Some(why) = self.session.take_undecodable()
+            && let Some(why) = self.session.take_stop_cause()
         {
             self.stop(&why);
         }
@@ -215,7 +215,7 @@ impl StateDriver {
             return Poll::Pending;
         }
 
-        let delivered = match self.session.changelog().grace {
+        let delivered = match self.session.changelog().grace() {
             None => self.host.driver.poll(callee, task),
             Some(_) => self.deliver_in_record_time(callee, task),
         };
@@ -408,9 +408,9 @@ impl StateDriver {
 /// The host is dropped after this, which lets a drain finish.
 impl Drop for StateDriver {
     fn drop(&mut self) {
-        // A handler that unwraps the error of an undecodable value or of a full state must not get its record
-        // given up either.
-        let unusable = self.session.take_undecodable().or_else(|| self.session.lack_of_room());
+        // A handler that unwraps the error of an undecodable value, a missing clock or a full state must not
+        // get its record given up either.
+        let unusable = self.session.take_stop_cause().or_else(|| self.session.lack_of_room());
         if let Some(why) = unusable {
             self.stop(&why);
             self.host.driver.release();

@@ -62,7 +62,7 @@ impl Timers {
             before_record: None,
             catching_up: None,
             next_catch_up: Instant::now(),
-            troubles: Troubles::new(claim, session.changelog().grace.is_some()),
+            troubles: Troubles::new(claim, session.changelog().grace().is_some()),
             alarm: Box::pin(sleep(Duration::ZERO)),
         }
     }
