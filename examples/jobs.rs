@@ -1,8 +1,8 @@
 //! Works through the topic `jobs` as a queue, until Ctrl-C. A job's value is the number of milliseconds that it takes.
 //!
-//! Start several copies: they divide even a single partition among them. A job that is no number, or that keeps failing, goes
-//! to the topic `jobs.dead`. Both topics must exist, on Kafka 4.2 or later. The first start prints the command that makes the
-//! group read existing records.
+//! Start several copies: they divide even a single partition among them. A job that is no number, keeps
+//! failing or keeps crashing its worker goes to the topic `jobs.dead`. Both topics must exist, on Kafka 4.2
+//! or later. The first start prints the command that makes the group read existing records.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example jobs --features share`
 //! Dependencies: kafka-troupe (feature `share`), anyhow, tokio, tracing-subscriber (feature `env-filter`).
@@ -32,7 +32,6 @@ async fn main() -> anyhow::Result<()> {
         .bootstrap_servers(brokers)
         .group_id("workers")
         .coordination(Coordination::Share)
-        .property("auto.offset.reset", "earliest") // the start fails unless the group has this setting too
         .handler_stuck(LONGEST_JOB)
         .build()?;
 

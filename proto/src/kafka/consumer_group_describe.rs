@@ -41,7 +41,7 @@ pub struct DescribedConsumerGroup {
     /// The group's error code: 69 if it does not exist or uses another protocol.
     pub error: ErrorCode,
     /// The broker's error message.
-    pub(crate) message: Option<Arc<str>>,
+    pub message: Option<Arc<str>>,
     /// The group id.
     pub group: Arc<str>,
     /// `Stable`, `Assigning`, `Reconciling`, `Empty`.

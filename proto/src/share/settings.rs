@@ -27,6 +27,10 @@ const DEFAULT_LOCK_LIMIT: u64 = 2_000;
 /// The brokers' default of `group.share.max.partition.max.record.locks`.
 const DEFAULT_MAX_LOCK_LIMIT: u64 = 4_000;
 
+/// The lowest delivery limit at which a record is isolated before its last delivery. With a lower one, the
+/// last delivery is the first that tells a good record from the one that has crashed its worker.
+const LOWEST_LIMIT_WITH_SPARE_DELIVERY: u16 = 4;
+
 const UNREADABLE_ADVICE: &str = "the settings of the share group cannot be read; grant DescribeConfigs on \
                                  the group to this client's principal";
 
@@ -159,6 +163,29 @@ impl GroupSettings {
         delivery >= self.delivery_limit.unwrap_or(DEFAULT_DELIVERY_LIMIT)
     }
 
+    /// Whether a member should use this delivery only to write the record's dead letter. After one more
+    /// crash, the brokers would drop the record without a trace.
+    pub fn is_for_dead_letter(&self, delivery: u16) -> bool {
+        let is_spare = |limit| limit >= LOWEST_LIMIT_WITH_SPARE_DELIVERY && delivery >= limit;
+        self.dead_letter_topic.is_none() && self.delivery_limit.is_some_and(is_spare)
+    }
+
+    /// Whether the group is known to start a partition at its end, and the application has not asked for
+    /// that.
+    pub fn skips_unasked(&self, config: &ConsumerConfig) -> bool {
+        self.parsed_offset_reset() == Some(OffsetReset::Largest) && config.chosen_offset_reset().is_none()
+    }
+
+    /// Why a member must not be the first of a group that [skips records](Self::skips_unasked), with the
+    /// remedy.
+    pub fn explain_skipping_start(config: &ConsumerConfig) -> String {
+        format!(
+            "the share group is new and has {OFFSET_RESET_KEY}=latest, so it would skip all existing \
+             records; set auto.offset.reset=latest to accept that, or run {}",
+            alter_command(config, &format!("{OFFSET_RESET_KEY}=earliest"))
+        )
+    }
+
     /// Why a member with this configuration must not read in the group, with the remedy.
     pub fn conflict(&self, config: &ConsumerConfig) -> Option<String> {
         let set = |key, value: &str| alter_command(config, &format!("{key}={value}"));
@@ -232,9 +259,7 @@ impl GroupSettings {
             ));
         }
 
-        // An application that has set `auto.offset.reset` itself needs no warning.
-        let (expected_reset, _) = config.expectations();
-        if self.parsed_offset_reset() == Some(OffsetReset::Largest) && expected_reset.is_none() {
+        if self.skips_unasked(config) {
             warnings.push(format!(
                 "the share group skips the records that a partition has before the group first fetches it, \
                  also in a new partition; set auto.offset.reset=latest to accept that, or for the partitions \

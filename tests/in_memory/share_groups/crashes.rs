@@ -19,6 +19,16 @@ impl Times {
 
 /// Restarts a worker whenever the job `fatal` has ended it. Each of the `topics` has a subscription.
 async fn supervise(cluster: &TestCluster, name: &str, topics: &[&str], times: Times) {
+    supervise_with(cluster, name, topics, times, None).await;
+}
+
+async fn supervise_with(
+    cluster: &TestCluster,
+    name: &str,
+    topics: &[&str],
+    times: Times,
+    policy: Option<FailurePolicy>,
+) {
     let Times { good, until_crash } = times;
 
     for life in 0.. {
@@ -45,7 +55,10 @@ async fn supervise(cluster: &TestCluster, name: &str, topics: &[&str], times: Ti
 
         let mut builder = builder(cluster, &format!("{name}{life}"), &[]);
         for topic in topics {
-            let jobs = Subscription::topic(*topic).in_flight(InFlight::window(32));
+            let mut jobs = Subscription::topic(*topic).in_flight(InFlight::window(32));
+            if let Some(policy) = &policy {
+                jobs = jobs.on_failure(policy.clone());
+            }
             builder = builder.subscription(jobs.handle_async(work.clone()));
         }
 
@@ -106,6 +119,52 @@ fn a_job_that_ends_its_process_takes_no_other_with_it() {
                 assert_eq!(dropped, [(0, 5)], "{partitions} partitions, limit {limit}, {until_crash:?}");
             });
         }
+    }
+}
+
+/// Runs a crash loop under a policy, and returns the jobs that the brokers have dropped.
+async fn dropped_under(cluster: &TestCluster, partitions: i32, policy: FailurePolicy) -> Vec<(i32, i64)> {
+    produce_jobs(cluster, partitions);
+
+    let worker = supervise_with(cluster, "a", &["orders"], Times::crash_after(secs(1)), Some(policy));
+    tokio::select! {
+        () = worker => unreachable!("the supervisor runs for ever"),
+        dropped = dropped(cluster, partitions) => dropped,
+    }
+}
+
+#[test]
+fn only_the_job_that_ends_its_process_gets_a_dead_letter_on_its_last_delivery() {
+    for (partitions, limit) in [(1, 5), (6, 5), (1, 4), (6, 4)] {
+        run(async |cluster| {
+            cluster.brokers().set_group_config("g", &[(LIMIT, &limit.to_string())]);
+            let case = format!("{partitions} partitions, limit {limit}");
+
+            assert_eq!(dropped_under(cluster, partitions, to_dead(3)).await, [], "{case}");
+            assert_eq!(records(cluster)[5], (Accepted, limit), "{case}");
+
+            let letters = cluster.records(DEAD);
+            let [letter] = &letters[..] else { panic!("{case}: {letters:?}") };
+            let letter = letter.dead_letter().unwrap();
+            assert_eq!((letter.partition, letter.offset), (0, 5), "{case}");
+            assert_mentions(&letter.reason, &[&format!("{} deliveries have ended", limit - 1)]);
+        });
+    }
+}
+
+#[test]
+fn a_last_delivery_runs_if_the_brokers_keep_it_or_the_limit_is_low_or_the_policy_has_no_topic() {
+    for (setting, policy) in [
+        (("errors.deadletterqueue.topic.name", OUT), to_dead(3)),
+        ((LIMIT, "3"), to_dead(3)),
+        ((LIMIT, "5"), retry(3).then(Then::Skip)),
+    ] {
+        run(async |cluster| {
+            cluster.brokers().set_group_config("g", &[setting]);
+
+            assert_eq!(dropped_under(cluster, 1, policy).await, [(0, 5)], "{setting:?}");
+            assert!(cluster.records(DEAD).is_empty(), "{setting:?}");
+        });
     }
 }
 

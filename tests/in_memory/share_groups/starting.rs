@@ -6,6 +6,8 @@ use kafka_troupe_actors::testkit::{ShareSupport, TopicAccess};
 
 use super::*;
 
+const AT_THE_END: (&str, &str) = ("share.auto.offset.reset", "latest");
+
 fn plain(builder: Builder) -> Builder {
     builder.subscription(Subscription::topic("orders").handle(Script::default().factory()))
 }
@@ -20,6 +22,21 @@ fn follow(cluster: &TestCluster, message: &str) {
     cluster
         .brokers()
         .set_group_config("g", &Vec::from_iter(settings.split(',').map(|it| it.split_once('=').unwrap())));
+}
+
+/// A member that sets only what it must.
+fn on_defaults(cluster: &TestCluster) -> Builder {
+    let properties = "bootstrap.servers=k:1\ngroup.id=g\ntroupe.coordination=share";
+    plain(cluster.builder(ConsumerConfig::builder().properties(properties).build().unwrap()))
+}
+
+/// Gives the group Kafka's default start, and starts a member that accepts it.
+async fn first_at_the_end(cluster: &TestCluster) -> ConsumerHandle {
+    cluster.brokers().set_group_config("g", &[AT_THE_END]);
+
+    let first = plain(builder(cluster, "first", &[("auto.offset.reset", "latest")])).start().await.unwrap();
+    sleep(secs(10)).await;
+    first
 }
 
 struct Stateful;
@@ -161,7 +178,8 @@ fn a_setting_of_the_group_that_contradicts_the_member_fails_the_start_or_the_hea
         ("share.renew.acknowledge.enable", "false"),
     ] {
         run(async |cluster| {
-            let member = || plain(builder(cluster, "a", &[("isolation.level", "read_committed")]));
+            let expected = [("auto.offset.reset", "earliest"), ("isolation.level", "read_committed")];
+            let member = || plain(builder(cluster, "a", &expected));
             produce(cluster, &["a"]);
             cluster.brokers().set_group_config("g", &[setting]);
             follow(cluster, &refusal(member()).await);
@@ -175,14 +193,67 @@ fn a_setting_of_the_group_that_contradicts_the_member_fails_the_start_or_the_hea
 }
 
 #[test]
+fn a_new_group_that_would_skip_its_records_is_refused_until_the_command_is_run() {
+    run(async |cluster| {
+        cluster.brokers().set_group_config("g", &[AT_THE_END]);
+        produce(cluster, &["a", "b"]);
+
+        // The first refusal must not make the group an existing one.
+        refusal(on_defaults(cluster)).await;
+        let why = refusal(on_defaults(cluster)).await;
+        assert_mentions(&why, &["would skip all existing records", "auto.offset.reset=latest"]);
+
+        follow(cluster, &why);
+        let _member = on_defaults(cluster).start().await.unwrap();
+        assert_eq!(settled(cluster).await, [(Accepted, 1), (Accepted, 1)]);
+    });
+}
+
+#[test]
+fn a_group_that_starts_at_the_end_admits_a_member_while_it_has_members_or_start_offsets() {
+    run(async |cluster| {
+        // Without a leader, the partition gets no start offset.
+        cluster.brokers().set_leader(&orders(0), None);
+        let first = first_at_the_end(cluster).await;
+        on_defaults(cluster).start().await.unwrap().shutdown().await;
+
+        first.shutdown().await;
+        assert_mentions(&refusal(on_defaults(cluster)).await, &["the share group is new"]);
+
+        cluster.brokers().set_leader(&orders(0), Some(0));
+        let first = first_at_the_end(cluster).await;
+        produce(cluster, &["a"]);
+        settled(cluster).await;
+        first.shutdown().await;
+
+        produce(cluster, &["b"]);
+        let _member = on_defaults(cluster).start().await.unwrap();
+        assert_eq!(settled(cluster).await, [(Accepted, 1), (Accepted, 1)]);
+    });
+}
+
+#[test]
+fn a_share_group_of_the_testkit_reads_existing_records() {
+    run(async |cluster| {
+        produce(cluster, &["a"]);
+
+        let _member = on_defaults(cluster).start().await.unwrap();
+        assert_eq!(settled(cluster).await, [(Accepted, 1)]);
+    });
+}
+
+#[test]
 fn the_start_warns_of_each_default_that_loses_records_until_its_advice_is_followed() {
     run(async |cluster| {
         cluster.create_topic("dlq.share", 1);
+        let first = first_at_the_end(cluster).await;
+        produce(cluster, &["a"]);
+        settled(cluster).await;
+        first.shutdown().await;
+
         for expected in [2, 0] {
             let (log, _guard) = Log::begin();
-            let config = ConsumerConfig::builder()
-                .properties("bootstrap.servers=k:1\ngroup.id=g\ntroupe.coordination=share");
-            let handle = plain(cluster.builder(config.build().unwrap())).start().await.unwrap();
+            let handle = on_defaults(cluster).start().await.unwrap();
             sleep(secs(70)).await;
             handle.shutdown().await;
             assert_eq!(log.warnings().len(), expected, "{}", warnings(&log));

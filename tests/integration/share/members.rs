@@ -136,6 +136,25 @@ fn after_the_commands_of_the_manual_the_brokers_keep_a_rejected_record() {
 }
 
 #[test]
+fn a_group_that_starts_at_the_end_is_refused_only_while_it_is_new() {
+    let (cluster, name) = (cluster(), "at-the-end");
+    cluster.create_topic(name, 1, 1).unwrap();
+    let error = start(cluster, name, "", idle(name)).unwrap_err();
+    assert_contains(&error.to_string(), &["the share group is new", "share.auto.offset.reset=earliest"]);
+
+    let first = start(cluster, name, "auto.offset.reset=latest", idle(name)).unwrap();
+    start(cluster, name, "", idle(name)).unwrap().shutdown().wait();
+
+    // a job is skipped if it precedes the first fetch
+    until("an accepted job", || {
+        cluster.produce(name, ["job".into()]).unwrap();
+        figures(&first).accepted > 0
+    });
+    first.shutdown().wait();
+    start(cluster, name, "", idle(name)).unwrap().shutdown().wait();
+}
+
+#[test]
 fn an_old_broker_and_a_consumer_group_of_the_same_name_fail_the_start() {
     for version in [V0_8_2_2, V4_1_1] {
         let error = start(Cluster::shared(version), "too-old", "", idle("too-old")).unwrap_err();

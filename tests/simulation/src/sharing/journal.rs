@@ -111,6 +111,19 @@ struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
+    /// Whether the members write the dead letter of a last delivery instead of handling it.
+    fn keeps_last_deliveries(&self) -> bool {
+        let has_letters = self.scene.has(Feature::DeadLetters) && !self.scene.has(Feature::Skips);
+        has_letters && self.scene.plan.delivery_limit >= 4
+    }
+
+    /// A move of the leader undoes a delivery, but the member may have acted on it.
+    fn has_had_last_delivery(&self) -> bool {
+        let Some((_, earlier)) = self.record.locks.split_last() else { return false };
+        let used_up = earlier.iter().filter(|lock| lock.end != Some(LockEnd::LeaderMoved)).count();
+        used_up + 1 >= self.scene.plan.delivery_limit as usize
+    }
+
     /// The final state is the one that the handlers have earned, and was not reported early.
     fn check_state(&self, job: Option<&str>) -> Result<&'static str, &'static str> {
         let is_job = job.is_some();
@@ -120,11 +133,17 @@ impl Evidence<'_> {
             is_in_time(call.succeeded) && (is_in_time(*output) || !self.scene.has(Feature::Output))
         };
         let has_failed = self.calls.iter().any(|(call, _)| call.succeeded.is_none());
+        let is_out_of_deliveries = self.keeps_last_deliveries() && self.has_had_last_delivery();
         match self.record.state {
             _ if !is_job && self.calls.is_empty() => Ok("gaps"),
             _ if !is_job => Err("a marker or an aborted record was delivered"),
-            _ if self.letter.is_some() && !has_failed => Err("a record that never failed has a dead letter"),
+            _ if self.letter.is_some() && !has_failed && !is_out_of_deliveries => {
+                Err("a record that never failed has a dead letter")
+            }
             ShareState::Accepted if self.calls.iter().any(is_done) => Ok("records"),
+            ShareState::Accepted if is_in_time(self.letter) && job == Some(FATAL_JOB) => {
+                Ok("dead letters of fatal jobs")
+            }
             ShareState::Accepted if is_in_time(self.letter) => Ok("dead letters"),
             ShareState::Accepted => Err("a record was accepted before its result or its letter was stored"),
             ShareState::Rejected if has_failed && self.scene.has(Feature::Skips) => Ok("skipped"),
@@ -187,6 +206,9 @@ impl Evidence<'_> {
         for (call, output) in &self.calls {
             // a member finishes a last delivery even without its lock
             let is_last = call.delivery_count.map(u32::from) == Some(self.scene.plan.delivery_limit);
+            if is_last && self.keeps_last_deliveries() {
+                return Err("a last delivery had a call instead of a dead letter");
+            }
             let is_its = |(index, lock): (usize, &ShareLock)| {
                 let earlier = locks[..index].iter().filter(|it| it.end != Some(LockEnd::LeaderMoved)).count();
                 *lock.process == call.process && lock.from <= call.began && call.delivery_count == Some(earlier as u16 + 1)

@@ -139,14 +139,17 @@ fn crashing(delivery_limit: &'static str, group: Group) -> Simulation {
         let sent = run.inputs("jobs", some_orders());
         run.finish().await;
         assert_at_least_once(&done.tables(), &good_numbers(&sent));
+        if delivery_limit == "5" {
+            assert_at_least_once(&letters_in(&cluster, "jobs.dead"), &bad_numbers(&sent));
+        }
     });
 
     simulation.only([])
 }
 
 recipe! {
-    /// share-groups.md, "A record that crashes its worker": the good jobs succeed, and the broker drops only
-    /// the fatal one.
+    /// share-groups.md, "A record that crashes its worker": the good jobs succeed, and the fatal one becomes
+    /// a dead letter.
     a_job_that_crashes_its_worker,
     Recipe {
         simulation: |group| crashing("5", group),

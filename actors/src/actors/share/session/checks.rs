@@ -1,12 +1,16 @@
 //! Checks that the brokers can serve a share group, and that the group's settings fit the member.
 
 use kafka_troupe_proto::kafka::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
+use kafka_troupe_proto::kafka::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
-use kafka_troupe_proto::kafka::share_fetch::ShareFetchRequest;
+use kafka_troupe_proto::kafka::share_fetch::{Refusal, ShareFetchRequest};
+use kafka_troupe_proto::kafka::share_group_describe::{
+    ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+};
 use kafka_troupe_proto::share::{BROKER_KEYS, GroupSettings};
 use kafka_troupe_proto::{Disposition, ErrorCode};
 
-use super::MembershipFailure;
+use super::{MembershipFailure, ask_coordinator};
 use crate::actors::share::{Member, Refused};
 use crate::base::tasks::Erase as _;
 use crate::clients::brokers::{BrokerAddress, Connection, RETRY_QUIET_PERIOD, Topics, check_security};
@@ -25,7 +29,15 @@ pub(super) fn state_topic_advice(brokers: usize) -> String {
     )
 }
 
-/// Checks the brokers' version, the group's settings, and that the brokers can store the group.
+/// What the coordinator knows of a share group.
+enum Presence {
+    Missing,
+    Empty,
+    WithMembers,
+}
+
+/// Checks the brokers' version, the group's settings, that the brokers can store the group, and that a new
+/// group skips no records.
 pub(super) async fn before_joining(member: &Member) -> Result<(), MembershipFailure> {
     let client = &member.parts.client;
     let topics = &Topics::from([STATE_TOPIC.into()]);
@@ -79,7 +91,50 @@ pub(super) async fn before_joining(member: &Member) -> Result<(), MembershipFail
         }
     }
 
+    let config = &member.parts.config;
+    let skips_records = member.state().settings.skips_unasked(config);
+    if skips_records && Box::pin(is_new_group(member)).await? {
+        return Err(MembershipFailure::lasting(GroupSettings::explain_skipping_start(config)));
+    }
+
     Ok(())
+}
+
+/// Whether the group has neither members nor start offsets, so that this member's fetches would decide where
+/// it starts.
+async fn is_new_group(member: &Member) -> Result<bool, MembershipFailure> {
+    let group = member.parts.config.group_id.as_str();
+
+    let request = ShareGroupDescribeRequest { groups: vec![group.into()] };
+    match ask_coordinator(member, &request, read_presence).await? {
+        Presence::Missing => return Ok(true),
+        Presence::WithMembers => return Ok(false),
+        Presence::Empty => {}
+    }
+
+    let request = DescribeShareGroupOffsetsRequest { group: group.into() };
+    let partitions =
+        ask_coordinator(member, &request, |response| response.result.map(|()| response.partitions)).await?;
+
+    // A partition with an error may have a start offset.
+    Ok(partitions
+        .iter()
+        .all(|(_, progress)| progress.as_ref().is_ok_and(|known| known.start_offset.is_none())))
+}
+
+fn read_presence(response: ShareGroupDescribeResponse) -> Result<Presence, Refusal> {
+    let Some(group) = response.groups.into_iter().next() else { return Ok(Presence::Missing) };
+
+    // Only the message tells a group of another type from a missing one.
+    let is_of_other_type = group.message.as_ref().is_some_and(|text| text.contains("not a share group"));
+
+    match group.error {
+        ErrorCode::None if group.members.is_empty() => Ok(Presence::Empty),
+        // The brokers hide a group whose members read a topic that this client may not describe.
+        ErrorCode::None | ErrorCode::TopicAuthorizationFailed => Ok(Presence::WithMembers),
+        ErrorCode::GroupIdNotFound if !is_of_other_type => Ok(Presence::Missing),
+        error => Err(Refusal { error, message: group.message }),
+    }
 }
 
 /// The replication factor with which the brokers would create the state topic.

@@ -22,6 +22,7 @@ use std::time::Duration;
 use actix::prelude::*;
 use kafka_troupe_proto::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse;
 use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
+use kafka_troupe_proto::kafka::frame::Request;
 use kafka_troupe_proto::kafka::share_fetch::Refusal;
 use kafka_troupe_proto::kafka::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use kafka_troupe_proto::{Disposition, ErrorCode};
@@ -203,7 +204,6 @@ fn apply_heartbeat(member: &Member, response: ConsumerGroupHeartbeatResponse) ->
 /// Sends one heartbeat. The response has an error only if the coordinator does not know the member at this
 /// epoch.
 async fn heartbeat(member: &Member, epoch: i32) -> Result<ConsumerGroupHeartbeatResponse, MembershipFailure> {
-    let client = &member.parts.client;
     let config = &member.parts.config;
     let request = &ShareGroupHeartbeatRequest {
         group: config.group_id.as_str().into(),
@@ -214,7 +214,26 @@ async fn heartbeat(member: &Member, epoch: i32) -> Result<ConsumerGroupHeartbeat
         topics: Some(member.parts.topics.iter().cloned().collect()),
     };
 
-    let key = CoordinatorKey::Group(Arc::clone(&request.group));
+    ask_coordinator(member, request, |response| {
+        if is_applicable(response.error, epoch) {
+            Ok(response)
+        } else {
+            Err(Refusal { error: response.error, message: response.message })
+        }
+    })
+    .await
+}
+
+/// Sends a request to the group's coordinator, and returns what `read` makes of the response.
+async fn ask_coordinator<R: Request + Sync, T>(
+    member: &Member,
+    request: &R,
+    read: impl FnOnce(R::Response) -> Result<T, Refusal>,
+) -> Result<T, MembershipFailure> {
+    let client = &member.parts.client;
+    let config = &member.parts.config;
+
+    let key = CoordinatorKey::Group(config.group_id.as_str().into());
     let coordinator = client.coordinator(&key).await.map_err(|unanswered| match unanswered.refusal() {
         Some((_, error)) => refused(member, Refusal { error, message: None }),
         None => MembershipFailure::Passing(unanswered.into()),
@@ -224,8 +243,10 @@ async fn heartbeat(member: &Member, epoch: i32) -> Result<ConsumerGroupHeartbeat
     let asked =
         client.ask(&coordinator, |mut connection: Connection| async move { connection.call(request).await });
     let failure = match timeout(config.offsets_channel_socket_timeout, Box::pin(asked)).await {
-        Ok(Ok(response)) if is_applicable(response.error, epoch) => return Ok(response),
-        Ok(Ok(response)) => refused(member, Refusal { error: response.error, message: response.message }),
+        Ok(Ok(response)) => match read(response) {
+            Ok(answer) => return Ok(answer),
+            Err(refusal) => refused(member, refusal),
+        },
         Ok(Err(error)) => MembershipFailure::Passing(error.to_string()),
         Err(_) => MembershipFailure::Passing(format!(
             "the group coordinator at {} does not respond",

@@ -218,6 +218,22 @@ impl FollowUp {
         self.continue_with(step);
     }
 
+    /// Writes the dead letter of a last delivery that gets no call.
+    ///
+    /// The policy's give-up limit does not apply. A stop would hold the record's last lock, and the next
+    /// restart would drop the record.
+    pub(super) fn out_of_deliveries(mut self, letter_topic: Arc<str>) {
+        let delivery = self.job.locked().lock.delivery;
+        self.why = format!(
+            "{} deliveries have ended without a result, as when the record crashes its worker, so the last \
+             one was not handled",
+            delivery - 1
+        );
+
+        report_verdict(|| self.judged(Verdict::DeadLetter(Arc::clone(&letter_topic))));
+        self.continue_with(Step::WriteLetter(letter_topic));
+    }
+
     /// Skips the record, or sends its letter to `letter_topic`. Stops the partition instead, if that would
     /// exceed the policy's give-up limit.
     fn give_up(&mut self, letter_topic: Option<Arc<str>>) -> Step {

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context as Task, Poll, Waker};
 use std::time::Duration;
 
+use kafka_troupe_proto::Decision;
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Sleep, sleep};
@@ -149,6 +150,24 @@ impl JobBuffer {
         }
     }
 
+    /// Writes the dead letter of the last delivery in `slot` without a call, if the policy has a topic for it
+    /// and the brokers have none. Returns whether it has taken the record.
+    ///
+    /// Suppose that offset 7 has ended its process in four of five deliveries. A fifth call would end it too,
+    /// and the broker would then drop the record.
+    #[cold]
+    fn dead_letter_unhandled(&mut self, slot: &mut Option<Job>) -> bool {
+        let stream = &self.handler.stream;
+        let Decision::DeadLetter(topic) = stream.handling.on_failure.give_up() else { return false };
+
+        let is_for_dead_letter =
+            |job: &mut Job| stream.member.state().settings.is_for_dead_letter(job.locked().lock.delivery);
+        let Some(job) = slot.take_if(is_for_dead_letter) else { return false };
+
+        FollowUp::new(&self.handler, job).out_of_deliveries(topic);
+        true
+    }
+
     /// Notes the result of a record.
     #[inline]
     fn finish(&mut self, job: &Job, ack: Ack) {
@@ -222,6 +241,11 @@ impl Driver {
             self.current = None;
             return true;
         }
+
+        if job.locked().lock.is_last && self.buffer.dead_letter_unhandled(&mut self.current) {
+            return true;
+        }
+        let Some(job) = &self.current else { return true };
 
         self.buffer.handler.stream.calls.begin(job.record.offset(), now);
         match callee.call_with(&job.record, self.pending.begin_in_place()) {

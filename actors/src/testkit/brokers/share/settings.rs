@@ -71,13 +71,14 @@ impl MemoryBrokers {
     }
 
     /// Copies a member's `auto.offset.reset` and `isolation.level` to its share group, unless the group
-    /// already has the setting.
+    /// already has the setting. If the member has chosen no start, the group gets `earliest`, as after the
+    /// command that the start of a new group asks for.
     #[doc(hidden)]
     pub fn prepare_share_group(&self, member: &ConsumerConfig) {
-        let reset = match member.auto_offset_reset {
-            OffsetReset::Smallest => "earliest".to_owned(),
-            reset @ OffsetReset::ByDuration(_) => reset.to_string(),
-            _ => "latest".to_owned(),
+        let reset = match member.chosen_offset_reset() {
+            None | Some(OffsetReset::Smallest) => "earliest".to_owned(),
+            Some(reset @ OffsetReset::ByDuration(_)) => reset.to_string(),
+            Some(_) => "latest".to_owned(),
         };
 
         let shares = &mut self.state().shares;
