@@ -56,12 +56,12 @@ fn warnings(log: &Log) -> Vec<String> {
 }
 
 #[test]
-fn a_wrong_partitioner_causes_one_warning_whose_advice_finds_every_key() {
+fn a_wrong_declaration_causes_one_warning_whose_advice_finds_every_key() {
     run_with_partitions(async |cluster| {
         let (log, _guard) = Log::begin();
         produce_as_java(cluster);
 
-        let mistaken = join(cluster, &[OUTPUT_AS_LIBRDKAFKA]).await;
+        let mistaken = join(cluster, &[(DECLARATION, "orders:consistent_random")]).await;
         assert!(keys_found(&mistaken).await < 50);
         sleep(secs(700)).await;
         keys_found(&mistaken).await;
@@ -78,33 +78,95 @@ fn a_wrong_partitioner_causes_one_warning_whose_advice_finds_every_key() {
 }
 
 #[test]
+fn the_first_question_finds_the_partitioner_of_the_producers() {
+    for partitions in [2, 3, 50].map(|count| NonZeroU32::new(count).unwrap()) {
+        for (producers, output) in
+            [(Partitioner::Crc32, &[][..]), (Partitioner::Murmur2, &[OUTPUT_AS_LIBRDKAFKA])]
+        {
+            run(async |cluster| {
+                cluster.create_topic("orders", partitions.get() as _);
+                for key in keys() {
+                    let partition = producers.partition_of(key.as_bytes(), partitions);
+                    cluster.produce("orders", TestRecord::value("x").key(key).partition(partition));
+                }
+
+                let (log, _guard) = Log::begin();
+                let member = join(cluster, output).await;
+                for key in keys() {
+                    let (asked, _) = member.ask_key::<Counter>("orders", &key).send(Count).await.unwrap();
+                    assert_eq!(
+                        asked,
+                        producers.partition_of(key.as_bytes(), partitions),
+                        "{producers:?}: {key}"
+                    );
+                }
+                assert_eq!(warnings(&log), [""; 0]);
+            });
+        }
+    }
+}
+
+#[test]
 fn keys_that_arrive_after_the_first_question_are_sampled_too() {
     run_with_partitions(async |cluster| {
-        let (log, _guard) = Log::begin();
         let member = join(cluster, &[OUTPUT_AS_LIBRDKAFKA]).await;
-        keys_found(&member).await;
-        assert_eq!(warnings(&log), [""; 0]);
+        assert!(keys_found(&member).await < 50);
 
         produce_as_java(cluster);
-        sleep(secs(60)).await;
-        keys_found(&member).await;
-        assert_eq!(warnings(&log).len(), 1);
+        assert_eq!(keys_found(&member).await, 100);
+
+        // a sample without keys changes nothing
+        for partition in 0..3 {
+            (0..16).for_each(|_| _ = cluster.produce("orders", TestRecord::value("x").partition(partition)));
+        }
+        sleep(secs(700)).await;
+        for _ in 0..2 {
+            assert_eq!(keys_found(&member).await, 100);
+        }
     });
 }
 
 #[test]
-fn keys_that_fit_no_partitioner_are_reported_without_advising_one() {
+fn keys_that_fit_no_partitioner_fail_the_questions_until_a_later_sample_fits() {
     run_with_partitions(async |cluster| {
-        let (log, _guard) = Log::begin();
         for key in keys() {
             cluster.produce("orders", TestRecord::value("x").key(key).partition(0));
         }
+        let member = join(cluster, &[]).await;
+        let ask = || member.ask_key::<Counter>("orders", "key");
 
-        keys_found(&join(cluster, &[]).await).await;
+        let error = ask().send(Count).await.unwrap_err();
+        assert_mentions(&error.to_string(), &[DECLARATION, "ask_partition"]);
+        ask().partitioner(Partitioner::Murmur2).send(Count).await.unwrap();
 
-        let [warning] = &warnings(&log)[..] else { panic!("expected one warning: {:?}", log.warnings()) };
-        assert_mentions(warning, &["ask_partition"]);
-        assert!(!warning.contains("orders:"), "{warning}");
+        produce_as_java(cluster);
+        assert_eq!(ask().send(Count).await, Err(error));
+
+        sleep(secs(60)).await;
+        assert_eq!(keys_found(&member).await, 100);
+    });
+}
+
+#[test]
+fn a_sample_that_cannot_be_read_delays_only_the_first_question() {
+    run_with_partitions(async |cluster| {
+        produce_as_java(cluster);
+        let member = join(cluster, &[]).await;
+        sleep(secs(1)).await;
+        cluster.brokers().set_script(|request| {
+            if request.api == ApiKey::ListOffsets.code() { Fate::Close } else { Fate::Respond }
+        });
+        let ask = || member.ask_key::<Counter>("orders", "key");
+
+        let began = Instant::now();
+        let hurried = ask().within(millis(100)).send(Count).await.unwrap_err();
+        assert_mentions(&hurried.to_string(), &["timed out", "the sample of keys"]);
+
+        ask().send(Count).await.unwrap();
+        assert!(began.elapsed() < millis(2_100), "{:?}", began.elapsed());
+
+        sleep(secs(70)).await;
+        ask().within(millis(100)).send(Count).await.unwrap();
     });
 }
 

@@ -13,7 +13,7 @@ use kafka_troupe_proto::{Partitioner, TopicPartition};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::added::ListAdded;
-use super::key_sampling::KeyMapped;
+use super::key_sampling::{CheckMapping, Mapping, Sampled};
 use crate::base::tasks::with_runtime;
 use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
 use crate::services::admin::KafkaAdmin;
@@ -36,7 +36,7 @@ pub struct Ask<A> {
     topic: Arc<str>,
     target: Target,
     /// `None` if the property `partitioner` names a mapping that Troupe lacks.
-    partitioner: Option<Partitioner>,
+    mapping: Option<Mapping>,
     after: Option<i64>,
     caught_up: bool,
     /// Whether the end of the log is requested from the leader, instead of taken from the known high
@@ -49,7 +49,7 @@ pub struct Ask<A> {
 
 enum Target {
     Partition(i32),
-    Key(Vec<u8>),
+    Key(Arc<[u8]>),
 }
 
 /// An actor that has come far enough to answer, and the claim under which it runs.
@@ -114,6 +114,14 @@ pub enum AskError {
          ask_partition"
     )]
     UnknownPartitioner(String),
+    /// A key cannot be mapped to a partition, because most recent keys of this topic are not where Java's or
+    /// librdkafka's partitioner puts them. The member samples the topic again after a minute.
+    #[error(
+        "ask {0}: most recent keys of the topic are in other partitions than Java and librdkafka choose; if \
+         the topic has grown, declare its partitioner in troupe.input.partitioners, and otherwise compute \
+         the partition for ask_partition"
+    )]
+    NoPartitionerFits(String),
 }
 
 fn owner_text(owner: &Option<String>, client_id: &Option<String>) -> String {
@@ -129,26 +137,33 @@ impl ConsumerHandle {
         self.ask(topic, Target::Partition(partition))
     }
 
-    /// Like [`ask_partition`](Self::ask_partition), for the partition to which producers send `key`. Declare
-    /// how they hash keys in the property `troupe.input.partitioners`; otherwise `partitioner` applies.
-    /// Adding partitions to a topic moves its keys.
+    /// Like [`ask_partition`](Self::ask_partition), for the partition to which producers send `key`. Adding
+    /// partitions to a topic moves its keys.
     ///
-    /// After a question, the member reads the last 16 records of up to four partitions in the background, and
-    /// logs one warning per topic if their keys contradict the mapping. While questions arrive, it repeats
-    /// this every 10 minutes, or every minute until it finds a key.
+    /// The member learns how the producers hash keys from a sample: the last 16 records of up to four
+    /// partitions. The first question waits up to 2 s for that.
+    ///
+    /// - If Java's or librdkafka's partitioner fits most keys, the one that fits more applies.
+    /// - If neither does, questions fail with [`AskError::NoPartitionerFits`].
+    /// - While the topic has no keys that tell them apart, or cannot be read, `partitioner` applies.
+    ///
+    /// While questions arrive, the member repeats the sample every 10 minutes, or at least every minute until
+    /// a partitioner fits. One that is declared in `troupe.input.partitioners` or by [`Ask::partitioner`]
+    /// always applies, without a wait. The member warns once per topic if sampled keys contradict its
+    /// mapping.
     pub fn ask_key<A>(&self, topic: &str, key: impl AsRef<[u8]>) -> Ask<A> {
-        self.ask(topic, Target::Key(key.as_ref().to_vec()))
+        self.ask(topic, Target::Key(key.as_ref().into()))
     }
 
     fn ask<A>(&self, topic: &str, target: Target) -> Ask<A> {
-        let declared = self.config.input_partitioners.get(topic);
-        let partitioner = declared.or_else(|| Partitioner::named(self.config.partitioner.trim()));
+        let declared = self.config.input_partitioners.get(topic).map(Mapping::Declared);
+        let assumed = Partitioner::named(self.config.partitioner.trim()).map(Mapping::Assumed);
 
         Ask {
             member: self.clone(),
             topic: topic.into(),
             target,
-            partitioner,
+            mapping: declared.or(assumed),
             after: None,
             caught_up: false,
             asks_leader: false,
@@ -217,10 +232,10 @@ impl<A> Ask<A> {
         self
     }
 
-    /// Sets how a key is mapped to its partition (default: by `troupe.input.partitioners`, or else by
-    /// `partitioner`).
+    /// Sets how a key is mapped to its partition (default: by `troupe.input.partitioners`, or else by a
+    /// [sample](ConsumerHandle::ask_key) of the topic).
     pub fn partitioner(mut self, partitioner: Partitioner) -> Self {
-        self.partitioner = Some(partitioner);
+        self.mapping = Some(Mapping::Declared(partitioner));
         self
     }
 
@@ -244,7 +259,7 @@ impl<A> Ask<A> {
         M: Message<Result: Send> + Send + 'static,
     {
         let deadline = Instant::now() + self.within.min(LONGEST_LIMIT);
-        let partition = self.partition().await?;
+        let partition = self.partition(deadline).await?;
 
         if let Some(ReadyActor { claim, actor }) = self.ready(&partition, deadline).await? {
             let answer = timeout_at(deadline, actor.send(message)).await;
@@ -272,31 +287,57 @@ impl<A> Ask<A> {
         Err(not_owner(partition, &view))
     }
 
-    /// The partition to ask. For a key, this also lets the member check the mapping against a sample of the
-    /// topic.
-    async fn partition(&self) -> Result<TopicPartition, AskError> {
+    /// The partition to ask.
+    async fn partition(&self, deadline: Instant) -> Result<TopicPartition, AskError> {
         let number = match &self.target {
             Target::Partition(number) => *number,
-            Target::Key(key) => {
-                let count = self.member.find(|member| member.registry.partition_count(&self.topic)).await;
-                let Some(count) = count else {
-                    return Err(AskError::UnknownTopic(self.topic.to_string()));
-                };
-                let Some(partitioner) = self.partitioner else {
-                    return Err(AskError::UnknownPartitioner(self.member.config.partitioner.clone()));
-                };
-                let number = partitioner.partition_of(key, count);
-
-                // every partitioner is right about a single partition
-                if count.get() > 1 {
-                    let asked = TopicPartition::new(&*self.topic, number);
-                    self.member.system.do_send(KeyMapped { asked, partition_count: count, partitioner });
-                }
-                number
-            }
+            Target::Key(key) => self.partition_of(key, deadline).await?,
         };
 
         Ok(TopicPartition::new(&*self.topic, number))
+    }
+
+    /// Maps a key by the declared partitioner, or else by the one that fits a sample of the topic.
+    async fn partition_of(&self, key: &Arc<[u8]>, deadline: Instant) -> Result<i32, AskError> {
+        let of_topic = |member: &ConsumerHandle| {
+            let count = member.registry.partition_count(&self.topic)?;
+            Some((member.system.clone(), count))
+        };
+        let Some((system, partition_count)) = self.member.find(of_topic).await else {
+            return Err(AskError::UnknownTopic(self.topic.to_string()));
+        };
+        let Some(mapping) = self.mapping else {
+            return Err(AskError::UnknownPartitioner(self.member.config.partitioner.clone()));
+        };
+
+        // every partitioner is right about a single partition
+        let unchecked = mapping.partitioner().partition_of(key, partition_count);
+        if partition_count.get() == 1 {
+            return Ok(unchecked);
+        }
+
+        let check =
+            CheckMapping { topic: Arc::clone(&self.topic), key: Arc::clone(key), partition_count, mapping };
+        if let Mapping::Declared(_) = mapping {
+            system.do_send(check);
+            return Ok(unchecked);
+        }
+
+        while Instant::now() < deadline {
+            match timeout_at(deadline, system.send(check.clone())).await {
+                Ok(Ok(Sampled::Use(partitioner))) => {
+                    return Ok(partitioner.partition_of(key, partition_count));
+                }
+                Ok(Ok(Sampled::FitsNone)) => return Err(AskError::NoPartitionerFits(self.topic.to_string())),
+                // the member has ended, and owns no partition
+                Ok(Err(_)) => return Ok(unchecked),
+                Ok(Ok(Sampled::NotYet)) | Err(_) => {}
+            }
+            sleep_until(deadline.min(Instant::now() + RECHECK_INTERVAL)).await;
+        }
+
+        let why = "the sample of keys that shows the topic's partitioner is not read yet".to_owned();
+        Err(AskError::TimedOut { partition: TopicPartition::new(&*self.topic, unchecked), why })
     }
 
     /// Waits until the actor runs and has come far enough. Returns `None` if this member may not answer.
