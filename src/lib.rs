@@ -50,7 +50,7 @@
 //! |---|---|---|
 //! | Consume with a closure, an actor or a stream | [Handlers](guide::handlers), [Actors](guide::actors) | [`Subscription`], [`decoder`], [`pull`] |
 //! | Retry, skip or dead-letter records | [Failures](guide::failures) | [`FailurePolicy`], [`HandlerError`] |
-//! | Write to a database | [Databases](guide::database) | [`StreamRuntime`], [`Gather`] |
+//! | Write to a database | [Databases](guide::database) | [`Gather`] |
 //! | Keep maps and timers that survive crashes | [Durable state](guide::durable_state) | The module `state` |
 //! | Keep state per partition in your own store, and query it | [State](guide::state) | [`Subscription::handle_partitions`] |
 //! | Produce records, also exactly once | [Producing](guide::producing), [Exactly once](guide::exactly_once) | [`producer`] |

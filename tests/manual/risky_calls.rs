@@ -71,7 +71,6 @@ const RISKY_CALLS: &[RiskyCall] = &[
     RiskyCall::new(PRODUCER, "try_enqueue", "Output::emit"),
     RiskyCall::new(PRODUCER_CONFIG, "build", "strict"),
     RiskyCall::new(SEEKING, "seek_exactly", "KafkaStream::seek"),
-    RiskyCall::new(SUBSCRIPTION, "handle_async", "StreamRuntime"),
     RiskyCall::new(SUBSCRIPTION, "handle_batches", "handle_gathered"),
     RiskyCall::new(SUBSCRIPTION, "handle_batches_async", "handle_gathered_async"),
     RiskyCall::new(SUBSCRIPTION, "pull", "pull_with_acks"),

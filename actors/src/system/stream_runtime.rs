@@ -1,4 +1,4 @@
-//! A tokio runtime for handlers that belongs to the application, and so outlasts their member.
+//! A tokio runtime for handlers that has worker threads of its own.
 
 use std::sync::{Arc, Mutex};
 use std::{fmt, io};
@@ -7,12 +7,13 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::base::sync::lock;
 
-/// A tokio runtime that the application owns, for the sockets, timers and tasks that handlers create. Use it
-/// if handlers share a connection pool or an HTTP client with the rest of the application.
+/// A tokio runtime with worker threads, for the sockets, timers and tasks that handlers create. Use it if a
+/// handler blocks its thread, and shares a connection pool or an HTTP client with other code.
 ///
-/// By default each stream has a runtime of its own, which ends with the member. A pooled connection that a
-/// handler has opened there then fails for its next user. With this runtime, the connection keeps working
-/// until the last clone and the last [`ConsumerHandle`](crate::ConsumerHandle) that uses it are dropped.
+/// By default each stream has a runtime of its own, which keeps running after the member's end. While a
+/// handler blocks that stream, the connections that it has opened make no progress for any user. With this
+/// runtime they do, but each response wakes a second thread, which costs CPU time. They work until the last
+/// clone and the last [`ConsumerHandle`](crate::ConsumerHandle) that uses the runtime are dropped.
 ///
 /// ```
 /// use kafka_troupe::{ConsumerSystem, StreamRuntime, Subscription};
@@ -25,9 +26,8 @@ use crate::base::sync::lock;
 /// ```
 ///
 /// Handlers still run on the threads of their streams. Actors, calls and the tasks of `actix::spawn` end with
-/// their member, and only the tasks of `tokio::spawn` continue. The runtime has worker threads of its own,
-/// one per core, so a handler that blocks its stream delays no other user of the pool. Any number of members
-/// can use it, at once or in turn.
+/// their member, and only the tasks of `tokio::spawn` continue. The runtime has one worker thread per core.
+/// Any number of members can use it, at once or in turn.
 #[derive(Clone, Default)]
 pub struct StreamRuntime(Arc<LazyRuntime>);
 

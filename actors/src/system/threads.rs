@@ -1,29 +1,44 @@
 //! Starts and stops the threads of a member or a producer.
+//!
+//! A socket works only while the runtime that has opened it runs, and a handler may put a connection into a
+//! pool that the whole application uses. So the runtime of a handler's thread never ends. It belongs to a
+//! *keeper*: a thread that sleeps while a handler's thread runs the runtime, and otherwise runs it itself.
+//! The next member reuses the runtime, so a process has only as many keepers as it has had handlers at once.
+//!
+//! Each handler still gets a new thread, because actix keeps an arbiter's services in thread-local storage.
 
 use std::cell::Cell;
 use std::io;
-use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
+use std::sync::{Arc, Mutex};
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 use actix::{Arbiter, ArbiterHandle, System};
 use tokio::runtime::Runtime;
+use tokio::sync::oneshot;
 
 use super::stream_runtime::StreamRuntime;
 use crate::base::platform;
-use crate::base::tasks;
+use crate::base::sync::lock;
 
 // The names of threads.
 pub(super) const CONTROL: &str = "troupe-control";
 pub(super) const FETCHING: &str = "troupe-fetch";
 /// Runs the `System` of an application that has none.
 pub(super) const HOST: &str = "troupe-system";
+const KEEPER: &str = "troupe-keeper";
 pub(super) const PRODUCER: &str = "troupe-producer";
 pub(super) const STREAM: &std::ffi::CStr = c"troupe-stream";
 
 /// How often a join looks whether its deadline has moved.
 const DEADLINE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a start waits for an idle keeper. A task that an earlier handler has spawned may block it.
+const KEEPER_WAIT: Duration = Duration::from_millis(500);
+
+/// The keepers whose runtimes have no handler. Each takes one request.
+static IDLE_KEEPERS: Mutex<Vec<oneshot::Sender<ArbiterRequest>>> = Mutex::new(Vec::new());
 
 /// A handle for stopping and joining a thread.
 pub(super) struct Thread {
@@ -38,7 +53,7 @@ enum ThreadKind {
     /// A `System` of our own.
     Own(System, JoinHandle<()>),
     /// The arbiter of a handler.
-    Handler(Arbiter),
+    Handler(ArbiterHandle),
 }
 
 impl Thread {
@@ -67,28 +82,16 @@ impl Thread {
     /// application's, but `System::stop` does not end it: the member first lets its handlers finish, as in
     /// any shutdown.
     ///
-    /// The arbiter uses the `shared` runtime if there is one, and otherwise creates its own.
+    /// The arbiter uses the `shared` runtime if there is one, and otherwise that of a keeper.
     pub(super) fn of_handler(
         name: String,
         application: System,
         shared: Option<&StreamRuntime>,
     ) -> io::Result<Self> {
-        let (alive_sender, alive) = channel();
-        let shared = shared.map(StreamRuntime::started).transpose()?;
-
-        let arbiter = detached_arbiter(move || {
-            platform::name_thread(STREAM);
-            let runtime = match shared {
-                Some(runtime) => {
-                    DROPPED_AT_EXIT.set(Some(alive_sender));
-                    runtime
-                }
-                None => Arc::new(runtime_holding(alive_sender)?),
-            };
-
-            enter_until_thread_ends(&runtime);
-            Ok(runtime)
-        })?;
+        let HandlerThread { arbiter, alive } = match shared {
+            Some(shared) => HandlerThread::on_shared_runtime(shared)?,
+            None => HandlerThread::on_kept_runtime()?,
+        };
 
         arbiter.spawn_fn(|| System::set_current(application));
         Ok(Self { name, kind: ThreadKind::Handler(arbiter), alive })
@@ -97,7 +100,7 @@ impl Thread {
     pub(super) fn arbiter(&self) -> ArbiterHandle {
         match &self.kind {
             ThreadKind::Own(system, _) => system.arbiter().clone(),
-            ThreadKind::Handler(arbiter) => arbiter.handle(),
+            ThreadKind::Handler(arbiter) => arbiter.clone(),
         }
     }
 
@@ -123,7 +126,6 @@ impl Thread {
             }
         }
 
-        // a handler's thread is not joined: it may still wait for the application's blocking tasks
         if let ThreadKind::Own(_, thread) = self.kind {
             // the thread's actors report any panic
             let _ = thread.join();
@@ -146,23 +148,104 @@ impl Thread {
 }
 
 thread_local! {
-    /// Signals the end of a handler's thread whose runtime continues.
+    /// Signals the end of a handler's thread that uses a [`StreamRuntime`].
     static DROPPED_AT_EXIT: Cell<Option<Sender<()>>> = const { Cell::new(None) };
+    static IS_OF_HANDLER: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Creates a runtime for one handler's thread, which drops `alive_sender` as it ends.
-///
-/// That happens after the arbiter's local tasks have been dropped, and so after every `Actor::stopped`. It
-/// happens before the runtime waits for the application's blocking tasks, so those do not delay a join.
-fn runtime_holding(alive_sender: Sender<()>) -> io::Result<Runtime> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+/// The arbiter of the calling thread, if that is a handler's. Its tasks end with the member, unlike those of
+/// its runtime.
+pub(super) fn current_handler_arbiter() -> Option<ArbiterHandle> {
+    Arbiter::try_current().filter(|_| IS_OF_HANDLER.get())
+}
 
-    tasks::spawn_on(runtime.handle(), async move {
-        let _alive_sender = alive_sender;
-        std::future::pending::<()>().await;
-    });
+/// Asks a keeper for an arbiter on its runtime. The channel has no buffer, so that the keeper notices if the
+/// member has stopped waiting.
+type ArbiterRequest = SyncSender<io::Result<HandlerThread>>;
 
-    Ok(runtime)
+struct HandlerThread {
+    arbiter: ArbiterHandle,
+    /// Disconnects when the thread has ended, and so after every `Actor::stopped`.
+    alive: Receiver<()>,
+}
+
+impl HandlerThread {
+    fn on_shared_runtime(shared: &StreamRuntime) -> io::Result<Self> {
+        let (alive_sender, alive) = channel();
+        let at_start = move || DROPPED_AT_EXIT.set(Some(alive_sender));
+
+        let arbiter = handler_arbiter(shared.started()?, at_start)?;
+        Ok(Self { arbiter: arbiter.handle(), alive })
+    }
+
+    /// Uses the runtime of an idle keeper, or else of a new one.
+    fn on_kept_runtime() -> io::Result<Self> {
+        while let Some(keeper) = take_idle_keeper() {
+            let (request, reply) = sync_channel(0);
+            if keeper.send(request).is_ok()
+                && let Ok(started) = reply.recv_timeout(KEEPER_WAIT)
+            {
+                return started;
+            }
+        }
+
+        let (request, reply) = sync_channel(0);
+        Builder::new().name(KEEPER.to_owned()).spawn(move || keep_runtime(request))?;
+        reply.recv().unwrap_or_else(|_| Err(io::Error::other("the thread exited during startup")))
+    }
+}
+
+fn take_idle_keeper() -> Option<oneshot::Sender<ArbiterRequest>> {
+    lock(&IDLE_KEEPERS).pop()
+}
+
+/// The life of a keeper. Nothing joins its thread, so it does not delay the end of the process.
+fn keep_runtime(mut request: ArbiterRequest) {
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => Arc::new(runtime),
+        Err(error) => return drop(request.send(Err(error))),
+    };
+
+    loop {
+        let (alive_sender, alive) = channel();
+        lend_runtime(&runtime, &request, alive);
+
+        // In this order, so that a member that starts right after a shutdown finds this keeper.
+        let (idle, next_request) = oneshot::channel();
+        lock(&IDLE_KEEPERS).push(idle);
+        drop(alive_sender);
+
+        request = runtime.block_on(next_request).expect("whoever takes an idle keeper sends it a request");
+    }
+}
+
+/// Starts the requested arbiter, and waits until its thread has ended.
+fn lend_runtime(runtime: &Arc<Runtime>, request: &ArbiterRequest, alive: Receiver<()>) {
+    let at_start = || {};
+    let arbiter = match handler_arbiter(Arc::clone(runtime), at_start) {
+        Ok(arbiter) => arbiter,
+        Err(error) => return drop(request.send(Err(error))),
+    };
+
+    let is_taken = request.send(Ok(HandlerThread { arbiter: arbiter.handle(), alive })).is_ok();
+    if !is_taken {
+        arbiter.stop();
+    }
+
+    // the thread's actors report any panic
+    let _ = arbiter.join();
+}
+
+/// Starts the thread of a handler, which first calls `at_start`.
+fn handler_arbiter(runtime: Arc<Runtime>, at_start: impl FnOnce() + Send + 'static) -> io::Result<Arbiter> {
+    detached_arbiter(move || {
+        platform::name_thread(STREAM);
+        IS_OF_HANDLER.set(true);
+        at_start();
+
+        enter_until_thread_ends(&runtime);
+        Ok(runtime)
+    })
 }
 
 /// Makes `runtime` the current one until the calling thread ends.

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kafka_troupe::{ConsumerSystem, Gather, StreamRuntime};
+use kafka_troupe::{ConsumerSystem, Gather};
 use tokio::time::timeout;
 use troupe_postgres_example::booking::book;
 use troupe_postgres_example::sink::Sink;
@@ -15,7 +15,6 @@ use troupe_postgres_example::{CALL_TIMEOUT, invoices, kafka_config, pool};
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init();
 
-    let runtime = StreamRuntime::new();
     let claiming = Sink::new(pool()?);
     let sink = claiming.clone();
     let gather = Gather::records(500).wait(Duration::from_millis(200));
@@ -23,7 +22,6 @@ async fn main() -> anyhow::Result<()> {
     let builder = ConsumerSystem::builder(kafka_config("postgres-events").build()?);
     let output = builder.output();
     let member = builder
-        .stream_runtime(&runtime)
         .emits_for_repeats()
         .on_assigned(async move |assigned| timeout(CALL_TIMEOUT, claiming.claim(assigned)).await?)
         .subscription(

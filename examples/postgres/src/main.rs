@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use kafka_troupe::producer::Producer;
 use kafka_troupe::web::{self, Dashboard};
-use kafka_troupe::{ConsumerSystem, Gather, StreamRuntime};
+use kafka_troupe::{ConsumerSystem, Gather};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -33,7 +33,6 @@ const PRODUCER_CLOSE: Duration = Duration::from_secs(2);
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init();
 
-    let runtime = StreamRuntime::new(); // the connections that the sink opens outlast the member
     let pool = pool()?;
     let producer = Producer::spawn(kafka_config("postgres").build_producer()?).await?;
 
@@ -41,7 +40,6 @@ async fn main() -> anyhow::Result<()> {
     let storing = claiming.clone();
     let gather = Gather::records(500).wait(Duration::from_millis(200));
     let member = ConsumerSystem::builder(kafka_config("postgres").build()?)
-        .stream_runtime(&runtime)
         .stores_offsets()
         .on_assigned(async move |assigned| timeout(CALL_TIMEOUT, claiming.claim(assigned)).await?)
         .subscription(invoices().handle_gathered_async(gather, async move |batch| storing.store(batch).await))

@@ -2,7 +2,7 @@
 //!
 //! Run it like the service in `main.rs`, with `--bin postgres-unique-key`.
 
-use kafka_troupe::{ConsumerSystem, InFlight, StreamRuntime};
+use kafka_troupe::{ConsumerSystem, InFlight};
 use troupe_postgres_example::keyed::store;
 use troupe_postgres_example::{invoices, kafka_config, pool};
 
@@ -10,12 +10,10 @@ use troupe_postgres_example::{invoices, kafka_config, pool};
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init();
 
-    let runtime = StreamRuntime::new();
     let pool = pool()?;
 
     let invoices = invoices().in_flight(InFlight::by_key(4));
     let member = ConsumerSystem::builder(kafka_config("postgres-unique-key").build()?)
-        .stream_runtime(&runtime)
         .subscription(invoices.handle_async(async move |record| store(&pool, record).await))
         .spawn()
         .await?;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use super::supervisor::Shared;
 use crate::base::tasks;
 use crate::data::traces::lock_deferring_spans;
+use crate::system::threads::current_handler_arbiter;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -26,15 +27,20 @@ pub(super) struct Exit {
 
 impl Exit {
     /// Watches for the end of `runtime`. A runtime drops its tasks when it ends, so a task holds a guard that
-    /// flushes.
+    /// flushes. The runtime of a handler never ends, so there the end of the handler's arbiter counts.
     pub(super) fn watch(shared: Arc<Shared>, limit: Duration, runtime: &tokio::runtime::Handle) -> Arc<Self> {
         let exit = Arc::new(Self { shared, limit, has_runtime_ended: AtomicBool::new(false) });
 
         let guard = FlushOnDrop(Arc::clone(&exit));
-        tasks::spawn_on(runtime, async move {
+        let guarding = async move {
             guard.0.shared.ended().await;
             drop(guard);
-        });
+        };
+
+        match current_handler_arbiter() {
+            Some(arbiter) => drop(arbiter.spawn(guarding)),
+            None => drop(tasks::spawn_on(runtime, guarding)),
+        }
 
         exit
     }

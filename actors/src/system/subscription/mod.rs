@@ -309,9 +309,7 @@ impl<D: Decoder> Subscription<D> {
         self.in_batches(most, Actors(make))
     }
 
-    /// Handles each record with an async closure or function. If that shares a connection pool with the rest
-    /// of the application, give the member a [`StreamRuntime`](crate::StreamRuntime), or the connections that
-    /// it opens end with the member.
+    /// Handles each record with an async closure or function.
     ///
     /// Write the closure as `async |record| { .. }`, and end it with a result that names its error type, such
     /// as `anyhow::Ok(())`. That may be any type that `?` can box. The ordering, the failure policy and the

@@ -13,9 +13,8 @@ use crate::data::record::{HandlerError, HandlerResult};
 /// [`handle_async`](crate::Subscription::handle_async) or any other method that takes an async closure.
 ///
 /// Use this function if the calls need that runtime, for example to spread over its threads or to use
-/// `block_in_place`. For an `async move` closure that captures a handle, use [`on_runtime_cloned`]. To share
-/// a connection pool with the application, a [`StreamRuntime`](crate::StreamRuntime) costs less, and also
-/// works for actors.
+/// `block_in_place`. For an `async move` closure that captures a handle, use [`on_runtime_cloned`]. A handler
+/// can share a connection pool with the application without either.
 ///
 /// A call alone wakes two threads, which costs many times more than the rest of its delivery. With an
 /// [`in_flight`](crate::Subscription::in_flight) limit in a consumer group, calls cross in batches and share

@@ -4,7 +4,7 @@
 use invoices::{BATCH_RECORDS, BATCH_WAIT, CALL_TIMEOUT, CALLS, Database, Input};
 use kafka_troupe::{
     AssignedPartitions, ConsumerConfig, ConsumerSystem, FailurePolicy, Gather, HandlerResult, InFlight,
-    Record, StreamRuntime, Subscription, Then, TopicPartition,
+    Record, Subscription, Then, TopicPartition,
 };
 use tally::{Course, Job, Result};
 use tokio::time::timeout;
@@ -14,22 +14,17 @@ async fn main() -> Result {
     let course = Course::from_arguments()?;
     let job = &course.job;
 
-    let runtime = StreamRuntime::new();
     let database = Database::new(course)?;
 
     // one thread then makes all calls and reads their responses
-    let has_own_runtime = job.mode == "postgres-tuned" && job.recipe == "by-key";
-    let streams = if has_own_runtime { 1 } else { job.streams };
+    let has_one_stream = job.mode == "postgres-tuned" && job.recipe == "by-key";
+    let streams = if has_one_stream { 1 } else { job.streams };
     let calls = CALLS * (job.streams / streams) as usize;
 
     let policy = FailurePolicy::retry(3).transient_timeouts().then(Then::DeadLetter("invoices.dead".into()));
     let invoices = Subscription::topic(&job.topic).streams(streams).timeout(CALL_TIMEOUT).on_failure(policy);
 
-    let mut builder = ConsumerSystem::builder(config(job)?);
-    if !has_own_runtime {
-        builder = builder.stream_runtime(&runtime);
-    }
-
+    let builder = ConsumerSystem::builder(config(job)?);
     let builder = match job.recipe.as_str() {
         "gathered" => {
             let gather = Gather::records(BATCH_RECORDS).wait(BATCH_WAIT);

@@ -26,7 +26,16 @@ fn members_collect_nothing(how: &str, limit: Duration) {
 
 #[test]
 fn a_pool_outlasts_the_members_whose_actors_and_closures_have_filled_it() {
-    members_collect_nothing("pool-10-members", troupe_cluster::PATIENCE);
+    for how in ["pool-10-members", "pool-10-members-shared"] {
+        members_collect_nothing(how, troupe_cluster::PATIENCE);
+    }
+}
+
+#[test]
+fn a_runtime_that_is_still_blocked_holds_up_neither_the_next_member_nor_the_end_of_main() {
+    let mut process = start("blocked-runtimes", "blocked-runtimes");
+    process.wait();
+    assert!(process.has("handled by the third member"));
 }
 
 #[test]

@@ -50,3 +50,17 @@ fn the_shutdown_timeout_ends_the_wait_for_an_unreachable_broker_and_the_loss_is_
         assert_eq!(reports.count(), 1, "{how}: {errors:?}");
     }
 }
+
+#[test]
+fn a_producer_that_a_handler_has_started_stores_its_records_when_the_member_ends() {
+    let (cluster, how) = (cluster(), "handler-producer-kept");
+    let input = format!("{how}-input");
+    cluster.create_topic(how, PARTITIONS, 1).unwrap();
+    cluster.create_topic(&input, 1, 1).unwrap();
+    cluster.produce(&input, ["start".into()]).unwrap();
+
+    // only a flush sends the records in time
+    let process = start(how, &cluster.bootstrap(), &["troupe.output.linger.ms=20000"]);
+    assert_eq!(errors_of(process), [""; 0]);
+    assert_eq!(cluster.log_end_offsets(how).unwrap().iter().sum::<i64>(), RECORDS);
+}

@@ -314,7 +314,7 @@ impl Builder {
     }
 
     /// Lets the member's handlers and rebalance closures create their sockets, timers and tasks on a runtime
-    /// that outlasts the member. Use this if they share a connection pool with the rest of the application.
+    /// with worker threads. Use this if they block, and share a connection pool with other code.
     ///
     /// [Added](ConsumerHandle::subscribe) members inherit the runtime. A member of the testkit ignores it,
     /// and uses the test's.

@@ -31,7 +31,9 @@ fn threads() -> Vec<String> {
     let tasks = fs::read_dir("/proc/self/task").expect("it can be read").flatten();
     let names = tasks.filter_map(|task| fs::read_to_string(task.path().join("comm")).ok());
     let ours = names.map(|name| name.trim().to_owned());
-    ours.filter(|name| name.starts_with("troupe-")).collect()
+
+    // keepers run the runtimes of former handlers until the process ends
+    ours.filter(|name| name.starts_with("troupe-") && name != "troupe-keeper").collect()
 }
 
 /// Counts only TCP sockets, because tokio keeps a socket pair for signals.

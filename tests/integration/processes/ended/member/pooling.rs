@@ -5,10 +5,12 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe::{Builder, ConsumerSystem, HandlerResult, InFlight, Record, StreamRuntime, Subscription};
+use kafka_troupe::{
+    Builder, ConsumerHandle, ConsumerSystem, HandlerResult, InFlight, Record, StreamRuntime, Subscription,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, oneshot};
 
 use super::{Told, left, say};
 
@@ -138,9 +140,15 @@ fn builder(told: &Told) -> Builder {
     ConsumerSystem::builder(config.build().expect("a good configuration"))
 }
 
+fn builder_on(told: &Told, runtime: Option<&StreamRuntime>) -> Builder {
+    match runtime {
+        Some(runtime) => builder(told).stream_runtime(runtime),
+        None => builder(told),
+    }
+}
+
 /// Starts and stops `count` members in turn. Prints the threads and descriptors after the third and after the last.
-pub async fn members_in_turn(told: Told, count: usize) {
-    let runtime = StreamRuntime::new();
+pub async fn members_in_turn(told: Told, count: usize, runtime: Option<StreamRuntime>) {
     let pool = Pool::start().await;
 
     for number in 1..=count {
@@ -156,8 +164,7 @@ pub async fn members_in_turn(told: Told, count: usize) {
         };
 
         let loading = Arc::clone(&pool);
-        let builder = builder(&told)
-            .stream_runtime(&runtime)
+        let builder = builder_on(&told, runtime.as_ref())
             .subscription(Subscription::topic(told.topic.clone()).streams(2).handle(actor));
         let builder = builder.on_assigned(async move |_| loading.acquire().await.query().await);
         let member = builder.start().await.expect("it starts");
@@ -198,6 +205,58 @@ pub async fn beside_a_blocked_stream(told: Told) {
     member.shutdown().await.into_result().expect("it ends cleanly");
 }
 
+/// Starts a member whose handler runs `call` for its first record, and returns once that call has begun.
+async fn member_calling(told: &Told, call: impl FnOnce() + Send + 'static) -> ConsumerHandle {
+    let began = Arc::new(Notify::new());
+    let first_call = Mutex::new(Some((call, Arc::clone(&began))));
+
+    let subscription = Subscription::topic(told.topic.clone()).handle_async(async move |_| {
+        // this needs the runtime's timers
+        tokio::time::sleep(Duration::from_millis(1)).await;
+
+        let first_call = first_call.lock().expect("no panic").take();
+        if let Some((call, began)) = first_call {
+            began.notify_one();
+            call();
+        }
+        HandlerResult::Ok(())
+    });
+    let member = builder(told).subscription(subscription).start().await.expect("it starts");
+
+    began.notified().await;
+    member
+}
+
+fn block_for_ever() {
+    loop {
+        std::thread::park();
+    }
+}
+
+/// The first member leaves a task that then blocks its runtime, and the second a call that does. The third
+/// must work all the same, and `main` must end.
+pub async fn after_blocked_runtimes(told: Told) {
+    let (resume, resumed) = oneshot::channel();
+    let (block, blocks) = oneshot::channel();
+    let task = async move {
+        resumed.await.expect("`main` resumes the task");
+        block.send(()).expect("`main` waits");
+        block_for_ever();
+    };
+
+    let first = member_calling(&told, || drop(tokio::spawn(task))).await;
+    first.shutdown().await.into_result().expect("it ends cleanly");
+    resume.send(()).expect("the task outlives its member");
+    blocks.await.expect("the task still runs");
+
+    let second = member_calling(&told, block_for_ever).await;
+    assert!(!second.shutdown_within(Duration::from_secs(2)).await.is_complete());
+
+    let third = member_calling(&told, || {}).await;
+    third.shutdown().await.into_result().expect("it ends cleanly");
+    say("handled by the third member");
+}
+
 /// Shuts a member down while two calls hang with a connection each, and while the closure itself holds a third.
 pub async fn cut_off(told: Told, runtime: Option<StreamRuntime>) {
     let pool = Pool::start().await;
@@ -212,10 +271,7 @@ pub async fn cut_off(told: Told, runtime: Option<StreamRuntime>) {
         std::future::pending::<HandlerResult>().await
     };
 
-    let mut builder = builder(&told);
-    if let Some(runtime) = &runtime {
-        builder = builder.stream_runtime(runtime);
-    }
+    let builder = builder_on(&told, runtime.as_ref());
     let subscription =
         Subscription::topic(told.topic.clone()).in_flight(InFlight::window(2)).handle_async(hang);
     let member = builder.subscription(subscription).start().await.expect("it starts");

@@ -34,8 +34,13 @@ pub fn end(how: &str, told: &Told) {
         "producer-kept" => System::new().block_on(producing::kept(told.clone())),
         "tokio-producer-dropped" => under_tokio(told, producing::dropped),
         "tokio-producer-kept" => under_tokio(told, producing::kept),
-        "pool-10-members" => under_tokio(told, |told| pooling::members_in_turn(told, 10)),
-        "pool-1000-members" => under_tokio(told, |told| pooling::members_in_turn(told, 1_000)),
+        "handler-producer-kept" => under_tokio(told, producing::kept_by_handler),
+        "pool-10-members" => under_tokio(told, |told| pooling::members_in_turn(told, 10, None)),
+        "pool-10-members-shared" => {
+            under_tokio(told, |told| pooling::members_in_turn(told, 10, Some(StreamRuntime::new())))
+        }
+        "pool-1000-members" => under_tokio(told, |told| pooling::members_in_turn(told, 1_000, None)),
+        "blocked-runtimes" => under_tokio(told, pooling::after_blocked_runtimes),
         "pool-blocked" => under_tokio(told, pooling::beside_a_blocked_stream),
         "pool-cut-off" => under_tokio(told, |told| pooling::cut_off(told, None)),
         "pool-cut-off-shared" => under_tokio(told, |told| pooling::cut_off(told, Some(StreamRuntime::new()))),
