@@ -7,7 +7,7 @@ use crate::{assert_occurred, check, sum};
 
 #[test]
 fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
-    let counts = sum([11, 19, 23, 28, 41].map(|seed| check(SHARE_SEEDS + seed)));
+    let counts = sum([11, 19, 23, 28, 41, 1004].map(|seed| check(SHARE_SEEDS + seed)));
     let events = [
         "calm runs",
         "troubled runs",
@@ -38,6 +38,7 @@ fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
         "raised limits of locks",
         "crashes by a job",
         "dropped fatal jobs",
+        "dead letters of fatal jobs",
         "pauses",
         "shutdowns",
         "evictions",
