@@ -1,6 +1,7 @@
 //! An actix-web application that counts the records of the topic `clicks`. Next to its own route, it serves health
-//! checks, metrics and the dashboard at <http://127.0.0.1:8080/troupe/>. Set `PORT` to use another port, and
-//! `ACTION_TOKEN` to let an operator pause partitions and clear records.
+//! checks, metrics and the dashboard at <http://127.0.0.1:8080/troupe/>. Set `PORT` to use another port,
+//! `DASHBOARD_TOKEN` to require a login and show the handler's errors, and `ACTION_TOKEN` to let an operator
+//! pause partitions and clear records.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example web`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
 //! Dependencies: kafka-troupe (feature `web`), actix, actix-web, anyhow, tracing-subscriber.
@@ -55,6 +56,9 @@ async fn main() -> anyhow::Result<()> {
     let member = ConsumerSystem::builder(config).subscription(subscription).spawn().await?;
 
     let mut dashboard = Dashboard::new([member.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
+    if let Ok(token) = std::env::var("DASHBOARD_TOKEN") {
+        dashboard = dashboard.with_token(token)?;
+    }
     if let Ok(token) = std::env::var("ACTION_TOKEN") {
         dashboard = dashboard.with_actions(token)?;
     }

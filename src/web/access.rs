@@ -15,6 +15,7 @@ use kafka_troupe_proto::config::Secret;
 use subtle::ConstantTimeEq;
 
 use super::Dashboard;
+use super::redaction::Texts;
 use super::response::{Response, error};
 use super::routes::Request;
 
@@ -35,6 +36,10 @@ impl Dashboard {
     /// Requires `token`, as `Authorization: Bearer` or as the password for which a browser asks. Requests
     /// without it get 401, except that probes respond without details. White space around the token is
     /// ignored.
+    ///
+    /// Only a dashboard with a token shows the errors of handlers, decoders and listeners, and the messages
+    /// of panics, because they may quote a record. One without shows their kind, partition and offset. Call
+    /// this before the routes are mounted.
     ///
     /// # Errors
     /// The token is empty, is not printable ASCII, or is that of [`with_actions`](Self::with_actions).
@@ -121,6 +126,12 @@ impl Access {
     /// The token of readers.
     pub fn token(&self) -> Option<&Secret> {
         self.token.as_ref()
+    }
+
+    /// Which texts readers get. The address of a reader does not count, because behind a sidecar every reader
+    /// is local.
+    pub fn texts(&self) -> Texts {
+        if self.token.is_some() { Texts::All } else { Texts::Redacted }
     }
 
     pub fn has_actions(&self) -> bool {

@@ -68,7 +68,7 @@ async fn take_step(dashboard: &Dashboard, next: Next) -> Option<Step> {
 /// The step that sends the full state. `None` if the history actor has stopped.
 async fn picture(dashboard: &Dashboard) -> Option<Step> {
     let follow = Follow { peers: dashboard.peer_client() };
-    let following = dashboard.history.send(follow).await.ok()?;
+    let following = dashboard.history().send(follow).await.ok()?;
 
     let mut event = RETRY.as_bytes().to_vec();
     event.extend_from_slice(&following.picture);

@@ -25,8 +25,9 @@
 //! ```
 //!
 //! The routes are open to everyone unless you use [`Dashboard::with_token`] or
-//! [`Dashboard::with_allowed_hosts`]. They change nothing unless you use [`Dashboard::with_actions`]. Behind
-//! a load balancer, use [`Dashboard::with_peers`]. The operations guide describes the
+//! [`Dashboard::with_allowed_hosts`], and only with a token do they show the errors of handlers and decoders.
+//! They change nothing unless you use [`Dashboard::with_actions`]. Behind a load balancer, use
+//! [`Dashboard::with_peers`]. The operations guide describes the
 //! [routes](crate::guide::operations#routes) and the [dashboard](crate::guide::operations#dashboard).
 
 mod access;
@@ -40,13 +41,14 @@ mod history;
 mod patch;
 mod peers;
 mod picture;
+mod redaction;
 mod response;
 mod routes;
 mod source;
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use actix::prelude::*;
 
@@ -59,6 +61,7 @@ pub use for_axum::{probe_router, router};
 use history::{Close, History};
 use peers::Directory;
 pub use peers::Peers;
+use redaction::Texts;
 pub use source::{Observation, Source};
 
 /// The state behind the routes: the systems and 30 minutes of their history. Create one per process and clone
@@ -93,7 +96,7 @@ pub use source::{Observation, Source};
 /// change when a member joins or leaves.
 #[derive(Clone)]
 pub struct Dashboard {
-    history: Addr<History>,
+    histories: Arc<Histories>,
     /// A random id, by which this dashboard recognises itself among its peers.
     process: Arc<str>,
     sources: Arc<[Source]>,
@@ -102,27 +105,33 @@ pub struct Dashboard {
     peers: Option<Arc<Directory>>,
 }
 
+/// The histories of a dashboard and its clones. Clones with and without a token show different texts, so
+/// each kind has its own, which starts when it is first needed.
+#[derive(Default)]
+struct Histories {
+    with_all_texts: OnceLock<Addr<History>>,
+    redacted: OnceLock<Addr<History>>,
+}
+
 impl Dashboard {
-    /// Starts sampling `systems`, which are `ConsumerHandle`s or other [`Source`]s.
+    /// Shows `systems`, which are `ConsumerHandle`s or other [`Source`]s. Sampling starts when the routes are
+    /// mounted.
     ///
     /// Sampling runs on a thread of its own, so a handler that blocks cannot delay it. In a test whose clock
-    /// is paused, it runs on the calling thread and follows that clock.
-    ///
-    /// # Panics
-    /// If that thread cannot be started.
+    /// is paused, it runs on the mounting thread and follows that clock.
     pub fn new<S: Into<Source>>(systems: impl IntoIterator<Item = S>) -> Self {
-        let sources: Arc<[Source]> = systems.into_iter().map(Into::into).collect();
-        let process: Arc<str> = format!("{:016x}", RandomState::new().hash_one(())).into();
-        let history = History::new(sources.to_vec(), Arc::clone(&process)).spawn();
-
-        Self { history, process, sources, producers: Arc::default(), access: Access::default(), peers: None }
+        Self {
+            histories: Arc::default(),
+            process: format!("{:016x}", RandomState::new().hash_one(())).into(),
+            sources: systems.into_iter().map(Into::into).collect(),
+            producers: Arc::default(),
+            access: Access::default(),
+            peers: None,
+        }
     }
 
     /// Serves the probes and metrics of a process that has no member. There is no group to show, so the page
     /// redirects to `/healthz`.
-    ///
-    /// # Panics
-    /// Like [`new`](Self::new).
     pub fn of_producers(producers: impl IntoIterator<Item = Producer>) -> Self {
         Self::new::<Source>([]).with_producers(producers)
     }
@@ -139,7 +148,24 @@ impl Dashboard {
     ///
     /// Pages are also disconnected when all members have shut down or, on Linux, at SIGINT or SIGTERM.
     pub fn close(&self) {
-        self.history.do_send(Close);
+        // A server may mount the routes later, in a worker that is still starting.
+        self.history();
+
+        let Histories { with_all_texts, redacted } = &*self.histories;
+        for history in [with_all_texts, redacted].into_iter().filter_map(OnceLock::get) {
+            history.do_send(Close);
+        }
+    }
+
+    /// The history with the texts that this dashboard's readers get. The first call starts it.
+    fn history(&self) -> &Addr<History> {
+        let texts = self.access.texts();
+        let history = match texts {
+            Texts::All => &self.histories.with_all_texts,
+            Texts::Redacted => &self.histories.redacted,
+        };
+
+        history.get_or_init(|| History::new(self.sources.to_vec(), Arc::clone(&self.process), texts).spawn())
     }
 
     /// A copy that admits no request, so that its probes report no details.

@@ -186,8 +186,11 @@ impl PeerClient {
         let status = response.status();
         let remedy = match status {
             StatusCode::OK => {
-                let report = serde_json::from_slice(response.body())
+                let mut report: Report = serde_json::from_slice(response.body())
                     .map_err(|_| "the response is not a report of Troupe; check the URL".to_owned())?;
+                if self.token.is_none() {
+                    report.redact();
+                }
                 return Ok(Reached { dashboard, report: Arc::new(report) });
             }
             StatusCode::UNAUTHORIZED => "give all replicas the same token in with_token",

@@ -15,6 +15,7 @@ use super::actions::{OPERATIONS, Operation};
 use super::events::events;
 use super::history::{GetReport, Samples};
 use super::peers::REPORT_ROUTE;
+use super::redaction::Texts;
 use super::response::{Body, JSON, Response, error, json, ok, response};
 use super::source::{Observation, Source, Wanted};
 use crate::metrics::{CONTENT_TYPE, render};
@@ -86,8 +87,10 @@ impl Mounted {
     }
 }
 
-/// All routes of a dashboard that is mounted at `path`.
+/// All routes of a dashboard that is mounted at `path`. This starts its sampling.
 pub(super) fn all(path: &str, dashboard: &Dashboard) -> Vec<Mounted> {
+    dashboard.history();
+
     let mut routes = vec![
         Mounted::at("", Route::Root),
         Mounted::at("metrics", Route::Metrics),
@@ -154,8 +157,8 @@ impl Route {
             (Self::Root | Self::File(PAGE_INDEX), None) => page(&dashboard),
             (Self::File(index), None) => file(index),
             (Self::Metrics, None) => metrics(&dashboard).await,
-            (Self::Status, None) => system(&dashboard.sources, &request, Wanted::Status).await,
-            (Self::Group, None) => system(&dashboard.sources, &request, Wanted::Group).await,
+            (Self::Status, None) => system(&dashboard, &request, Wanted::Status).await,
+            (Self::Group, None) => system(&dashboard, &request, Wanted::Group).await,
             (Self::History, None) => samples(&dashboard, &request).await,
             (Self::Events, None) => events(&dashboard),
             (Self::Report, None) => report(&dashboard).await,
@@ -187,13 +190,11 @@ fn file(index: usize) -> Response {
 }
 
 /// Responds with 200 if there is a system or a producer, and all are well.
-///
-/// The details include handlers' errors, which may quote records.
 async fn health(dashboard: &Dashboard, is_well: fn(&Health) -> bool, with_details: bool) -> Response {
     let mut states = Vec::new();
 
     let mut systems = Vec::new();
-    for observation in observe_all(&dashboard.sources).await {
+    for observation in observe_all(dashboard).await {
         let status = observation.map(|observation| observation.status);
         let health = status.as_ref().map_or(Health::Ended, Status::health);
 
@@ -241,7 +242,7 @@ fn faults(health: &Health) -> &[String] {
 /// Responds with the Prometheus text. A system that has shut down has no series. One that does not respond
 /// has only those of its actors.
 async fn metrics(dashboard: &Dashboard) -> Response {
-    let observed = observe_all(&dashboard.sources).await;
+    let observed = observe_all(dashboard).await;
 
     let unobserved = dashboard.sources.iter().zip(&observed).filter(|(_, observation)| observation.is_none());
     let members = unobserved.filter_map(|(source, _)| source.member.clone());
@@ -271,25 +272,26 @@ struct HistoryQuery {
 
 /// Samples a system directly instead of through the history actor, so that a probe depends on no other thread
 /// than the system's.
-async fn observe(source: &Source, wanted: Wanted) -> Option<Observation> {
-    tokio::time::timeout(TIMEOUT, source.observe(wanted)).await.ok().flatten()
+async fn observe(source: &Source, wanted: Wanted, texts: Texts) -> Option<Observation> {
+    tokio::time::timeout(TIMEOUT, source.observe(wanted, texts)).await.ok().flatten()
 }
 
-async fn observe_all(sources: &[Source]) -> Vec<Option<Observation>> {
-    join_all(sources.iter().map(|source| observe(source, Wanted::Status))).await
+async fn observe_all(dashboard: &Dashboard) -> Vec<Option<Observation>> {
+    let texts = dashboard.access.texts();
+    join_all(dashboard.sources.iter().map(|source| observe(source, Wanted::Status, texts))).await
 }
 
 /// Responds with the status of one system, or with its group.
-async fn system(sources: &[Source], request: &Request, wanted: Wanted) -> Response {
+async fn system(dashboard: &Dashboard, request: &Request, wanted: Wanted) -> Response {
     let index = match serde_urlencoded::from_str(request.uri().query().unwrap_or_default()) {
         Ok(SystemQuery { system }) => system,
         Err(why) => return invalid_query(&why),
     };
-    let Some(source) = sources.get(index) else {
+    let Some(source) = dashboard.sources.get(index) else {
         return error(StatusCode::NOT_FOUND, &format!("there is no system {index}"));
     };
 
-    let observation = observe(source, wanted).await;
+    let observation = observe(source, wanted, dashboard.access.texts()).await;
     match wanted {
         Wanted::Status => {
             let status = observation.map(|observation| observation.status.snapshot);
@@ -346,7 +348,7 @@ async fn samples(dashboard: &Dashboard, request: &Request) -> Response {
     };
 
     let asked = Samples { key: query.group.to_string(), partition: query.topic.zip(query.partition) };
-    match dashboard.history.send(asked).await {
+    match dashboard.history().send(asked).await {
         Ok(Some(mut samples)) => {
             // behind a load balancer, the page's events may come from another process
             samples["process"] = (*dashboard.process).into();
@@ -358,7 +360,7 @@ async fn samples(dashboard: &Dashboard, request: &Request) -> Response {
 }
 
 async fn report(dashboard: &Dashboard) -> Response {
-    match dashboard.history.send(GetReport).await {
+    match dashboard.history().send(GetReport).await {
         Ok(Some(report)) => ok(JSON, report),
         Ok(None) | Err(_) => error(StatusCode::SERVICE_UNAVAILABLE, "the dashboard has ended"),
     }

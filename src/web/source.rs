@@ -10,6 +10,7 @@ use std::time::Duration;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 use tokio::time::timeout;
 
+use super::redaction::{Texts, redact};
 use crate::ConsumerHandle;
 use crate::status::Status;
 
@@ -70,7 +71,7 @@ impl Source {
     }
 
     /// Asks the system, unless it is known to have shut down.
-    pub(super) fn observe(&self, wanted: Wanted) -> Answer {
+    pub(super) fn observe(&self, wanted: Wanted, texts: Texts) -> Answer {
         if self.has_ended.load(Ordering::Acquire) {
             return Box::pin(std::future::ready(None));
         }
@@ -79,8 +80,14 @@ impl Source {
         let has_ended = Arc::clone(&self.has_ended);
 
         Box::pin(async move {
-            let observation = answer.await;
+            let mut observation = answer.await;
             has_ended.fetch_or(observation.is_none(), Ordering::AcqRel);
+
+            if let Some(observation) = &mut observation
+                && texts == Texts::Redacted
+            {
+                redact(&mut observation.status);
+            }
             observation
         })
     }

@@ -163,6 +163,7 @@ mod groups;
 mod peers;
 mod probes;
 mod producers;
+mod redaction;
 mod sampling;
 mod state;
 
@@ -250,7 +251,7 @@ async fn a_nested_root_leads_to_a_page_whose_relative_links_work() {
 #[tokio::test]
 async fn the_dashboard_samples_without_an_actix_system() {
     let following =
-        System::new("g", "t").dashboard().history.send(history::Follow { peers: None }).await.unwrap();
+        System::new("g", "t").dashboard().history().send(history::Follow { peers: None }).await.unwrap();
     let change = following.changes.unwrap().recv().await.unwrap();
     assert!(String::from_utf8_lossy(&[following.picture, change].concat()).contains("g_a"));
 }

@@ -7,6 +7,10 @@ use kafka_troupe::ConsumerHandle;
 use kafka_troupe::web::{Dashboard, Peers, router};
 use tokio::sync::oneshot;
 
+/// Only a dashboard with a token shows the handlers' errors. The demo's records are made up, so its token
+/// need not be secret.
+const TOKEN: &str = "demo";
+
 /// Serves the dashboard on a free port until the demo exits.
 pub struct DashboardServer {
     listener: TcpListener,
@@ -34,8 +38,9 @@ impl DashboardServer {
         Ok(Self { address: listener.local_addr()?, listener, peer, serving })
     }
 
+    /// The page's address, with the login.
     pub fn url(&self) -> String {
-        format!("http://{}/", self.address)
+        format!("http://demo:{TOKEN}@{}/", self.address)
     }
 
     /// Shows another member at the same address.
@@ -50,7 +55,7 @@ fn serve(
     member: ConsumerHandle,
     peer: Option<&str>,
 ) -> io::Result<oneshot::Sender<()>> {
-    let mut dashboard = Dashboard::new([member]);
+    let mut dashboard = Dashboard::new([member]).with_token(TOKEN)?;
     if let Some(peer) = peer {
         dashboard = dashboard.with_peers(Peers::list([peer]))?;
     }

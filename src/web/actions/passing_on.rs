@@ -89,7 +89,7 @@ async fn find_owners(query: &Query, dashboard: &Dashboard, peers: &PeerClient) -
     let names_one_group = query.group.is_some() && query.cluster.is_some();
 
     if names_one_group
-        && let Ok(Ok(known)) = timeout(KNOWN_REPORTS_TIMEOUT, dashboard.history.send(GetPeers)).await
+        && let Ok(Ok(known)) = timeout(KNOWN_REPORTS_TIMEOUT, dashboard.history().send(GetPeers)).await
     {
         let owners = Vec::from_iter(known.iter().flat_map(|peer| owners_in(peer, query)));
         if !owners.is_empty() {

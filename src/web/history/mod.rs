@@ -29,6 +29,7 @@ use tokio::time::Instant;
 use super::patch::diff;
 use super::peers::{PeerClient, Reached};
 use super::picture::{Keys, Observed, Picture, Report, picture, problems, with_other_processes};
+use super::redaction::Texts;
 use super::source::{Observation, Source, Wanted};
 use memory::Memory;
 use peers::PeerWatch;
@@ -115,6 +116,7 @@ enum Clock {
 
 pub(super) struct History {
     clock: Clock,
+    texts: Texts,
     systems: Vec<Watched>,
     /// The history of each group, by its key in the picture.
     memory: BTreeMap<String, Memory>,
@@ -143,10 +145,11 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn new(sources: Vec<Source>, process: Arc<str>) -> Self {
+    pub(super) fn new(sources: Vec<Source>, process: Arc<str>, texts: Texts) -> Self {
         let watched = |source| Watched { source, last: None, ended: None, silent: false };
         Self {
             clock: Clock::Wall,
+            texts,
             systems: sources.into_iter().map(watched).collect(),
             memory: BTreeMap::new(),
             keys: Keys::new(),
@@ -197,7 +200,7 @@ impl History {
     /// Samples all running systems.
     fn ask(&self, wanted: Wanted) -> impl Future<Output = Vec<Answer>> + use<> {
         join_all(self.systems.iter().map(|system| {
-            let answer = system.source.observe(wanted);
+            let answer = system.source.observe(wanted, self.texts);
             async move {
                 match actix::clock::timeout(SAMPLE_TIMEOUT, answer).await {
                     Ok(Some(observation)) => Answer::Observed(Box::new(observation)),
@@ -383,7 +386,8 @@ impl Handler<GetReport> for History {
         // without sampling, the picture would stay as it is
         self.changes.as_ref()?;
 
-        let report = self.report.get_or_insert_with(|| Report::of(&self.process, &self.picture).into_json());
+        let new_report = || Report::of(&self.process, &self.picture, self.texts).into_json();
+        let report = self.report.get_or_insert_with(new_report);
         Some(report.clone())
     }
 }

@@ -20,7 +20,7 @@ pub(in crate::web) struct Actor {
     waiting: Option<u64>,
     /// The message of the last panic.
     #[serde(skip_serializing_if = "Option::is_none")]
-    panic: Option<String>,
+    pub(super) panic: Option<String>,
     /// For a stream's handler that is an actor of the application, the name of that actor.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) shared: Option<String>,

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::partition::State;
 use super::shown;
 use crate::status::{Fault, FaultKind};
+use crate::web::redaction::hide;
 
 /// A fault that makes a member fail.
 #[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
@@ -29,6 +30,14 @@ impl From<&Fault> for ShownFault {
             text: shown(&fault.summary()),
             advice: fault.advice(),
         }
+    }
+}
+
+impl ShownFault {
+    /// Keeps only the kind of the fault in its text.
+    pub(super) fn redact(&mut self) {
+        hide(&mut self.text);
+        self.text = format!("{} ({})", self.kind, self.text);
     }
 }
 

@@ -12,6 +12,7 @@ use super::actor::{self, Actor};
 use super::fault::ShownFault;
 use super::{GivenUp, LocalIds, Observed, Rebalance, member_ids};
 use crate::status::{Fault, GroupMembership, HandlerStatus, OutputStatus, Status};
+use crate::web::redaction::hide;
 
 /// The most faults of one kind that are listed for a member.
 const MAX_FAULTS_OF_KIND: usize = 5;
@@ -245,6 +246,13 @@ impl Member {
         }
 
         counts
+    }
+
+    /// Hides the texts that may quote a record.
+    pub(super) fn redact(&mut self) {
+        self.faults.iter_mut().for_each(ShownFault::redact);
+        self.given_up.iter_mut().for_each(|last| hide(&mut last.why));
+        self.actors.values_mut().flat_map(|actor| &mut actor.panic).for_each(hide);
     }
 
     /// Lists and counts those of the `faults` that make the member fail.

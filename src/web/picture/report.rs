@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition::Topics;
 use super::{Group, Member, Picture, Problem, Rebalance, Table, share};
+use crate::web::redaction::{Texts, hide};
 
 /// The size limit of a report's JSON.
 pub(in crate::web) const MAX_REPORT_BYTES: usize = 2 << 20;
@@ -21,6 +22,9 @@ pub(in crate::web) struct Report {
     /// The id of the reporting process.
     pub(in crate::web) process: String,
     pub(in crate::web) groups: Vec<GroupReport>,
+    /// Whether the texts that may quote a record are hidden.
+    #[serde(default)]
+    is_redacted: bool,
 }
 
 /// The members that a process has in one group, and their partitions. The fields are those of [`Group`].
@@ -40,9 +44,28 @@ pub(in crate::web) struct GroupReport {
 }
 
 impl Report {
-    pub(in crate::web) fn of(process: &str, picture: &Picture) -> Self {
+    pub(in crate::web) fn of(process: &str, picture: &Picture, texts: Texts) -> Self {
         let running = picture.values().filter(|group| group.ended.is_none());
-        Self { process: process.to_owned(), groups: running.map(GroupReport::of).collect() }
+        let groups = running.map(GroupReport::of).collect();
+        Self { process: process.to_owned(), groups, is_redacted: texts == Texts::Redacted }
+    }
+
+    /// Hides every text that may quote a record, unless the peer has done so. One of an earlier release never
+    /// has.
+    pub(in crate::web) fn redact(&mut self) {
+        if self.is_redacted {
+            return;
+        }
+
+        for group in &mut self.groups {
+            group.members.values_mut().for_each(Member::redact);
+            group.errors.values_mut().for_each(|error| hide(&mut error.text));
+            group.table.iter_mut().flat_map(|table| &mut table.waiting_for).for_each(hide);
+
+            for partition in group.topics.values_mut().flat_map(BTreeMap::values_mut) {
+                hide(&mut partition.why);
+            }
+        }
     }
 
     /// Serializes the report, and leaves out what exceeds the size limit. The peers show such partitions as

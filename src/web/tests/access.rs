@@ -10,7 +10,7 @@ const PROBES: [&str; 3] = ["/livez", "/readyz", "/healthz"];
 async fn assert_status(server: Server, dashboard: &Dashboard, headers: &[(&str, &str)], status: u16) {
     let samples = || history::Samples { key: "0".into(), partition: None };
     troupe_cluster::until_async("the first sample", async || {
-        dashboard.history.send(samples()).await.unwrap().is_some()
+        dashboard.history().send(samples()).await.unwrap().is_some()
     })
     .await;
     let app = app!(server, "/t", dashboard);

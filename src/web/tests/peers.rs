@@ -282,6 +282,8 @@ async fn peers_are_asked_only_while_a_page_is_open_and_once_for_all_pages() {
     let dashboard = System::new("g", "t").dashboard().with_peers(Peers::list([&port.url])).unwrap();
     let requests = port.serve(router("/t", &System::new("g", "u").dashboard()));
 
+    // mounting the routes starts the sampling
+    assert_eq!(send(Server::Axum, &dashboard, "GET livez", &[]).await.0, 200);
     tokio::time::sleep(history::EVERY).await;
     for route in ["readyz", "metrics", "status", "group", "history", "troupe-peer", ""] {
         assert_eq!(send(Server::Axum, &dashboard, &format!("GET {route}"), &[]).await.0, 200, "{route}");

@@ -200,7 +200,7 @@ async fn browser() -> Browser {
 #[actix::test]
 async fn an_operator_clears_bad_records_in_actix_web() {
     let (browser, service) = (browser().await, Service::start("actions-actix").await);
-    let server = Server::start(service.dashboard(), None);
+    let server = Server::without_login(service.dashboard());
     Box::pin(clear_the_records(&service, &browser, &server.url("/ops/troupe"), "/")).await;
     browser.end(server).await;
 }

@@ -87,7 +87,7 @@ async fn when_the_systems_have_shut_down_the_page_says_so_and_shows_how_they_sto
 #[actix::test]
 async fn a_browser_that_logs_in_with_the_token_gets_events_and_history() {
     let dashboard = Dashboard::new([fixture().source()]).with_token("hunter2").unwrap();
-    let server = Server::start(dashboard.with_allowed_hosts(["127.0.0.1"]).unwrap(), None);
+    let server = Server::without_login(dashboard.with_allowed_hosts(["127.0.0.1"]).unwrap());
     let browser = Browser::start().await;
     // credentials in the URL answer the login dialog, and the browser remembers them
     for url in [server.page().replace("//", "//any:hunter2@"), server.url("/ops/troupe")] {

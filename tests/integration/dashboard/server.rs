@@ -4,6 +4,7 @@ use std::net::TcpListener;
 
 use actix_web::dev::{ServerHandle, Service};
 use actix_web::http::Uri;
+use actix_web::http::header::{AUTHORIZATION, HeaderValue};
 use actix_web::{App, HttpServer};
 use kafka_troupe::web::{Dashboard, scope};
 
@@ -19,13 +20,31 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts on `port`, or on a free one.
+    /// Starts on `port`, or on a free one. The dashboard gets a token, so that it shows every error. The
+    /// server adds that token to the requests, as a proxy with a login of its own would.
     pub fn start(dashboard: Dashboard, port: Option<u16>) -> Self {
+        let login = HeaderValue::from_static("Bearer of-the-proxy");
+        Self::listen(dashboard.with_token("of-the-proxy").unwrap(), port, Some(login))
+    }
+
+    /// Serves a dashboard with only the access that the test has given it.
+    pub fn without_login(dashboard: Dashboard) -> Self {
+        Self::listen(dashboard, None, None)
+    }
+
+    fn listen(dashboard: Dashboard, port: Option<u16>, login: Option<HeaderValue>) -> Self {
         let port = port.unwrap_or_else(|| troupe_cluster::free_port().unwrap());
         let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
         let shown = dashboard.clone();
         let app = move || {
-            let strip = |mut request: actix_web::dev::ServiceRequest, service: &_| {
+            let login = login.clone();
+            let strip = move |mut request: actix_web::dev::ServiceRequest, service: &_| {
+                if let Some(login) = &login
+                    && !request.headers().contains_key(AUTHORIZATION)
+                {
+                    request.headers_mut().insert(AUTHORIZATION, login.clone());
+                }
+
                 let path = request.uri().to_string();
                 if let Some(rest) = path.strip_prefix(STRIPPED) {
                     let uri: Uri = rest.parse().unwrap();

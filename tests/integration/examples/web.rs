@@ -55,7 +55,7 @@ fn actors_replaces_its_actor_until_the_order_that_ends_it_is_a_dead_letter() {
     });
 
     let status = get(server, "/troupe/status").body;
-    assert!(status.contains("the handler panicked: an order of bob is free"), "{status}");
+    assert!(status.contains("sales-0 has failed at offset") && !status.contains("bob"), "{status}");
     let metrics = get(server, "/troupe/metrics").body;
     let is_counted =
         |line: &str| line.starts_with("troupe_actor_panics_total") && line.ends_with("handler/sales-0\"} 2");
