@@ -17,7 +17,7 @@ pub fn troupe(line: &str, password: &str, log: &str) -> (bool, String) {
 /// Each line has a command, a part of its output, and a part of its output with a wrong password. The last part shows
 /// that the command did not use the plain listener or an anonymous ZooKeeper session.
 const COMMANDS: &str = "\
-    consume ZK --topic tools --from-beginning --max-messages 40 --consumer.config FILE | 40 messages | sasl.jaas.config
+    consume ZK --group tools --topic tools --from-beginning --max-messages 40 --consumer.config FILE | 40 messages | sasl.jaas.config
     consume BROKERS --topic tools --partition 0 --no-wait-at-logend CONFIG | 100 messages | sasl.jaas.config
     consume ZK --topic tools --partition 0 --no-wait-at-logend --consumer.config FILE | 100 messages | sasl.jaas.config
     offsets get ZK --topic tools CONFIG | 100 | sasl.jaas.config
@@ -34,7 +34,7 @@ const COMMANDS: &str = "\
     groups reset ZK --group tools --topic tools --to-offset 77 --execute CONFIG | 77 | sasl.jaas.config
     kafka.tools.UpdateOffsetsInZK latest FILE tools | 100 | sasl.jaas.config
     offsets import ZK --input-file EXPORT CONFIG | 40 | NoAuth
-    consume ZK --topic tools --from-beginning --delete-consumer-offsets --max-messages 100 --consumer-property offsets.storage=kafka CONFIG | 100 messages | sasl.jaas.config
+    consume ZK --group tools --topic tools --from-beginning --delete-consumer-offsets --max-messages 100 --consumer-property offsets.storage=kafka CONFIG | 100 messages | sasl.jaas.config
     groups delete BROKERS --group tools CONFIG | tools | sasl.jaas.config
     groups delete ZK --group tools CONFIG | tools | NoAuth";
 

@@ -64,7 +64,7 @@ fn the_java_name_of_auto_commit_turns_commits_off() {
     topic("files-java");
     let line =
         "consume --zookeeper ZK --topic files-java --from-beginning --max-messages 2 --consumer.config FILE";
-    let ended = run(line, "group.id=files-java\nenable.auto.commit=false");
+    let ended = run(&format!("{line} --group files-java"), "enable.auto.commit=false");
     assert_eq!(committed("files-java", "files-java"), None);
     assert_ends(&ended, 0, "enable.auto.commit is applied as auto.commit.enable");
 }
@@ -195,7 +195,7 @@ fn the_last_group_id_of_a_file_counts() {
     let line =
         "consume --zookeeper ZK --topic files-twice --from-beginning --max-messages 1 --consumer.config FILE";
     let file = "group.id=files-old\ngroup.id=files-new";
-    assert_eq!(run(line, file).printed(), ["0"]);
+    assert_eq!(run(&format!("{line} --group files-new"), file).printed(), ["0"]);
     assert_eq!(committed("files-new", "files-twice").unwrap(), "1");
     assert_ends(&run(&format!("{line} --group files-old"), file), 2, "do not match");
 }

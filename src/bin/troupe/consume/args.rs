@@ -14,7 +14,8 @@ use crate::servers::Servers;
 const HELP: &str = "\
 With --zookeeper, the consumer joins a group in ZooKeeper and commits offsets. With --bootstrap-server and --group, it
 joins a broker group. With --bootstrap-server alone, or with --partition, it reads without a group and
-commits nothing. With --consumer-property troupe.coordination=none, it also picks up added partitions and topics.";
+commits nothing. With --consumer-property troupe.coordination=none, it also picks up added partitions and topics.
+If only a file names a group, the consumer reads without one.";
 
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
@@ -43,7 +44,8 @@ pub struct Args {
     /// Delete the group and its offsets of all topics first; the group must have no members
     #[arg(long)]
     pub delete_consumer_offsets: bool,
-    /// read_committed, or read_uncommitted, which also prints aborted records (isolation.level)
+    /// read_committed, or read_uncommitted, which also prints aborted records (isolation.level); default:
+    /// read_committed, but read_uncommitted under the names of Kafka's scripts
     #[arg(long, value_name = "LEVEL")]
     pub isolation_level: Option<String>,
     /// Exit after N records
@@ -83,6 +85,9 @@ pub struct Args {
     /// A consumer property, which overrides --consumer-config; may be repeated
     #[arg(long, alias = "command-property", value_name = "KEY=VALUE", value_parser = key_value)]
     pub consumer_property: Vec<(String, String)>,
+    /// Whether the program was called by the name of one of Kafka's scripts or classes.
+    #[arg(skip)]
+    pub is_kafka_script: bool,
 }
 
 /// The topics to consume. Exactly one field is set.
@@ -102,6 +107,12 @@ pub struct Topics {
 }
 
 impl Args {
+    /// Whether the command line itself names a group, and not only a file.
+    pub fn names_group(&self) -> bool {
+        let mut properties = self.consumer_property.iter().chain(&self.property);
+        self.group.is_some() || properties.any(|(key, _)| key == "group.id")
+    }
+
     /// `--max-messages`. A negative value means no limit, as in Kafka's tool.
     pub fn limit(&self) -> Option<u64> {
         self.max_messages.and_then(|limit| u64::try_from(limit).ok())

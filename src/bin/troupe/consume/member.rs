@@ -10,7 +10,7 @@ use kafka_troupe::pull::KafkaStream;
 use kafka_troupe::{
     Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, Record, Subscription, TopicPartition,
 };
-use kafka_troupe_proto::config::{Coordination, OffsetsStorage};
+use kafka_troupe_proto::config::OffsetsStorage;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 
 use super::args::Args;
@@ -40,14 +40,15 @@ pub async fn run(
     let is_temporary = needs_group && named_group.is_none();
     let temporary_group = is_temporary.then(group::temporary_name);
 
-    let mut config = settings.config(named_group.or(temporary_group.as_deref()))?;
-    if config.coordination == Coordination::Share {
+    if settings.has_share_coordination() {
         return Err(Failure::usage(
             "this command does not join share groups: each exit would use up a delivery of the records that \
              it had locked but not printed, until the brokers drop them. To read the topic and leave the \
              group's records alone, omit --group and set --consumer-property troupe.coordination=none",
         ));
     }
+
+    let mut config = settings.config(named_group.or(temporary_group.as_deref()))?;
     let filter = args.topics.filter().map_err(Failure::usage)?;
 
     if needs_group && !is_temporary && args.group.is_none() {

@@ -72,7 +72,7 @@ fn mode(args: &Args, settings: &Settings) -> Result<Mode, Failure> {
         // Only the simple mode can stop at the log end.
         args.simple.no_wait_at_logend
     } else {
-        args.group.is_none() && settings.is_groupless()
+        settings.is_groupless(args)
     };
 
     Ok(if is_simple { Mode::Simple } else { Mode::Member })

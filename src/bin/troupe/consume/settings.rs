@@ -10,6 +10,7 @@ use crate::input_file;
 use crate::servers::{MAX_WARNINGS, ZooKeeperUse, consumer_config};
 
 const RESET: &str = "auto.offset.reset";
+const ISOLATION: &str = "isolation.level";
 const COORDINATION: &str = "troupe.coordination";
 const EXACTLY_ONCE: &str = "troupe.exactly.once";
 
@@ -42,7 +43,7 @@ impl Settings {
             ("zookeeper.connect", &args.servers.zookeeper),
             ("bootstrap.servers", &args.servers.bootstrap_server),
             ("group.id", &args.group),
-            ("isolation.level", &args.isolation_level),
+            (ISOLATION, &args.isolation_level),
         ];
         for (key, value) in flags {
             if let Some(value) = value {
@@ -55,9 +56,8 @@ impl Settings {
             settings.rename_broker_list();
         }
 
-        let has_no_group = settings.has_no_coordination()
-            || (args.group.is_none() && settings.is_groupless())
-            || args.simple.partition.is_some();
+        let has_no_group =
+            settings.has_no_coordination() || settings.is_groupless(args) || args.simple.partition.is_some();
         if has_no_group {
             settings.drop_membership();
         }
@@ -65,7 +65,24 @@ impl Settings {
         if args.from_beginning {
             settings.start_from_beginning()?;
         }
+        settings.set_default(RESET, "latest");
+
+        // Kafka's tools print aborted records, and a member with transactions cannot.
+        if args.is_kafka_script && !settings.is_exactly_once() {
+            settings.set_default(ISOLATION, "read_uncommitted");
+        }
         Ok(settings)
+    }
+
+    /// Sets a property that no file or flag has set.
+    fn set_default(&mut self, key: &str, value: &str) {
+        if self.get(key).is_none() {
+            self.0.insert(0, (key.to_owned(), value.to_owned()));
+        }
+    }
+
+    fn is_exactly_once(&self) -> bool {
+        self.get(EXACTLY_ONCE).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// Renames librdkafka's `metadata.broker.list` to `bootstrap.servers`, so that the group in such a file
@@ -82,8 +99,8 @@ impl Settings {
     /// `troupe.exactly.once=true` implies `read_committed`, so that level is kept, with the lowest
     /// precedence.
     fn drop_membership(&mut self) {
-        if self.get(EXACTLY_ONCE).is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-            self.0.insert(0, ("isolation.level".to_owned(), "read_committed".to_owned()));
+        if self.is_exactly_once() {
+            self.set_default(ISOLATION, "read_committed");
         }
 
         self.0.retain(|(key, _)| !OF_MEMBERS.contains(&key.as_str()));
@@ -117,12 +134,21 @@ impl Settings {
         OF_SERVERS.iter().any(|key| self.get(key).is_some())
     }
 
-    /// Whether the properties alone lead to reading without a group: they name brokers but no ZooKeeper, and
-    /// do not set both `group.id` and `troupe.coordination`.
+    /// Whether the records are read without a group, although no flag or property asks for that.
     ///
-    /// A `group.id` alone does not join that group, because looking at a topic with an application's file
-    /// must not move the application's offsets.
-    pub fn is_groupless(&self) -> bool {
+    /// Looking at a topic with an application's file must not move the application's offsets, so a group that
+    /// only a file names is not joined. Kafka's scripts do join it, and so does this program under their
+    /// names. Even then, brokers without ZooKeeper need both `group.id` and `troupe.coordination`.
+    pub fn is_groupless(&self, args: &Args) -> bool {
+        if args.group.is_some() {
+            return false;
+        }
+
+        let is_group_of_file = self.get("group.id").is_some() && !args.names_group();
+        if is_group_of_file && !args.is_kafka_script {
+            return true;
+        }
+
         let has_only_brokers =
             self.get("zookeeper.connect").is_none() && self.get("bootstrap.servers").is_some();
         let asks_to_join = self.get(COORDINATION).is_some() && self.get("group.id").is_some();
@@ -133,6 +159,11 @@ impl Settings {
     /// Whether the properties ask for a member without a group.
     pub fn has_no_coordination(&self) -> bool {
         self.get(COORDINATION).is_some_and(|value| value.eq_ignore_ascii_case("none"))
+    }
+
+    /// Whether the properties ask for a member of a share group.
+    pub fn has_share_coordination(&self) -> bool {
+        self.get(COORDINATION).is_some_and(|value| value.eq_ignore_ascii_case("share"))
     }
 
     /// The group id, on which all sources must agree.
@@ -232,7 +263,83 @@ fn warning(notice: &PropertyNotice) -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
     use super::*;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    /// The command line `--topic orders` with further flags, in which `FILE` has these properties.
+    fn gathered(flags: &str, properties: &str, is_kafka_script: bool) -> (Args, Settings) {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, properties).unwrap();
+
+        let line = format!("consume --topic orders {flags}").replace("FILE", file.path().to_str().unwrap());
+        let mut args = Command::parse_from(line.split(' ')).args;
+        args.is_kafka_script = is_kafka_script;
+
+        let (_, other_properties) = formatter::chosen(&args).unwrap();
+        let settings = Settings::gather(&args, other_properties).unwrap();
+        (args, settings)
+    }
+
+    #[test]
+    fn a_group_that_only_a_file_names_is_joined_only_under_the_name_of_a_script() {
+        for servers in ["zookeeper.connect=zk", "bootstrap.servers=broker:9092\ntroupe.coordination=kafka"] {
+            let file = format!("{servers}\ngroup.id=billing");
+            let joins = |flags, is_kafka_script| {
+                let (args, settings) = gathered(flags, &file, is_kafka_script);
+                !settings.is_groupless(&args)
+            };
+
+            for flags in ["--consumer-config FILE", "--command-config FILE", "--formatter-config FILE"] {
+                assert!(!joins(flags, false) && joins(flags, true), "{flags}: {file}");
+            }
+            assert!(joins("--consumer-config FILE --group billing", false));
+            assert!(joins("--consumer-config FILE --consumer-property group.id=billing", false));
+        }
+    }
+
+    #[test]
+    fn reading_starts_at_the_end_unless_the_user_chooses_a_start() {
+        for (flags, file, start) in [
+            ("--consumer-config FILE", "", "latest"),
+            ("--consumer-config FILE", "auto.offset.reset=earliest", "earliest"),
+            ("--from-beginning", "", "smallest"),
+        ] {
+            assert_eq!(gathered(flags, file, false).1.get(RESET), Some(start));
+        }
+    }
+
+    #[test]
+    fn only_a_script_prints_aborted_records_by_default() {
+        let level = |flags, file, is_kafka_script| {
+            let (_, settings) = gathered(flags, file, is_kafka_script);
+            settings.get(ISOLATION).map(str::to_owned)
+        };
+
+        assert_eq!(level("--zookeeper zk", "", false), None);
+        assert_eq!(level("--zookeeper zk", "", true).unwrap(), "read_uncommitted");
+        assert_eq!(level("--isolation-level read_committed", "", true).unwrap(), "read_committed");
+        assert_eq!(level("--group g --consumer-config FILE", "troupe.exactly.once=true", true), None);
+    }
+
+    #[test]
+    fn the_defaults_of_a_script_cause_no_warning() {
+        for flags in ["--zookeeper zk --group billing", "--bootstrap-server broker:9092 --group billing"] {
+            let (_, settings) = gathered(flags, "", true);
+
+            let mut builder = ConsumerConfig::builder();
+            for (key, value) in &settings.0 {
+                builder = builder.property(key, value);
+            }
+            assert!(builder.build_with_report().unwrap().report.is_empty(), "{flags}");
+        }
+    }
 
     #[test]
     fn each_printed_record_is_acknowledged_even_if_the_applications_file_says_otherwise() {

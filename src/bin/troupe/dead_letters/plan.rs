@@ -170,12 +170,13 @@ impl Plan {
             partitions(admin, "the target", to).await?;
 
             // Old brokers and ACLs can hide the setting, which must not prevent a redrive.
-            if admin.is_compacted(to).await.unwrap_or(false) {
-                say!(
-                    "warning: {} is compacted, so each redriven record replaces any newer value of its key, \
-                     for all its readers; to keep those values, redrive --to a topic that is not compacted",
+            if !args.force && admin.is_compacted(to).await.unwrap_or(false) {
+                return Err(Failure::usage(format!(
+                    "{} is compacted, so each redriven record replaces any newer value of its key, for all \
+                     its readers. Redrive --to a topic that is not compacted, or add `--force` if those \
+                     values may be lost",
                     shown(to)
-                );
+                )));
             }
         }
 

@@ -45,8 +45,9 @@ pub struct Args {
     /// consistent_random (as in librdkafka). Default: the original partition
     #[arg(long, value_name = "NAME", value_parser = placement::partitioner)]
     pub partitioner: Option<Partitioner>,
-    /// Write to --to even if that mixes the records of several topics, or it is another group's retry topic
-    #[arg(long, requires = "to")]
+    /// Write even to a compacted topic, or to a --to that mixes the records of several topics or is another
+    /// group's retry topic
+    #[arg(long)]
     pub force: bool,
     /// Write the letters
     #[arg(long, conflicts_with = "dry_run")]

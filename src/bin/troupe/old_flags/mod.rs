@@ -42,6 +42,8 @@ pub struct Rewritten {
     pub notes: Vec<String>,
     /// The output format that the name of an old tool selects.
     pub format: Option<OldFormat>,
+    /// Whether the command line has the name of one of Kafka's scripts or classes.
+    pub is_kafka_script: bool,
 }
 
 /// Rewrites a command line for the commands of `cli`. An unsupported option is a usage error.
@@ -66,7 +68,7 @@ pub fn rewrite(given: &[OsString], cli: &clap::Command) -> Result<Rewritten, Fai
     let notes = drop_ignored(&mut words, cli);
 
     words.insert(0, "troupe".into());
-    Ok(Rewritten { line: words, notes, format })
+    Ok(Rewritten { line: words, notes, format, is_kafka_script: tool.is_some() })
 }
 
 /// The Kafka tool selected by the program's name or the first argument (after an optional

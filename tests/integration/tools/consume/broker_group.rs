@@ -47,7 +47,9 @@ fn a_java_consumers_file_applies_but_joins_its_group_only_on_request() {
     read("").assert(0, "add --group");
     assert_eq!(committed_in_kafka(cluster, name), 0);
     read("--group java-file").assert(0, "Processed a total of 4");
-    read("--consumer-property troupe.coordination=kafka").assert(0, "Processed a total of 4");
+    read("--consumer-property troupe.coordination=kafka").assert(0, "add --group");
+    read("--consumer-property troupe.coordination=kafka --consumer-property group.id=java-file")
+        .assert(0, "Processed a total of 4");
     assert_eq!(committed_in_kafka(cluster, name), 8);
     read("--group java-file --consumer-property group.remote.assignor=none")
         .assert(3, "group.remote.assignor");

@@ -41,7 +41,7 @@ fn the_offsets_topic_is_inspected_as_with_kafkas_scripts(cluster: &Cluster) {
         let ended = theirs(SCALA_CONSOLE, console("scripts-theirs") + &limit);
         (ended.lines.iter().filter(|line| is_ours(line)).count() == 2).then_some(ended)
     });
-    assert_same(cluster, &console("scripts-ours"), all);
+    assert_same(cluster, &(console("scripts-ours") + " --group scripts-ours"), all);
 
     let shell =
         format!("--topic __consumer_offsets --partition 11 --broker-list {brokers} --formatter {formatter}");

@@ -250,7 +250,7 @@ fn without_coordination_added_topics_are_read_and_a_group_is_ignored() {
 }
 
 #[test]
-fn a_file_that_joins_its_group_causes_a_warning_whose_advice_only_reads() {
+fn an_applications_file_moves_its_offsets_only_with_a_flag_or_under_the_name_of_a_script() {
     let cluster = on_3_9_1();
     let in_zookeeper = format!("zookeeper.connect={}", cluster.zookeeper_connect());
     let on_brokers = format!(
@@ -262,16 +262,21 @@ fn a_file_that_joins_its_group_causes_a_warning_whose_advice_only_reads() {
         topic_with(cluster, name, 1, &numbered(0, 3));
         let text = format!("{servers}\ngroup.id={name}\nauto.offset.reset=earliest\n");
         let file = write_file(cluster, &format!("{name}.properties"), &text);
-        let consume = |more: &str| {
-            start(&words(&format!("--consumer.config {file} --topic {name} --max-messages 1 {more}"))).end()
+        let run = |command: &str, more: &str| {
+            troupe_line(&format!("{command} --consumer.config {file} --topic {name} --max-messages 1 {more}"))
         };
+        let consume = |more: &str| run("consume", more);
+
+        let reading = consume("");
+        reading.assert(0, &format!("group.id={name} is not used")).assert(0, "add --group");
+        assert_eq!(reading.printed(), numbered(0, 1));
 
         let advice = "--consumer-property troupe.coordination=none";
-        let reading = consume(advice);
+        let reading = run("kafka-console-consumer.sh", advice);
         assert!(!reading.said().contains("joining"), "{reading:#?}");
         assert_eq!(reading.printed(), numbered(0, 1));
 
-        let joining = consume("");
+        let joining = run("kafka-console-consumer.sh", "");
         joining.assert(0, &format!("joining group {name}")).assert(0, advice);
         assert_eq!(joining.printed(), numbered(0, 1));
 

@@ -71,13 +71,20 @@ fn a_grown_source_causes_a_warning_whose_advice_follows_the_keys() {
 }
 
 #[test]
-fn a_compacted_target_causes_a_warning() {
+fn a_compacted_target_needs_force() {
     let cluster = on_3_9_1();
     let redrive = prepare(cluster, "prices", [letter("prices", "g", "old")]).replace("--execute", "");
     assert!(!run(cluster, &redrive).assert(0, "letters to redrive").said().contains("compacted"));
 
     cluster.create_topic_with("latest-prices", 2, 1, &[("cleanup.policy", "compact")]).unwrap();
-    cluster.produce("prices-dlt", [letter("latest-prices", "g", "old")]).unwrap();
-    let plan = run(cluster, &redrive.replace("--to prices", "--to-source"));
-    plan.assert(0, "latest-prices is compacted, so each redriven record replaces any newer value");
+    let keyless = DeadLetter::decode(&letter("latest-prices", "g", "old").value[..]).unwrap();
+    let keyed = DeadLetter { key: Some("tea".into()), ..keyless };
+    cluster.produce("prices-dlt", [ProduceRecord::value(keyed.encode_to_vec())]).unwrap();
+
+    let to_source = redrive.replace("--to prices", "--to-source --execute");
+    let refusal = run(cluster, &to_source);
+    refusal.assert(2, "latest-prices is compacted, so each redriven record replaces any newer value");
+    assert_eq!(cluster.log_end_offsets("latest-prices").unwrap(), [0, 0]);
+
+    run(cluster, &format!("{to_source} {}", refusal.advice()[0])).assert(0, "2 of 2");
 }

@@ -139,7 +139,8 @@ fn the_file_of_a_share_member_is_checked_and_reads_its_topic_only_outside_the_gr
     let consume =
         format!("consume --topic {name} --consumer.config {file} --from-beginning --max-messages 2");
     let remedy = "--consumer-property troupe.coordination=none";
-    troupe_line(&consume).assert(2, remedy).and_no_output();
+    troupe_line(&format!("{consume} --group {name}")).assert(2, remedy).and_no_output();
+    assert_eq!(troupe_line(&consume).printed(), ["record 0", "record 1"]);
     assert_eq!(troupe_line(&format!("{consume} {remedy}")).printed(), ["record 0", "record 1"]);
     ours(cluster, Of::Kafka, "describe", &["--group", name]).assert(1, "does not exist");
 }
