@@ -60,10 +60,38 @@ fn rule_sets() -> [Value; 2] {
 }
 
 #[test]
-fn by_default_a_decoder_warns_once_and_an_undecodable_payload_stops_its_partition() {
+fn by_default_no_decoder_gives_ciphertext_to_its_handler() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        let [rule_set, _] = rule_sets();
+        let record = |schema_type: &str, schema: &str, after_id: &[u8]| {
+            let schema = json!({ "schemaType": schema_type, "schema": schema, "ruleSet": rule_set });
+            [TestRecord::value(framed(registry.insert("orders-value", &schema), after_id))]
+        };
+        let of_avro = record("AVRO", "\"string\"", b"\x08c2Vj");
+        let of_protobuf =
+            record("PROTOBUF", "package google.protobuf; message StringValue {}", b"\0\n\x04c2Vj");
+        let of_json = record("JSON", "{}", b"\"c2Vj\"");
+
+        let client = registry.client();
+        let outcomes = [
+            decoded(Avro::<String>::new(&client), of_avro).await,
+            decoded(Protobuf::<String>::new().checked(&client), of_protobuf).await,
+            decoded(Json::<String>::new().checked_without_title(&client), of_json).await,
+        ];
+        for outcome in outcomes.concat() {
+            assert_mentions(&outcome, &["stopped: ", "rule \"pii\"", "OnEncryption::StopIfUndecodable"]);
+        }
+    });
+}
+
+#[test]
+fn a_decoder_that_stops_only_at_an_undecodable_payload_warns_once() {
     kafka_troupe::testkit::run(async {
         for rule_set in rule_sets() {
-            for Outcome { good, encrypted, warnings } in outcomes(&rule_set, OnEncryption::default()).await {
+            for Outcome { good, encrypted, warnings } in
+                outcomes(&rule_set, OnEncryption::StopIfUndecodable).await
+            {
                 assert_eq!((good, warnings), (vec!["7".to_owned(); 2], 1));
                 assert_mentions(
                     &encrypted,
@@ -122,6 +150,7 @@ fn a_record_of_another_type_is_undecodable_under_a_rule_too() {
             .insert("orders-value", &json!({ "schemaType": "JSON", "schema": "{}", "ruleSet": rule_set }));
 
         let orders = Json::<i64>::new().checked(&registry.client(), "Order");
+        let orders = orders.on_encryption(OnEncryption::StopIfUndecodable);
         let outcomes = decoded(orders, [TestRecord::value(framed(1, b"7"))]).await;
         assert!(outcomes[0].starts_with("value with schema id 1: the schema has no title"), "{outcomes:?}");
     });
@@ -146,7 +175,8 @@ fn many_other_warnings_do_not_hide_the_one_of_a_rule() {
                 .header("kafka_original-topic", format!("t{title}"))
         });
 
-        decoded(Json::one_of(&registry.client()).otherwise(str::len), records).await;
+        let titles = Json::one_of(&registry.client()).otherwise(str::len);
+        decoded(titles.on_encryption(OnEncryption::StopIfUndecodable), records).await;
         assert_eq!((log.count("no case has the title"), log.count(WARNING)), (1000, 1));
     });
 }

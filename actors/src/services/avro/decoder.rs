@@ -107,8 +107,8 @@ impl<T> Avro<T> {
         self
     }
 
-    /// Chooses what happens to a record whose schema has an encryption rule. By default, the decoder warns
-    /// once, and a payload that cannot be decoded stops its partition.
+    /// Chooses what happens to a record whose schema has an encryption rule. By default, it stops its
+    /// partition.
     pub fn on_encryption(mut self, choice: OnEncryption) -> Self {
         self.writers.set_on_encryption(choice);
         self

@@ -12,9 +12,10 @@ const PAYLOAD: &str = "ENCRYPT_PAYLOAD";
 /// What a decoder does with a record whose schema has an `ENCRYPT` or `ENCRYPT_PAYLOAD` rule. Pass it to the
 /// decoder's `on_encryption`.
 ///
-/// Troupe does not decrypt, and cannot tell ciphertext from data that a gateway has already decrypted. Unless
-/// the choice is [`Stop`](Self::Stop), the handler gets each record that can be decoded, and the decoder logs
-/// one warning for each rule and topic. A rule counts only if it is enabled for clients.
+/// Troupe does not decrypt, and cannot tell ciphertext from data that a gateway has already decrypted. So
+/// such a record stops its partition by default. With another choice, the handler gets each record that can
+/// be decoded, and the decoder logs one warning for each rule and topic. A rule counts only if it is enabled
+/// for clients.
 ///
 /// A payload that is all ciphertext can be valid by chance, usually as an empty Protobuf message. If a record
 /// has stopped its partition, its schema stays cached, so `resume` stops it again, and `skip` gives up the
@@ -22,11 +23,11 @@ const PAYLOAD: &str = "ENCRYPT_PAYLOAD";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnEncryption {
-    /// A payload that cannot be decoded stops its partition, so that the failure policy does not take the
-    /// whole topic. That also holds under `as_value`.
-    #[default]
+    /// Only a payload that cannot be decoded stops its partition, so that the failure policy does not take
+    /// the whole topic. That also holds under `as_value`.
     StopIfUndecodable,
     /// Every such record stops its partition, so that no handler gets ciphertext.
+    #[default]
     Stop,
     /// A payload that cannot be decoded goes to the failure policy, like one without a rule.
     ApplyFailurePolicy,

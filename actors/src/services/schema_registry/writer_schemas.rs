@@ -195,8 +195,8 @@ impl<R: Send> WriterSchemas<R> {
         if self.on_encryption == OnEncryption::Stop {
             return Err(NotReady::stop(format!(
                 "{part} with {id}: the schema has {rule}, and Troupe does not decrypt; if a gateway decrypts \
-                 the records, or the handler needs no encrypted field, remove \
-                 `.on_encryption(OnEncryption::Stop)`"
+                 the records, or the handler needs no encrypted field, add \
+                 `.on_encryption(OnEncryption::StopIfUndecodable)` to the decoder"
             )));
         }
 
@@ -205,8 +205,7 @@ impl<R: Send> WriterSchemas<R> {
                 topic,
                 %id,
                 "the schema of a {part} has {rule}, and Troupe does not decrypt, so what it reads is \
-                 ciphertext unless a gateway has decrypted it; a program can stop instead with \
-                 `.on_encryption(OnEncryption::Stop)`"
+                 ciphertext unless a gateway has decrypted it"
             );
         }
         Ok(())
