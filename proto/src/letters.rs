@@ -192,7 +192,7 @@ pub fn header<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Header<'a> {
 /// The letter's record as it was first produced, addressed to `topic`.
 pub fn original<'a>(letter: &'a DeadLetter, topic: &'a str) -> Outgoing<'a> {
     let headers = letter.headers.iter().map(borrowed).filter(is_original_header);
-    Outgoing::to(topic).key(letter.key.as_ref()).value(letter.value.as_ref()).headers(headers)
+    Outgoing::to(topic).key(letter.key.as_ref()).value(letter.value.as_ref()).all_headers(headers)
 }
 
 /// The letter in the format [`LetterFormat::Spring`], addressed to `topic`.

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::error::{Error, Result};
 use super::essentials::Essentials;
-use super::input::Input;
+use super::input::{Input, check};
 use super::json::Typed;
 use super::layout::{Kind, Layout};
 use super::parser::Role;
@@ -74,6 +74,16 @@ impl Schema {
             out.drain(start..out.len() - length);
         }
         Ok(written)
+    }
+
+    /// The JSON of the schema and its references, without white space.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Whether a payload is exactly one value of this schema.
+    pub fn fits(&self, payload: &[u8]) -> bool {
+        self.is_raw() || check(&self.layout, payload).is_ok()
     }
 
     /// The form in plain JSON of a value with this schema.

@@ -85,5 +85,5 @@ pub(super) fn abridged<'a>(
         record = record.key(position);
     }
 
-    Some(record.value(letter.encode_to_vec()).headers(headers))
+    Some(record.value(letter.encode_to_vec()).headers_without_failure(headers))
 }

@@ -18,6 +18,7 @@
 //!   failure, and the caller aborts.
 
 mod batch;
+mod encoders;
 pub(crate) mod letter_fields;
 #[cfg(test)]
 mod model;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 
 use batch::Queued;
 pub use batch::{Batch, RecordSet, TRACE_HEADERS};
+pub use encoders::note_encoder;
 use outgoing::Encoded;
 pub use outgoing::encoded_records;
 pub use outgoing::{IntoField, Outgoing, TOPIC_NAME_RULE, is_topic_name};

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use bytes::{Buf, Bytes};
 
 use super::OutputProblem;
+use super::encoders::is_encoded;
 use super::letter_fields::{is_by_troupe, is_of_failure};
 use crate::kafka::records::Header;
 use crate::kafka::wire::varint;
@@ -29,6 +30,12 @@ const NO_TIMESTAMP: i64 = -1;
 const NULL_LENGTH: i64 = -1;
 /// What a header adds to a record's size, beside its name and its value.
 const HEADER_OVERHEAD: usize = 2;
+
+// The headers by which a reader chooses the schema of a key or a value. The original topic of a dead letter
+// selects the registry's context.
+const KEY_SCHEMA_ID: &[u8] = b"__key_schema_id";
+const VALUE_SCHEMA_ID: &[u8] = b"__value_schema_id";
+const ORIGINAL_TOPICS: [&[u8]; 2] = [b"kafka_dlt-original-topic", b"kafka_original-topic"];
 
 // The encoded kinds of `Target`.
 const BY_KEY: u8 = 0;
@@ -112,14 +119,23 @@ pub struct Outgoing<'a> {
     key: Field<'a>,
     value: Field<'a>,
     headers: Vec<(Cow<'a, [u8]>, Field<'a>)>,
+    /// Whether [`headers`](Self::headers) has copied one by which a reader chooses a schema.
+    has_copied_schema: bool,
 }
 
 impl<'a> Outgoing<'a> {
     /// Begins a record for `topic`, which must exist.
     #[inline]
     pub fn to(topic: impl Into<Cow<'a, str>>) -> Self {
-        let topic = topic.into();
-        Self { topic, target: Target::ByKey, timestamp: None, key: None, value: None, headers: Vec::new() }
+        Self {
+            topic: topic.into(),
+            target: Target::ByKey,
+            timestamp: None,
+            key: None,
+            value: None,
+            headers: Vec::new(),
+            has_copied_schema: false,
+        }
     }
 
     /// Sets the key, from which the property `partitioner` derives the partition. Records without a key are
@@ -127,6 +143,9 @@ impl<'a> Outgoing<'a> {
     #[inline]
     pub fn key(mut self, key: impl IntoField<'a>) -> Self {
         self.key = key.into_field();
+        if self.has_copied_schema {
+            remove_copied_schema(&mut self.headers, self.key.as_deref(), KEY_SCHEMA_ID);
+        }
         self
     }
 
@@ -134,6 +153,9 @@ impl<'a> Outgoing<'a> {
     #[inline]
     pub fn value(mut self, value: impl IntoField<'a>) -> Self {
         self.value = value.into_field();
+        if self.has_copied_schema {
+            remove_copied_schema(&mut self.headers, self.value.as_deref(), VALUE_SCHEMA_ID);
+        }
         self
     }
 
@@ -146,7 +168,26 @@ impl<'a> Outgoing<'a> {
     /// Appends the headers of a consumed record, except those with which Troupe has described a failure of
     /// that record in a retry or dead-letter topic. They would give the new record the origin of the old one.
     /// To copy them too, use [`all_headers`](Self::all_headers).
+    ///
+    /// A key or a value from one of this process's encoders has its own schema id. It therefore loses the
+    /// headers by which a reader would choose the input's schema: `__key_schema_id` or `__value_schema_id`,
+    /// and the original topic of a dead letter. Data that you forward keeps them.
     pub fn headers(mut self, headers: impl IntoIterator<Item = Header<'a>>) -> Self {
+        let start = self.headers.len();
+        self = self.headers_without_failure(headers);
+
+        let chooses_schema =
+            |name: &[u8]| name == KEY_SCHEMA_ID || name == VALUE_SCHEMA_ID || ORIGINAL_TOPICS.contains(&name);
+        if self.headers[start..].iter().any(|(name, _)| chooses_schema(name)) {
+            self.has_copied_schema = true;
+            remove_copied_schema(&mut self.headers, self.key.as_deref(), KEY_SCHEMA_ID);
+            remove_copied_schema(&mut self.headers, self.value.as_deref(), VALUE_SCHEMA_ID);
+        }
+        self
+    }
+
+    /// Appends headers, except those with which Troupe has described a failure.
+    pub(super) fn headers_without_failure(mut self, headers: impl IntoIterator<Item = Header<'a>>) -> Self {
         let start = self.headers.len();
         self = self.all_headers(headers);
 
@@ -301,6 +342,18 @@ impl<'a> Outgoing<'a> {
             put_field(out, Some(name));
             put_field(out, value.as_deref());
         }
+    }
+}
+
+/// If a key or a value is the output of an encoder, removes the headers that would give it another schema.
+#[inline(never)]
+fn remove_copied_schema(
+    headers: &mut Vec<(Cow<'_, [u8]>, Field<'_>)>,
+    data: Option<&[u8]>,
+    id_header: &[u8],
+) {
+    if data.is_some_and(is_encoded) {
+        headers.retain(|(name, _)| **name != *id_header && !ORIGINAL_TOPICS.contains(&&**name));
     }
 }
 

@@ -1,5 +1,6 @@
 //! What Avro, Protobuf and JSON Schema have in common, with the registry in memory.
 
+mod copied_headers;
 mod encryption;
 mod evolution;
 mod subjects;

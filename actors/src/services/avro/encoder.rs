@@ -5,6 +5,7 @@ use std::sync::{Arc, Once};
 
 use apache_avro::types::Value;
 use kafka_troupe_proto::avro::{ByPosition, Error, Schema};
+use kafka_troupe_proto::producer::note_encoder;
 use serde::Serialize;
 
 use super::AvroError;
@@ -25,7 +26,12 @@ pub struct Encoder {
 
 impl Encoder {
     pub(super) fn new(id: u32, schema: Schema) -> Self {
-        Self { id, schema: Arc::new(schema), position_warning: Arc::new(Once::new()) }
+        let schema = Arc::new(schema);
+
+        let noted = Arc::clone(&schema);
+        note_encoder(id, schema.text(), move |payload| noted.fits(payload));
+
+        Self { id, schema, position_warning: Arc::new(Once::new()) }
     }
 
     /// Encodes a serde value, for [`Outgoing::value`](kafka_troupe_proto::Outgoing::value) or

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use kafka_troupe_proto::json_text::without_white_space;
+use kafka_troupe_proto::producer::note_encoder;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -85,11 +86,11 @@ impl JsonSubject {
     async fn encoder(self, wanted: Wanted) -> Result<JsonEncoder, RegistryError> {
         if !self.validates {
             let Opened { id, schema: Uncompiled } = self.subject.open(wanted).await?;
-            return Ok(JsonEncoder { id, validator: None });
+            return Ok(JsonEncoder::new(id, None));
         }
 
         let Opened { id, schema } = self.subject.open(wanted).await?;
-        Ok(JsonEncoder { id, validator: Some(Arc::new(schema)) })
+        Ok(JsonEncoder::new(id, Some(Arc::new(schema))))
     }
 }
 
@@ -131,6 +132,13 @@ pub struct JsonEncoder {
 }
 
 impl JsonEncoder {
+    fn new(id: u32, validator: Option<Arc<Validator>>) -> Self {
+        let is_json = |payload: &[u8]| serde_json::from_slice::<IgnoredAny>(payload).is_ok();
+        note_encoder(id, Format::Json.schema_type(), is_json);
+
+        Self { id, validator }
+    }
+
     /// Encodes a serde value, for [`Outgoing::value`](kafka_troupe_proto::Outgoing::value) or
     /// [`key`](kafka_troupe_proto::Outgoing::key).
     ///

@@ -4,13 +4,17 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use kafka_troupe_proto::input::excerpt;
+use kafka_troupe_proto::producer::note_encoder;
 use kafka_troupe_proto::protobuf::File;
 use prost::Name;
 
 use super::indexing::IndexCounting;
-use super::messages::{Messages, without_leading_dot};
+use super::messages::{Messages, is_well_formed, without_leading_dot};
 use crate::services::schema_registry::subject::{EncodingSchema, Opened, Subject, Wanted, prefix};
-use crate::services::schema_registry::{Flaw, Format, ParsedSchema, RegistryError, Sources};
+use crate::services::schema_registry::{
+    Flaw, Format, MAX_QUOTED_BYTES, ParsedSchema, RegistryError, Sources,
+};
 
 /// A subject whose schema defines the Protobuf message `M`, from [`Subject::protobuf`].
 ///
@@ -115,6 +119,8 @@ impl<M: Name + 'static> ProtobufSubject<M> {
             let name = file.find(&names).map_err(RegistryError::Schema)?;
             prefix.extend(file.encoded_indexes(name, counting).map_err(RegistryError::Schema)?);
         }
+
+        note_encoder(id, Format::Protobuf.schema_type(), is_well_formed);
         Ok(ProtobufEncoder { id, prefix: prefix.into(), message: PhantomData })
     }
 }

@@ -24,7 +24,7 @@ pub enum Format {
 
 impl Format {
     /// The value of `schemaType` in the registry's API.
-    pub(super) fn schema_type(self) -> &'static str {
+    pub(crate) fn schema_type(self) -> &'static str {
         match self {
             Self::Avro => "AVRO",
             Self::Protobuf => "PROTOBUF",
