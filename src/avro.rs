@@ -67,5 +67,5 @@
 #[doc(no_inline)]
 pub use kafka_troupe_actors::avro::apache_avro;
 pub use kafka_troupe_actors::avro::{
-    Avro, AvroError, Encoder, Generic, OnEncryption, Optional, Registry, Subject,
+    Avro, AvroError, Encoder, Generic, OnEncryption, Optional, ReferenceVersion, Registry, Subject,
 };

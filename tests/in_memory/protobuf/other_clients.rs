@@ -9,24 +9,36 @@ const BESIDE_A_MAP: &str =
     "message Bare { map<string, string> labels = 2; message Inner {} message Other {} }";
 const USE_GO: &str = "`.index_counting(IndexCounting::Go)`";
 
+#[derive(Clone, PartialEq, Message)]
+struct Other {}
+
+impl prost::Name for Other {
+    const PACKAGE: &str = "";
+    const NAME: &str = "Bare.Other";
+}
+
 #[test]
-fn javas_count_applies_with_a_warning_until_a_reader_chooses() {
+fn indexes_that_can_mean_two_messages_stop_their_partition_until_a_reader_chooses() {
     kafka_troupe::testkit::run(async {
-        let (log, _guard) = Log::begin();
         let registry = MemoryRegistry::new();
         insert(&registry, "orders-value", BESIDE_A_MAP);
 
         let inner = || Protobuf::<Inner>::new().checked(&registry.client());
+        let names = || Protobuf::one_of(&registry.client()).otherwise(str::to_owned);
         let records = || [0, 2, 4].map(|index| value(&[4, 0, index]));
+        let ambiguity = ["stopped: ", "Bare.Other to Confluent's Java client, and Bare.Inner to", USE_GO];
+
+        // To Go, the first record is a map's entry. To Java, the last one is nothing.
+        let by_default = decoded(names(), records()).await;
+        assert_eq!([&by_default[0], &by_default[2]], [r#""Bare.Inner""#, r#""Bare.Other""#]);
+        assert_mentions(&by_default[1], &ambiguity);
 
         let by_default = decoded(inner(), records()).await;
         assert_eq!(by_default[0], "Inner { id: 7 }");
-        assert_mentions(&by_default[1], &["the message is Bare.Other", "it is Bare.Inner, so use", USE_GO]);
-        assert_mentions(
-            &by_default[2],
-            &["no message at the indexes [0, 2]", "it is Bare.Other, so use", USE_GO],
-        );
-        assert_eq!(log.count(USE_GO), 1);
+        assert_mentions(&by_default[1], &ambiguity);
+
+        let other = Protobuf::<Other>::new().checked(&registry.client());
+        assert_mentions(&decoded(other, records()).await[1], &ambiguity);
 
         let as_go = decoded(inner().index_counting(IndexCounting::Go), records()).await;
         assert_mentions(
@@ -39,9 +51,13 @@ fn javas_count_applies_with_a_warning_until_a_reader_chooses() {
         );
         assert_eq!(as_go[1], "Inner { id: 7 }");
 
-        assert_eq!(decoded(inner().index_counting(IndexCounting::Java), records()).await[0], by_default[0]);
-        decoded(Protobuf::<Bare>::new().checked(&registry.client()), [value(&[0])]).await;
-        assert_eq!(log.count(USE_GO), 1);
+        let as_java = decoded(names().index_counting(IndexCounting::Java), records()).await;
+        assert_eq!(as_java[1], r#""Bare.Other""#);
+
+        // Neither reading is a case of these decoders, or both are the same case.
+        let outer = decoded(Protobuf::<Bare>::new().checked(&registry.client()), records()).await;
+        assert!(outer[1].starts_with("value with schema id 1: the message is Bare.Other"), "{outer:?}");
+        assert_eq!(decoded(inner().also_named("Bare.Other"), records()).await, ["Inner { id: 7 }"; 3]);
     });
 }
 
@@ -63,6 +79,20 @@ fn an_encoder_warns_until_it_is_told_how_its_readers_count() {
             assert_eq!(encoder.encode(&Inner::default())[5..], [4, 0, index]);
             assert_eq!(log.count(USE_GO), 1);
         }
+    });
+}
+
+#[test]
+fn an_encoder_is_refused_if_go_would_take_its_message_for_another() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        insert(&registry, "orders-value", BESIDE_A_MAP);
+        let subject = || registry.client().subject("orders-value").protobuf::<Other>();
+
+        assert_mentions(&refusal(subject().latest().await), &["those of Bare.Inner in Go", USE_GO]);
+
+        let encoder = subject().index_counting(IndexCounting::Java).latest().await.unwrap();
+        assert_eq!(encoder.encode(&Other::default())[5..], [4, 0, 2]);
     });
 }
 

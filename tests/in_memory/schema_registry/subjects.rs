@@ -1,6 +1,6 @@
 //! Contexts, rules and rate limits.
 
-use kafka_troupe::avro::{Avro, AvroError};
+use kafka_troupe::avro::{Avro, AvroError, ReferenceVersion};
 use kafka_troupe::decoder::Decoder as _;
 use kafka_troupe::testkit::{MemoryRegistry, TestRecord};
 use serde_json::json;
@@ -141,31 +141,74 @@ fn the_creation_of_an_encoder_outlasts_a_short_outage_but_not_a_refusal() {
     });
 }
 
+/// Registers a schema that is only the type `R`, with these names for versions of the subject `r`.
+fn referring(registry: &MemoryRegistry, versions: &[(&str, u32)]) -> u32 {
+    let reference =
+        |(name, version): &(&str, u32)| json!({ "name": name, "subject": "r", "version": version });
+    let references = Vec::from_iter(versions.iter().map(reference));
+
+    registry.insert("orders-value", &json!({ "schema": "\"R\"", "references": references }))
+}
+
 #[test]
-fn a_reader_needs_no_unused_reference_and_warns_of_two_versions_of_one() {
+fn a_reader_needs_no_unused_reference() {
     kafka_troupe::testkit::run(async {
-        let (log, _guard) = Log::begin();
+        let registry = MemoryRegistry::new();
+        registry.insert("r", &record_of("first"));
+        let record = TestRecord::value(framed(referring(&registry, &[("R", 1), ("Lost", 9)]), 7));
+
+        let outcomes = decoded(Avro::generic(&registry.client()), [record]).await;
+        assert_eq!(outcomes, [r#"Generic(schema id 2, {"first":7})"#]);
+    });
+}
+
+#[test]
+fn a_record_that_two_versions_of_a_reference_read_differently_stops_until_the_reader_chooses() {
+    kafka_troupe::testkit::run(async {
         let registry = MemoryRegistry::new();
         registry.insert("r", &record_of("first"));
         registry.insert("r", &record_of("last"));
+        let id = referring(&registry, &[("R", 1), ("R", 2)]);
 
-        let referring = |versions: &[(&str, u32)]| {
-            let references: Vec<_> = versions
-                .iter()
-                .map(|(name, version)| json!({ "name": name, "subject": "r", "version": version }))
-                .collect();
-            registry.insert("orders-value", &json!({ "schema": "\"R\"", "references": references }))
-        };
-        let (with_unused, with_conflict) =
-            (referring(&[("R", 1), ("Lost", 9)]), referring(&[("R", 1), ("R", 2)]));
-
-        let cut_off = super::framed(with_conflict, &[]);
-        let records = [framed(with_unused, 7), framed(with_conflict, 7), cut_off].map(TestRecord::value);
-        let outcomes = decoded(Avro::generic(&registry.client()), records).await;
-
+        let records = || [framed(id, 7), super::framed(id, &[])].map(TestRecord::value);
+        let generic = || Avro::generic(&registry.client());
         let conflict = "as both \"r\" version 1 and \"r\" version 2";
-        assert_eq!(outcomes[..2], [3, 4].map(|id| format!(r#"Generic(schema id {id}, {{"first":7}})"#)));
-        assert_mentions(&outcomes[2], &[conflict]);
-        assert_eq!(log.count(conflict), 1);
+
+        let outcomes = decoded(generic(), records()).await;
+        assert_mentions(
+            &outcomes[0],
+            &["stopped: ", conflict, "`.reference_version(ReferenceVersion::Last)`"],
+        );
+        assert!(outcomes[1].starts_with("value with") && outcomes[1].contains(conflict), "{outcomes:?}");
+
+        for (version, field) in [(ReferenceVersion::First, "first"), (ReferenceVersion::Last, "last")] {
+            let outcomes = decoded(generic().reference_version(version), records()).await;
+            assert_eq!(outcomes[0], format!(r#"Generic(schema id 3, {{"{field}":7}})"#));
+        }
+    });
+}
+
+#[test]
+fn two_versions_of_a_reference_stop_no_record_that_has_one_reading() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        for symbols in [json!(["Open"]), json!(["Open", "Held"])] {
+            let schema = json!({ "type": "enum", "name": "R", "symbols": symbols });
+            registry.insert("r", &json!({ "schema": schema.to_string() }));
+        }
+        let records = |id| [0, 2].map(|symbol| TestRecord::value(super::framed(id, &[symbol])));
+        let symbols = || Avro::<String>::new(&registry.client());
+
+        for versions in [[("R", 1), ("R", 2)], [("R", 2), ("R", 1)]] {
+            let outcomes = decoded(symbols(), records(referring(&registry, &versions))).await;
+            assert_eq!(outcomes, [r#""Open""#, r#""Held""#]);
+        }
+
+        let with_lost_version = referring(&registry, &[("R", 2), ("R", 9)]);
+        assert_eq!(decoded(symbols(), records(with_lost_version)).await, [r#""Open""#, r#""Held""#]);
+
+        let of_python = symbols().reference_version(ReferenceVersion::Last);
+        let outcomes = decoded(of_python, records(with_lost_version)).await;
+        assert_mentions(&outcomes[0], &["stopped: ", "restore that version"]);
     });
 }

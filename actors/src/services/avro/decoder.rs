@@ -3,17 +3,25 @@
 use std::fmt;
 use std::sync::Arc;
 
-use kafka_troupe_proto::avro::{self, Reader, Schema};
+use kafka_troupe_proto::avro::{self, Schema};
 use serde::de::DeserializeOwned;
 
 use super::generic::Reading;
-use super::{AvroError, Generic, Registry, WriterSchema};
+use super::versions::Readings;
+use super::{AvroError, Generic, ReferenceVersion, Registry, WriterSchema};
 use crate::data::record::Record;
 use crate::data::record::decoder::Decoder;
-use crate::services::schema_registry::{Decoded, OnEncryption, Part, WriterSchemas};
+use crate::services::schema_registry::{Decoded, OnEncryption, Part, Prepared, WriterSchemas};
 
 /// Converts a payload, without its schema id, to the decoder's output.
 type Convert<T> = fn(&Arc<Reading>, &[u8]) -> Result<T, avro::Error>;
+
+/// How a program chooses a [`ReferenceVersion`].
+const VERSION_CALLS: [&str; 2] =
+    ["`.reference_version(ReferenceVersion::First)`", "`.reference_version(ReferenceVersion::Last)`"];
+/// How the console consumer does.
+const VERSION_PROPERTIES: [&str; 2] =
+    ["--property avro.reference.version=first", "--property avro.reference.version=last"];
 
 /// Decodes Avro values, or [keys](Self::key), with the writer's schema from a [`Registry`]. The schema id may
 /// be in the prefix or in a header, and may be a GUID.
@@ -36,9 +44,12 @@ type Convert<T> = fn(&Arc<Reading>, &[u8]) -> Result<T, avro::Error>;
 /// called `None`, `Nil` or `Nothing`. In a union of three or more branches, `Empty`, `Absent` and `Missing`
 /// do too, and any name does if no branch is an `enum`. A symbol never means null.
 pub struct Avro<T> {
-    writers: WriterSchemas<Arc<Reading>>,
+    writers: WriterSchemas<Readings>,
     /// The schema to which each record is resolved, if the application has given one.
     reader: Option<Arc<Schema>>,
+    version: Option<ReferenceVersion>,
+    /// The settings for the first and for the last version, as an error spells them.
+    version_settings: [&'static str; 2],
     convert: Convert<T>,
 }
 
@@ -60,13 +71,15 @@ impl Avro<Generic> {
 }
 
 /// Creates the console consumer's decoder of Avro keys or values.
-pub fn avro_decoder(registry: &Registry, is_key: bool) -> Avro<Generic> {
-    Avro { writers: WriterSchemas::for_console(registry, is_key), ..Avro::generic(registry) }
+pub fn avro_decoder(registry: &Registry, is_key: bool, version: Option<ReferenceVersion>) -> Avro<Generic> {
+    let writers = WriterSchemas::for_console(registry, is_key);
+    Avro { writers, version, version_settings: VERSION_PROPERTIES, ..Avro::generic(registry) }
 }
 
 impl<T> Avro<T> {
     fn with(registry: &Registry, convert: Convert<T>) -> Self {
-        Self { writers: WriterSchemas::new(registry), reader: None, convert }
+        let writers = WriterSchemas::new(registry);
+        Self { writers, reader: None, version: None, version_settings: VERSION_CALLS, convert }
     }
 
     /// Decodes the key instead of the value. A pair of decoders gives the handler both.
@@ -99,6 +112,14 @@ impl<T> Avro<T> {
         Ok(self)
     }
 
+    /// Chooses the version of a type with which the producers write, if a schema's references have two.
+    /// Without a choice, a record stops its partition if it fits both, and they give different values.
+    pub fn reference_version(mut self, version: ReferenceVersion) -> Self {
+        self.version = Some(version);
+        self.writers.forget();
+        self
+    }
+
     /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its
     /// partition. With a wrong `schema.registry.url`, the failure policy may then skip or dead-letter the
     /// whole topic.
@@ -118,6 +139,26 @@ impl<T> Avro<T> {
     pub fn optional(self) -> Optional<T> {
         Optional(self)
     }
+
+    /// Returns the reading of a payload whose schema has two versions of a reference.
+    #[inline(never)]
+    fn choose<'w>(&self, writer: &'w Prepared<Readings>, payload: &[u8]) -> Decoded<&'w Arc<Reading>> {
+        let rivals = match &writer.schema {
+            Readings::One(reading) => return Ok(reading),
+            Readings::Two(rivals) => rivals,
+            Readings::Unusable(why) => return Err(self.writers.ambiguity(writer, why)),
+        };
+
+        rivals.reading_of(payload).ok_or_else(|| {
+            let [first, last] = self.version_settings;
+            let why = format!(
+                "{}, which give this record different values; add {first} if the producer uses Java or \
+                 Troupe, or {last} if it uses Python",
+                rivals.conflict
+            );
+            self.writers.ambiguity(writer, &why)
+        })
+    }
 }
 
 impl<T: 'static> Decoder for Avro<T> {
@@ -128,12 +169,15 @@ impl<T: 'static> Decoder for Avro<T> {
         let located = self.writers.part.locate_header_first(record)?;
         let id = located.id;
 
-        let prepare = |writer: Arc<WriterSchema>| {
-            let reader = Reader::new(Arc::clone(&writer.0), self.reader.as_ref());
-            Arc::new(Reading { id, reader })
-        };
+        let prepare =
+            |writer: Arc<WriterSchema>| Readings::new(id, &writer, self.reader.as_ref(), self.version);
         self.writers.read(record, &located, prepare, |writer| {
-            let converted = (self.convert)(&writer.schema, located.payload);
+            let reading = match &writer.schema {
+                Readings::One(reading) => reading,
+                _ => self.choose(writer, located.payload)?,
+            };
+
+            let converted = (self.convert)(reading, located.payload);
             converted.map_err(|why| self.writers.payload_error(writer, &why))
         })
     }

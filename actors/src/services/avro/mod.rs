@@ -5,6 +5,7 @@ pub(crate) mod decoder;
 mod encoder;
 mod generic;
 mod subject;
+mod versions;
 
 use std::sync::Arc;
 
@@ -15,9 +16,10 @@ pub use decoder::{Avro, Optional};
 pub use encoder::Encoder;
 pub use generic::Generic;
 use kafka_troupe_proto::avro::Schema;
+pub use versions::ReferenceVersion;
 
 pub use crate::services::schema_registry::subject::Subject;
-use crate::services::schema_registry::{Flaw, Format, ParsedSchema, Sources};
+use crate::services::schema_registry::{Flaw, Format, ParsedSchema, Source, Sources};
 pub use crate::services::schema_registry::{OnEncryption, Registry, RegistryError as AvroError};
 
 impl ParsedSchema for Schema {
@@ -28,29 +30,47 @@ impl ParsedSchema for Schema {
     }
 
     fn parse(sources: Sources) -> Result<Self, Flaw> {
-        Schema::parse(&texts_of(&sources)).map_err(|why| Flaw::Invalid(why.to_string()))
+        Schema::parse(&texts_of(&sources.references, &sources.root))
+            .map_err(|why| Flaw::Invalid(why.to_string()))
     }
 }
 
 /// The schema with which a record was written. Only what describes its data must be valid.
-struct WriterSchema(Arc<Schema>);
+struct WriterSchema {
+    /// The schema with the first version of each reference.
+    first: Arc<Schema>,
+    conflict: Option<Conflict>,
+}
+
+/// The references of a schema have two versions of one name.
+struct Conflict {
+    description: String,
+    /// The schema with the last version of each reference, unless that is invalid or incomplete.
+    last: Option<Arc<Schema>>,
+}
 
 impl ParsedSchema for WriterSchema {
     const FORMAT: Option<Format> = Some(Format::Avro);
     const TOLERATES_MISSING_REFERENCES: bool = true;
+    const READS_BOTH_VERSIONS: bool = true;
 
     fn needs_references(_text: &str) -> bool {
         true
     }
 
     fn parse(sources: Sources) -> Result<Self, Flaw> {
-        let schema = Schema::parse_of_writer(&texts_of(&sources)).map_err(|why| why.to_string())?;
-        Ok(Self(Arc::new(schema)))
+        let Sources { root, references, conflict, last_versions, .. } = sources;
+        let parse =
+            |references: &[Source]| Schema::parse_of_writer(&texts_of(references, &root)).map(Arc::new);
+
+        let first = parse(&references).map_err(|why| why.to_string())?;
+        let last = last_versions.and_then(|references| parse(&references).ok());
+        Ok(Self { first, conflict: conflict.map(|description| Conflict { description, last }) })
     }
 }
 
 /// Returns each text after those that it refers to.
-fn texts_of(sources: &Sources) -> Vec<&str> {
-    let in_order = sources.references.iter().chain([&sources.root]);
+fn texts_of<'s>(references: &'s [Source], root: &'s Source) -> Vec<&'s str> {
+    let in_order = references.iter().chain([root]);
     in_order.map(|source| source.text.as_str()).collect()
 }

@@ -79,14 +79,14 @@ impl MessagePrinter {
         let Named { indexes, full_name, payload } =
             named.map_err(|why| self.writers.error(writer, &with_advice(why)))?;
 
-        let name = excerpt(&full_name, MAX_QUOTED_BYTES);
-        if self.indexing.counting.is_none()
-            && let Some(rival) = messages.rival_counting(&full_name)
-            && self.writers.is_first_warning(Warning::IndexCounting, topic, &name)
-        {
-            Audience::Console.warn_of_counting(rival, topic, self.writers.part, &name);
+        if self.indexing.counting.is_none() && indexes.len() > 1 {
+            let readings = messages.readings(&indexes);
+            if readings.len() > 1 {
+                return Err(self.writers.ambiguity(writer, &Audience::Console.ambiguity(&readings)));
+            }
         }
 
+        let name = excerpt(&full_name, MAX_QUOTED_BYTES);
         let is_assumed = indexes.is_empty() && messages.has_several();
         if is_assumed && self.writers.is_first_warning(Warning::AssumedType, topic, &name) {
             tracing::warn!(

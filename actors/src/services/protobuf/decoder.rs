@@ -64,6 +64,8 @@ struct KnownCase {
     /// The bytes after the schema id. They begin with their count, so those of one message never begin those
     /// of another.
     encoded_indexes: Vec<u8>,
+    /// Whether another count gives these indexes to another message, and the decoder has not chosen one.
+    is_ambiguous: bool,
     /// The position in the decoder's `cases`.
     position: usize,
 }
@@ -149,8 +151,8 @@ impl<T> CheckedProtobuf<T> {
         self
     }
 
-    /// Chooses how the producers number nested messages. Without a choice, Java's count applies, and the
-    /// decoder warns if another differs for one of its cases.
+    /// Chooses how the producers number nested messages. Without a choice, a record stops its partition if
+    /// its indexes can mean two messages.
     pub fn index_counting(mut self, counting: IndexCounting) -> Self {
         self.indexing.counting = Some(counting);
         self.writers.forget();
@@ -212,7 +214,7 @@ impl<T> CheckedProtobuf<T> {
         Nullable::new(self, part)
     }
 
-    fn prepare(&self, messages: Arc<Messages>, topic: &str) -> Writer {
+    fn prepare(&self, messages: Arc<Messages>) -> Writer {
         let counting = self.indexing.counting;
 
         let mut known = Vec::new();
@@ -223,14 +225,8 @@ impl<T> CheckedProtobuf<T> {
                     continue;
                 };
 
-                if counting.is_none()
-                    && let Some(rival) = messages.rival_counting(name)
-                    && self.writers.is_first_warning(Warning::IndexCounting, topic, name)
-                {
-                    Audience::Program.warn_of_counting(rival, topic, self.writers.part, name);
-                }
-
-                known.push(KnownCase { encoded_indexes, position });
+                let is_ambiguous = counting.is_none() && messages.readings_of_javas_indexes(name).len() > 1;
+                known.push(KnownCase { encoded_indexes, is_ambiguous, position });
             }
         }
         Writer { messages, known, unknown: RefCell::default() }
@@ -242,7 +238,9 @@ impl<T> CheckedProtobuf<T> {
     fn read(&self, writer: &Prepared<Writer>, located: &Located<'_>, record: &Record) -> Decoded<T> {
         if located.header_rest.is_none() {
             for known in &writer.schema.known {
-                if let Some(payload) = known.strip_from(located.payload) {
+                if let Some(payload) = known.strip_from(located.payload)
+                    && !known.is_ambiguous
+                {
                     return self.decode_case(&self.cases[known.position], payload, writer, record);
                 }
             }
@@ -271,8 +269,11 @@ impl<T> CheckedProtobuf<T> {
                 return self.decode_case(case, payload, writer, record);
             }
         }
-        if let Some(case) = self.cases.iter().find(|case| case.names.contains(&full_name)) {
-            return self.decode_case(case, payload, writer, record);
+        if self.indexing.counting.is_none() && indexes.len() > 1 {
+            self.check_readings(&indexes, writer)?;
+        }
+        if let Some(position) = self.position_of_case(&full_name) {
+            return self.decode_case(&self.cases[position], payload, writer, record);
         }
         let Some(fallback) = &self.fallback else {
             return Err(self.mismatch(&indexes, &full_name, writer, located));
@@ -283,6 +284,25 @@ impl<T> CheckedProtobuf<T> {
             self.warn_of_fallback(&full_name, record.topic());
         }
         Ok(fallback(&full_name))
+    }
+
+    fn position_of_case(&self, full_name: &str) -> Option<usize> {
+        self.cases.iter().position(|case| case.names.iter().any(|name| name == full_name))
+    }
+
+    /// Stops the partition if the decoder's result depends on how the producer has counted these indexes.
+    fn check_readings(&self, indexes: &[u32], writer: &Prepared<Writer>) -> Decoded<()> {
+        let readings = writer.schema.messages.readings(indexes);
+        let [first, others @ ..] = readings.as_slice() else { return Ok(()) };
+
+        // The fallback gets the name of a message that has no case.
+        let case = self.position_of_case(&first.full_name);
+        let uses_name = case.is_none() && self.fallback.is_some();
+        if others.iter().all(|other| !uses_name && self.position_of_case(&other.full_name) == case) {
+            return Ok(());
+        }
+
+        Err(self.writers.ambiguity(writer, &Audience::Program.ambiguity(&readings)))
     }
 
     /// Returns the case of a frame without indexes, or `None` if its file defines none.
@@ -414,7 +434,7 @@ impl<T: 'static> Decoder for CheckedProtobuf<T> {
         self.writers.read(
             record,
             &located,
-            |messages| self.prepare(messages, record.topic()),
+            |messages| self.prepare(messages),
             |writer| self.read(writer, &located, record),
         )
     }

@@ -65,8 +65,8 @@ impl<M: Name + 'static> ProtobufSubject<M> {
         self
     }
 
-    /// Chooses how the readers number nested messages. Without a choice, Java's count applies, with a warning
-    /// if Go's differs for `M`.
+    /// Chooses how the readers number nested messages. Without a choice, Java's count applies, and the
+    /// encoder is refused if a reader in Go would take `M` for another message.
     pub fn index_counting(mut self, counting: IndexCounting) -> Self {
         self.counting = Some(counting);
         self
@@ -144,12 +144,17 @@ impl EncoderFile {
     }
 
     fn encoded_indexes(&self, name: &str, counting: Option<IndexCounting>) -> Result<Vec<u8>, String> {
-        if counting.is_none() && self.0.rival_counting(name) == Some(IndexCounting::Go) {
-            tracing::warn!(
-                "Confluent's Java and Go clients count the nested message {name} differently, so a reader in \
-                 Go will take it for another type; use `.index_counting(IndexCounting::Go)` if the readers \
-                 use Go, and otherwise `.index_counting(IndexCounting::Java)`"
-            );
+        const ADVICE: &str = "add `.index_counting(IndexCounting::Go)` to the subject if the readers use Go, \
+                              and otherwise `.index_counting(IndexCounting::Java)`";
+
+        if counting.is_none() && self.0.is_counted_differently_by_go(name) {
+            let readings = self.0.readings_of_javas_indexes(name);
+            if let Some(of_go) = readings.iter().find(|reading| reading.counting == IndexCounting::Go) {
+                let other = excerpt(&of_go.full_name, MAX_QUOTED_BYTES);
+                return Err(format!("the indexes of {name} in Java are those of {other} in Go; {ADVICE}"));
+            }
+
+            tracing::warn!("a reader in Go cannot read {name}, because it counts maps too; {ADVICE}");
         }
 
         let encoded = self.0.encoded_indexes(name, counting.unwrap_or_default());

@@ -1,6 +1,8 @@
 //! The ways in which producers write the indexes of a message.
 
-use crate::services::schema_registry::Part;
+use kafka_troupe_proto::input::excerpt;
+
+use crate::services::schema_registry::MAX_QUOTED_BYTES;
 
 /// Whose way to number the nested messages of a Protobuf file applies. Pass it to `index_counting` of a
 /// decoder or a subject.
@@ -9,6 +11,9 @@ use crate::services::schema_registry::Part;
 /// In `message Event { map<string, string> labels = 1; message Placed {} message Refunded {} }`, the indexes
 /// `[0, 1]` mean `Refunded` to Java, and `Placed` to Go. They always agree on a message that is not nested.
 /// There is also no difference if the registry has a descriptor instead of a text.
+///
+/// Without a choice, a record whose indexes can mean two messages stops its partition. The entry of a map is
+/// no such message, because nobody sends one. So `[0, 0]` is `Placed` above, and `[0, 2]` is `Refunded`.
 ///
 /// | The other client | Choose |
 /// |---|---|
@@ -49,7 +54,7 @@ impl IndexCounting {
 /// What a reader has been told of its producers' indexes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Indexing {
-    /// Without a choice, Java's count applies, with a warning where another differs.
+    /// Without a choice, indexes must mean the same message in every count in which they mean one.
     pub counting: Option<IndexCounting>,
     /// Whether a frame may have no indexes.
     pub is_optional: bool,
@@ -87,24 +92,24 @@ impl Audience {
         }
     }
 
-    /// Warns a reader that a producer may count a message in the `rival` way, and not in Java's.
-    pub(super) fn warn_of_counting(self, rival: IndexCounting, topic: &str, part: Part, full_name: &str) {
+    /// Explains that a record's indexes have these readings, and how to choose one.
+    pub(super) fn ambiguity(self, readings: &[Reading]) -> String {
+        let describe = |Reading { counting, full_name }: &Reading| {
+            format!("{} to {}", excerpt(full_name, MAX_QUOTED_BYTES), counting.client())
+        };
+        let meanings = Vec::from_iter(readings.iter().map(describe)).join(", and ");
         let [java, go, normalizing] = IndexCounting::ALL.map(|counting| self.counting(counting));
 
-        let advice = if rival == IndexCounting::Go {
-            format!(
-                "use {go} if the producer uses Go and its own .proto file declares the maps first, or {java} \
-                 if it uses Java; the manual's page on Protobuf has the other cases"
-            )
-        } else {
-            format!("use {normalizing} for such a producer, {go} for one in Go, and otherwise {java}")
-        };
-
-        tracing::warn!(
-            topic,
-            "{} gives the nested message {full_name} other indexes, so one type of {part} may be read as \
-             another; {advice}",
-            rival.client()
-        );
+        format!(
+            "its indexes mean {meanings}; add {java} if the producer uses Java, {normalizing} if it also has \
+             normalize.schemas=true, or {go} if it uses Go and its own .proto file declares the maps first; \
+             the documentation of IndexCounting has the other cases"
+        )
     }
+}
+
+/// The message that a record's indexes mean in one count.
+pub(super) struct Reading {
+    pub(super) counting: IndexCounting,
+    pub(super) full_name: String,
 }

@@ -16,7 +16,7 @@ use kafka_troupe_proto::protobuf::{File, is_map_entry};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FieldDescriptorProto};
 
-use super::indexing::{Audience, IndexCounting, Indexing};
+use super::indexing::{Audience, IndexCounting, Indexing, Reading};
 use crate::data::record::decoder::indexes::{may_lack_indexes, take_message_indexes};
 use crate::services::schema_registry::{Flaw, Format, Located, MAX_QUOTED_BYTES, ParsedSchema, Sources};
 
@@ -123,10 +123,32 @@ impl Messages {
         self.top_level.len() > 1
     }
 
-    /// Returns a way to count that gives a message other indexes than Java's, if there is one.
-    pub(super) fn rival_counting(&self, full_name: &str) -> Option<IndexCounting> {
-        let of_java = self.indexes(full_name, IndexCounting::Java);
-        IndexCounting::ALL.into_iter().find(|counting| self.indexes(full_name, *counting) != of_java)
+    /// Whether Go gives a message other indexes than Java.
+    pub(super) fn is_counted_differently_by_go(&self, full_name: &str) -> bool {
+        self.indexes(full_name, IndexCounting::Go) != self.indexes(full_name, IndexCounting::Java)
+    }
+
+    /// Returns the readings of the indexes that Java gives a message.
+    pub(super) fn readings_of_javas_indexes(&self, full_name: &str) -> Vec<Reading> {
+        let Some(indexes) = self.indexes(full_name, IndexCounting::Java) else { return Vec::new() };
+        self.readings(&Vec::from_iter(indexes.into_iter().map(|index| index as u32)))
+    }
+
+    /// Returns each message that these indexes mean in some count, with the first such count. The entry of a
+    /// map is left out, because nobody sends one.
+    pub(super) fn readings(&self, indexes: &[u32]) -> Vec<Reading> {
+        let mut readings = Vec::<Reading>::new();
+
+        for counting in IndexCounting::ALL {
+            let Some(full_name) = self.full_name(indexes, counting) else { continue };
+
+            // This count gives no entry any indexes.
+            let is_entry = self.indexes(&full_name, IndexCounting::NormalizingJava).is_none();
+            if !is_entry && readings.iter().all(|known| known.full_name != full_name) {
+                readings.push(Reading { counting, full_name });
+            }
+        }
+        readings
     }
 
     fn indexes(&self, full_name: &str, counting: IndexCounting) -> Option<Vec<usize>> {
@@ -148,13 +170,14 @@ impl Messages {
         Some(indexes)
     }
 
-    /// Reads the indexes that follow a record's schema id, and finds their message.
+    /// Reads the indexes that follow a record's schema id, and finds their message. Without a chosen count,
+    /// that is the first of their [`readings`](Self::readings), and the caller must check for others.
     pub(super) fn named_by<'r>(
         &self,
         located: &Located<'r>,
         indexing: Indexing,
     ) -> Result<Named<'r>, String> {
-        let named = self.named_by_indexes(located, indexing.counting.unwrap_or_default());
+        let named = self.named_by_indexes(located, indexing.counting);
 
         // Fields that look like four or more indexes hardly ever lead to a message.
         if named.is_err()
@@ -178,7 +201,7 @@ impl Messages {
     fn named_by_indexes<'r>(
         &self,
         located: &Located<'r>,
-        counting: IndexCounting,
+        counting: Option<IndexCounting>,
     ) -> Result<Named<'r>, BadIndexes> {
         let mut payload = located.payload;
         let mut header_rest = located.header_rest;
@@ -186,7 +209,14 @@ impl Messages {
         let after_id = header_rest.as_mut().unwrap_or(&mut payload);
         let indexes = take_message_indexes(after_id).ok_or(BadIndexes::Malformed)?;
 
-        match self.full_name(&indexes, counting) {
+        let full_name = match counting {
+            Some(counting) => self.full_name(&indexes, counting),
+            // All counts agree on a message that is not nested.
+            None if indexes.len() == 1 => self.full_name(&indexes, IndexCounting::Java),
+            None => self.readings(&indexes).into_iter().next().map(|reading| reading.full_name),
+        };
+
+        match full_name {
             Some(full_name) => Ok(Named { indexes, full_name, payload }),
             None => Err(BadIndexes::OfNoMessage(indexes)),
         }

@@ -68,6 +68,9 @@ pub(crate) trait ParsedSchema: Sized + Send + Sync + 'static {
     /// Whether [`parse`](Self::parse) can do without a reference that the registry no longer has.
     const TOLERATES_MISSING_REFERENCES: bool = false;
 
+    /// Whether [`parse`](Self::parse) needs [`Sources::last_versions`].
+    const READS_BOTH_VERSIONS: bool = false;
+
     /// Whether [`parse`](Self::parse) reads the schemas that this text refers to. They are only fetched if it
     /// does.
     fn needs_references(_text: &str) -> bool {

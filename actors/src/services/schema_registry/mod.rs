@@ -35,7 +35,7 @@ pub use format::{Format, FormatDetector};
 pub use nullable::Nullable;
 pub(crate) use part::{Located, Part};
 pub use registry::Registry;
-#[cfg(feature = "json-schema")]
+#[cfg(any(feature = "avro", feature = "json-schema"))]
 pub(crate) use sources::Source;
 pub(crate) use sources::Sources;
 pub(crate) use warnings::Warning;

@@ -376,8 +376,8 @@ impl Shared {
             return Ok(Entry::Foreign(why));
         }
 
-        let mut sources = sources::needed_by::<S>(&self.client, &schema).await?;
-        let caveats = Caveats { encryption: EncryptionRule::of(&schema), conflict: sources.conflict.take() };
+        let sources = sources::needed_by::<S>(&self.client, &schema).await?;
+        let caveats = Caveats { encryption: EncryptionRule::of(&schema), conflict: sources.conflict.clone() };
 
         let parsed: S = sources::parse(sources)?;
         Ok(Entry::Parsed(Fetched { parsed: Arc::new(parsed), caveats }))

@@ -21,13 +21,11 @@ pub(crate) struct Sources {
     /// The schema itself.
     pub(crate) root: Source,
     /// The schemas that it refers to, directly or not. Each comes after its own references.
-    #[cfg_attr(
-        not(any(feature = "avro", feature = "json-schema", feature = "protobuf")),
-        expect(dead_code, reason = "a title needs none")
-    )]
     pub(crate) references: Vec<Source>,
-    /// Describes the first name for which the references have two versions.
-    pub(super) conflict: Option<String>,
+    /// Describes the first name for which the references have two versions. `references` has the first.
+    pub(crate) conflict: Option<String>,
+    /// After a conflict: the references with the last version of each name, unless they are past a limit.
+    pub(crate) last_versions: Option<Vec<Source>>,
     /// Describes the first reference that was left out, because the registry no longer has it.
     missing: Option<String>,
 }
@@ -56,6 +54,16 @@ pub(super) enum References {
     Required,
 }
 
+/// The order in which a walk visits the references of each schema. Of two versions of one name, it takes the
+/// one that it meets first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    /// Takes the first version, as Confluent's Java client does.
+    Listed,
+    /// Takes the last version, as `_resolve_named_schema` of Confluent's Python client does.
+    Reversed,
+}
+
 /// Parses a schema in the registry's JSON form. Fetches its references if `S` needs them.
 #[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
 pub(super) async fn load<S: ParsedSchema>(client: &RegistryClient, schema: &Value) -> Result<S, Problem> {
@@ -77,7 +85,15 @@ pub(super) async fn needed_by<S: ParsedSchema>(
         References::Required
     };
 
-    fetch(client, schema, S::FORMAT, references).await
+    let mut sources = fetch(client, schema, S::FORMAT, references).await?;
+    if S::READS_BOTH_VERSIONS && sources.conflict.is_some() {
+        sources.last_versions = match walk(client, schema, S::FORMAT, references, Order::Reversed).await {
+            Ok(reversed) => Some(reversed.references),
+            Err(Problem::Refused(_)) => None,
+            Err(problem) => return Err(problem),
+        };
+    }
+    Ok(sources)
 }
 
 pub(super) fn parse<S: ParsedSchema>(mut sources: Sources) -> Result<S, Problem> {
@@ -102,12 +118,23 @@ pub(super) async fn fetch(
     wanted: Option<Format>,
     references: References,
 ) -> Result<Sources, Problem> {
+    walk(client, schema, wanted, references, Order::Listed).await
+}
+
+async fn walk(
+    client: &RegistryClient,
+    schema: &Value,
+    wanted: Option<Format>,
+    references: References,
+    order: Order,
+) -> Result<Sources, Problem> {
     let format = format_of(schema, wanted)?;
 
     let mut walk = Walk {
         client,
         format,
         references,
+        order,
         chain: Vec::new(),
         links: BTreeMap::new(),
         conflict: None,
@@ -120,7 +147,8 @@ pub(super) async fn fetch(
         walk.visit_references(schema).await?;
     }
 
-    Ok(Sources { format, root, references: walk.finished, conflict: walk.conflict, missing: walk.missing })
+    let Walk { finished, conflict, missing, .. } = walk;
+    Ok(Sources { format, root, references: finished, conflict, last_versions: None, missing })
 }
 
 fn format_of(schema: &Value, wanted: Option<Format>) -> Result<Format, Problem> {
@@ -133,10 +161,10 @@ struct Walk<'c> {
     client: &'c RegistryClient,
     format: Format,
     references: References,
+    order: Order,
     /// The references from the root to the current schema.
     chain: Vec<String>,
-    /// The subject and the version of each name so far. As in Confluent's Java client, the first one is used
-    /// everywhere.
+    /// The subject and the version of each name so far. The first one is used everywhere.
     links: BTreeMap<String, String>,
     conflict: Option<String>,
     missing: Option<String>,
@@ -172,10 +200,7 @@ impl Walk<'_> {
 
         if first != link && self.conflict.is_none() {
             let [name, first, link] = [name, first, link].map(|text| excerpt(text, MAX_QUOTED_BYTES));
-            self.conflict = Some(format!(
-                "the schema's references give {name} as both {first} and {link}; Troupe uses the first, as \
-                 Java does, but Python writes Avro with the last; register a version whose references agree"
-            ));
+            self.conflict = Some(format!("the schema's references give {name} as both {first} and {link}"));
         }
         false
     }
@@ -184,7 +209,12 @@ impl Walk<'_> {
         let refused = |why: String| Err(Problem::Refused(why));
         let context = context_of(schema["subject"].as_str().unwrap_or_default());
 
-        for reference in references_of(schema) {
+        let mut references = Vec::from_iter(references_of(schema));
+        if self.order == Order::Reversed {
+            references.reverse();
+        }
+
+        for reference in references {
             let Some((subject, version)) = reference["subject"].as_str().zip(reference["version"].as_i64())
             else {
                 return refused("a reference has no subject or no version".to_owned());

@@ -16,9 +16,6 @@ pub(crate) enum Warning {
     ConflictingReferences,
     /// A type goes to `.otherwise`.
     NoCase,
-    /// Clients give a message different indexes.
-    #[cfg(feature = "protobuf")]
-    IndexCounting,
     /// The type of a frame without indexes is assumed.
     #[cfg(feature = "protobuf")]
     AssumedType,

@@ -141,9 +141,10 @@ impl<R: Send> WriterSchemas<R> {
         }
 
         if let Some(conflict) = &fetched.caveats.conflict
+            && !S::READS_BOTH_VERSIONS
             && self.is_first_warning(Warning::ConflictingReferences, topic, conflict)
         {
-            tracing::warn!(topic, id = %located.id, "records may be misread, because {conflict}");
+            tracing::warn!(topic, id = %located.id, "{conflict}; Troupe uses the first, as Java does");
         }
         Ok(fetched)
     }
@@ -235,6 +236,15 @@ impl<R: Send> WriterSchemas<R> {
     #[cold]
     pub(crate) fn error<S>(&self, writer: &Prepared<S>, why: &dyn Display) -> Box<dyn Error + Send + Sync> {
         format!("{} with {}: {why}", self.part, writer.id).into()
+    }
+
+    /// Like [`error`](Self::error), for a record that has two readings. It is not at fault, so the error
+    /// stops its partition. Only the console consumer can skip it.
+    #[cfg(any(feature = "avro", feature = "protobuf"))]
+    #[cold]
+    pub(crate) fn ambiguity<S>(&self, writer: &Prepared<S>, why: &str) -> Box<dyn Error + Send + Sync> {
+        let error = self.error(writer, &why);
+        if self.blame == Blame::UnusableSchema { error } else { Box::new(NotReady::stop(error.to_string())) }
     }
 
     /// Like [`error`](Self::error), for a payload that cannot be decoded. Under an encryption rule, no later

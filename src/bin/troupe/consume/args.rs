@@ -64,7 +64,8 @@ pub struct Args {
     /// A formatter property: print.key, print.value, print.timestamp, print.headers, print.partition,
     /// print.offset, print.schema.ids (true or false), key.separator, line.separator, headers.separator,
     /// schema.id.separator, null.literal, protobuf.index.counting (java, go or normalizing-java),
-    /// protobuf.optional.indexes. Other keys are passed to the consumer. May be repeated
+    /// protobuf.optional.indexes, avro.reference.version (first or last). Other keys are passed to the
+    /// consumer. May be repeated
     #[arg(long, alias = "formatter-property", value_name = "KEY=VALUE", value_parser = key_value)]
     pub property: Vec<(String, String)>,
     /// A file of formatter properties; --property overrides it

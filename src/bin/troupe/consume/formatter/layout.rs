@@ -1,5 +1,6 @@
 //! The properties of Kafka's formatters.
 
+use kafka_troupe::avro::ReferenceVersion;
 use kafka_troupe::schema_registry::IndexCounting;
 use kafka_troupe::{Record, TimestampType};
 use kafka_troupe_actors::schema_registry::console::Indexing;
@@ -7,7 +8,7 @@ use kafka_troupe_actors::schema_registry::console::Indexing;
 use crate::consume::decoder::Decoder;
 
 /// The keys that [`Layout::set`] knows, for suggestions.
-pub const KEYS: [&str; 18] = [
+pub const KEYS: [&str; 19] = [
     "print.timestamp",
     "print.partition",
     "print.offset",
@@ -23,6 +24,7 @@ pub const KEYS: [&str; 18] = [
     "key.deserializer",
     "value.deserializer",
     "headers.deserializer",
+    "avro.reference.version",
     "protobuf.index.counting",
     "protobuf.optional.indexes",
     "topic",
@@ -51,6 +53,8 @@ pub struct Layout {
     pub headers_decoder: Decoder,
     /// How producers write the indexes of Protobuf messages.
     pub indexing: Indexing,
+    /// Which of two versions of an Avro reference they write with.
+    pub reference_version: Option<ReferenceVersion>,
     /// Printed before a checksum.
     pub topic: Option<String>,
 }
@@ -74,6 +78,7 @@ impl Default for Layout {
             value_decoder: Decoder::Utf8,
             headers_decoder: Decoder::Utf8,
             indexing: Indexing::default(),
+            reference_version: None,
             topic: None,
         }
     }
@@ -101,6 +106,7 @@ impl Layout {
             "key.deserializer" => self.key_decoder = decoder()?,
             "value.deserializer" => self.value_decoder = decoder()?,
             "headers.deserializer" => self.headers_decoder = decoder()?,
+            "avro.reference.version" => self.reference_version = Some(reference_version(key, value)?),
             "protobuf.index.counting" => self.indexing.counting = Some(index_counting(key, value)?),
             "protobuf.optional.indexes" => self.indexing.is_optional = flag()?,
             "topic" => self.topic = Some(value.to_owned()),
@@ -120,6 +126,14 @@ impl Layout {
 fn boolean(key: &str, value: &str) -> Result<bool, String> {
     let parsed = value.trim().to_ascii_lowercase().parse();
     parsed.map_err(|_| format!("{key}: must be true or false, not `{value}`"))
+}
+
+fn reference_version(key: &str, value: &str) -> Result<ReferenceVersion, String> {
+    match value.trim().to_ascii_lowercase().as_str() {
+        "first" => Ok(ReferenceVersion::First),
+        "last" => Ok(ReferenceVersion::Last),
+        _ => Err(format!("{key}: must be first or last, not `{value}`")),
+    }
 }
 
 fn index_counting(key: &str, value: &str) -> Result<IndexCounting, String> {

@@ -79,7 +79,7 @@ impl Formatter {
 
     /// Gives the decoders their schema registry, if any needs one.
     pub fn connect(&mut self, settings: &Settings) -> Result<(), Failure> {
-        let Layout { key_decoder, value_decoder, indexing, .. } = &mut self.layout;
+        let Layout { key_decoder, value_decoder, indexing, reference_version, .. } = &mut self.layout;
         let Some(name) = key_decoder.name_if_registered().or(value_decoder.name_if_registered()) else {
             return Ok(());
         };
@@ -91,7 +91,8 @@ impl Formatter {
 
         for (decoder, is_key) in [(key_decoder, true), (value_decoder, false)] {
             if let Decoder::Registered { connected, .. } = decoder {
-                *connected = Some(Arc::new(Registered::new(&registry, is_key, *indexing)));
+                *connected =
+                    Some(Arc::new(Registered::new(&registry, is_key, *indexing, *reference_version)));
             }
         }
         Ok(())

@@ -82,7 +82,7 @@ impl Producer {
         (encoded, parent.unwrap())
     }
 
-    /// Follows an advice on indexes. As the warning says, the count depends on the producer.
+    /// Follows an advice on indexes. As the error says, the count depends on the producer.
     fn follow(self, advice: &str, indexing: &mut Indexing) -> Option<&'static str> {
         if advice.contains("`.optional_indexes()`") || advice.contains("protobuf.optional.indexes=true") {
             indexing.is_optional = true;
@@ -226,7 +226,7 @@ fn register(registry: &MemoryRegistry, file: &File, producer: Producer, rng: &mu
 }
 
 #[test]
-fn each_record_is_read_or_an_error_or_a_warning_names_a_setting_that_works() {
+fn each_record_is_read_or_an_error_names_a_setting_that_works() {
     let needed = run_stories(async |rng| {
         let registry = MemoryRegistry::new();
         let producer = choose(

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use kafka_troupe::Record;
-use kafka_troupe::avro::{Avro, Generic};
+use kafka_troupe::avro::{Avro, Generic, ReferenceVersion};
 use kafka_troupe::decoder::Decoder as _;
 use kafka_troupe::schema_registry::Registry;
 use kafka_troupe_actors::decoder::json_payload;
@@ -22,10 +22,15 @@ pub struct Registered {
 }
 
 impl Registered {
-    pub fn new(registry: &Registry, is_key: bool, indexing: Indexing) -> Self {
+    pub fn new(
+        registry: &Registry,
+        is_key: bool,
+        indexing: Indexing,
+        version: Option<ReferenceVersion>,
+    ) -> Self {
         Self {
             formats: FormatDetector::new(registry, is_key),
-            avro: avro_decoder(registry, is_key),
+            avro: avro_decoder(registry, is_key, version),
             protobuf: MessagePrinter::new(registry, is_key, indexing),
         }
     }

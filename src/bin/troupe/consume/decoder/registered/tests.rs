@@ -18,7 +18,7 @@ fn print_with(schema: &Value, indexing: Indexing, after_id: &[u8]) -> Result<Str
     let record = TestRecord::value(value.clone()).into_record("orders", 0);
 
     run(async {
-        let decoder = Registered::new(&registry.client(), false, indexing);
+        let decoder = Registered::new(&registry.client(), false, indexing, None);
         let decode = || decoder.decode(&record, &value, None);
 
         while let Some(not_ready) = decode().err().and_then(|error| error.downcast::<NotReady>().ok()) {
@@ -104,7 +104,8 @@ fn an_unusable_schema_and_an_encrypted_payload_can_be_skipped() {
 #[test]
 fn an_error_names_the_property_for_another_clients_indexes() {
     let schema = protobuf(
-        "message Row { int32 id = 1; map<int32, int32> notes = 2; message Part { int32 part = 1; } }",
+        "message Row { int32 id = 1; map<int32, int32> notes = 2; message Part { int32 part = 1; } \
+         message Other {} }",
     );
     let of_go = Indexing { counting: Some(IndexCounting::Go), ..Indexing::default() };
     let of_kafkajs = Indexing { is_optional: true, ..Indexing::default() };
@@ -115,7 +116,7 @@ fn an_error_names_the_property_for_another_clients_indexes() {
     ];
     for (after_id, property, indexing, expected) in cases {
         let error = print_with(&schema, Indexing::default(), after_id).unwrap_err();
-        assert!(error.ends_with(property), "{error}");
+        assert!(error.contains(property), "{error}");
         assert_eq!(print_with(&schema, indexing, after_id).unwrap(), expected);
     }
 }
