@@ -106,11 +106,7 @@ fn measure(cluster: &Cluster, run: u32) -> Result {
 
 /// The service, whose last line has the timer's greatest lateness in seconds, and the number of calls.
 async fn serve(zookeeper: &str, group: &str) -> Result {
-    let config = ConsumerConfig::builder()
-        .zookeeper_connect(zookeeper)
-        .group_id(group)
-        .property("auto.offset.reset", "earliest")
-        .build()?;
+    let config = ConsumerConfig::builder().zookeeper_connect(zookeeper).group_id(group).build()?;
 
     let timer = Timer::start();
     let calls = Rc::default();
@@ -122,7 +118,7 @@ async fn serve(zookeeper: &str, group: &str) -> Result {
     let app = move || App::new().service(kafka_troupe::web::scope("/troupe", &dashboard));
     let server = actix::spawn(HttpServer::new(app).workers(1).bind("127.0.0.1:0")?.run());
 
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     server.await??;
 
     println!("{:.2} {}", timer.greatest_lateness().as_secs_f64(), calls.get());

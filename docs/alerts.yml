@@ -47,6 +47,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The application has not pulled a partition's records for over five minutes.
+      - alert: TroupeTransactionOpen
+        expr: max by (group, topic) (troupe_partition_open_transaction_seconds) > 300
+        labels: {severity: warning}
+        annotations:
+          summary: Another producer's open transaction has held up a partition for over five minutes.
+      - alert: TroupeNeverCommitted
+        expr: max by (group) (troupe_never_committed_seconds) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A member acknowledges records and never commits, so each start repeats them. Remove enable.auto.commit=false.
       - alert: TroupeHandlerErrors
         expr: |
           sum by (group) (rate(troupe_handler_errors_total[5m]))

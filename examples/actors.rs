@@ -111,11 +111,7 @@ async fn main() -> anyhow::Result<()> {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
-    let config = ConsumerConfig::builder()
-        .property(address_property, &address)
-        .group_id("ledger")
-        .property("auto.offset.reset", "earliest")
-        .build()?;
+    let config = ConsumerConfig::builder().property(address_property, &address).group_id("ledger").build()?;
 
     let ledger = Ledger::default().start();
     let orders = Subscription::topic(TOPIC)
@@ -145,7 +141,7 @@ async fn main() -> anyhow::Result<()> {
 
     // Ctrl-C or SIGTERM stops both
     let server = actix::spawn(server.run());
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     server.await??;
     Ok(())
 }

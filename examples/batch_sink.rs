@@ -25,17 +25,14 @@ async fn main() -> anyhow::Result<()> {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
-    let config = ConsumerConfig::builder()
-        .property(address_property, &address)
-        .group_id("batch_sink")
-        .property("auto.offset.reset", "earliest")
-        .build()?;
+    let config =
+        ConsumerConfig::builder().property(address_property, &address).group_id("batch_sink").build()?;
 
     let gather = Gather::records(500).wait(Duration::from_millis(200));
     let orders = Subscription::topic("orders").handle_gathered_async(gather, store);
     let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
 
     // At Ctrl-C, the member stores the batch that is gathering, commits and leaves the group.
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

@@ -150,7 +150,6 @@ async fn main() -> anyhow::Result<()> {
         // The error of a former owner names the new one, so the name says where to ask.
         .property("client.id", &format!("port-{}", listener.local_addr()?.port()))
         .property("session.timeout.ms", "10000")
-        .property("auto.offset.reset", "earliest")
         .build()?;
 
     let changelog = Changelog::topic(format!("{topic}-state")).wall_clock();
@@ -172,6 +171,6 @@ async fn main() -> anyhow::Result<()> {
     println!("http://{}/carts/alice", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, app).into_future());
 
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

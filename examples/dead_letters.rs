@@ -62,13 +62,8 @@ async fn main() -> anyhow::Result<()> {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
-    let config = |group: &str| {
-        ConsumerConfig::builder()
-            .property(address_property, &address)
-            .group_id(group)
-            .property("auto.offset.reset", "smallest")
-            .build()
-    };
+    let config =
+        |group: &str| ConsumerConfig::builder().property(address_property, &address).group_id(group).build();
 
     // create the dead-letter topic yourself, with the retention that you need and without compaction
     let policy = FailurePolicy::retry(2).then(Then::DeadLetter("signups.dead".into()));
@@ -79,7 +74,7 @@ async fn main() -> anyhow::Result<()> {
         Subscription::topic("signups.dead").decoder(Protobuf::<DeadLetter>::new()).handle(|| Repairs);
     let repair_member = ConsumerSystem::builder(config("repairs")?).subscription(letters).start().await?;
 
-    sign_up_member.run_until_terminated().await?.into_result()?;
+    sign_up_member.run_until_terminated().await?;
     repair_member.shutdown().await.into_result()?;
     Ok(())
 }

@@ -70,7 +70,6 @@ async fn main() -> anyhow::Result<()> {
     let config = ConsumerConfig::builder()
         .bootstrap_servers(brokers)
         .group_id("debezium")
-        .property("auto.offset.reset", "earliest")
         .property("schema.registry.url", &registry_url)
         .build()?;
 
@@ -87,6 +86,6 @@ async fn main() -> anyhow::Result<()> {
     });
 
     let member = ConsumerSystem::builder(config).subscription(changes).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

@@ -26,11 +26,7 @@ async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
 
     let brokers = std::env::var("BROKERS").unwrap_or_else(|_| "localhost:9092".to_owned());
-    let config = ConsumerConfig::builder()
-        .bootstrap_servers(brokers)
-        .group_id("enrich")
-        .property("auto.offset.reset", "earliest")
-        .build()?;
+    let config = ConsumerConfig::builder().bootstrap_servers(brokers).group_id("enrich").build()?;
 
     // every process has all prices, while the group shares the purchases
     let prices = Table::<String, u32>::follow(config.clone(), "prices", (Utf8, Json::new())).await?;
@@ -58,7 +54,7 @@ async fn main() -> anyhow::Result<()> {
     if is_job {
         member.run_to_end().await?;
     } else {
-        member.run_until_terminated().await?.into_result()?;
+        member.run_until_terminated().await?;
     }
     Ok(())
 }

@@ -145,7 +145,6 @@ async fn main() -> anyhow::Result<()> {
     let config = ConsumerConfig::builder()
         .property(address_property, &address)
         .group_id("exactly_once")
-        .property("auto.offset.reset", "smallest")
         // under a failure policy with dead letters, no stored position may pass a letter that a crash could still lose
         .dead_letters_wait(true)
         .build()?;
@@ -154,6 +153,6 @@ async fn main() -> anyhow::Result<()> {
     let transfers = Subscription::topic("transfers").streams(2).handle_batches(500, new_handler);
 
     let member = ConsumerSystem::builder(config).subscription(transfers).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

@@ -43,6 +43,6 @@ async fn main() -> anyhow::Result<()> {
         .handle_async(run_job);
 
     let member = ConsumerSystem::builder(config).subscription(jobs).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

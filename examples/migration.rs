@@ -104,7 +104,6 @@ async fn start(
         .zookeeper_connect(zookeeper)
         .group_id(group())
         .property("consumer.id", id)
-        .property("auto.offset.reset", "smallest")
         .property("auto.commit.interval.ms", "500")
         .property("offsets.storage", step.storage)
         .property("dual.commit.enabled", &step.dual_commit.to_string())

@@ -31,14 +31,11 @@ async fn main() -> anyhow::Result<()> {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
-    let config = ConsumerConfig::builder()
-        .property(address_property, &address)
-        .group_id("minimal")
-        .property("auto.offset.reset", "smallest")
-        .build()?;
+    let config =
+        ConsumerConfig::builder().property(address_property, &address).group_id("minimal").build()?;
 
     let orders = Subscription::topic("orders").streams(2).handle(|| Printer);
     let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

@@ -18,7 +18,6 @@ async fn main() -> anyhow::Result<()> {
     let config = ConsumerConfig::builder()
         .bootstrap_servers(brokers)
         .group_id("pipeline")
-        .property("auto.offset.reset", "earliest")
         .exactly_once(exactly_once)
         .build()?;
 
@@ -32,6 +31,6 @@ async fn main() -> anyhow::Result<()> {
     });
 
     let member = builder.subscription(orders).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

@@ -122,7 +122,6 @@ async fn main() -> anyhow::Result<()> {
     let config = ConsumerConfig::builder()
         .property(address_property, &address)
         .group_id("protobuf")
-        .property("auto.offset.reset", "smallest")
         .property("schema.registry.url", &registry_url)
         .build()?;
 
@@ -142,6 +141,6 @@ async fn main() -> anyhow::Result<()> {
     let events = Subscription::topic("shop.events").decoder(decoder).handle(move || billing.clone());
 
     let member = builder.subscription(events).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

@@ -19,7 +19,6 @@ async fn main() -> anyhow::Result<()> {
     let config = ConsumerConfig::builder()
         .property(address_property, &address)
         .group_id(format!("pull-{}", std::process::id())) // a new group, so that each run starts over
-        .property("auto.offset.reset", "smallest")
         .build()?;
 
     let numbers = Subscription::topic("numbers").streams(1).pull();

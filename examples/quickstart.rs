@@ -10,13 +10,12 @@ async fn main() -> anyhow::Result<()> {
     let config = ConsumerConfig::builder()
         .bootstrap_servers(std::env::var("BROKERS").as_deref().unwrap_or("localhost:9092"))
         .group_id("quickstart")
-        .property("auto.offset.reset", "earliest") // by default, a new group starts at the end
         .build()?;
     let events = Subscription::topic("events").streams(4).handle_async(async |record| {
         println!("{}-{}@{}: {}", record.topic(), record.partition(), record.offset(), record.text());
         anyhow::Ok(()) // on Err the record is retried, and its partition waits
     });
     let member = ConsumerSystem::builder(config).subscription(events).spawn().await?;
-    member.run_until_terminated().await?.into_result()?; // Ctrl-C or SIGTERM: commit and leave the group
+    member.run_until_terminated().await?; // Ctrl-C or SIGTERM: commit and leave the group
     Ok(())
 }

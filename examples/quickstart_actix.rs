@@ -26,10 +26,9 @@ async fn main() -> anyhow::Result<()> {
     let config = ConsumerConfig::builder()
         .zookeeper_connect(std::env::var("ZOOKEEPER").as_deref().unwrap_or("localhost:2181"))
         .group_id("billing")
-        .property("auto.offset.reset", "earliest") // by default, a new group starts at the end
         .build()?;
     let orders = Subscription::topic("orders").streams(4).handle(|| Orders);
     let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

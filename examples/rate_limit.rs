@@ -20,11 +20,8 @@ async fn main() -> anyhow::Result<()> {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
-    let config = ConsumerConfig::builder()
-        .property(address_property, &address)
-        .group_id("rate_limit")
-        .property("auto.offset.reset", "smallest")
-        .build()?;
+    let config =
+        ConsumerConfig::builder().property(address_property, &address).group_id("rate_limit").build()?;
 
     // a burst of one record spaces the records evenly
     let quota = Quota::per_second(RECORDS_PER_SECOND).allow_burst(NonZeroU32::MIN);
@@ -38,6 +35,6 @@ async fn main() -> anyhow::Result<()> {
     });
 
     let member = ConsumerSystem::builder(config).subscription(events).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

@@ -65,17 +65,13 @@ async fn main() -> anyhow::Result<()> {
     // fail at once if the database is unusable, rather than in a handler
     open(&path)?;
 
-    let config = ConsumerConfig::builder()
-        .property(address_property, &address)
-        .group_id("sqlite")
-        .property("auto.offset.reset", "smallest")
-        .build()?;
+    let config = ConsumerConfig::builder().property(address_property, &address).group_id("sqlite").build()?;
 
     // each handler has its own thread, so it may block
     let new_handler = move || Payments { database: open(&path).expect("cannot reopen the database") };
     let payments = Subscription::topic("payments").streams(2).handle_batches(500, new_handler);
 
     let member = ConsumerSystem::builder(config).subscription(payments).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

@@ -166,7 +166,7 @@ async fn main() -> anyhow::Result<()> {
             config.zookeeper_connect(address).property("consumer.id", &name)
         }
     };
-    let config = config.property("auto.offset.reset", "earliest").build()?;
+    let config = config.build()?;
 
     let totals = Subscription::topic(&topic)
         .flush_after(Duration::from_secs(5))
@@ -182,6 +182,6 @@ async fn main() -> anyhow::Result<()> {
     println!("http://{}/totals/alice", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, app).into_future());
 
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

@@ -49,11 +49,7 @@ async fn main() -> anyhow::Result<()> {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
-    let config = ConsumerConfig::builder()
-        .property(address_property, &address)
-        .group_id("typed")
-        .property("auto.offset.reset", "smallest")
-        .build()?;
+    let config = ConsumerConfig::builder().property(address_property, &address).group_id("typed").build()?;
 
     let readings = Subscription::topic("readings")
         .decoder(Protobuf::<Reading>::new())
@@ -62,6 +58,6 @@ async fn main() -> anyhow::Result<()> {
         .handle(Warmest::default);
 
     let member = ConsumerSystem::builder(config).subscription(readings).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

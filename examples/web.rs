@@ -43,11 +43,7 @@ async fn main() -> anyhow::Result<()> {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
-    let config = ConsumerConfig::builder()
-        .property(address_property, &address)
-        .group_id("web")
-        .property("auto.offset.reset", "smallest")
-        .build()?;
+    let config = ConsumerConfig::builder().property(address_property, &address).group_id("web").build()?;
 
     // the clones share one counter
     let clicks = Clicks::default();
@@ -78,7 +74,7 @@ async fn main() -> anyhow::Result<()> {
 
     // the probes are served while the member joins its group; Ctrl-C or SIGTERM stops both
     let server = actix::spawn(server.run());
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     server.await??;
     Ok(())
 }

@@ -93,7 +93,6 @@ async fn main() -> anyhow::Result<()> {
         .group_id("windows")
         // a restarted process takes over its partitions and aborts its open transaction at once
         .property("group.instance.id", &instance)
-        .property("auto.offset.reset", "earliest")
         .exactly_once(true)
         .build()?;
 
@@ -105,6 +104,6 @@ async fn main() -> anyhow::Result<()> {
     });
 
     let member = builder.subscription(clicks).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

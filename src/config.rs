@@ -5,13 +5,13 @@
 //!
 //! ```
 //! use kafka_troupe::ConsumerConfig;
-//! use kafka_troupe::config::IsolationLevel;
+//! use kafka_troupe::config::GroupProtocol;
 //!
 //! let config = ConsumerConfig::builder()
 //!     .bootstrap_servers("kafka1:9093,kafka2:9093")
 //!     .group_id("billing")
-//!     .isolation_level(IsolationLevel::ReadCommitted)
-//!     .property("auto.offset.reset", "earliest")
+//!     .group_protocol(GroupProtocol::Consumer)
+//!     .property("client.rack", "eu-west-1a")
 //!     .env("KAFKA") // KAFKA_CLIENT_ID sets client.id, and so on
 //!     .build()?;
 //! # Ok::<(), kafka_troupe::config::ConfigErrors>(())

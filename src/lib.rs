@@ -14,7 +14,6 @@
 //!     let config = ConsumerConfig::builder()
 //!         .bootstrap_servers("localhost:9092") // or .zookeeper_connect("localhost:2181")
 //!         .group_id("billing")
-//!         .property("auto.offset.reset", "earliest") // else a new group starts at the end
 //!         .build()?;
 //!
 //!     // Four streams share the partitions, each on its own thread.
@@ -25,7 +24,7 @@
 //!     let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
 //!
 //!     // At Ctrl-C or SIGTERM, the member commits and leaves its group.
-//!     member.run_until_terminated().await?.into_result()?;
+//!     member.run_until_terminated().await?;
 //!     Ok(())
 //! }
 //! ```

@@ -43,7 +43,6 @@ async fn main() -> anyhow::Result<()> {
         // The report of a stalled source names its owner by this id.
         .property("client.id", &format!("port-{}", listener.local_addr()?.port()))
         .property("session.timeout.ms", "10000")
-        .property("auto.offset.reset", "earliest")
         .build()?;
     let member = shop.subscribe(ConsumerSystem::builder(config)).spawn().await?;
 
@@ -51,6 +50,6 @@ async fn main() -> anyhow::Result<()> {
     println!("http://{}/troupe/", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, web::router("/troupe", &dashboard)).into_future());
 
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

@@ -328,6 +328,11 @@ catalog! {
         PARTITION_UNPULLED_SECONDS: Gauge "troupe_partition_unpulled_seconds" [topic, partition]
             "Time for which the application has not pulled the records of a partition; absent until that \
              exceeds troupe.handler.stuck.ms + 15 s";
+        OPEN_TRANSACTION_SECONDS: Gauge "troupe_partition_open_transaction_seconds" [topic, partition]
+            "Time for which another producer's open transaction has held up the partition; absent below 15 s";
+        NEVER_COMMITTED_SECONDS: Gauge "troupe_never_committed_seconds" []
+            "Time for which the member has acknowledged records without a single commit; absent below five \
+             minutes";
         OPERATOR_ACTIONS_TOTAL: Counter "troupe_operator_actions_total" [action, outcome]
             "Actions through the dashboard or its routes; the outcome is done, refused or failed";
         TABLE_KEYS: Gauge "troupe_table_keys" [topic]

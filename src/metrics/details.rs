@@ -29,6 +29,10 @@ pub(super) fn emit(details: &Status, to: &Emitter) {
         to.counter(catalog::ZOOKEEPER_LOST_SESSIONS_TOTAL, &[], lost);
     }
 
+    if let Some(time) = details.never_committed {
+        to.gauge(catalog::NEVER_COMMITTED_SECONDS, &[], time.as_secs_f64());
+    }
+
     // Like the states of health, every kind has a series before it first occurs.
     for kind in FaultKind::ALL {
         let faults = details.faults.iter().filter(|fault| fault.kind == *kind);
@@ -59,6 +63,7 @@ fn emit_partition_times(details: &Status, to: &Emitter) {
         (catalog::PARTITION_LAG_AGE_SECONDS, &details.lag_ages),
         (catalog::PARTITION_RETRY_DUE_SECONDS, &details.delayed),
         (catalog::PARTITION_UNPULLED_SECONDS, &details.unpulled),
+        (catalog::OPEN_TRANSACTION_SECONDS, &details.open_transactions),
     ] {
         for (partition, age) in ages {
             let number = partition.partition.to_string();

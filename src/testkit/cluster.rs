@@ -128,10 +128,10 @@ impl TestCluster {
         self.servers.brokers.delete_topic(name);
     }
 
-    /// Returns a minimal configuration for a member of `group`. It sets `auto.offset.reset=smallest`, so the
-    /// member also receives records that were produced before it started.
+    /// Returns a minimal configuration for a member of `group`. It names this cluster's servers, and leaves
+    /// all else to the defaults and to [`property`](Self::property).
     pub fn config(&self, group: &str) -> ConsumerConfigBuilder {
-        let config = ConsumerConfig::builder().group_id(group).property("auto.offset.reset", "smallest");
+        let config = ConsumerConfig::builder().group_id(group);
         self.properties.iter().fold(config, |config, (key, value)| config.property(key, value))
     }
 
@@ -263,8 +263,10 @@ impl TestCluster {
         let servers = vec![ServerAddress::new("broker-0", 9092)];
         let admin = KafkaAdmin::connect(servers, options).await.expect("broker 0 must be running");
 
-        let is_read_committed = self.value_of("isolation.level") == Some("read_committed");
-        admin.with_read_committed(is_read_committed)
+        match self.value_of("isolation.level") {
+            Some(level) => admin.with_read_committed(level == "read_committed"),
+            None => admin,
+        }
     }
 
     /// Appends a record to a topic and returns its partition and offset. Its key selects the partition

@@ -72,12 +72,14 @@ const ADDRESSES: [(&str, &str); 3] =
 type Varying = (&'static str, &'static str, fn(&ConsumerConfig) -> String);
 
 /// The properties whose default depends on the kind of group.
-const VARYING: [Varying; 7] = [
+const VARYING: [Varying; 9] = [
     ("client.id", "client_id", |it| it.client_id.replace("billing", "group.id")),
     ("partition.assignment.strategy", "assignors", |it| match it.zookeeper() {
         Some(_) => it.partition_assignment_strategy.to_string(),
         None => it.assignors[0].to_string(),
     }),
+    ("auto.offset.reset", "auto_offset_reset", |it| it.auto_offset_reset.to_string()),
+    ("isolation.level", "isolation_level", |it| it.isolation_level.to_string()),
     ("auto.commit.interval.ms", "auto_commit_interval", |it| it.auto_commit_interval.as_millis().to_string()),
     ("troupe.drain.timeout.ms", "drain_timeout", |it| it.drain_timeout.as_millis().to_string()),
     ("offsets.storage", "offsets_storage", |it| it.offsets_storage.to_string()),

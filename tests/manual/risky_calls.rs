@@ -40,14 +40,12 @@ impl RiskyCall {
 const ACKS: &str = "actors/src/actors/stream_queue/delivery/pull/acknowledging.rs";
 const BATCH: &str = "actors/src/data/record/batch.rs";
 const CLOSURES: &str = "actors/src/system/consumer_system/start/rebalance_closures.rs";
-const CONFIG: &str = "proto/src/config/mod.rs";
 const FAILURE_POLICY: &str = "proto/src/group/failure.rs";
 const FLUSHING: &str = "actors/src/system/consumer_system/control/flushing.rs";
 const HANDLE: &str = "actors/src/system/consumer_system/control/handle.rs";
 const IN_FLIGHT: &str = "proto/src/group/in_flight/mod.rs";
 const OFFSETS: &str = "actors/src/system/consumer_system/control/offsets.rs";
 const PRODUCER: &str = "actors/src/system/producer/mod.rs";
-const PRODUCER_CONFIG: &str = "proto/src/config/producer/builder.rs";
 const SEEKING: &str = "actors/src/system/consumer_system/control/seeking.rs";
 const SUBSCRIPTION: &str = "actors/src/system/subscription/mod.rs";
 
@@ -55,8 +53,6 @@ const RISKY_CALLS: &[RiskyCall] = &[
     RiskyCall::new(ACKS, "ack_with_earlier", "ack"),
     RiskyCall::new(BATCH, "try_for_each", "iter"),
     RiskyCall::new(CLOSURES, "on_revoked", "flush_and_commit"),
-    RiskyCall::new(CONFIG, "builder", "strict"),
-    RiskyCall::new(CONFIG, "build", "strict"),
     RiskyCall::new(FAILURE_POLICY, "retry", ".transient()"),
     RiskyCall::new(FAILURE_POLICY, "retry_topics", ".transient()"),
     RiskyCall::new(FAILURE_POLICY, "then", ".transient()"),
@@ -69,7 +65,6 @@ const RISKY_CALLS: &[RiskyCall] = &[
     RiskyCall::new(OFFSETS, "commit_record", "commit"),
     RiskyCall::new(PRODUCER, "enqueue", "Output::emit"),
     RiskyCall::new(PRODUCER, "try_enqueue", "Output::emit"),
-    RiskyCall::new(PRODUCER_CONFIG, "build", "strict"),
     RiskyCall::new(SEEKING, "seek_exactly", "KafkaStream::seek"),
     RiskyCall::new(SUBSCRIPTION, "handle_batches", "handle_gathered"),
     RiskyCall::new(SUBSCRIPTION, "handle_batches_async", "handle_gathered_async"),

@@ -19,7 +19,7 @@ use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record, Subscr
 
 /// Stands in for `Changelog::wall_clock` in the releases whose default that clock is. Where `Changelog` has
 /// the method itself, Rust calls that one.
-#[allow(dead_code)]
+#[allow(dead_code, reason = "only older releases need it")]
 trait WallClockByDefault: Sized {
     fn wall_clock(self) -> Self {
         self

@@ -53,6 +53,7 @@ pub trait Reachable {
     fn settings(&self, reset: OffsetReset) -> FetchSettings {
         let mut settings = fetch_settings(self.options());
         settings.offset_reset = reset;
+        settings.is_reset_chosen = true;
         settings
     }
 }

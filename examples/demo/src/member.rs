@@ -83,7 +83,6 @@ pub async fn join(
         .property("consumer.id", &args.name)
         .property("client.id", &args.name)
         .property("auto.commit.interval.ms", &COMMIT_INTERVAL.as_millis().to_string())
-        .property("auto.offset.reset", "smallest")
         .build()?;
 
     let log = Arc::new(HandledLog::create(&args.folder, &args.name)?);

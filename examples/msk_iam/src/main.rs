@@ -66,6 +66,6 @@ async fn consume() -> anyhow::Result<()> {
     });
 
     let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

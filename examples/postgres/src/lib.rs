@@ -20,7 +20,7 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings of a member or a producer. Variables such as `KAFKA_GROUP_INSTANCE_ID` add further properties.
 pub fn kafka_config(group: &str) -> ConsumerConfigBuilder {
-    let config = ConsumerConfig::builder().group_id(group).property("auto.offset.reset", "earliest");
+    let config = ConsumerConfig::builder().group_id(group);
 
     let config = match (std::env::var("BROKERS"), std::env::var("ZOOKEEPER")) {
         (Ok(brokers), _) => config.bootstrap_servers(&brokers),

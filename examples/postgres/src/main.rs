@@ -70,5 +70,6 @@ async fn main() -> anyhow::Result<()> {
     pool.close().await;
 
     // 4. If the member has not ended cleanly, the process exits with an error.
-    Ok(outcome?.into_result()?)
+    outcome?;
+    Ok(())
 }

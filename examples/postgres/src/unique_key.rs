@@ -18,6 +18,6 @@ async fn main() -> anyhow::Result<()> {
         .spawn()
         .await?;
 
-    member.run_until_terminated().await?.into_result()?;
+    member.run_until_terminated().await?;
     Ok(())
 }

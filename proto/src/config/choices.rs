@@ -91,6 +91,8 @@ choice! {
         ///   group with `share.renew.acknowledge.enable=false`. If the group's settings change later, the
         ///   member is failing. Without the ACL to read them, a member warns, assumes five deliveries, and
         ///   refuses both properties.
+        /// - It refuses a group with `share.auto.offset.reset=latest` that has neither members nor start
+        ///   offsets, unless `auto.offset.reset` is `latest` too.
         /// - It refuses a cluster with too few brokers to create `__share_group_state`. A spawned member
         ///   waits for them.
         ///
@@ -206,7 +208,7 @@ choice! {
     IsolationLevel {
         /// `read_uncommitted`: all records, as in the old consumer.
         ReadUncommitted = "read_uncommitted",
-        /// `read_committed`: no records of aborted or open transactions. Requires Kafka 0.11 or later.
+        /// `read_committed`: no records of aborted or open transactions. Brokers before 0.11 have none.
         ReadCommitted = "read_committed",
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::property::{AUTO_COMMIT, JAVA_AUTO_COMMIT, Known};
 use super::security::ZooKeeperUse;
 use super::{
-    BOOTSTRAP_SERVERS, ConfigError, ConsumerConfigBuilder, Effect, Parsed, PropertyNotice, SecurityConfig,
-    checks, coordination, explained_reference, properties,
+    BOOTSTRAP_SERVERS, ConfigError, ConsumerConfigBuilder, Coordination, Effect, Parsed, PropertyNotice,
+    SecurityConfig, checks, coordination, explained_reference, properties,
 };
 
 /// Replaces an interval of zero, which other clients allow and which would keep a timer busy.
@@ -30,8 +30,10 @@ impl ConsumerConfigBuilder {
         let mut aliases = self.coordinate();
         aliases.extend(broker_list_alias);
         self.apply_java_auto_commit();
+        self.check_zero_commit_interval();
         self.replace_zero_intervals();
         self.default_adaptive_fetching();
+        self.refuse_misspellings();
 
         // Fill in the defaults of the table, and check the values.
         let mut report = std::mem::take(&mut self.notices);
@@ -109,14 +111,33 @@ impl ConsumerConfigBuilder {
         }
     }
 
-    /// Replaces intervals of zero with [`SHORT_INTERVAL`]. Warns if the user may have meant to stop commits.
-    fn replace_zero_intervals(&mut self) {
-        if self.auto_commit_interval == Some(Duration::ZERO) && self.auto_commit_enable != Some(false) {
-            let about = "0 commits every 100 ms; to turn commits off as librdkafka does, set \
-                         enable.auto.commit=false";
-            self.notices.push(PropertyNotice::Differs { key: "auto.commit.interval.ms", about });
+    /// Refuses a commit interval of zero unless the user has also said whether to commit.
+    fn check_zero_commit_interval(&mut self) {
+        const KEY: &str = "auto.commit.interval.ms";
+
+        let has_offsets = self.coordination != Some(Coordination::Share);
+        if !has_offsets || self.auto_commit_interval != Some(Duration::ZERO) {
+            return;
         }
 
+        match self.auto_commit_enable {
+            None => {
+                let why = "0 turns commits off in librdkafka, and commits at once in Java; add \
+                           enable.auto.commit=false for the former, or enable.auto.commit=true to commit \
+                           every 100 ms";
+                self.record(KEY, Err(why.to_owned()));
+            }
+            Some(true) => {
+                let about = "0 commits every 100 ms; to turn commits off as librdkafka does, set \
+                             enable.auto.commit=false";
+                self.notices.push(PropertyNotice::Differs { key: KEY, about });
+            }
+            Some(false) => {}
+        }
+    }
+
+    /// Replaces intervals of zero with [`SHORT_INTERVAL`].
+    fn replace_zero_intervals(&mut self) {
         for interval in [
             &mut self.auto_commit_interval,
             &mut self.metadata_max_age,

@@ -42,7 +42,7 @@ fn a_request_for_tls_or_sasl_never_ends_in_plain_text() {
 fn plain_text_is_accepted_quietly_and_unused_credentials_with_a_warning() {
     let plain = "security.protocol=SSL\nsecurity.protocol=plaintext\nzookeeper.client.secure=false";
     assert_eq!(warnings(plain), [""; 0]);
-    assert!(warnings("ssl.truststore.location=/a")[0].contains("unencrypted"));
+    assert!(warnings("security.protocol=PLAINTEXT\nssl.truststore.location=/a")[0].contains("unencrypted"));
     assert_eq!(warnings("producer.security.protocol=SSL").len(), 1, "it configures another client");
 }
 
@@ -113,7 +113,7 @@ fn a_backslash_that_librdkafka_would_keep_causes_a_warning() {
         let strict = ConsumerConfig::builder().bootstrap_servers("b:1").group_id("g").strict();
         assert!(strict.properties(&text).build().is_ok(), "the property has an effect");
     }
-    let note = &check_file(r"ssl.truststore.location=C:\ca.pem")[0].note;
+    let note = &check_file("ssl.truststore.location=C:\\ca.pem\nsecurity.protocol=PLAINTEXT")[0].note;
     assert!(note.contains("unencrypted") && note.ends_with(r"write \\"), "{note}");
     assert!(read(&format!(r"{login}sasl.username=CORP\user")).unwrap_err().contains(r"write \\"));
     let advised =

@@ -11,12 +11,11 @@
 //! ```
 //! # extern crate kafka_troupe_proto as kafka_troupe;
 //! use std::time::Duration;
-//! use kafka_troupe::config::{ConsumerConfig, OffsetReset};
+//! use kafka_troupe::config::ConsumerConfig;
 //!
 //! let config = ConsumerConfig::builder()
 //!     .zookeeper_connect("zk1:2181,zk2:2181/kafka")
 //!     .group_id("orders")
-//!     .auto_offset_reset(OffsetReset::Smallest)
 //!     .auto_commit_interval(Duration::from_secs(5))
 //!     .build()?;
 //! assert_eq!(config.client_id, "orders");
@@ -36,6 +35,7 @@ mod iso_duration;
 #[doc(hidden)]
 pub mod java_properties;
 mod lists;
+mod misspellings;
 mod nearest;
 mod offset_reset;
 mod old_consumer;
@@ -119,8 +119,7 @@ impl ConsumerConfig {
         self.registry.as_ref()
     }
 
-    /// Starts a configuration. It needs `group_id`, and `bootstrap_servers` or `zookeeper_connect`. Add
-    /// [`strict`](ConsumerConfigBuilder::strict), or a misspelled property causes only a warning.
+    /// Starts a configuration. It needs `group_id`, and `bootstrap_servers` or `zookeeper_connect`.
     pub fn builder() -> ConsumerConfigBuilder {
         ConsumerConfigBuilder::default()
     }
@@ -152,14 +151,16 @@ impl ConsumerConfig {
 }
 
 impl ConsumerConfigBuilder {
-    /// Makes unknown, obsolete and ignored properties errors instead of warnings.
+    /// Makes all unknown, obsolete and ignored properties errors instead of warnings. A misspelled one is an
+    /// error in any case.
     pub fn strict(mut self) -> Self {
         self.strict = true;
         self
     }
 
     /// Sets one property from text, with white space around its value removed. An unknown key causes a
-    /// warning. References such as `${env:NAME}` are resolved by [`build`](Self::build).
+    /// warning, or an error if it is a misspelling. References such as `${env:NAME}` are resolved by
+    /// [`build`](Self::build).
     pub fn property(mut self, key: &str, value: &str) -> Self {
         // A line of a wrapped password also parses as a key, and messages must not show it.
         let shown_key = self.previous.shown(key, value);
@@ -243,8 +244,7 @@ impl ConsumerConfigBuilder {
         self
     }
 
-    /// Checks everything, and reports all problems at once. Without [`strict`](Self::strict), a misspelled
-    /// property is only a warning, which a member logs when it starts.
+    /// Checks everything, and reports all problems at once. A member logs the warnings when it starts.
     pub fn build(self) -> Result<ConsumerConfig, ConfigErrors> {
         let Parsed { config, report } = self.build_with_report()?;
         Ok(ConsumerConfig { unreported: errors::Unreported(report), ..config })

@@ -1,8 +1,10 @@
 //! The old consumer's properties and how Troupe differs, and the keys of other clients that appear in the
 //! same files.
 
+use super::property::Known;
+
 /// The keys of the old consumer (`kafka.consumer.ConsumerConfig` of 0.8.2 to 1.1) that Troupe applies in the
-/// same way, or ignores. In a ZooKeeper group, these and the [`DIFFERENT`] keys keep their old defaults.
+/// same way, or ignores. See [`old_default`] for their defaults.
 pub(super) const SAME: &str = "\
     group.id zookeeper.connection.timeout.ms zookeeper.sync.time.ms consumer.id client.id socket.timeout.ms \
     socket.receive.buffer.bytes num.consumer.fetchers fetch.min.bytes fetch.wait.max.ms fetch.max.bytes \
@@ -53,6 +55,15 @@ pub(super) const DIFFERENT: &[(&str, &str)] = &[
 /// Whether any version of the old consumer reads a key.
 pub(super) fn is_old(key: &str) -> bool {
     SAME.split(' ').any(|old| old == key) || DIFFERENT.iter().any(|(old, _)| *old == key)
+}
+
+/// The old consumer's default for one of its keys. The table has the same, except for where a group starts.
+pub(super) fn old_default(key: &str) -> Option<&'static str> {
+    match key {
+        "auto.offset.reset" => Some("largest"),
+        _ if is_old(key) => Known::in_table(key).map(|declared| declared.default),
+        _ => None,
+    }
 }
 
 /// Common keys that the old consumer never used, with advice for each.

@@ -114,6 +114,13 @@ pub(super) fn keys<'a>() -> impl Iterator<Item = &'a str> {
     in_table.chain(of_other_clients).chain(of_security)
 }
 
+/// Whether Troupe, Kafka's own consumers and producers, or librdkafka have this key.
+pub(super) fn is_key_of_any_client(key: &str) -> bool {
+    keys().any(|known| known == key)
+        || lookup(NEVER_ACTED_ON, key).is_some()
+        || advice_for_member(key).is_some()
+}
+
 /// Advice for an unknown key: what replaces it, or the nearest known key.
 pub(super) fn advice(key: &str) -> Option<String> {
     if key == HIDDEN {

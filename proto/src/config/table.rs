@@ -35,6 +35,7 @@ use super::choices::{
     AssignmentStrategy, Coordination, GroupProtocol, InternalTopicsPeers, IsolationLevel, OffsetsStorage,
     RoundRobinPeers,
 };
+use super::coordination::{default_isolation_level, default_offset_reset};
 use super::declare::{declare, default, describe, first};
 use super::errors::{ConfigError, PropertyNotice, Unreported};
 use super::lists::{GroupIds, TopicPartitioners};
@@ -148,11 +149,13 @@ declare! {
         auto_offset_reset: OffsetReset {
             "auto.offset.reset",
             "smallest, largest, none, by_duration:PnDTnHnMnS or to_time:milliseconds-since-1970",
-            default "largest";
-            "Where to start when the committed offset is missing or out of range. `earliest` means \
-             `smallest`, and `latest` means `largest`. `none` reports an error. `by_duration:PT6H` (six \
-             hours ago) and `to_time` start at the first record from that time on, or else at the end. They \
-             need message format 0.10; brokers before 0.10.1 return the start of an earlier segment."
+            default "smallest" => default_offset_reset(coordination);
+            "Where to start when the committed offset is missing or out of range. If this is not set, an \
+             offset beyond the log's end stops its partition, and a member without a group starts at the \
+             end. `earliest` means `smallest`, and `latest` means `largest`. `none` reports an error. \
+             `by_duration:PT6H` (six hours ago) and `to_time` start at the first record from that time on, \
+             or else at the end. They need message format 0.10; brokers before 0.10.1 return the start of \
+             an earlier segment."
         }
         offsets_storage: OffsetsStorage {
             "offsets.storage", "zookeeper or kafka", default "zookeeper";
@@ -331,10 +334,10 @@ declare! {
              `group.instance.id` or a random number follow."
         }
         isolation_level: IsolationLevel {
-            "isolation.level", "read_uncommitted or read_committed", default "read_uncommitted"
-                => if exactly_once { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted };
-            "`read_committed` omits aborted records, and waits at the first open transaction. It is the \
-             default with `troupe.exactly.once`, which refuses `read_uncommitted`."
+            "isolation.level", "read_uncommitted or read_committed", default "read_committed"
+                => default_isolation_level(coordination);
+            "`read_committed` omits aborted records, and waits at the first open transaction. \
+             `troupe.exactly.once` refuses `read_uncommitted`. A share group has this setting on the brokers."
         }
 
         // ---- Decoding of batches ----
@@ -450,8 +453,8 @@ declare! {
             default "none" => TopicPartitioners::default(),
             check checks::input_partitioners;
             "How the producers of each input topic map keys to partitions, for `ask_key`: \
-             `orders:murmur2_random` for Java, or `orders:consistent_random` for librdkafka. Other topics, \
-             and all output, follow `partitioner`."
+             `orders:murmur2_random` for Java, or `orders:consistent_random` for librdkafka. For other \
+             topics, a sample of their keys decides. All output follows `partitioner`."
         }
         output_linger: Duration {
             "troupe.output.linger.ms", "milliseconds", default "5", check checks::millis::<0>;

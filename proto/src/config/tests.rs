@@ -43,7 +43,7 @@ fn defaults_are_those_of_the_old_consumer_and_troupes_own() {
     );
     assert_eq!((config.num_consumer_fetchers, config.queued_max_message_chunks), (1, 2));
     assert_eq!((config.auto_commit_enable, config.auto_commit_interval), (true, ms(60_000)));
-    assert_eq!((config.auto_offset_reset, config.consumer_timeout), (OffsetReset::Largest, None));
+    assert_eq!((config.auto_offset_reset, config.consumer_timeout), (OffsetReset::Smallest, None));
     assert_eq!((config.offsets_storage, config.dual_commit_enabled), (OffsetsStorage::Zookeeper, false));
     assert_eq!(
         (config.offsets_channel_backoff, config.offsets_channel_socket_timeout),
@@ -61,7 +61,7 @@ fn defaults_are_those_of_the_old_consumer_and_troupes_own() {
         (OffsetReset::Smallest, RoundRobinPeers::From1)
     );
     assert_eq!(config.internal_topics_peers, InternalTopicsPeers::From0_11);
-    assert_eq!(config.isolation_level, IsolationLevel::ReadUncommitted);
+    assert_eq!(config.isolation_level, IsolationLevel::ReadCommitted);
     assert!(config.bootstrap_servers.is_empty());
 }
 
@@ -284,7 +284,7 @@ fn pairs_and_text_give_the_same_configuration() {
 }
 
 /// Keys of the old consumer, with the literal defaults that its documentation gives.
-const OLD: [(&str, &str); 34] = [
+const OLD: [(&str, &str); 33] = [
     ("group.id", "required"),
     ("zookeeper.connect", "required"),
     ("zookeeper.session.timeout.ms", "6000"),
@@ -318,11 +318,11 @@ const OLD: [(&str, &str); 34] = [
     ("kafka.metrics.polling.interval.secs", "10"),
     ("kafka.csv.metrics.reporter.enabled", "false"),
     ("kafka.csv.metrics.dir", "kafka_metrics"),
-    ("isolation.level", "read_uncommitted"),
 ];
 
 /// The keys adopted from the Java consumer.
-const NEWER: [&str; 8] = [
+const NEWER: [&str; 9] = [
+    "isolation.level",
     "enable.auto.offset.store",
     "bootstrap.servers",
     "check.crcs",
@@ -338,7 +338,7 @@ fn the_table_knows_every_old_key_once() {
     for (key, default) in OLD {
         let found: Vec<_> = properties().filter(|property| property.key == key).collect();
         assert_eq!(found.len(), 1, "{key}");
-        assert_eq!(found[0].default, default, "{key}");
+        assert_eq!(old_consumer::old_default(key), Some(default), "{key}");
     }
     let ours = properties().filter(|property| !OLD.iter().any(|(key, _)| *key == property.key));
     for property in ours {
@@ -355,8 +355,10 @@ fn literal_defaults_are_valid_values() {
     for property in properties().filter(|property| {
         !property.default.contains([' ', '.']) && !["required", "none"].contains(&property.default)
     }) {
-        // this default depends on whether other properties are set at all
+        // for these three, it matters whether properties are set at all
         let base = ConsumerConfig::builder().properties(BASE).fetch_adaptive_max_bytes(0);
+        let base =
+            base.auto_offset_reset(OffsetReset::Smallest).isolation_level(IsolationLevel::ReadCommitted);
         let config = base.clone().property(property.key, property.default).build();
         assert_eq!(config, base.build(), "{}", property.key);
     }
@@ -382,4 +384,85 @@ proptest! {
         prop_assert_eq!(config.zookeeper_session_timeout, Duration::from_millis(timeout));
         prop_assert_eq!(config.fetch_message_max_bytes, bytes);
     }
+}
+
+#[test]
+fn each_kind_of_group_has_its_default_start_and_isolation_level() {
+    use {IsolationLevel::*, OffsetReset::*};
+
+    for (coordination, reset, level) in [
+        ("zookeeper", Smallest, ReadCommitted),
+        ("bridge", Smallest, ReadCommitted),
+        ("kafka", Smallest, ReadCommitted),
+        ("none", Largest, ReadCommitted),
+        ("share", Largest, ReadUncommitted),
+    ] {
+        let config = config(&format!("bootstrap.servers=b:9092\ntroupe.coordination={coordination}"));
+        assert_eq!((config.auto_offset_reset, config.isolation_level), (reset, level), "{coordination}");
+        assert!(config.chosen_offset_reset().is_none() && config.chosen_isolation_level().is_none());
+    }
+
+    assert_eq!(config("auto.offset.reset=earliest").chosen_offset_reset(), Some(Smallest));
+}
+
+#[test]
+fn a_misspelled_key_is_refused_unless_its_property_is_set() {
+    for (line, advice) in [
+        ("troupe.exactly.onse=true", "did you mean troupe.exactly.once?"),
+        ("troupe.something=1", "Troupe has no such property"),
+        ("isolation.levle=read_committed", "did you mean isolation.level?"),
+        ("ENABLE_AUTO_COMMIT=false", "did you mean enable.auto.commit?"),
+    ] {
+        let why = refusal(line);
+        assert!(why.contains(advice), "{why}");
+    }
+
+    for lines in ["group.ids=other", "home=/opt/kafka", "spring.kafka.isolation.level=read_committed"] {
+        assert_eq!(notices(lines).len(), 1, "{lines}");
+    }
+}
+
+/// The second file lists the keys of Java's client and librdkafka for producers, administration and security.
+#[test]
+fn no_key_of_another_client_is_taken_for_a_misspelling() {
+    let consumer_keys = include_str!("coordination/peer_keys.txt");
+    let other_keys = include_str!("other_peer_keys.txt");
+
+    for key in consumer_keys.split_whitespace().chain(other_keys.split_whitespace()) {
+        for base in [BASE, "bootstrap.servers=b:9092\ngroup.id=g\n"] {
+            let errors = ConsumerConfig::from_properties(&format!("{key}=77\n{base}")).err();
+            let why = errors.map(|errors| errors.to_string()).unwrap_or_default();
+            assert!(!why.contains("no such property"), "{why}");
+        }
+    }
+}
+
+#[test]
+fn a_store_or_a_credential_needs_a_security_protocol() {
+    for line in ["ssl.truststore.location=/ca.pem", "ssl.ca.location=/ca.pem", "sasl.password=hunter2"] {
+        let why = refusal(line);
+        assert!(why.contains("no effect without security.protocol") && !why.contains("hunter2"), "{why}");
+
+        assert_eq!(notices(&format!("{line}\nsecurity.protocol=PLAINTEXT")).len(), 1, "{line}");
+    }
+
+    assert_eq!(notices("sasl.password=\nsasl.mechanism=PLAIN").len(), 2);
+}
+
+#[test]
+fn a_commit_interval_of_zero_needs_a_word_on_whether_to_commit() {
+    assert!(refusal("auto.commit.interval.ms=0").contains("add enable.auto.commit=false"));
+
+    assert!(!config("auto.commit.interval.ms=0\nenable.auto.commit=false").auto_commit_enable);
+    let committing = config("auto.commit.interval.ms=0\nenable.auto.commit=true");
+    assert_eq!(committing.auto_commit_interval, Duration::from_millis(100));
+}
+
+#[test]
+fn the_check_of_a_file_says_what_manual_commits_mean() {
+    let note =
+        |line: &str| check_file(&format!("{line}\nbootstrap.servers=b:9092\ngroup.id=g")).remove(0).note;
+
+    assert!(note("enable.auto.commit=false").contains("each start repeats all records"));
+    assert_eq!(note("enable.auto.commit=true"), "applied as auto.commit.enable");
 }

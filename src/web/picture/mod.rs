@@ -353,6 +353,7 @@ impl Group {
         }
 
         partition::add_delays(&mut self.topics, &members, status.taken_ms);
+        partition::add_open_transactions(&mut self.topics, &members, status.taken_ms);
         durable::add_states(&mut self.topics, &members);
         partition::add_ages(&mut self.topics, &members, at - status.taken_ms);
     }

@@ -253,6 +253,21 @@ pub(super) fn add_delays(topics: &mut Topics, members: &[&Status], taken_ms: i64
     }
 }
 
+/// Marks the partitions that an open transaction holds up, unless they have another state.
+pub(super) fn add_open_transactions(topics: &mut Topics, members: &[&Status], taken_ms: i64) {
+    for (key, waited) in members.iter().flat_map(|member| &member.open_transactions) {
+        if let Some(partition) = find(topics, key)
+            && partition.state.is_active()
+        {
+            let waited_ms = i64::try_from(waited.as_millis()).ok();
+            partition.set_state(State::Waiting, "another producer's transaction is open there".to_owned());
+            partition.advice = Some("let that producer commit or abort it".to_owned());
+            partition.stands_at = partition.acked;
+            partition.stands_since = waited_ms.map(|waited_ms| taken_ms - waited_ms);
+        }
+    }
+}
+
 /// Adds the partitions of the group view, unless a local member has already reported them.
 pub(super) fn add_foreign(topics: &mut Topics, view: &GroupView, local: &LocalIds<'_>) {
     for partition in &view.partitions {

@@ -35,6 +35,7 @@ pub(in crate::web) fn problems(observation: &Observation) -> Problems {
         collector.add_last_errors();
         collector.add_errors_of_output_and_actors();
         collector.add_faults(&faults);
+        collector.add_missing_commits();
         collector.add_other_current_errors();
     }
 
@@ -137,6 +138,14 @@ impl Collector<'_> {
             if let Some(panic) = &actor.last_panic {
                 self.add_past(format!("actor {}", actor.name), &format!("panicked: {}", panic.message));
             }
+        }
+    }
+
+    fn add_missing_commits(&mut self) {
+        if self.status.never_committed.is_some() {
+            let why = "records are acknowledged and never committed, so each start repeats them; remove \
+                       enable.auto.commit=false, or call commit";
+            self.add_current("automatic commits".into(), why);
         }
     }
 

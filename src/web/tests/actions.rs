@@ -182,8 +182,10 @@ on_both_servers!(
 
 #[actix::test]
 async fn members_without_a_group_are_shown_and_addressed_by_their_ids() {
-    let cluster =
-        TestCluster::without_zookeeper(1).property("troupe.coordination", "none").topic("orders", 1);
+    let cluster = TestCluster::without_zookeeper(1)
+        .property("troupe.coordination", "none")
+        .property("auto.offset.reset", "earliest")
+        .topic("orders", 1);
     cluster.produce("orders", TestRecord::value("1").key("a"));
     let member = stopping(&cluster, "g").await;
     stopped_at(&member, 0).await;

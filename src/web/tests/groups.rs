@@ -126,3 +126,24 @@ fn output_that_is_not_stored_is_blocked_in_each_kind_of_group() {
         });
     }
 }
+
+#[::core::prelude::v1::test]
+fn a_member_that_never_commits_has_a_current_error() {
+    use crate::Subscription;
+    use crate::testkit::{TestCluster, run};
+
+    run(async {
+        let cluster = TestCluster::without_zookeeper(1).property("enable.auto.commit", "false");
+        let cluster = cluster.property("fetch.wait.max.ms", "5000").topic("orders", 1);
+        cluster.produce("orders", "first");
+
+        let builder = cluster.builder(cluster.config("g").build().unwrap());
+        let orders = Subscription::topic("orders").handle_async(async |_| anyhow::Ok(()));
+        let member = builder.subscription(orders).start().await.unwrap();
+        tokio::time::sleep(Duration::from_secs(320)).await;
+
+        let app = app!(Server::ActixWeb, "", Dashboard::new([member]));
+        let groups = first_groups(get!(app, "/events").into_body()).await;
+        assert!(groups.to_string().contains("acknowledged and never committed"), "{groups}");
+    });
+}

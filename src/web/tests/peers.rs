@@ -376,8 +376,10 @@ async fn only_json_of_the_owner_comes_back() {
 
 #[actix::test]
 async fn a_peer_s_member_without_a_group_is_a_group_of_its_own() {
-    let cluster =
-        TestCluster::without_zookeeper(1).property("troupe.coordination", "none").topic("orders", 1);
+    let cluster = TestCluster::without_zookeeper(1)
+        .property("troupe.coordination", "none")
+        .property("auto.offset.reset", "earliest")
+        .topic("orders", 1);
     cluster.produce("orders", "first");
     let member = stopping(&cluster, "g").await;
 

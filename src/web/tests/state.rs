@@ -42,7 +42,8 @@ fn the_page_shows_a_restore_and_then_a_failing_timer_that_an_operator_skips() {
 
         let load = async |state| anyhow::Ok(Alarm(state));
         let builder = cluster.builder(cluster.config("g").exactly_once(true).build().unwrap());
-        let subscribed = Subscription::topic("orders").handle_state(Changelog::topic("state"), load);
+        let subscribed =
+            Subscription::topic("orders").handle_state(Changelog::topic("state").wall_clock(), load);
         let member = builder.subscription(subscribed).start().await.unwrap();
 
         let dashboard = || Dashboard::new([member.clone()]).with_actions("act").unwrap();

@@ -70,7 +70,7 @@ async fn a_zookeeper_group_reads_json_over_tls_and_sasl() {
     cluster.grant("bob", "READ", Resource::Topic("numbers"));
     let file = cluster.client_file(Listener::SaslSsl) + &login("SCRAM-SHA-256", "bob", PASSWORD);
     let config = ConsumerConfig::builder().properties(&file).zookeeper_connect(cluster.zookeeper_connect());
-    let config = config.group_id("numbers").property("auto.offset.reset", "earliest").build().unwrap();
+    let config = config.group_id("numbers").build().unwrap();
     let ((sender, received), mut numbers) = (channel(), Vec::new());
     let json = Subscription::topic("numbers").decoder(Json::<i64>::new());
     let json = json.handle_async(async move |record| sender.send(record.into_decoded()));

@@ -98,7 +98,7 @@ fn a_flush_does_not_commit_records_that_follow_an_offset_reset() {
     in_each(protocols(), async |cluster| {
         let (values, factory) = recording();
         produce(cluster, &["old"; 3]);
-        let member = start(cluster, &[NO_AUTO_COMMIT], topic().handle(factory)).await;
+        let member = start(cluster, &[NO_AUTO_COMMIT, EARLIEST], topic().handle(factory)).await;
         values.reaches(3).await;
 
         let offsets: Offsets = member.offsets();

@@ -11,6 +11,7 @@ mod memory;
 mod record_time;
 mod refusals;
 mod renaming;
+mod restored_brokers;
 mod restores;
 mod timers;
 

@@ -6,6 +6,7 @@ mod dead_letters;
 mod letter_writer;
 mod limits;
 mod outages;
+mod own_letters;
 mod policies;
 mod rejected_output;
 mod renamed_group;

@@ -2,5 +2,6 @@
 
 mod commits;
 mod deadlines;
+mod defaults;
 mod new_owners;
 mod recreated_topics;

@@ -134,7 +134,7 @@ fn an_invalid_seek_fails_and_changes_nothing() {
 fn a_seek_beyond_the_log_follows_the_reset_policy() {
     run(async |cluster| {
         produce(cluster, &["0"]);
-        let (handle, mut stream) = pull(cluster, &[]).await;
+        let (handle, mut stream) = pull(cluster, &[EARLIEST]).await;
         assert_eq!(next(&mut stream).await, "0");
         stream.ack();
         handle.seek("orders", 0, 1000).await.unwrap();

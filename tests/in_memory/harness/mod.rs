@@ -48,6 +48,8 @@ pub const DEAD: &str = "dead";
 pub const OUT: &str = "invoices";
 pub const EXACTLY_ONCE: Property = ("troupe.exactly.once", "true");
 pub const QUICK_COMMIT: Property = ("auto.commit.interval.ms", "100");
+/// Unlike the default, this also resets an offset beyond the log's end.
+pub const EARLIEST: Property = ("auto.offset.reset", "earliest");
 pub const LARGEST: Property = ("auto.offset.reset", "largest");
 pub const NO_AUTO_COMMIT: Property = ("auto.commit.enable", "false");
 /// An interval that no test reaches.

@@ -286,6 +286,7 @@ impl Cell {
     /// Waits until the output topic has exactly these keys, as a member without a group reads it.
     async fn until_written(&self, servers: &impl Servers, keys: &[&str]) {
         let config = servers.config(&self.name).property("troupe.coordination", "none");
+        let config = config.property("auto.offset.reset", "earliest");
         let written = Seen::default();
         let noted = written.clone();
         let reader = Subscription::topic(self.output()).handle_async(async move |record| {

@@ -86,7 +86,8 @@ fn only_partitions_that_are_not_fetched_cost_requests_and_they_share_them() {
             handle.pause([orders(partition)]).await.unwrap();
             sleep(secs(3)).await;
         }
-        assert!((6..=20).contains(&listed.count()), "{} requests in a minute", listed.count());
+        // each refresh asks for the last stable offsets and for the high watermarks
+        assert!((12..=40).contains(&listed.count()), "{} requests in a minute", listed.count());
         handle.shutdown().await;
     });
 }

@@ -13,13 +13,15 @@ const RULES: &str = include_str!("../../../docs/alerts.yml");
 /// feature that has the event. `M`: the member is failing instead, which `TroupeMemberFailing` shows.
 /// `-`: the kind of group has no such thing as a session, a lock, an owner node or a position, so the event shows
 /// in no series.
-const TABLE: [(&str, &str); 21] = [
+const TABLE: [(&str, &str); 23] = [
     ("TroupeMemberFailing", "FFFFFFFF"),
     ("TroupeMemberSuspended", "FFFFMMMM"),
     ("TroupeTopicMissing", "FFFFFFFF"),
     ("TroupePartitionsUnowned", "FFFF----"),
     ("TroupeRecordsLate", "FFFFFFFF"),
     ("TroupeStreamNotPulled", "FFFFFFRF"),
+    ("TroupeTransactionOpen", "F--FFF-F"),
+    ("TroupeNeverCommitted", "FFFFFFR-"),
     ("TroupeHandlerErrors", "FFFFFFFF"),
     ("TroupeHandlerSlow", "FFFFFFFF"),
     ("TroupeWritesFailing", "FFFFFFFF"),
@@ -77,6 +79,8 @@ impl Scrape {
                 .any(|problem| self.labelled("troupe_peer_fault_partitions", problem) > Some(0.0)),
             "TroupeRecordsLate" => self.shows_late_records(),
             "TroupeStreamNotPulled" => self.value("troupe_partition_unpulled_seconds") > Some(300.0),
+            "TroupeTransactionOpen" => self.value("troupe_partition_open_transaction_seconds") > Some(300.0),
+            "TroupeNeverCommitted" => self.is_positive("troupe_never_committed_seconds"),
             "TroupeHandlerErrors" => {
                 self.is_positive("troupe_handler_errors_total")
                     && self.is_positive("troupe_handler_duration_seconds_count")
@@ -176,6 +180,7 @@ impl Handler<Timer> for Alarms {
 async fn start_for(alert: &str, cluster: &TestCluster) -> Result<ConsumerHandle, String> {
     let has_transactions = alert == "TroupeTransactionsAborting" || OF_STATE.contains(&alert);
     let config = cluster.config("g").consumer_id("a").exactly_once(has_transactions);
+    let config = config.auto_commit_enable(alert != "TroupeNeverCommitted");
     let builder = cluster.builder(config.build().map_err(|errors| errors.to_string())?);
     let output = builder.output();
     let scripted =
@@ -193,7 +198,7 @@ async fn start_for(alert: &str, cluster: &TestCluster) -> Result<ConsumerHandle,
             .on_failure(retry(0).discard_rejected_totals())
             .handle_partitions(async move |_| anyhow::Ok(Totals(output.clone()))),
         _ if OF_STATE.contains(&alert) => {
-            let changelog = Changelog::topic(CHANGELOG).max_bytes(500);
+            let changelog = Changelog::topic(CHANGELOG).wall_clock().max_bytes(500);
             topic().handle_state(changelog, async |state| anyhow::Ok(Alarms(state)))
         }
         _ => topic().handle_async(async move |record| output.emit(&record, Outgoing::to(OUT).value("1"))),
@@ -231,6 +236,9 @@ async fn cause(alert: &str, kind: &str, cluster: &TestCluster, member: &Consumer
             brokers.set_cleanup_policy(CHANGELOG, "delete");
             cluster.expire_session(member).await;
         }
+        "TroupeTransactionOpen" if !kind.contains("Kafka 0.8") && !kind.contains("Kafka 0.10") => {
+            transact(cluster, "k", "open");
+        }
         "TroupeOutputDiscarded" => brokers.set_max_message_bytes(OUT, 1),
         "TroupeSessionLost" if kind != "No group" => cluster.expire_session(member).await,
         _ => {}
@@ -247,6 +255,7 @@ async fn cause(alert: &str, kind: &str, cluster: &TestCluster, member: &Consumer
             brokers.cut("g");
         }
         "TroupeRecordsLate" | "TroupeStreamNotPulled" | "TroupeTimersLate" => sleep(secs(300)).await,
+        "TroupeTransactionOpen" | "TroupeNeverCommitted" => sleep(secs(300)).await,
         _ => {}
     }
 }

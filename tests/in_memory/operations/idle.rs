@@ -63,8 +63,8 @@ fn full_queues_cost_only_lag_requests_and_fetching_resumes_promptly() {
         let subscription = topic().streams(2).handle(script.factory());
         let handle = builder.subscription(subscription).start().await.unwrap();
         let (requests, dials) = asked_in_a_minute(cluster).await;
-        // end offsets every 4 s, and two leader lookups of two requests each
-        assert!(requests <= 15 + 4 && dials <= 2, "{requests} requests and {dials} dials in a minute");
+        // both kinds of end offset every 4 s, and two leader lookups of two requests each
+        assert!(requests <= 2 * 15 + 4 && dials <= 2, "{requests} requests and {dials} dials in a minute");
         for stream in handle.status().await.unwrap().snapshot.streams {
             let most = 2 * 2 * 20_100;
             assert!(stream.queued_chunks <= 4 && stream.queued_bytes <= most, "{stream:?}");

@@ -31,7 +31,7 @@ fn a_spawned_member_waits_for_the_brokers_unless_its_join_is_awaited() {
             || TestCluster::without_zookeeper(1),
             async |cluster| {
                 cluster.stop_broker(0);
-                let member = |id| builder(cluster, id, &[property]);
+                let member = |id| builder(cluster, id, &[property, EARLIEST]);
                 let awaited = member("awaited").subscription(topic().pull()).spawn().await.unwrap();
                 let error = timeout(PATIENCE, awaited.joined()).await.unwrap().unwrap_err();
                 assert_mentions(&error.to_string(), &["bootstrap.servers"]);

@@ -23,9 +23,9 @@ fn a_start_that_is_dropped_leaves_no_member_behind() {
 fn a_member_logs_the_warnings_that_build_could_not_return() {
     run(async |cluster| {
         let (log, _capturing) = Log::begin();
-        let misspelled = cluster.config("billing").property("sesion.timeout.ms", "9000");
+        let prefixed = cluster.config("billing").property("kafka.session.timeout.ms", "9000");
         let (built, reported) =
-            (misspelled.clone().build().unwrap(), misspelled.build_with_report().unwrap().config);
+            (prefixed.clone().build().unwrap(), prefixed.build_with_report().unwrap().config);
         assert_eq!(built, reported);
         for config in [built, reported] {
             cluster.builder(config).subscription(topic().pull()).start().await.unwrap().shutdown().await;

@@ -111,7 +111,7 @@ fn the_topics_of_a_pattern_are_read() {
 /// `assign`
 #[test]
 fn a_member_without_a_group_continues_at_the_offset_that_the_application_has_stored() {
-    follow(&[("troupe.coordination", "none")], async |cluster| {
+    follow(&[("troupe.coordination", "none"), ("auto.offset.reset", "earliest")], async |cluster| {
         let store = backlog(cluster);
         cluster.create_topic("orders", 2);
         produce_to(cluster, 1, &["not assigned"]);
@@ -267,17 +267,35 @@ fn a_client_with_the_assignors_of_librdkafka_can_return() {
 
 /// `auto.commit.interval.ms=0`
 #[test]
-fn only_the_switch_turns_automatic_commits_off() {
-    for (property, commits) in [(("auto.commit.interval.ms", "0"), true), (MANUAL_COMMIT, false)] {
-        follow(&[property], async |cluster| {
-            let ((log, _logged), store) = (Log::begin(), backlog(cluster));
-            let member = start(cluster, &[], storing(topic(), &store)).await;
-            midway(&store).await;
-            assert_eq!(committed(cluster, 0) > Some(0), commits);
-            assert_eq!(shut_down(cluster, &member).await > Some(0), commits);
-            assert_eq!(log.warnings().concat().contains("enable.auto.commit=false"), commits);
-        });
-    }
+fn an_interval_of_zero_alone_is_refused() {
+    follow(&[("auto.commit.interval.ms", "0")], async |cluster| {
+        assert_mentions(&cluster.config("g").build().unwrap_err().to_string(), &["enable.auto.commit=false"]);
+    });
+}
+
+/// `enable.auto.commit=false`
+#[test]
+fn without_automatic_commits_a_handler_commits_nothing() {
+    follow(&[MANUAL_COMMIT], async |cluster| {
+        let ((log, _logged), store) = (Log::begin(), backlog(cluster));
+        let member = start(cluster, &[], storing(topic(), &store)).await;
+        midway(&store).await;
+
+        assert_eq!(shut_down(cluster, &member).await, None);
+        assert_eq!(log.count("remove enable.auto.commit=false"), 1);
+    });
+}
+
+/// `auto.offset.reset`
+#[test]
+fn a_new_group_skips_the_existing_records_only_if_it_is_told_to() {
+    follow(&[("auto.offset.reset", "latest")], async |cluster| {
+        produce(cluster, &["old"]);
+        let (_member, mut stream) = pull(cluster, &[]).await;
+
+        until("the start is committed", || committed(cluster, 0).is_some()).await;
+        assert_delivered(cluster, &mut stream, "new").await;
+    });
 }
 
 /// `max.poll.interval.ms`

@@ -130,16 +130,15 @@ fn a_flush_waits_for_all_records_and_a_close_counts_the_rest() {
     });
 }
 
-/// `isolation.level`
 #[test]
-fn the_aborted_records_of_a_crashed_writer_are_omitted_only_if_the_level_is_set() {
-    for unset in [&[][..], &[("isolation.level", "read_uncommitted")]] {
+fn the_aborted_records_of_a_crashed_writer_are_omitted_unless_they_are_asked_for() {
+    for properties in [&[][..], &[("isolation.level", "read_uncommitted")]] {
         follow(&[], async |cluster| {
             copy_through_a_crash(cluster, &[EXACTLY_ONCE]).await;
             let store = Recorder::default();
-            start(cluster, unset, storing(Subscription::topic("invoices"), &store)).await;
+            start(cluster, properties, storing(Subscription::topic("invoices"), &store)).await;
             group(cluster).until_handled("invoices").await;
-            assert_eq!(store.all() == numbers(), unset.is_empty());
+            assert_eq!(store.all() == numbers(), properties.is_empty());
         });
     }
 }

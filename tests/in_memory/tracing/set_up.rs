@@ -48,6 +48,6 @@ pub async fn run(config: ConsumerConfigBuilder, exporter: impl SpanExporter + 's
     let outcome = member.run_until_terminated().await;
 
     provider.shutdown()?; // exports the last spans
-    outcome?.into_result()?;
+    outcome?;
     Ok(())
 }

@@ -27,14 +27,15 @@ impl Reader {
         }
     }
 
-    /// Asserts that nothing more arrives, that the position is committed, and that there is no lag.
+    /// Asserts that nothing more arrives, that the position is committed, and that this lag remains.
     #[track_caller]
-    fn expect_end_at(&mut self, position: i64) {
+    fn expect_end_at(&mut self, position: i64, lag: i64) {
         let Self(group, member, stream) = self;
         let more = async { tokio::time::timeout(Duration::from_secs(1), stream.next()).await }.wait();
         assert!(more.is_err(), "{more:?} follows {position}");
-        member
-            .wait_for("the end", |it| (it.partitions[0].acked, it.partitions[0].lag) == (position, Some(0)));
+        member.wait_for("the end", |it| {
+            (it.partitions[0].acked, it.partitions[0].lag) == (position, Some(lag))
+        });
         until_value("a commit", || group.in_zookeeper()[&0], |now| *now == position);
     }
 }
@@ -66,17 +67,17 @@ fn committed_aborted_and_open_transactions_are_isolated(version: KafkaVersion) {
 
     let mut uncommitted = Reader::start(version, "read_uncommitted");
     uncommitted.expect("a0 a1 b2 p3 a4 b6 a8 b10 p11");
-    uncommitted.expect_end_at(12);
+    uncommitted.expect_end_at(12, 0);
     let mut committed = Reader::start(version, "read_committed");
     committed.expect("b2 p3 b6 a8");
     // the open transaction starts there
-    committed.expect_end_at(10);
+    committed.expect_end_at(10, 2);
     for (from, first) in [(1, "b2"), (4, "b6"), (5, "b6"), (6, "b6"), (7, "a8")] {
         committed.2.ack();
         committed.1.seek(TOPIC, 0, from).wait().unwrap();
         committed.expect(first);
     }
-    committed.expect_end_at(10);
+    committed.expect_end_at(10, 2);
     if version == V3_9_1 {
         let member = &committed.1;
         member.pause_topic(TOPIC).wait().unwrap();
@@ -85,7 +86,7 @@ fn committed_aborted_and_open_transactions_are_isolated(version: KafkaVersion) {
             let since = last_fetch.elapsed();
             member.0.status().wait().unwrap().lag_ages.values().any(|age| *age < since)
         });
-        assert_eq!(member.status().partitions[0].lag, Some(0), "an open transaction is no lag");
+        assert_eq!(member.status().partitions[0].lag, Some(2), "the lag counts to the high watermark");
         member.resume_topic(TOPIC).wait().unwrap();
     }
     b.abort().unwrap();
@@ -93,7 +94,7 @@ fn committed_aborted_and_open_transactions_are_isolated(version: KafkaVersion) {
     group.send(plain, &["p13"]);
     for (mut reader, rest) in [(committed, "p11 p13"), (uncommitted, "p13")] {
         reader.expect(rest);
-        reader.expect_end_at(14);
+        reader.expect_end_at(14, 0);
         reader.1.leave();
     }
 }

@@ -34,7 +34,7 @@ fn a_blocked_handler_delays_neither_other_streams_nor_a_rebalance(version: Kafka
 }
 
 #[test]
-fn a_task_that_a_handler_spawns_outlives_the_member_only_on_the_applications_runtime() {
+fn a_task_that_a_handler_spawns_outlives_the_member() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     for (name, is_on_runtime) in [("own-runtime", false), ("application-runtime", true)] {
         let (group, (opened, connections)) =
@@ -52,8 +52,9 @@ fn a_task_that_a_handler_spawns_outlives_the_member_only_on_the_applications_run
         let member = group.builder("m", &[]).subscription(subscribed).started();
         let client = connections.recv_timeout(troupe_cluster::PATIENCE).unwrap();
         assert!(member.leave().is_complete());
-        until("the connection is open only on the application's runtime", || {
-            client.is_closed() != is_on_runtime
-        });
+
+        // the task ends once it has received a request
+        client.try_send(()).expect("the connection is open");
+        until("the connection has served the request", || client.is_closed());
     }
 }

@@ -250,6 +250,27 @@ tests:
               summary: The application has not pulled a partition's records for over five minutes.
   - interval: 1m
     input_series:
+      - series: 'troupe_partition_open_transaction_seconds{group="g",consumer_id="a",topic="t",partition="0"}'
+        values: 200x30 400x30
+      - series: 'troupe_never_committed_seconds{group="g",consumer_id="a"}'
+        values: _x40 300+60x20
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeTransactionOpen}
+      - {eval_time: 30m, alertname: TroupeNeverCommitted}
+      - eval_time: 60m
+        alertname: TroupeTransactionOpen
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: t}
+            exp_annotations:
+              summary: Another producer's open transaction has held up a partition for over five minutes.
+      - eval_time: 60m
+        alertname: TroupeNeverCommitted
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g}
+            exp_annotations:
+              summary: A member acknowledges records and never commits, so each start repeats them. Remove enable.auto.commit=false.
+  - interval: 1m
+    input_series:
       - series: 'troupe_output_discarded_records_total{group="rising",consumer_id="a"}'
         values: 0x55 1x5
       - series: 'troupe_output_discarded_records_total{group="past",consumer_id="a"}'

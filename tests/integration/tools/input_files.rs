@@ -141,7 +141,7 @@ fn unknown_keys_get_a_suggestion_and_a_bounded_report() {
     for message in ["did you mean auto.offset.reset?", "print.offset", "1982 more"] {
         assert_ends(&ended, 0, message);
     }
-    assert_ends(&run("config check FILE", &file), 1, "2002 unknown");
+    assert_ends(&run("config check FILE", &file), 1, "2001 unknown");
 }
 
 #[test]

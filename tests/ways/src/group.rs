@@ -49,7 +49,7 @@ impl Group {
             Self::Consumer => &[("group.protocol", "consumer")],
             Self::Bridge => &[("troupe.coordination", "bridge")],
             Self::Share => &[("troupe.coordination", "share")],
-            Self::None => &[("troupe.coordination", "none")],
+            Self::None => &[("troupe.coordination", "none"), ("auto.offset.reset", "earliest")],
         }
     }
 

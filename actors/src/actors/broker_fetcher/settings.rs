@@ -40,12 +40,14 @@ pub struct FetchSettings {
     pub(crate) rack: Arc<str>,
     /// `refresh.leader.backoff.ms` (200): the wait before a failed partition's leader is looked up again.
     pub leader_backoff: Duration,
-    /// `auto.offset.reset` (largest): where a partition starts if its offset is missing or out of range.
+    /// `auto.offset.reset` (smallest): where a partition starts if its offset is missing or out of range.
     pub offset_reset: OffsetReset,
+    /// Whether the application has set `auto.offset.reset`. Only then does it apply beyond a log's end.
+    pub is_reset_chosen: bool,
     /// `troupe.new.partitions.reset` (smallest): where a partition starts if it appeared while the group was
     /// running.
     pub(crate) new_partitions_reset: OffsetReset,
-    /// `isolation.level` (read_uncommitted): with read_committed, a log ends at its last stable offset, which
+    /// `isolation.level` (read_committed): with read_committed, a log ends at its last stable offset, which
     /// is the start of the oldest open transaction.
     pub isolation: IsolationLevel,
     /// The actor that checks for deleted or recreated topics when partitions fail. Empty without
@@ -55,6 +57,8 @@ pub struct FetchSettings {
     pub(crate) retry_topics: Vec<Arc<str>>,
     /// The topics with `Subscription::fed_by`, which are reset in the same way.
     pub(crate) fed_topics: BTreeSet<Arc<str>>,
+    /// The topics that feed them.
+    pub(crate) sources: BTreeSet<Arc<str>>,
     /// `metadata.max.age.ms` (5000): the interval at which leaders are refreshed while nothing fails.
     pub(crate) leader_max_age: Duration,
     /// `troupe.fetch.adaptive.max.bytes` (50 MiB): the size to which a response may grow for a distant
@@ -84,11 +88,13 @@ impl From<&ConsumerConfig> for FetchSettings {
             rack: config.client_rack.as_deref().unwrap_or_default().into(),
             leader_backoff: config.refresh_leader_backoff,
             offset_reset: config.auto_offset_reset,
+            is_reset_chosen: config.chosen_offset_reset().is_some(),
             new_partitions_reset: config.new_partitions_reset,
             isolation: config.isolation_level,
             metadata: Slot::default(),
             retry_topics: Vec::new(),
             fed_topics: BTreeSet::new(),
+            sources: BTreeSet::new(),
             leader_max_age: config.metadata_max_age,
             adaptive_max_bytes: bytes(config.fetch_adaptive_max_bytes),
             resets_at_once: if has_zookeeper { pacing::OWN_REQUESTS } else { pacing::SHARED_REQUESTS },

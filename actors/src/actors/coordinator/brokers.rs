@@ -20,7 +20,7 @@ use super::{
     Backend, CoordinatorParts, Core, Ctx, TopicSource, Topics, replace_task, requirements, security,
 };
 use crate::actors::group_session::{Join, MembershipEvent, Revoked};
-use crate::actors::offset_committer::ProveMembership;
+use crate::actors::offset_committer::{ProveMembership, RefreshOffsets};
 use crate::data::lease::SessionEpoch;
 use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::PollNow;
@@ -248,6 +248,9 @@ impl Backend for BrokerGroup {
         // A lease can need an accepted commit as well as heartbeats, so the committer is asked for one.
         if !core.parts.lease.is_live_in(core.session) {
             core.parts.committer.do_send(ProveMembership);
+        }
+        if core.parts.config.uses_consumer_protocol() {
+            core.parts.committer.do_send(RefreshOffsets);
         }
     }
 

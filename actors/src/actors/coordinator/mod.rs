@@ -168,6 +168,8 @@ pub(crate) struct CoordinatorParts {
     /// The name of this member's node under `ids`.
     pub(crate) consumer_id: ConsumerId,
     pub(crate) subscription: Subscription,
+    /// The dead-letter topics and changelogs of the member, which its filter leaves out.
+    pub(crate) written_topics: BTreeSet<String>,
     /// The topics whose granted partitions share a stream if they have the same number.
     pub(crate) co_partitioned: BTreeSet<Arc<str>>,
     /// The partitions and offsets that the application has chosen for a member without a group. Empty in a

@@ -42,13 +42,15 @@ pub(super) fn own_member(parts: &CoordinatorParts, names: &[String]) -> Result<M
     let mut member = Member::expand(id, &parts.subscription, names, parts.config.kept_out_topics())
         .map_err(|error| error.to_string())?;
 
-    if let Some(Ok(filter)) = parts.subscription.topic_filter()
-        && member.topics.is_empty()
-    {
-        tracing::warn!(
-            filter = filter.pattern(),
-            "no topic matches the filter (a regular expression for whole names); waiting for one"
-        );
+    if let Some(Ok(filter)) = parts.subscription.topic_filter() {
+        member.topics.retain(|topic, _| !parts.written_topics.contains(&**topic));
+
+        if member.topics.is_empty() {
+            tracing::warn!(
+                filter = filter.pattern(),
+                "no topic matches the filter (a regular expression for whole names); waiting for one"
+            );
+        }
     }
 
     // The topics that are subscribed to by name, each with its number of streams.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt, TryFutureExt};
 use kafka_troupe_proto::collections::OrderedMap;
-use kafka_troupe_proto::config::{OffsetReset, OffsetsStorage};
+use kafka_troupe_proto::config::OffsetsStorage;
 use kafka_troupe_proto::group::Generation;
 use kafka_troupe_proto::group::start::{Stamp, Survey};
 use tokio::task::JoinSet;
@@ -102,11 +102,8 @@ async fn group_offsets(parts: Arc<CoordinatorParts>) -> Result<GroupOffsets, Str
     let config = &parts.config;
     let mut offsets = GroupOffsets::new();
 
-    // If both reset settings start at the beginning, it does not matter whether a partition was added.
-    let always_starts_at_beginning = config.auto_offset_reset == OffsetReset::Smallest
-        && config.new_partitions_reset == OffsetReset::Smallest;
     let is_in_kafka = config.has_group() && config.offsets_storage == OffsetsStorage::Kafka;
-    if !is_in_kafka || always_starts_at_beginning {
+    if !is_in_kafka {
         return Ok(offsets);
     }
 

@@ -62,7 +62,7 @@ pub struct WaitingPartition {
     /// The topic and partition number.
     pub partition: TopicPartition,
     /// The failure needs an operator. A broker's refusal, such as a missing ACL, is retried every few
-    /// seconds; a partition that `auto.offset.reset=none` has stopped waits for a seek.
+    /// seconds; a partition whose position may not be reset waits for a seek.
     pub failed: bool,
     /// The partition's last error, if any.
     pub why: Option<String>,

@@ -9,6 +9,7 @@ use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 
 use super::FetchSettings;
 use super::placements::Doubt;
+use crate::data::registry::OwnedPartition;
 
 /// A reset policy, with the reason for the reset and the name of the property that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +35,46 @@ pub(super) fn reset_rule(settings: &FetchSettings, appeared: bool, doubt: Doubt)
         (Doubt::Missing, false) => (by_policy, "no offset: auto.offset.reset"),
     };
     ResetRule { reset, why }
+}
+
+/// What becomes of a position beyond its log's end, as after a restore of the brokers.
+///
+/// The group has committed 100, and the log now ends at 60. A reset to the beginning repeats 60 records, and
+/// one to the end skips those that were written since the restore. Only an operator knows which is right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BeyondEnd {
+    /// The application has chosen a policy, which applies.
+    Reset,
+    /// The partition stops until a seek.
+    Stop,
+    /// It stops under any policy, because durable state would count the repeated records twice.
+    StopForState,
+}
+
+impl BeyondEnd {
+    pub(super) fn of(settings: &FetchSettings, claim: &OwnedPartition) -> Self {
+        if claim.has_state() || settings.sources.contains(&claim.topic_partition.topic) {
+            Self::StopForState
+        } else if settings.is_reset_chosen {
+            Self::Reset
+        } else {
+            Self::Stop
+        }
+    }
+
+    /// Why a partition at `offset` stops if its log has this `end`, or `None` if it does not.
+    pub(super) fn why_stopped(self, offset: i64, end: i64) -> Option<String> {
+        let advice = match self {
+            Self::Reset => return None,
+            Self::Stop => "or to an earlier offset to read the log again, or set auto.offset.reset",
+            Self::StopForState => "because durable state already has the writes of earlier records",
+        };
+
+        Some(format!(
+            "offset {offset} is beyond the log's end {end}, as after a restore of the brokers; seek to {end} \
+             to continue, {advice}"
+        ))
+    }
 }
 
 impl ResetRule {
@@ -78,7 +119,9 @@ mod tests {
 
     #[test]
     fn a_new_partition_starts_at_its_beginning_but_one_out_of_range_goes_by_the_policy() {
-        let settings = fetch_settings(ConnectOptions::new("test", Duration::from_secs(1)));
+        let mut settings = fetch_settings(ConnectOptions::new("test", Duration::from_secs(1)));
+        settings.offset_reset = OffsetReset::Largest;
+
         for (appeared, doubt, reset) in [
             (false, Doubt::Missing, OffsetReset::Largest),
             (false, Doubt::OutOfRange, OffsetReset::Largest),

@@ -1,5 +1,6 @@
 //! The commit lock, and the state that survives a restart of the committer.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -20,11 +21,21 @@ pub struct Inherited {
     /// The offsets of a member without a group.
     pub(super) memory: Option<Arc<MemoryStore>>,
     pub(super) totals: Arc<Totals>,
+    has_requested_commit: AtomicBool,
 }
 
 impl Inherited {
     pub(crate) fn new(cluster: &Arc<Cluster>, memory: Option<Arc<MemoryStore>>) -> Self {
         Self { cluster: Arc::clone(cluster), memory, ..Self::default() }
+    }
+
+    /// Whether the application has ever asked for a commit.
+    pub(crate) fn has_requested_commit(&self) -> bool {
+        self.has_requested_commit.load(Relaxed)
+    }
+
+    pub(super) fn note_requested_commit(&self) {
+        self.has_requested_commit.store(true, Relaxed);
     }
 }
 

@@ -12,6 +12,7 @@ use tracing::Instrument;
 
 use super::commit_lock::{CommitLock, Inherited};
 use super::commit_span;
+use super::kafka_store::Refresh;
 use super::sink::WriteOutcome;
 use super::stores::{ClaimOffset, ClaimOutcome, Stores};
 use super::{CommitError, CommitOutcome, CommittedOffset, CommitterStatus, FailingCommit, PartitionsLost};
@@ -120,11 +121,11 @@ impl CommitQueue {
     }
 
     /// Rewrites the offsets that Kafka holds for the owned partitions. It commits no progress.
-    pub(super) async fn refresh(&self, registry: &TopicRegistry) {
+    pub(super) async fn refresh(&self, registry: &TopicRegistry, scope: Refresh) {
         let Some(_guard) = self.commit_lock().exclusive().await else { return };
         let Some(kafka) = &self.stores.kafka else { return };
 
-        let results = tasks::join_all(registry.all().iter().map(|claim| kafka.refresh(claim))).await;
+        let results = tasks::join_all(registry.all().iter().map(|claim| kafka.refresh(claim, scope))).await;
         if let Some(error) = results.into_iter().find_map(Result::err) {
             tracing::warn!(
                 %error,

@@ -17,6 +17,15 @@ use super::stores::Purpose;
 use super::totals::Totals;
 use crate::data::registry::OwnedPartition;
 
+/// Which offsets a refresh writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Refresh {
+    /// Only what Kafka holds, so that a change by somebody else stays.
+    OnlyStored,
+    /// Also what the member has committed and Kafka lacks.
+    AlsoMissing,
+}
+
 /// Reads the group's offsets through the channel, and writes them with plain commits.
 pub(super) struct KafkaStore {
     pub(super) channel: OffsetsChannel,
@@ -32,7 +41,11 @@ impl KafkaStore {
     ///
     /// The offset is read first, because a claim forgets it after an uncommitted seek, and because the
     /// application may commit through another client.
-    pub(super) async fn refresh(&self, claim: &Arc<OwnedPartition>) -> Result<(), CommitError> {
+    pub(super) async fn refresh(
+        &self,
+        claim: &Arc<OwnedPartition>,
+        scope: Refresh,
+    ) -> Result<(), CommitError> {
         let commits = &claim.commits;
         let incarnation = commits.incarnation.number();
         if !commits.may_commit() || commits.is_zookeeper_overruled() || self.channel.keeps_offsets() {
@@ -56,6 +69,10 @@ impl KafkaStore {
         }
 
         let unchanged = (found.offset == Some(offset)).then_some(found);
+        if unchanged.is_none() && scope == Refresh::OnlyStored {
+            return Ok(());
+        }
+
         let commit = Commit::new(claim, incarnation, offset, Purpose::Refresh).keeping(unchanged);
         self.channel.commit(commit).await?;
         Ok(())

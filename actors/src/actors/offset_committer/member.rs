@@ -26,6 +26,9 @@ pub struct GroupMember {
     pub(crate) session: Slot<GroupSession>,
     /// Whether the member also holds owner nodes in ZooKeeper and commits there.
     pub(crate) bridge: bool,
+    /// Whether `offsets.retention.minutes` counts from each offset's last commit, as under KIP-848. An old
+    /// offset then expires as soon as the group has no members. A classic group counts from that moment.
+    pub(crate) offsets_age_from_commit: bool,
 }
 
 impl GroupMember {

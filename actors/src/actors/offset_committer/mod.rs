@@ -5,13 +5,14 @@
 //!
 //! In ZooKeeper, every write is fenced by the node version that was read after the claim (rule 10). If the
 //! version and the owner have both changed, the partition is lost. In Kafka, the generation fences a write if
-//! brokers coordinate the group, and otherwise only the lease does. Where Kafka expires the offsets of a
-//! running group, they are rewritten every 30 s unless automatic commits run at least once a minute. They are
-//! also rewritten to renew the lease of a member of a broker group, and to *tag* the offsets of a bridge,
-//! which marks them as a bridge's in their metadata.
+//! brokers coordinate the group, and otherwise only the lease does. Offsets that could expire are
+//! rewritten (`refreshing.rs`), unless automatic commits run at least once a minute. They are also rewritten
+//! to renew the lease of a member of a broker group, and to *tag* the offsets of a bridge, which marks them
+//! as a bridge's in their metadata.
 //!
 //! - *Mailbox*: requests [`ReadPosition`], `ReadStores`, [`CommitNow`], [`FlushGeneration`], [`CommitReset`],
-//!   [`CommitSeek`], `ProveMembership`, `TagOffsets`, [`SetBrokers`], [`Describe`], [`Stop`].
+//!   [`CommitSeek`], `ProveMembership`, `RefreshOffsets`, `TagOffsets`, [`SetBrokers`], [`Describe`],
+//!   [`Stop`].
 //! - *State*: the commit lock, the cluster client and the offsets of a member without a group survive a panic
 //!   ([`Inherited`]). The offsets channel does not, and its pending requests fail with
 //!   [`CommitError::NotRunning`]. Offsets and versions are kept with the claims in the [`TopicRegistry`], so
@@ -37,6 +38,7 @@ mod memory_store;
 mod offsets_channel;
 mod outcome;
 mod reading;
+mod refreshing;
 mod resetting;
 mod rewriting;
 mod seek_error;
@@ -66,6 +68,7 @@ pub use offsets_channel::ChannelSettings;
 pub use outcome::{CommitOutcome, CommittedOffset, ToCommit};
 pub(crate) use reading::{Found, ReadStores};
 pub use reading::{ReadPosition, Stored, TopicNodes};
+pub(crate) use refreshing::RefreshOffsets;
 pub use resetting::CommitReset;
 #[cfg(feature = "chaos")]
 pub(crate) use rewriting::PLAIN_PROOFS;
@@ -82,14 +85,13 @@ use crate::base::tasks;
 use crate::clients::brokers::SetBrokers;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 use commit_queue::CommitQueue;
+use kafka_store::Refresh;
 use offsets_channel::OffsetsChannel;
+use refreshing::{REFRESH_INTERVAL, Refresher};
 use rewriting::Rewriter;
 use stores::Stores;
 use transactor::{Transactor, TransactorHandle};
 use zookeeper_store::ZookeeperStore;
-
-/// How often offsets in Kafka are rewritten: half of the shortest possible `offsets.retention.minutes`.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a requested commit waits for output.
 const OUTPUT_WAIT: Duration = Duration::from_secs(30);
@@ -205,6 +207,7 @@ pub struct OffsetCommitter {
     setup: CommitterSetup,
     queue: Arc<CommitQueue>,
     rewriter: Arc<Rewriter>,
+    refresher: Arc<Refresher>,
     /// The background tasks, until they are spawned.
     tasks: Vec<LocalBoxFuture<'static, ()>>,
     /// With transactions, a final commit is abandoned at the drain deadline, but not before it has had this
@@ -247,10 +250,13 @@ impl OffsetCommitter {
             Arc::clone(inherited),
         ));
         let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&setup.registry)));
+        let refresher = Arc::new(Refresher::new(Arc::clone(&queue), Arc::clone(&setup.registry)));
 
         let mut tasks = Vec::from_iter(channel_task.map(FutureExt::boxed_local));
         let mut final_commit_limit = None;
         let commits_rarely = setup.interval.is_none_or(|interval| interval > REFRESH_INTERVAL * 2);
+        let offsets_age_from_commit =
+            setup.member.as_ref().is_some_and(|member| member.offsets_age_from_commit);
 
         if let Some(transactor_setup) = setup.transactions.clone()
             && let Some(inbox) = transactor_inbox
@@ -261,12 +267,16 @@ impl OffsetCommitter {
             let transactor = Transactor::new(transactor_setup, Arc::clone(&queue), channel, registry, member);
             tasks.push(transactor.run(inbox).boxed_local());
             final_commit_limit = Some(FINAL_TRANSACTION_WAIT);
+
+            if offsets_age_from_commit {
+                tasks.push(Arc::clone(&refresher).keep_proving().boxed_local());
+            }
         } else if setup.kafka.is_some() && commits_rarely {
-            let refreshing = keep_refreshing(Arc::clone(&queue), Arc::clone(&setup.registry));
-            tasks.push(refreshing.boxed_local());
+            let scope = if offsets_age_from_commit { Refresh::OnlyStored } else { Refresh::AlsoMissing };
+            tasks.push(Arc::clone(&refresher).keep_committing(scope).boxed_local());
         }
 
-        Self { setup, queue, rewriter, tasks, final_commit_limit, is_committing: false }
+        Self { setup, queue, rewriter, refresher, tasks, final_commit_limit, is_committing: false }
     }
 
     fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
@@ -300,14 +310,6 @@ impl OffsetCommitter {
 
         let commit = self.commit(ToCommit::Acknowledged, "auto.commit.interval.ms");
         ctx.spawn(commit.into_actor(self).map(|_, this, _| this.is_committing = false));
-    }
-}
-
-/// Rewrites the offsets in Kafka regularly, so that they do not expire between rare commits.
-async fn keep_refreshing(queue: Arc<CommitQueue>, registry: Arc<TopicRegistry>) {
-    loop {
-        tokio::time::sleep(REFRESH_INTERVAL).await;
-        queue.refresh(&registry).await;
     }
 }
 
@@ -346,6 +348,8 @@ impl Handler<CommitNow> for OffsetCommitter {
     type Result = ResponseFuture<CommitOutcome>;
 
     fn handle(&mut self, CommitNow { what, why }: CommitNow, _: &mut Self::Context) -> Self::Result {
+        self.setup.inherited.note_requested_commit();
+
         let output_stored = wait_for_output(&what, &self.setup.registry);
         let commit = self.commit(what, why);
         Box::pin(output_stored.then(|()| commit))

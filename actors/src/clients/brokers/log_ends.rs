@@ -96,8 +96,8 @@ impl LeaderConnection {
     pub(crate) async fn bounds(&mut self, keys: &[TopicPartition]) -> Result<[Listed; 2], ConnectionError> {
         let all_at = |time| keys.iter().map(|key| (key.clone(), time)).collect();
 
-        let starts = self.list_as(all_at(EARLIEST), Isolation::ReadUncommitted).await?;
-        let high_watermarks = self.list_as(all_at(LATEST), Isolation::ReadUncommitted).await?;
+        let starts = self.list_uncommitted(all_at(EARLIEST)).await?;
+        let high_watermarks = self.list_uncommitted(all_at(LATEST)).await?;
         Ok([starts, high_watermarks])
     }
 
@@ -129,6 +129,14 @@ impl LeaderConnection {
         let isolation =
             if self.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
         self.list_as(wanted, isolation).await
+    }
+
+    /// Like [`list`](Self::list), but a log ends at its high watermark under any isolation level.
+    pub(crate) async fn list_uncommitted(
+        &mut self,
+        wanted: Vec<(TopicPartition, i64)>,
+    ) -> Result<Listed, ConnectionError> {
+        self.list_as(wanted, Isolation::ReadUncommitted).await
     }
 
     async fn list_as(

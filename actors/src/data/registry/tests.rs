@@ -112,11 +112,11 @@ fn a_reset_discards_queued_chunks() {
 fn lag_is_known_after_the_first_fetch_and_never_negative() {
     let (partition, _lease) = claim(None);
     assert_eq!(partition.lag(), None);
-    partition.log.set_high_watermark(5);
+    partition.log.set_ends(5, 5);
     assert_eq!(partition.lag(), None, "no position yet");
     partition.reset(9);
     assert_eq!(partition.lag(), Some(0));
-    partition.log.set_high_watermark(12);
+    partition.log.set_ends(12, 12);
     assert_eq!(partition.lag(), Some(3));
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use kafka_troupe_proto::config::{ConsumerConfig, ConsumerConfigBuilder, ServerAddress};
+use kafka_troupe_proto::config::{ConsumerConfig, ConsumerConfigBuilder, IsolationLevel, ServerAddress};
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
 use kafka_troupe_proto::kafka::offsets_topic::OFFSETS_TOPIC;
@@ -36,7 +36,8 @@ pub struct KafkaAdmin {
     pub(super) limit: Duration,
     /// Disables retries.
     pub(super) once: bool,
-    pub(super) read_committed: bool,
+    /// The isolation level, if the application has chosen one.
+    pub(super) isolation: Option<IsolationLevel>,
     /// How [`read_topic`](Self::read_topic) checks and decompresses records.
     pub(super) read: ReadOptions,
     /// The offsets topic is assumed to exist.
@@ -144,8 +145,7 @@ impl KafkaAdmin {
         }
 
         let admin = Self::of_client(&config).await?;
-        let read = ReadOptions::from(&config);
-        Ok(Self { read_committed: read.read_committed, read, ..admin })
+        Ok(Self { isolation: config.chosen_isolation_level(), read: ReadOptions::from(&config), ..admin })
     }
 
     /// Connects to the brokers of a member or a producer with this configuration.
@@ -174,7 +174,7 @@ impl KafkaAdmin {
             limit: client.options.socket_timeout,
             client,
             once: false,
-            read_committed: false,
+            isolation: None,
             read: ReadOptions::default(),
             is_used: false,
             saw_offsets_topic: Arc::default(),
@@ -217,15 +217,23 @@ impl KafkaAdmin {
     }
 
     /// Sets whether a log ends at the last stable offset, where the first open transaction begins
-    /// (`isolation.level=read_committed`). By default it ends at the high watermark.
+    /// (`isolation.level=read_committed`), and whether readers omit aborted records. By default a log ends at
+    /// the high watermark, and [`read_topic`](Self::read_topic) omits them.
     pub fn with_read_committed(self, read_committed: bool) -> Self {
-        Self { read_committed, ..self }
+        let level =
+            if read_committed { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted };
+        Self { isolation: Some(level), ..self }
+    }
+
+    /// Whether the application has chosen `read_committed`.
+    pub(super) fn is_read_committed(&self) -> bool {
+        self.isolation == Some(IsolationLevel::ReadCommitted)
     }
 
     /// Sets how this client's readers check and decompress records, for the `troupe` program.
     #[doc(hidden)]
     pub fn with_read_options(self, read: ReadOptions) -> Self {
-        Self { read: ReadOptions { read_committed: self.read_committed, ..read }, ..self }
+        Self { read, ..self }
     }
 
     /// The brokers in the latest metadata, followed by the remaining bootstrap brokers.

@@ -225,7 +225,7 @@ impl KafkaAdmin {
         keys: &[TopicPartition],
         question: Question,
     ) -> Result<Result<Listed, Failure>, ConnectionError> {
-        let mut leader = LeaderConnection { connection, read_committed: self.read_committed };
+        let mut leader = LeaderConnection { connection, read_committed: self.is_read_committed() };
         let keys_at = |time| keys.iter().map(|key| (key.clone(), time)).collect::<Vec<_>>();
 
         let listed = match question {

@@ -210,6 +210,7 @@ impl ConsumerSystem {
             config: Arc::clone(&parts.config),
             consumer_id: parts.consumer_id.clone(),
             subscription: parts.subscription.clone(),
+            written_topics: parts.written_topics.clone(),
             co_partitioned: co_partitioned.cloned().collect_tree(),
             selection: Arc::clone(&parts.selection),
             registry: Arc::clone(&parts.registry),
@@ -257,6 +258,7 @@ impl ConsumerSystem {
             membership: Arc::clone(&parts.membership),
             session: parts.group_session.clone(),
             bridge: config.coordination == Coordination::Bridge,
+            offsets_age_from_commit: config.uses_consumer_protocol(),
         });
 
         let committer = CommitterSetup {
@@ -287,6 +289,7 @@ impl ConsumerSystem {
         settings.metadata = parts.metadata.clone();
         settings.retry_topics = parts.writing.delays.keys().cloned().collect();
         settings.fed_topics = parts.fed_topics.topics();
+        settings.sources = parts.fed_topics.sources();
 
         let store = ResetStore::slot(parts.committer.clone());
         let arbiter = parts.fetching.clone();

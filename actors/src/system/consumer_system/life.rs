@@ -40,13 +40,15 @@ pub struct ShutdownOutcome {
 }
 
 /// A member has ended by itself, or its shutdown was not complete. Created by
-/// [`ShutdownOutcome::into_result`].
+/// [`ShutdownOutcome::into_result`], and wrapped in the error of `run_until_terminated`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the member did not end cleanly: {}", reasons.join("; "))]
 #[non_exhaustive]
 pub struct ShutdownError {
     /// The causes, and the steps that did not finish. Never empty.
     pub reasons: Vec<String>,
+    /// The outcome of the shutdown.
+    pub outcome: Box<ShutdownOutcome>,
 }
 
 impl ShutdownOutcome {
@@ -56,16 +58,15 @@ impl ShutdownOutcome {
         self.cut_off.is_empty()
     }
 
-    /// Turns the outcome into an error, unless the member was asked to end and has done so cleanly. Pass that
-    /// error out of `main`: a supervisor such as systemd with `Restart=on-failure` does not restart a process
-    /// that exits with 0.
+    /// Turns the outcome into an error, unless the member was asked to end and has done so cleanly.
+    /// `run_until_terminated` does this itself.
     ///
     /// # Errors
     /// Fails if the member has ended by itself, for example because another has taken its
     /// `group.instance.id`, or if the shutdown is not [complete](Self::is_complete).
     pub fn into_result(self) -> Result<(), ShutdownError> {
-        let reasons: Vec<_> = self.fault.into_iter().chain(self.cut_off).collect();
-        if reasons.is_empty() { Ok(()) } else { Err(ShutdownError { reasons }) }
+        let reasons: Vec<_> = self.fault.iter().chain(&self.cut_off).cloned().collect();
+        if reasons.is_empty() { Ok(()) } else { Err(ShutdownError { reasons, outcome: Box::new(self) }) }
     }
 }
 
@@ -99,6 +100,8 @@ struct State {
     threads: Vec<Thread>,
     /// The outcome so far. [`Life::end`] publishes it.
     outcome: ShutdownOutcome,
+    /// Whether the member runs as a job.
+    is_job: bool,
 }
 
 /// How long threads are waited for when the shutdown has used up its time.
@@ -128,6 +131,14 @@ impl Life {
 
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
+    }
+
+    pub(super) fn is_job(&self) -> bool {
+        self.state().is_job
+    }
+
+    pub(super) fn mark_as_job(&self) {
+        self.state().is_job = true;
     }
 
     /// Registers a thread to stop with the member.

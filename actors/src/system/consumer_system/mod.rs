@@ -46,6 +46,7 @@ mod sharing;
 mod start;
 mod status;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -130,6 +131,8 @@ pub(crate) struct Parts {
     config: Arc<ConsumerConfig>,
     consumer_id: ConsumerId,
     subscription: Subscription,
+    /// The dead-letter topics and changelogs, which a filter leaves out.
+    written_topics: BTreeSet<String>,
     co_partitioned: Vec<CoPartitioned>,
     fed_topics: Arc<FedTopics>,
     /// The partitions and start offsets that the application has chosen. Empty in a group.

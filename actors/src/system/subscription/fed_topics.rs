@@ -65,6 +65,11 @@ impl FedTopics {
         self.0.keys().cloned().collect()
     }
 
+    /// The topics that feed any topic.
+    pub(crate) fn sources(&self) -> Topics {
+        self.0.values().flat_map(|sources| sources.iter().cloned()).collect()
+    }
+
     fn sources_of(&self, topic: &str) -> &[Arc<str>] {
         self.0.get(topic).map_or(&[], |sources| sources)
     }

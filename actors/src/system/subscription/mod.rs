@@ -46,6 +46,7 @@ mod replies;
 pub(crate) mod retry_topics;
 mod runtime;
 pub(crate) mod subscribed;
+pub(crate) mod written_topics;
 
 use std::fmt;
 use std::sync::Arc;

@@ -52,6 +52,12 @@ impl ConsumerConfig {
         self.coordination != Coordination::None
     }
 
+    /// Whether a member with this configuration joins a consumer group by KIP-848.
+    #[doc(hidden)]
+    pub fn uses_consumer_protocol(&self) -> bool {
+        self.coordination == Coordination::Kafka && self.group_protocol == GroupProtocol::Consumer
+    }
+
     /// Whether a client without a group reads its first brokers from `zookeeper.connect`, because it has no
     /// `bootstrap.servers`.
     #[doc(hidden)]
@@ -484,13 +490,22 @@ impl ConsumerConfigBuilder {
 }
 
 /// The default of `auto.offset.reset`.
-fn default_offset_reset(_: Coordination) -> OffsetReset {
-    OffsetReset::Largest
+///
+/// A group skips no record that exists. A member without a group has no offsets, and would repeat its topics
+/// at each start. A share group has the setting on the brokers, and this is their default.
+pub(super) fn default_offset_reset(coordination: Coordination) -> OffsetReset {
+    match coordination {
+        Coordination::Zookeeper | Coordination::Bridge | Coordination::Kafka => OffsetReset::Smallest,
+        Coordination::None | Coordination::Share => OffsetReset::Largest,
+    }
 }
 
-/// The default of `isolation.level`.
-fn default_isolation_level(_: Coordination) -> IsolationLevel {
-    IsolationLevel::ReadUncommitted
+/// The default of `isolation.level`. A share group has the setting on the brokers, and this is their default.
+pub(super) fn default_isolation_level(coordination: Coordination) -> IsolationLevel {
+    match coordination {
+        Coordination::Share => IsolationLevel::ReadUncommitted,
+        _ => IsolationLevel::ReadCommitted,
+    }
 }
 
 /// Whether a key, in any spelling, suggests that the group is in ZooKeeper.

@@ -183,7 +183,7 @@ fn keys_without_effect_are_explained() {
             "group.remote.assignor",
         ),
         ("fetch.max.wait.ms=x\nfetch.wait.max.ms=1", Treatment::Overridden, "takes precedence"),
-        ("sesion.timeout.ms=1", Treatment::Unknown, "did you mean session.timeout.ms?"),
+        ("spring.kafka.session.timeout.ms=1", Treatment::Unknown, "did you mean session.timeout.ms?"),
     ] {
         let report = read(KAFKA, text).unwrap().report;
         assert!(report.len() == 1 && report[0].to_string().contains(why), "{report:?}");
@@ -216,13 +216,9 @@ fn values_that_java_or_librdkafka_allow_are_accepted() {
             assert_eq!(config.auto_commit_enable, enabled);
         }
     }
-    for key in [
-        "auto.commit.interval.ms",
-        "metadata.max.age.ms",
-        "heartbeat.interval.ms",
-        "retry.backoff.ms",
-        "offsets.channel.backoff.ms",
-    ] {
+    for key in
+        ["metadata.max.age.ms", "heartbeat.interval.ms", "retry.backoff.ms", "offsets.channel.backoff.ms"]
+    {
         assert_eq!(config(KAFKA, &format!("{key}=0")), config(KAFKA, &format!("{key}=100")), "{key}");
     }
     assert_eq!(config(KAFKA, "auto.commit.interval.ms=1").auto_commit_interval, ms(1));
@@ -247,7 +243,7 @@ fn a_key_that_would_change_a_guarantee_gets_a_warning_that_says_what_differs() {
         ("topic.blacklist=audit", "also reads these topics"),
         ("offset.store.method=file", "auto.offset.reset applies"),
         ("interceptor.classes=Decrypt", "as they are stored"),
-        ("auto.commit.interval.ms=0", "enable.auto.commit=false"),
+        ("auto.commit.interval.ms=0\nauto.commit.enable=true", "enable.auto.commit=false"),
     ] {
         for coordination in [KAFKA, ZOOKEEPER, BRIDGE] {
             let report = read(coordination, line).unwrap().report;
@@ -255,5 +251,5 @@ fn a_key_that_would_change_a_guarantee_gets_a_warning_that_says_what_differs() {
         }
     }
     let strict = ConsumerConfig::builder().group_id("g").properties(KAFKA).strict();
-    assert!(strict.auto_commit_interval(Duration::ZERO).build().is_ok());
+    assert!(strict.auto_commit_interval(Duration::ZERO).auto_commit_enable(true).build().is_ok());
 }

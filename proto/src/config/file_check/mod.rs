@@ -8,8 +8,8 @@ use super::coordination::keys::{
 };
 use super::errors::{BACKSLASH, advice_for_0_7_key, alternative_to};
 use super::java_properties;
-use super::old_consumer::{DIFFERENT, is_old};
-use super::property::{AUTO_COMMIT, Effect, Known, advice, keys, properties};
+use super::old_consumer::{DIFFERENT, is_old, old_default};
+use super::property::{AUTO_COMMIT, Effect, JAVA_AUTO_COMMIT, Known, advice, keys, properties};
 use super::strays::{Previous, after_unfinished_comments};
 use super::{
     ConfigError, ConsumerConfig, Coordination, Parsed, PropertyNotice, registry_properties,
@@ -117,6 +117,10 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
             verdict.add_note(BACKSLASH);
         }
 
+        if file.turns_commits_off(key, &verdict) {
+            verdict.add_note(MANUAL_COMMITS);
+        }
+
         let value = Some(shown_value(shown_key, value));
         checked.push(CheckedProperty { line: Some(*line), value, ..verdict.into_entry(shown_key) });
     }
@@ -125,6 +129,11 @@ pub fn check_file(text: &str) -> Vec<CheckedProperty> {
     let coordination = file.parsed.config.coordination;
     checked.into_iter().map(|property| with_defaults(property, coordination)).collect()
 }
+
+/// What `enable.auto.commit=false` means. Settings for rdkafka often have it, because its loops commit by
+/// hand.
+const MANUAL_COMMITS: &str = "a handler's success then commits nothing, so each start repeats all records \
+                              unless the program commits; remove this line to commit what is handled";
 
 /// The number of a line, and its key and value unless it has a syntax error.
 type Line = (usize, Result<(String, String), ConfigError>);
@@ -186,6 +195,15 @@ impl<'a> BuiltFile<'a> {
                 Verdict { treatment, note }
             }
         }
+    }
+
+    /// Whether the line of `key`, which has this verdict, leaves all commits to the program.
+    fn turns_commits_off(&self, key: &str, verdict: &Verdict) -> bool {
+        let config = &self.parsed.config;
+        let is_applied = matches!(verdict.treatment, Treatment::ActedOn | Treatment::New);
+
+        let is_switch = [AUTO_COMMIT, JAVA_AUTO_COMMIT].contains(&key);
+        is_switch && is_applied && !config.auto_commit_enable && !config.exactly_once
     }
 
     /// The error in the settings of the schema registry, if it concerns `key`.
@@ -329,12 +347,7 @@ fn shown_value(key: &str, value: &str) -> String {
 fn with_defaults(property: CheckedProperty, coordination: Coordination) -> CheckedProperty {
     let default = default_under(coordination, &property.key);
 
-    // The table has the old consumer's defaults.
-    let has_old_default = coordination.uses_zookeeper() && is_old(&property.key);
-    let old_default = match Known::in_table(&property.key) {
-        Some(declared) if has_old_default => Some(declared.default),
-        _ => None,
-    };
+    let old_default = old_default(&property.key).filter(|_| coordination.uses_zookeeper());
 
     CheckedProperty { default, old_default, ..property }
 }
@@ -345,6 +358,8 @@ fn default_under(coordination: Coordination, key: &str) -> Option<&'static str> 
     match coordination {
         Coordination::None if MEMBERSHIP.contains(&key) || IGNORED_WITHOUT_GROUP.contains(&key) => None,
         Coordination::None if key == "client.id" => Some(CLIENT_ID_WITHOUT_GROUP),
+        Coordination::None | Coordination::Share if key == "auto.offset.reset" => Some("largest"),
+        Coordination::Share if key == "isolation.level" => Some("read_uncommitted"),
         Coordination::Share if MEMBERSHIP.contains(&key) || IGNORED_IN_SHARE_GROUP.contains(&key) => None,
         Coordination::Kafka | Coordination::None | Coordination::Share => {
             let property = lookup(ALIASES, key).unwrap_or(key);

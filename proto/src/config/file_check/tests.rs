@@ -48,7 +48,7 @@ fn each_property_has_its_line_and_its_treatment() {
 fn unknown_keys_get_advice() {
     for (line, note) in [
         ("zookeper.connect=z", "did you mean zookeeper.connect?"),
-        ("Auto_Commit_Enable=true", "did you mean auto.commit.enable?"),
+        ("kafka.Auto_Commit_Enable=true", "did you mean auto.commit.enable?"),
         ("fetch.max.wait.ms=1", "Java consumer property; use fetch.wait.max.ms"),
         ("zk.connect=z", "obsolete Kafka 0.7 property; use zookeeper.connect"),
         ("fetcher.backoff.ms=1", "obsolete Kafka 0.7 property with no replacement"),

@@ -85,8 +85,7 @@ impl ProducerConfigBuilder {
         Self(self.0.strict())
     }
 
-    /// Checks the settings. Without [`strict`](Self::strict), a misspelled property is only a warning, which
-    /// the producer logs when it starts.
+    /// Checks the settings. The producer logs their warnings when it starts.
     ///
     /// # Errors
     /// Lists every missing or invalid property.

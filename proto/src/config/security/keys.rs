@@ -41,7 +41,7 @@ applied! {
     // The protocol and TLS for brokers.
     "security.protocol", "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", default "PLAINTEXT";
         "The protocol for brokers. As in Java, `ssl.*` and `sasl.*` properties apply only if this turns them \
-         on."
+         on. A store or a credential is refused if this is not set."
     "ssl.truststore.location" | "ssl.ca.location", "path", default "the system's roots";
         "The trusted certificates, in PEM, PKCS12 or JKS."
     "ssl.truststore.certificates" | "ssl.ca.pem", "PEM", default "none";
@@ -325,4 +325,27 @@ pub(super) fn harmless(key: &str) -> Option<&'static str> {
 pub(super) fn switch(key: &str) -> Option<&'static str> {
     let key = unprefixed(key);
     [PROTOCOL, ZOOKEEPER_TLS, "zookeeper.client.secure", ZOOKEEPER_SASL].into_iter().find(|name| *name == key)
+}
+
+/// The properties that hold or locate certificates and keys for brokers, by Kafka's names.
+const TLS_STORES: &str = "ssl.truststore.location ssl.truststore.certificates ssl.keystore.location \
+                          ssl.keystore.key ssl.keystore.certificate.chain ssl.certificate.location";
+
+/// The properties that hold or locate credentials for brokers, by Kafka's names. The JAAS file is not among
+/// them, because it may be meant for ZooKeeper.
+const SASL_CREDENTIALS: &str = "sasl.jaas.config sasl.username sasl.password sasl.kerberos.principal \
+                                sasl.kerberos.keytab sasl.oauthbearer.token.endpoint.url \
+                                sasl.oauthbearer.client.credentials.client.id \
+                                sasl.oauthbearer.client.credentials.client.secret";
+
+pub(super) fn is_tls_store(key: &str) -> bool {
+    is_listed_by_either_name(TLS_STORES, key)
+}
+
+pub(super) fn is_sasl_credential(key: &str) -> bool {
+    is_listed_by_either_name(SASL_CREDENTIALS, key)
+}
+
+fn is_listed_by_either_name(list: &str, key: &str) -> bool {
+    list.split_whitespace().any(|name| name == key || alias_of(name) == Some(key))
 }

@@ -36,13 +36,17 @@ impl Watched {
         let mut shown = Value::Null;
 
         for _ in 0..15 {
-            for partition in 0..2 {
-                self.cluster.brokers().append(&TopicPartition::new("orders", partition), &["order"; 100]);
-            }
-            sleep(EVERY).await;
-            shown = self.sample().await;
+            shown = self.after_one_write().await;
         }
         shown
+    }
+
+    async fn after_one_write(&mut self) -> Value {
+        for partition in 0..2 {
+            self.cluster.brokers().append(&TopicPartition::new("orders", partition), &["order"; 100]);
+        }
+        sleep(EVERY).await;
+        self.sample().await
     }
 
     async fn sample(&mut self) -> Value {
@@ -106,9 +110,15 @@ fn a_quota_is_marked_until_it_has_ended() {
         assert!(!has_throttling_broker(&watched.after_load().await));
 
         watched.cluster.brokers().set_throttle(Duration::from_secs(40));
-        let group = watched.after_load().await;
-        assert!(has_throttling_broker(&group));
-        assert_eq!(causes(&group), json!(["throttled", "throttled"]));
+
+        // Each throttle time ends with a fetch that catches up, so not every sample has a lag.
+        let mut is_explained = false;
+        for _ in 0..15 {
+            let group = watched.after_one_write().await;
+            assert!(has_throttling_broker(&group));
+            is_explained |= causes(&group) == json!(["throttled", "throttled"]);
+        }
+        assert!(is_explained);
 
         watched.cluster.brokers().set_throttle(Duration::ZERO);
         for _ in 0..3 {
@@ -198,4 +208,19 @@ fn records_that_the_application_holds_and_a_slow_broker_are_causes() {
         group.members.insert("a".to_owned(), serde_json::from_value(member.clone()).unwrap());
     });
     assert_eq!(slow, Some(LagCause::SlowServer));
+}
+
+#[test]
+fn an_open_transaction_is_the_cause_of_its_partitions_lag() {
+    run(async {
+        let mut watched = Watched::start("kafka", taking([0, 0])).await;
+        let record = kafka_troupe_proto::kafka::records::NewRecord::default();
+        watched.cluster.brokers().append_in_transaction(&TopicPartition::new("orders", 0), &record);
+
+        let group = watched.after_load().await;
+        let partition = &group["topics"]["orders"]["0"];
+        assert_eq!(causes(&group), json!(["state", null]));
+        assert_eq!((&partition["state"], &partition["stands_at"]), (&json!("waiting"), &json!(0)));
+        assert!(partition["why"].as_str().unwrap().contains("transaction"));
+    });
 }

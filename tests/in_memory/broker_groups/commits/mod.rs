@@ -133,7 +133,8 @@ fn a_failed_read_never_counts_as_a_missing_offset() {
             let (_a, seen) = join(cluster, "a", &[LARGEST]).await;
             assert_eq!(seen.next().await, "b", "{fate:?}");
             let versions: Vec<_> = reads.all().iter().map(|(_, it)| it.version).collect();
-            assert_eq!(versions, [7; 9], "version 7 requires stable offsets");
+            // KIP-848 then reads the offset once more, to refresh it
+            assert_eq!(versions[..9], [7; 9], "version 7 requires stable offsets");
         });
     }
 }

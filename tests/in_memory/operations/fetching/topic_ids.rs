@@ -7,7 +7,6 @@ const BY_NAME: i16 = 11;
 
 /// Only a failed fetch makes the member read its metadata during a test.
 const RARE_POLLS: Property = ("metadata.max.age.ms", "3600000");
-const EARLIEST: Property = ("auto.offset.reset", "earliest");
 
 fn with_one_broker(test: impl AsyncFnOnce(&TestCluster)) {
     run_timed_on(|| TestCluster::without_zookeeper(1), test);

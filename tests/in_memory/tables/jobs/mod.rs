@@ -112,13 +112,18 @@ fn a_job_beside_a_service_ends_once_the_service_has_committed() {
 }
 
 #[test]
-fn an_offset_beyond_the_log_does_not_end_a_job() {
+fn an_offset_beyond_the_log_is_no_success_of_a_job() {
     run_in(Group::Cooperative, async |cluster| {
         produce(cluster, &["a", "b"]);
         group(cluster).commit("orders", 0, 100);
         cluster.fail_fetches("orders", 0, ErrorCode::NotLeaderOrFollower, 10);
         let script = Script::default();
-        run_job(&spawn(cluster, "a", &script).await).await.unwrap();
+        let error = run_job(&spawn(cluster, "a", &script).await).await.unwrap_err();
+        assert_mentions(&error.to_string(), &["offset 100 is beyond the log's end 2"]);
+
+        cluster.fail_fetches("orders", 0, ErrorCode::NotLeaderOrFollower, 10);
+        let resetting = with_properties(cluster.clone(), &[EARLIEST]);
+        run_job(&spawn(&resetting, "b", &script).await).await.unwrap();
         assert_eq!(script.done.all(), ["a", "b"]);
     });
 }

@@ -83,6 +83,7 @@ fn a_librdkafka_file_names_the_brokers_and_its_group_is_not_joined() {
     let (cluster, name) = (on_1_1_1(), "librdkafka-file");
     topic(cluster, name);
     let text = format!("metadata.broker.list={}\ngroup.id=app\nsasl.username=CORP\\app", cluster.bootstrap());
+    let text = text + "\nsecurity.protocol=plaintext";
     let file = write_file(cluster, "librdkafka.conf", &text);
     let ended = troupe(&[
         "consume",

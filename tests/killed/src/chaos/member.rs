@@ -252,7 +252,7 @@ async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
     };
     if is_share {
         let member = builder.subscription(share::handlers::subscribe(worker, args.index)).start().await?;
-        println!("{:?}", member.run_until_terminated().await?);
+        println!("{:?}", member.run_until_terminated().await);
         return Ok(());
     }
     let (journal, other) = (Arc::clone(&worker.journal), Arc::clone(&worker.journal));
@@ -268,6 +268,6 @@ async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
     let other = Subscription::topic(OTHER_TOPIC).handle_async(async move |_| other.handled_other());
     let member = builder.subscription(other).start().await?;
     actix::spawn(reports.journal_skips(member.clone(), journal));
-    println!("{:?}", member.run_until_terminated().await?);
+    println!("{:?}", member.run_until_terminated().await);
     Ok(())
 }

@@ -189,24 +189,20 @@ pub fn create_topic(cluster: &Cluster, partitions: usize) -> Result {
 fn groups_of(mode: Mode) -> &'static [(&'static str, Storage, &'static str)] {
     match mode {
         Mode::Zookeeper => &[
-            ("zookeeper", Storage::ZooKeeper, "auto.offset.reset=smallest"),
+            ("zookeeper", Storage::ZooKeeper, ""),
             ("kafka", Storage::Kafka, "auto.offset.reset=largest"),
             ("dual", Storage::Both, "auto.offset.reset=largest"),
         ],
         Mode::Classic => &[
             ("sticky", Storage::Kafka, "auto.offset.reset=largest"),
-            ("range", Storage::Kafka, "auto.offset.reset=smallest partition.assignment.strategy=range"),
+            ("range", Storage::Kafka, "partition.assignment.strategy=range"),
         ],
         Mode::Consumer => &[
             ("dynamic", Storage::Kafka, "auto.offset.reset=largest group.protocol=consumer"),
-            (
-                "static",
-                Storage::Kafka,
-                "auto.offset.reset=smallest group.protocol=consumer group.instance.id=m#",
-            ),
+            ("static", Storage::Kafka, "group.protocol=consumer group.instance.id=m#"),
         ],
         Mode::Share => &[("jobs", Storage::Kafka, "auto.offset.reset=smallest")],
-        Mode::Moving => &[("moving", Storage::Both, "auto.offset.reset=smallest")],
+        Mode::Moving => &[("moving", Storage::Both, "")],
     }
 }
 

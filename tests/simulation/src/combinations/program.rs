@@ -67,7 +67,6 @@ pub fn config(scene: &Scene) -> ConsumerConfigBuilder {
     let starts_at_end = scene.has(StartAt) && is_transactional && scene.seed % 4 < 2;
 
     let mut config = with_protocol(scene, scene.cluster.config(GROUP))
-        .property("auto.offset.reset", if starts_at_end { "latest" } else { "earliest" })
         .property("fetch.wait.max.ms", "1000")
         .property("auto.commit.interval.ms", "2000")
         .property("troupe.drain.timeout.ms", "5000")
@@ -77,6 +76,11 @@ pub fn config(scene: &Scene) -> ConsumerConfigBuilder {
         .property("enable.auto.offset.store", &(!scene.has(ExplicitAcks)).to_string())
         .property("troupe.pull.max.open.records", &WIDTH.to_string());
 
+    if starts_at_end {
+        config = config.property("auto.offset.reset", "latest");
+    } else if scene.has(NoGroup) {
+        config = config.property("auto.offset.reset", "earliest");
+    }
     if scene.has(Actions) {
         config = config.property("troupe.actions.dead.letter.topic", DEAD_LETTERS);
     }

@@ -27,13 +27,16 @@ impl Handler<Record> for Orders {
     }
 }
 
-fn printing(offset_reset: &'static str, group: Group) -> Simulation {
+fn printing(offset_reset: Option<&'static str>, group: Group) -> Simulation {
     Simulation::new(async move |run| {
         let cluster = run.cluster(group.cluster(3).topic("orders", 4));
         let printed = Store::<Vec<u64>>::default();
 
         let shared = printed.clone();
-        let config = cluster.config("billing").property("auto.offset.reset", offset_reset);
+        let mut config = cluster.config("billing");
+        if let Some(reset) = offset_reset {
+            config = config.property("auto.offset.reset", reset);
+        }
         run.members(2, config, move |builder, process| {
             let printer = shared.through(process);
             let orders = Subscription::topic("orders").streams(4);
@@ -50,30 +53,18 @@ recipe! {
     /// README.md, "Guarantees": a record is committed only after its handler has succeeded.
     an_actor_for_each_stream,
     Recipe {
-        simulation: |group| printing("earliest", group),
+        simulation: |group| printing(None, group),
         usual_group: Group::ZooKeeper,
         groups: |_| true,
     }
 }
 
 mistake! {
-    /// README.md, operations.md and zookeeper-groups.md: by default, a new group starts at the end.
+    /// rdkafka.md: with `auto.offset.reset=latest`, a new group skips the existing records.
     a_new_group_that_starts_at_the_end,
     Mistake {
-        wrong: printing("latest", Group::ZooKeeper),
-        corrected: printing("earliest", Group::ZooKeeper),
-        damage: Damage::Lost,
-        trigger: Trigger::NoFault,
-        line: "v1 seed=502142137 members=1 inputs=3",
-    }
-}
-
-mistake! {
-    /// share-groups.md: set `share.auto.offset.reset=earliest` before the group's first fetch.
-    a_new_share_group_that_starts_at_the_end,
-    Mistake {
-        wrong: printing("latest", Group::Share),
-        corrected: printing("earliest", Group::Share),
+        wrong: printing(Some("latest"), Group::ZooKeeper),
+        corrected: printing(None, Group::ZooKeeper),
         damage: Damage::Lost,
         trigger: Trigger::NoFault,
         line: "v1 seed=502142137 members=1 inputs=3",

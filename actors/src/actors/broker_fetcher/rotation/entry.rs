@@ -119,7 +119,7 @@ impl Entry {
 
     /// Whether the partition has lag: the broker is known to have records that have not been fetched.
     pub(super) fn is_behind(&self) -> bool {
-        self.next < self.assigned.partition.log.high_watermark()
+        self.next < self.assigned.partition.log.readable_end()
     }
 
     /// Whether the last request asks for records that exist and have not come.

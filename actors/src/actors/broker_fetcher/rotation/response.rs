@@ -240,7 +240,7 @@ fn offer_skip(claim: &OwnedPartition, offsets: Range<i64>, why: &str) -> String 
     format!("{why}; {advice}")
 }
 
-/// Records a successful fetch and the log end, which is the last stable offset under `read_committed`.
+/// Records a successful fetch and where the log ends.
 fn note_end(claim: &OwnedPartition, fetched: &FetchedPartition, settings: &FetchSettings) {
     claim.problems.clear_fetch_failure();
 
@@ -249,6 +249,6 @@ fn note_end(claim: &OwnedPartition, fetched: &FetchedPartition, settings: &Fetch
         _ => fetched.high_watermark,
     };
     if end >= 0 {
-        claim.log.set_high_watermark(end);
+        claim.log.set_ends(end, fetched.high_watermark);
     }
 }

@@ -227,7 +227,8 @@ async fn read_committed_ends_at_the_last_stable_offset() {
         let mut answer = response(&[(0, 0, Bytes::new())]);
         answer[0].1.last_stable_offset = Some(400);
         bench.rotation.apply(answer, &settings);
-        assert_eq!(bench.claims[0].log.high_watermark(), end);
+        let log = &bench.claims[0].log;
+        assert_eq!((log.readable_end(), log.high_watermark()), (end, 1_000));
     }
 }
 
@@ -348,7 +349,7 @@ async fn a_session_is_planned_from_what_changed() {
     assert_eq!(changes(&mut rotation, Support::Session), (vec![7], vec![8]));
     claims[1].gate.close();
     claims[2].log.set_leader_epoch(3);
-    claims[3].log.set_high_watermark(1_001);
+    claims[3].log.set_ends(1_001, 1_001);
     tokio::time::advance(LONGEST_REVIEW).await;
     assert_eq!(changes(&mut rotation, Support::Session), (vec![2, 3], vec![1]));
     assert_eq!(changes(&mut rotation, Support::TotalLimit).0.len(), 998, "a new session needs all");

@@ -6,7 +6,7 @@
 //! Leaderless ------------> Resolving -------------> Fetching
 //!     ^  \                     |                        |
 //!     |   `-- has a position --+----------------------->|
-//!     '------- failed, after the backoff <--------------'      Failed: by the policy `none`, until a
+//!     '------- failed, after the backoff <--------------'      Failed: may not be reset, until a
 //!                                                              seek or until its topic is recreated
 //! ```
 //!

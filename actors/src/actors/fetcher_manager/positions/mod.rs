@@ -10,11 +10,11 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::OffsetReset;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::fetch::FetchByIdRequest;
-use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, ListedOffset};
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST, ListedOffset};
 use tokio::time::Instant;
 
 use super::placements::{Doubt, InDoubt};
-use super::reset_rule::{ResetRule, reset_rule};
+use super::reset_rule::{BeyondEnd, ResetRule, reset_rule};
 use super::truncation::{self, EpochEnds, TruncationCheck, epoch_ends, may_be_truncated};
 use super::{BrokerAddress, FetchSettings};
 use crate::base::clock;
@@ -68,7 +68,7 @@ pub(super) enum PositionOutcome {
     InRange,
     /// The reset waits until `on_assigned` or the factory of the partition's actor has answered.
     Postponed,
-    /// The partition needs a new position, which the policy `none` forbids.
+    /// The partition needs a new position, which the policy `none` or [`BeyondEnd`] forbids.
     Forbidden(String),
 }
 
@@ -76,6 +76,7 @@ pub(super) enum PositionOutcome {
 struct PositionQuery {
     in_doubt: InDoubt,
     rule: ResetRule,
+    beyond_end: BeyondEnd,
     /// The number of the topic's incarnation before the query. It changes when the topic is recreated.
     incarnation: u64,
     /// The offset that the group had reached, from which skipped offsets are counted.
@@ -109,6 +110,8 @@ struct Answers {
     log_starts: Listed,
     /// The ends of those logs.
     log_ends: Listed,
+    /// The ends of the logs that may be read from their beginning, for the report of that backlog.
+    backlog_ends: Listed,
     /// The partitions whose leader epoch was still current after `ends`.
     current: BTreeSet<TopicPartition>,
     /// Whether the leader can be fetched from by topic id.
@@ -189,8 +192,18 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> Classified {
         let awaits_last_owner =
             matches!(recalled, Some(Recalled::Read { held_until: Some(end), .. }) if Instant::now() < end);
 
-        let query =
-            PositionQuery { in_doubt, rule, incarnation, reached, was_read, candidate, is_return, time };
+        let beyond_end = BeyondEnd::of(settings, &claim);
+        let query = PositionQuery {
+            in_doubt,
+            rule,
+            beyond_end,
+            incarnation,
+            reached,
+            was_read,
+            candidate,
+            is_return,
+            time,
+        };
         match refusal(&query, old, awaits_last_owner) {
             Some(outcome) => classified.refused.push(Resolution { claim, outcome }),
             None => classified.queries.push(query),
@@ -278,12 +291,15 @@ async fn ask(mut leader: LeaderConnection, queries: &[PositionQuery]) -> Result<
     let times: Vec<_> = queries.iter().filter_map(|query| Some((key(query), query.time?))).collect();
     let ends = leader.list_ends(&times).await?;
 
+    let from_beginning = times.iter().filter(|(_, time)| *time == EARLIEST);
+    let backlog_ends = leader.list(from_beginning.map(|(key, _)| (key.clone(), LATEST)).collect()).await?;
+
     // This comes last: if an epoch is still current, no record before the offsets in `ends` has a later one.
     let resets = queries.iter().filter(|query| query.time.is_some()).map(|query| &query.in_doubt);
     let current = truncation::current_epochs(&mut leader, resets).await?;
 
     let fetches_by_id = leader.connection.version_of::<FetchByIdRequest<'_>>().is_ok();
-    Ok(Answers { epochs, ends, log_starts, log_ends, current, fetches_by_id })
+    Ok(Answers { epochs, ends, log_starts, log_ends, backlog_ends, current, fetches_by_id })
 }
 
 /// Decides the outcome for one claim, and stores its new position, if any.
@@ -341,14 +357,32 @@ fn conclude(query: &PositionQuery, answers: &Answers) -> Result<PositionOutcome,
         }
     }
 
+    if let Some(stopped) = stop_beyond_end(query, answers) {
+        return Ok(stopped);
+    }
+
     choose_position(query, answers, old, candidate)
+}
+
+/// Stops a claim whose offset lies beyond the end of the same log, unless it may be reset.
+fn stop_beyond_end(query: &PositionQuery, answers: &Answers) -> Option<PositionOutcome> {
+    let claim = &query.in_doubt.claim;
+    let candidate = query.candidate.filter(|candidate| !candidate.may_be_recreated && !query.is_return)?;
+    let end = answers.log_ends.get(&claim.topic_partition)?.offset?;
+    if candidate.offset <= end {
+        return None;
+    }
+
+    let why = query.beyond_end.why_stopped(candidate.offset, end)?;
+    claim.problems.set_beyond_end(claim.positions.acked(), end);
+    Some(PositionOutcome::Forbidden(why))
 }
 
 /// The beginning of the log, if the claim has started before the application's stored offset, and only `old`
 /// is deleted.
 ///
-/// The committed offset is 100, the store has 500, and the log begins at 300. `auto.offset.reset` would skip
-/// records from 500 on, which the application has never seen.
+/// The committed offset is 100, the store has 500, and the log begins at 300. `auto.offset.reset=latest`
+/// would skip records from 500 on, which the application has never seen.
 fn start_before_stored_offset(query: &PositionQuery, answers: &Answers, old: i64) -> Option<NewPosition> {
     let claim = &query.in_doubt.claim;
     let stored = claim.start.unused_offset()?;
@@ -360,6 +394,7 @@ fn start_before_stored_offset(query: &PositionQuery, answers: &Answers, old: i64
         why: BEFORE_STORED.to_owned(),
         was_read: true,
         skipped: Some(log_start - old),
+        backlog: None,
         passes_records: false,
         lost: None,
         epoch: NO_EPOCH,
@@ -407,6 +442,9 @@ fn choose_position(
     }
     let skipped = if resume.is_some() { Some(0) } else { skipped(query.reached, begin, offset) };
 
+    let backlog_end = answers.backlog_ends.get(key).and_then(|listed| listed.offset);
+    let backlog = backlog_end.map(|end| (end - offset).max(0));
+
     let epoch = match query.in_doubt.epoch {
         Some(epoch) if answers.current.contains(key) => epoch,
         _ => NO_EPOCH,
@@ -418,6 +456,7 @@ fn choose_position(
         why,
         was_read: query.was_read,
         skipped,
+        backlog,
         passes_records: resume.is_none() && begin.is_none_or(|begin| begin < offset),
         lost: None,
         epoch,
@@ -495,6 +534,7 @@ fn truncated(
         why,
         was_read: true,
         skipped: None,
+        backlog: None,
         passes_records: false,
         lost: Some(old - end),
         epoch,

@@ -51,6 +51,8 @@ pub(in super::super) struct NewPosition {
     pub(super) was_read: bool,
     /// How many offsets are skipped, if that is known, including those that retention deleted unread.
     pub(super) skipped: Option<i64>,
+    /// How many offsets follow the position, if the policy is to start at the beginning.
+    pub(super) backlog: Option<i64>,
     /// The log may still have unread records before the position.
     pub(super) passes_records: bool,
     /// After a truncation, the number of fetched offsets that the log has lost.
@@ -66,7 +68,7 @@ pub(super) async fn persist(
     incarnation: u64,
     position: NewPosition,
 ) -> Result<(), ResolveError> {
-    let NewPosition { old, offset, ref why, was_read, skipped, lost, epoch, .. } = position;
+    let NewPosition { old, offset, ref why, was_read, skipped, backlog, lost, epoch, .. } = position;
     let key = &claim.topic_partition;
 
     // An earlier attempt that got no answer may have been stored. It wins if its target is lower.
@@ -101,6 +103,7 @@ pub(super) async fn persist(
     let stored = (store.0)(reset).await.map_err(failed)?;
     claim.problems.end_skip();
 
+    let may_have_lost_offset = claim.has_history && !claim.log.has_appeared() && backlog > Some(0);
     match lost {
         // A chunk was in transit or another client committed, so the truncation check must be repeated.
         Some(_) if stored > offset => {
@@ -116,8 +119,17 @@ pub(super) async fn persist(
         }
         // This was logged above.
         None if skips => {}
-        None if was_read => tracing::warn!(partition = %key, old, new, skipped, why, "position reset"),
-        None => tracing::info!(partition = %key, new, skipped, why, "position reset"),
+        None if was_read => {
+            tracing::warn!(partition = %key, old, new, skipped, backlog, why, "position reset");
+        }
+        None if may_have_lost_offset => tracing::warn!(
+            partition = %key,
+            new,
+            backlog,
+            why,
+            "the group has read before, but has no offset here; if its offset has expired, records repeat"
+        ),
+        None => tracing::info!(partition = %key, new, skipped, backlog, why, "position reset"),
     }
 
     Ok(())

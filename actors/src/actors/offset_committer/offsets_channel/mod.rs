@@ -150,7 +150,7 @@ impl OffsetsChannel {
         (accepted.session == session).then_some(accepted.sent)
     }
 
-    /// Whether a read has shown that the group's offsets do not expire while it has members (KIP-211).
+    /// Whether a read has shown that the group's offsets age only while it has no members (KIP-211).
     pub(super) fn keeps_offsets(&self) -> bool {
         self.keeps_offsets.load(Relaxed)
     }

@@ -47,8 +47,7 @@ pub(super) struct Task {
     pub(super) member: Option<GroupMember>,
     pub(super) identities: Identities,
     pub(super) last_accepted: Arc<Mutex<Option<AcceptedCommit>>>,
-    /// Whether a read has shown that the offsets do not expire while the group has members. The handles share
-    /// this.
+    /// Whether a read has shown that the offsets need no refresh. The handles share this.
     keeps_offsets: Arc<AtomicBool>,
     /// Whether commits carry a stamp: not those of a bridge, and none after the broker has refused one as too
     /// large.
@@ -182,8 +181,9 @@ impl Task {
             && let Ok(version) = connection.version_of::<StableOffsetFetchRequest>()
         {
             // A bridge may be outside the broker group, which then may have no members.
-            let is_broker_coordinated = self.member.as_ref().is_some_and(|member| !member.bridge);
-            self.keeps_offsets.store(is_broker_coordinated && version >= KEEPS_OFFSETS_VERSION, Relaxed);
+            let is_classic_group =
+                self.member.as_ref().is_some_and(|member| !member.bridge && !member.offsets_age_from_commit);
+            self.keeps_offsets.store(is_classic_group && version >= KEEPS_OFFSETS_VERSION, Relaxed);
         }
 
         let mut result_of = self.end_attempt(answered.map(requests::fetched), OffsetAccess::ReadFromKafka);

@@ -64,7 +64,7 @@ impl StreamQueue {
         let now = Instant::now();
 
         let mut delayed = claim.problems.delayed();
-        delayed.note_end(claim.log.high_watermark().max(chunk.next_offset), delay, now);
+        delayed.note_end(claim.log.readable_end().max(chunk.next_offset), delay, now);
 
         let from = delayed.due_until().max(chunk.fetch_offset);
         let latest_due_timestamp = clock::millis(clock::now()) - delay.as_millis() as i64;
@@ -119,7 +119,7 @@ async fn watch_log_until(until: Instant, claim: Arc<OwnedPartition>, fetched: i6
 
     while Instant::now() + interval < until {
         sleep(interval).await;
-        claim.problems.delayed().note_end(claim.log.high_watermark().max(fetched), delay, Instant::now());
+        claim.problems.delayed().note_end(claim.log.readable_end().max(fetched), delay, Instant::now());
     }
     sleep_until(until).await;
 }

@@ -194,7 +194,7 @@ impl StreamQueue {
 }
 
 fn may_have_lag(claim: &OwnedPartition) -> bool {
-    let end = claim.log.high_watermark();
+    let end = claim.log.readable_end();
     claim.problems.fetch_failure().is_none() && (end == NO_OFFSET || end > claim.positions.fetched())
 }
 

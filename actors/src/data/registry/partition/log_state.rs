@@ -44,25 +44,46 @@ impl ReadEpoch {
 }
 
 struct LogEnd {
-    offset: i64,
-    /// When `offset` was current; the time of the claim until a broker reports one.
+    /// Where the records end that the member may read.
+    readable: i64,
+    /// Boxed, because few logs have one.
+    hold: Option<Box<Hold>>,
+    /// When the offsets were current; the time of the claim until a broker reports them.
     as_of: Instant,
     last_fetch: Option<Instant>,
 }
 
+/// An open transaction that keeps the readable end below the high watermark.
+struct Hold {
+    high_watermark: i64,
+    /// Since when the readable end has had its offset.
+    since: Instant,
+}
+
 impl LogEnd {
-    fn fetched(offset: i64) -> Self {
-        let now = Instant::now();
-        Self { offset, as_of: now, last_fetch: Some(now) }
+    fn unknown() -> Self {
+        Self { readable: NO_OFFSET, hold: None, as_of: Instant::now(), last_fetch: None }
+    }
+
+    fn high_watermark(&self) -> i64 {
+        self.hold.as_ref().map_or(self.readable, |hold| hold.high_watermark)
+    }
+
+    fn set(&mut self, readable: i64, high_watermark: i64, as_of: Instant) {
+        let earlier_hold = self.hold.as_ref().filter(|_| readable == self.readable);
+        let since = earlier_hold.map_or(as_of, |hold| hold.since);
+
+        self.hold = (readable < high_watermark).then(|| Box::new(Hold { high_watermark, since }));
+        self.readable = readable;
+        self.as_of = as_of;
     }
 }
 
 impl LogState {
     pub(super) fn new(appeared: bool, read_epoch: ReadEpoch) -> Self {
-        let end = LogEnd { offset: NO_OFFSET, as_of: Instant::now(), last_fetch: None };
         Self {
             topic_id: Mutex::default(),
-            end: Mutex::new(end),
+            end: Mutex::new(LogEnd::unknown()),
             leader_epoch: NO_EPOCH.into(),
             last_epoch: NO_EPOCH.into(),
             appeared: appeared.into(),
@@ -135,32 +156,58 @@ impl LogState {
         self.last_epoch.store(epoch, Release);
     }
 
-    /// The end offset that a broker last reported, or [`NO_OFFSET`]. Under `read_committed` this is the last
-    /// stable offset.
+    /// The high watermark that a broker last reported, or [`NO_OFFSET`]. The lag counts up to it.
     pub fn high_watermark(&self) -> i64 {
-        lock(&self.end).offset
+        lock(&self.end).high_watermark()
     }
 
-    /// Records the end offset from a fetch response.
-    pub(crate) fn set_high_watermark(&self, offset: i64) {
-        *lock(&self.end) = LogEnd::fetched(offset);
+    /// Where the records end that the member may read, or [`NO_OFFSET`]. Under `read_committed` this is the
+    /// last stable offset, and otherwise the high watermark.
+    pub(crate) fn readable_end(&self) -> i64 {
+        lock(&self.end).readable
+    }
+
+    /// For how long an open transaction has kept the readable end at `position`, if it has.
+    pub(crate) fn held_at(&self, position: i64) -> Option<Duration> {
+        let end = lock(&self.end);
+        end.hold.as_ref().filter(|_| position >= end.readable).map(|hold| hold.since.elapsed())
+    }
+
+    /// Records the end offsets from a fetch response.
+    pub(crate) fn set_ends(&self, readable: i64, high_watermark: i64) {
+        let now = Instant::now();
+
+        let mut end = lock(&self.end);
+        end.set(readable, high_watermark, now);
+        end.last_fetch = Some(now);
     }
 
     /// Records that the end offset is unchanged: an incremental fetch response omitted the partition.
     pub(crate) fn confirm_high_watermark(&self, now: Instant) {
         let mut end = lock(&self.end);
-        if end.offset != NO_OFFSET {
+        if end.readable != NO_OFFSET {
             end.as_of = now;
             end.last_fetch = Some(now);
         }
     }
 
-    /// Records the end offset from a ListOffsets request sent at `sent`, unless a newer one is known.
-    pub(crate) fn refresh_high_watermark(&self, offset: i64, sent: Instant) {
+    /// Records the readable end from a ListOffsets request sent at `sent`, unless a newer one is known.
+    pub(crate) fn refresh_readable_end(&self, readable: i64, sent: Instant) {
         let mut end = lock(&self.end);
+
         if end.as_of < sent {
-            end.offset = offset;
-            end.as_of = sent;
+            let high_watermark = end.hold.as_ref().map_or(readable, |hold| hold.high_watermark);
+            end.set(readable, high_watermark, sent);
+        }
+    }
+
+    /// Completes the refresh that began at `sent`, unless newer offsets are known.
+    pub(crate) fn refresh_high_watermark(&self, high_watermark: i64, sent: Instant) {
+        let mut end = lock(&self.end);
+
+        if end.as_of == sent {
+            let readable = end.readable;
+            end.set(readable, high_watermark, sent);
         }
     }
 
@@ -171,7 +218,7 @@ impl LogState {
 
     /// Notes the timestamps of the records that were fetched at `from`. They are meant to wait for `delay`.
     pub(crate) fn note_times(&self, records: &[u8], from: i64, acked: i64, delay: Duration) {
-        let end = self.high_watermark();
+        let end = self.readable_end();
 
         // The precision follows a record's lateness. By its age, a record that is punctual after a day could
         // seem 29 minutes late.
@@ -181,7 +228,7 @@ impl LogState {
 
     /// The age of the record at `acked`, or zero at the end of the log; `None` if that is unknown.
     pub(crate) fn time_lag(&self, acked: i64) -> Option<Duration> {
-        let end = self.high_watermark();
+        let end = self.readable_end();
         if end == NO_OFFSET || acked == NO_OFFSET {
             return None;
         }

@@ -32,6 +32,8 @@ struct Details {
     fetch_failure: Mutex<Option<FetchFailure>>,
     /// The offset of the last batch that was too large to be fetched.
     oversized_batch: Mutex<Option<i64>>,
+    /// The position at which the claim was stopped, and the end of its log, which lay before that.
+    beyond_end: Mutex<Option<BeyondEnd>>,
     /// The offset up to which the attempts of an unfinished reset have counted skipped records.
     skip_counted_to: Mutex<Option<i64>>,
     /// The failed records, by offset. A success need not remove its entry, so those before the acknowledged
@@ -41,6 +43,12 @@ struct Details {
     delayed: Mutex<Delayed>,
     /// The records whose decoder is not ready, by offset.
     decoder_waits: Mutex<BTreeMap<i64, WaitingRecord>>,
+}
+
+#[derive(Clone, Copy)]
+struct BeyondEnd {
+    position: i64,
+    end: i64,
 }
 
 /// Fetches that have failed in a row.
@@ -216,6 +224,16 @@ impl Problems {
     pub(crate) fn lasting_fetch_failure(&self) -> Option<String> {
         let why = self.fetch_failure()?.why;
         self.is_fetch_failure_lasting.load(Relaxed).then_some(why)
+    }
+
+    pub(crate) fn set_beyond_end(&self, position: i64, end: i64) {
+        *lock(&self.details().beyond_end) = Some(BeyondEnd { position, end });
+    }
+
+    /// Where the log ended, if the claim is stopped because `position` lies beyond that.
+    pub(crate) fn end_before(&self, position: i64) -> Option<i64> {
+        let stop = (*lock(&self.details.get()?.beyond_end))?;
+        (stop.position == position && self.lasting_fetch_failure().is_some()).then_some(stop.end)
     }
 
     pub(crate) fn set_oversized_batch(&self, offset: i64) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::config::{ConsumerConfig, IsolationLevel};
+use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 
 use crate::clients::brokers::ClusterClient;
@@ -23,7 +23,6 @@ pub(crate) struct Brokers {
 impl Brokers {
     pub(crate) fn new(config: &ConsumerConfig, client: ClusterClient) -> Self {
         let admin = KafkaAdmin::with(client).with_timeout(REQUEST_TIMEOUT).asking_once().of_groups_in_kafka();
-        let admin = admin.with_read_committed(config.isolation_level == IsolationLevel::ReadCommitted);
         Self { group: config.group_id.clone(), admin }
     }
 

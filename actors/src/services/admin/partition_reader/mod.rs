@@ -43,6 +43,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
+use kafka_troupe_proto::config::IsolationLevel;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::time::Instant;
 
@@ -117,8 +118,8 @@ pub struct PartitionReader {
 
 impl KafkaAdmin {
     /// Reads all partitions of a topic, from their start to their current
-    /// [high watermarks](ReadUntil::HighWatermark), with the client's `isolation.level`. To look up the keys
-    /// of a compacted topic, use a [`Table`](crate::Table).
+    /// [high watermarks](ReadUntil::HighWatermark), with the client's `isolation.level`, which is
+    /// `read_committed` by default. To look up the keys of a compacted topic, use a [`Table`](crate::Table).
     ///
     /// # Errors
     /// [`AdminError::Refused`] if the topic does not exist or is denied; [`AdminError::TimedOut`] if no
@@ -133,7 +134,10 @@ impl KafkaAdmin {
         let partitions =
             known.partitions.iter().map(|number| (TopicPartition::new(topic, *number), StartAt::Earliest));
         let backoff = self.client.options.backoff;
-        let options = PartitionReadOptions { until: ReadUntil::HighWatermark, backoff, ..Default::default() };
+        let mut options =
+            PartitionReadOptions { until: ReadUntil::HighWatermark, backoff, ..Default::default() };
+        options.read.read_committed = self.isolation != Some(IsolationLevel::ReadUncommitted);
+
         Ok(self.read_partitions(partitions, options).await)
     }
 
@@ -148,7 +152,7 @@ impl KafkaAdmin {
         mut options: PartitionReadOptions,
     ) -> PartitionReader {
         let read = &mut options.read;
-        if self.read_committed && !read.read_committed {
+        if self.is_read_committed() && !read.read_committed {
             read.read_committed = true;
             if options.until == ReadUntil::LogEnd {
                 options.until = ReadUntil::HighWatermark;

@@ -394,11 +394,11 @@ impl Goal {
             return Some(self.with_time_for_operator(claim, wait));
         }
 
-        // Under `read_committed`, the claim's high watermark is the last stable offset. If that lies before
+        // Under `read_committed`, the claim's readable end is the last stable offset. If that lies before
         // the goal, an open transaction begins there.
         let is_at_stable_end = self.member.config.isolation_level == IsolationLevel::ReadCommitted
             && is_confirmed
-            && position == claim.log.high_watermark();
+            && position == claim.log.readable_end();
 
         let wait = match claim.problems.fetch_failure() {
             Some(failure) => Wait::Other(format!("{partition} cannot be fetched: {}", failure.why)),

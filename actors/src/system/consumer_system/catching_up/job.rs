@@ -143,6 +143,9 @@ impl Job {
         member.require_positions()?;
 
         let members = member.with_added().await;
+        if !members.iter().all(|member| member.has_start) {
+            return Err(CatchUpError::NoStart);
+        }
         if self.commit.is_none() && !members.iter().all(commits_by_itself) {
             return Err(CatchUpError::ManualCommits);
         }
@@ -165,7 +168,7 @@ impl Job {
         // A signal ends the member, and thereby the job. The runtime of the testkit has no signals.
         let signals = async {
             if member.ports.threads.are_own()
-                && let Err(error) = member.run_until_terminated().await
+                && let Err(error) = member.shut_down_on_signal().await
                 && member.start_error().is_none()
             {
                 tracing::warn!(%error, "a signal will end the job without a commit");
@@ -270,6 +273,8 @@ impl<'a> MemberJob<'a> {
             waits_for: Some("the brokers have not responded yet".to_owned()),
             transaction: Arc::default(),
         };
+
+        member.life.mark_as_job();
 
         let transaction = Arc::clone(&part.transaction);
         member.add_to_status(move |status| {

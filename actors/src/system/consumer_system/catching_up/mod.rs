@@ -83,6 +83,12 @@ pub enum CatchUpError {
          member.job().commit_with(..), which calls your own commit"
     )]
     ManualCommits,
+    /// A job cannot run, because it has no group and no start was chosen. The member keeps running.
+    #[error(
+        "a job without a group would start at the end and handle nothing; set auto.offset.reset=earliest, or \
+         call Builder::start_offsets"
+    )]
+    NoStart,
     /// The member belongs to a share group, and has no position that could reach the end of a log.
     #[error(
         "a member of a share group has no position to catch up with; watch the lag in Status::share instead"

@@ -375,7 +375,7 @@ impl<A> Ask<A> {
             changed.as_mut().enable();
 
             if log_end == NO_OFFSET && !self.asks_leader {
-                log_end = claim.log.high_watermark();
+                log_end = claim.log.readable_end();
             }
 
             let why = match self.readiness(&claim, log_end)? {

@@ -49,6 +49,8 @@ pub struct ConsumerHandle {
     /// The subscriptions without a handler, whose records the application pulls.
     pub(crate) pulled: Arc<[Subscribed]>,
     pub(crate) fed_topics: Arc<FedTopics>,
+    /// Unset if the member starts at the end only because it has no group.
+    pub(crate) has_start: bool,
     pub(crate) life: Arc<Life>,
     pub(crate) config: Arc<ConsumerConfig>,
     pub(crate) ports: Ports,

@@ -91,6 +91,7 @@ impl ConsumerSystem {
     /// Shuts down this member and its added members at the same time, and then stops this actor.
     fn leave(&mut self, Shutdown { within, why }: Shutdown) -> ResponseActFuture<Self, ()> {
         tracing::info!(why, ?within, "leaving the group");
+        self.monitor.begin_shutdown(&self.parts, self.stop_guard.life());
 
         // keep the added members: their draining handlers may still commit through this member's handle
         let added = self.added_members.clone();
@@ -101,6 +102,8 @@ impl ConsumerSystem {
         let all = async move { tokio::join!(own, others) };
 
         Box::pin(all.into_actor(self).map(|((), others), this, ctx| {
+            this.monitor.end_shutdown(&this.parts);
+
             let life = this.stop_guard.life();
             for outcome in others {
                 for what in outcome.cut_off {

@@ -21,10 +21,6 @@ impl ConsumerHandle {
     /// the end of `main`. From then on, these signals no longer kill the process. A second signal, at least
     /// 1 s after the first, limits the rest of the shutdown to 1 s and is reported in the outcome.
     ///
-    /// The result is `Ok` even if the group has fenced the member. Call
-    /// [`into_result`](ShutdownOutcome::into_result), so that the process then exits with an error, and its
-    /// supervisor restarts it.
-    ///
     /// On Windows, the signals are Ctrl-C, Ctrl-Break, a closed console and a system shutdown, and they are
     /// handled only until this method returns. After the last two, Windows ends the process within about 5 s.
     ///
@@ -32,20 +28,30 @@ impl ConsumerHandle {
     /// use kafka_troupe::Builder;
     /// async fn run(builder: Builder) -> Result<(), Box<dyn std::error::Error>> {
     ///     let member = builder.spawn().await?;
-    ///     member.run_until_terminated().await?.into_result()?;
+    ///     member.run_until_terminated().await?;
     ///     Ok(())
     /// }
     /// ```
     ///
     /// # Errors
-    /// Returns an error if the signal handlers cannot be installed. The member then keeps running. If a
+    /// Fails if the member has ended by itself, for example because another has taken its
+    /// `group.instance.id`, or if the shutdown was not [complete](ShutdownOutcome::is_complete). Pass the
+    /// error out of `main`, so that the process exits with 1 and its supervisor restarts it. The error wraps
+    /// a [`ShutdownError`](crate::system::consumer_system::ShutdownError) with the outcome, which
+    /// [`downcast`](io::Error::downcast) returns.
+    ///
+    /// Also fails if the signal handlers cannot be installed. The member then keeps running. If a
     /// [spawned](crate::system::consumer_system::Builder::spawn) member fails to join, the error wraps its
     /// [`StartError`](crate::system::consumer_system::StartError).
     pub async fn run_until_terminated(&self) -> io::Result<ShutdownOutcome> {
-        with_runtime(self.shut_down_on_signal()).await
+        let outcome = with_runtime(self.shut_down_on_signal()).await?;
+
+        outcome.clone().into_result().map_err(io::Error::other)?;
+        Ok(outcome)
     }
 
-    async fn shut_down_on_signal(&self) -> io::Result<ShutdownOutcome> {
+    /// Like [`run_until_terminated`](Self::run_until_terminated), but returns any outcome as `Ok`.
+    pub(crate) async fn shut_down_on_signal(&self) -> io::Result<ShutdownOutcome> {
         let mut signals = Signals::termination()?;
 
         let ended = async {

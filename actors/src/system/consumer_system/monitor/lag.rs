@@ -2,8 +2,7 @@
 //! halted.
 //!
 //! A fetch response carries the end offset, so a partition that is being fetched costs no request here. For
-//! the others each leader gets one ListOffsets request about every [`REFRESH_AFTER`], and a silent broker
-//! delays no other.
+//! the others each leader is asked about every [`REFRESH_AFTER`], and a silent broker delays no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +16,7 @@ use tokio::time::Instant;
 
 use super::Ctx;
 use crate::clients::broker_connection::ConnectionError;
+use crate::clients::brokers::log_ends::Listed;
 use crate::clients::brokers::{BrokerAddress, ClusterClient, LEADER_LIFETIME, LeaderConnection};
 use crate::data::registry::OwnedPartition;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
@@ -36,7 +36,7 @@ const LEADERS_MAX_AGE: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct RequestKey {
     broker_id: i32,
-    /// Whether the request asks for last stable offsets instead of high watermarks.
+    /// Whether the request asks for last stable offsets as well as high watermarks.
     read_committed: bool,
 }
 
@@ -160,17 +160,30 @@ async fn refresh(
     claims: &[Arc<OwnedPartition>],
 ) -> Result<(), ConnectionError> {
     let sent = Instant::now();
-    let wanted = claims.iter().map(|claim| (claim.topic_partition.clone(), LATEST)).collect();
-    let listed = leader.list(wanted).await?;
+    let wanted = Vec::from_iter(claims.iter().map(|claim| (claim.topic_partition.clone(), LATEST)));
 
+    let readable_ends = leader.list(wanted.clone()).await?;
     for claim in claims {
-        let listed = listed.get(&claim.topic_partition).filter(|listed| listed.error.is_ok());
-        if let Some(end) = listed.and_then(|listed| listed.offset) {
-            claim.log.refresh_high_watermark(end, sent);
+        if let Some(end) = offset_of(claim, &readable_ends) {
+            claim.log.refresh_readable_end(end, sent);
             // a record that is not fetched ages from now, even if nobody reads the status
             claim.log.time_lag(claim.positions.acked());
         }
     }
 
+    // a quota can delay this second request, so the first response is applied already
+    if leader.read_committed {
+        let high_watermarks = leader.list_uncommitted(wanted).await?;
+        for claim in claims {
+            if let Some(high_watermark) = offset_of(claim, &high_watermarks) {
+                claim.log.refresh_high_watermark(high_watermark, sent);
+            }
+        }
+    }
+
     Ok(())
+}
+
+fn offset_of(claim: &OwnedPartition, listed: &Listed) -> Option<i64> {
+    listed.get(&claim.topic_partition).filter(|listed| listed.error.is_ok())?.offset
 }

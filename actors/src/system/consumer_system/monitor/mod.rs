@@ -7,6 +7,8 @@
 //! | [`settling`] | A partition that has work and finishes none, whatever the reason |
 //! | [`named_topics`] | Missing topics, and co-partitioned topics that are separated |
 //! | [`given_up`] | A high rate of skipped and dead-lettered records, which it only logs |
+//! | [`open_transactions`] | A partition that waits for another producer's transaction |
+//! | [`uncommitted`] | A member that never commits |
 //!
 //! [`lag`] keeps the end offsets fresh, on which these checks rely. All of them run on timers of the
 //! `ConsumerSystem`, and read the registry, so they also work while a handler blocks its thread.
@@ -14,11 +16,14 @@
 mod given_up;
 mod lag;
 mod named_topics;
+pub(super) mod open_transactions;
 mod settling;
 mod stalls;
 mod stuck;
+mod uncommitted;
 
 use std::ops::Range;
+use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
@@ -26,6 +31,7 @@ use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::health::Fault;
 use kafka_troupe_proto::schemas::status::v1::OwnedPartition;
 
+use super::life::Life;
 use super::{ConsumerSystem, Parts, Status};
 use crate::clients::brokers::ClusterClient;
 use lag::LagRefresh;
@@ -33,6 +39,7 @@ use named_topics::NamedTopics;
 use settling::{Settling, Unsettled};
 use stalls::Stalls;
 use stuck::StuckHandlers;
+use uncommitted::Uncommitted;
 
 /// The context of the actor that owns the [`Monitor`].
 type Ctx = Context<ConsumerSystem>;
@@ -44,6 +51,7 @@ pub(super) struct Monitor {
     settling: Settling,
     topics: NamedTopics,
     lag: LagRefresh,
+    uncommitted: Uncommitted,
 }
 
 impl Monitor {
@@ -54,6 +62,7 @@ impl Monitor {
             settling: Settling::default(),
             topics: NamedTopics::default(),
             lag: LagRefresh::new(parts),
+            uncommitted: Uncommitted::default(),
         }
     }
 
@@ -65,7 +74,19 @@ impl Monitor {
         NamedTopics::watch_subscribed(parts, ctx);
         NamedTopics::watch_co_partitioned(parts, ctx);
         given_up::watch(ctx);
+        open_transactions::watch(ctx);
+        Uncommitted::watch(parts, ctx);
         LagRefresh::watch(ctx);
+    }
+
+    /// Makes a last check while the member still has its partitions.
+    pub(super) fn begin_shutdown(&mut self, parts: &Parts, life: &Life) {
+        self.uncommitted.update(parts, life);
+    }
+
+    /// Logs what the next start will repeat.
+    pub(super) fn end_shutdown(&self, parts: &Parts) {
+        self.uncommitted.log_at_end(parts);
     }
 
     /// Starts the checks that ask the brokers, which the member knows once it has joined.
@@ -97,6 +118,7 @@ impl Monitor {
             missing_topics: self.topics.missing(),
             stuck: self.stuck.faults(taken_ms),
             unsettled: self.settling.describe(parts, taken_ms),
+            never_committed: self.uncommitted.overdue(),
         }
     }
 
@@ -118,6 +140,7 @@ pub(super) struct Findings {
     missing_topics: Vec<String>,
     stuck: Vec<Fault>,
     unsettled: Unsettled,
+    never_committed: Option<Duration>,
 }
 
 impl Findings {
@@ -127,6 +150,7 @@ impl Findings {
         status.faults.extend(fault_of_group.or(self.of_topics));
         status.missing_topics = self.missing_topics;
         status.faults.extend(self.stuck);
+        status.never_committed = self.never_committed;
 
         self.unsettled.add_to(status);
     }

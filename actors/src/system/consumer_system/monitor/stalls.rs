@@ -71,7 +71,7 @@ fn stall_limit(parts: &Parts) -> Duration {
 /// The position of a partition that has records to fetch and nothing left to handle.
 fn waits_at(claim: &OwnedPartition) -> Option<i64> {
     let position = claim.positions.fetched();
-    if !(0..claim.log.high_watermark()).contains(&position) || claim.is_restoring() {
+    if !(0..claim.log.readable_end()).contains(&position) || claim.is_restoring() {
         return None;
     }
 
@@ -82,7 +82,7 @@ fn waits_at(claim: &OwnedPartition) -> Option<i64> {
 impl FetchWait {
     fn of(claim: Arc<OwnedPartition>) -> Option<Self> {
         let position = waits_at(&claim)?;
-        let end = claim.log.high_watermark();
+        let end = claim.log.readable_end();
         let began = Instant::now();
         let since = clock::now();
         let moves = claim.queue.moves();
@@ -113,7 +113,7 @@ impl FetchWait {
     /// outage.
     fn is_outdated(&self) -> bool {
         let log = &self.claim.log;
-        log.high_watermark() < self.end || self.outage_at.is_some_and(|at| log.last_fetch() >= Some(at))
+        log.readable_end() < self.end || self.outage_at.is_some_and(|at| log.last_fetch() >= Some(at))
     }
 
     /// Whether a fetch of the partition has completed within the last `limit`.
@@ -124,7 +124,7 @@ impl FetchWait {
     /// Whether the cleaner explains the wait: fetches complete, the end has not moved, and the topic is
     /// compacted.
     fn is_compacted_tail(&self, limit: Duration) -> bool {
-        self.is_fetched(limit) && self.claim.log.high_watermark() == self.end && self.is_compacted
+        self.is_fetched(limit) && self.claim.log.readable_end() == self.end && self.is_compacted
     }
 
     /// Why the wait is a stall, if it is one.

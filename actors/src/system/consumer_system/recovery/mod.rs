@@ -418,8 +418,12 @@ impl<'a> Recovery<'a> {
 pub(super) fn refuse_seek_behind_state(claim: &OwnedPartition, offset: i64) -> Result<(), SeekError> {
     let position = claim.positions.acked();
 
-    if claim.has_state() && offset < position {
-        return Err(SeekError::BehindState { partition: claim.topic_partition.clone(), position });
+    // The state has the writes of records up to 100, but the log was restored and ends at 60. The records
+    // that follow are new.
+    let first_new = claim.problems.end_before(position).unwrap_or(position);
+
+    if claim.has_state() && offset < first_new {
+        return Err(SeekError::BehindState { partition: claim.topic_partition.clone(), position: first_new });
     }
     Ok(())
 }

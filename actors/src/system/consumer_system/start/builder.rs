@@ -50,8 +50,8 @@ use crate::system::consumer_system::sharing;
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle};
 use crate::system::stream_runtime::StreamRuntime;
 use crate::system::subscription::fed_topics::FedTopics;
-use crate::system::subscription::retry_topics;
 use crate::system::subscription::subscribed::{self, Subscribed};
+use crate::system::subscription::{retry_topics, written_topics};
 
 /// Why a member or a producer could not start. A failed start leaves nothing running.
 #[derive(Debug, thiserror::Error)]
@@ -403,6 +403,8 @@ impl Builder {
         }
 
         let fed_topics = Arc::new(self.prepare_subscriptions().map_err(StartError::Subscription)?);
+        let written_topics =
+            written_topics::prepare(&self.subscribed, &self.config).map_err(StartError::Subscription)?;
         if !self.ports.threads.are_own() && !System::is_registered() {
             return Err(StartError::OutsideTestkit);
         }
@@ -438,6 +440,7 @@ impl Builder {
         let StreamLayout { streams, handlers, stream_arbiters } = layout;
 
         let commit_after = self.commit_trigger().map(Arc::new);
+        let has_start = self.has_chosen_start();
         let lease = Arc::new(Lease::new());
         let config = Arc::new(self.config);
         let registry = Arc::new(TopicRegistry::default());
@@ -454,6 +457,7 @@ impl Builder {
             consumer_id: consumer_id.clone(),
             config: Arc::clone(&config),
             subscription: subscribed::registered(&self.subscribed),
+            written_topics,
             co_partitioned: self.co_partitioned,
             fed_topics: Arc::clone(&fed_topics),
             selection: Arc::new(self.selection),
@@ -523,6 +527,7 @@ impl Builder {
             streams,
             pulled,
             fed_topics,
+            has_start,
             life,
             config,
             ports: self.ports,
@@ -588,6 +593,17 @@ impl Builder {
         let arbiters = self.ports.threads.start(life)?;
 
         Ok((layout, arbiters))
+    }
+
+    /// Whether the group's offsets or the application say where partitions start.
+    fn has_chosen_start(&self) -> bool {
+        let mut handlers = self.subscribed.iter().filter_map(|subscribed| subscribed.handler.as_ref());
+
+        self.config.has_group()
+            || self.config.chosen_offset_reset().is_some()
+            || !self.selection.offsets.is_empty()
+            || self.listener.is_some()
+            || handlers.any(|handler| handler.handling().mode.is_per_partition())
     }
 
     fn check_listener(&self) -> Result<(), String> {

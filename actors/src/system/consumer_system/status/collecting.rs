@@ -36,7 +36,7 @@ use crate::base::sync::lock;
 use crate::services::dead_letters;
 use crate::services::topic_metadata;
 use crate::services::topic_metadata::TopicMetadataStatus;
-use crate::system::consumer_system::monitor::Monitor;
+use crate::system::consumer_system::monitor::{Monitor, open_transactions};
 use crate::system::consumer_system::{ConsumerSystem, GetStatus, GroupMembership, Parts, Status, children};
 use crate::system::group_view;
 
@@ -182,6 +182,9 @@ fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
         }
         if let Some(left) = claim.due_in() {
             status.delayed.insert(key.clone(), left);
+        }
+        if let Some(waited) = open_transactions::lasting_wait(claim) {
+            status.open_transactions.insert(key.clone(), waited);
         }
     }
 

@@ -95,6 +95,13 @@ pub struct Status {
     /// The owned partitions whose records the application has not pulled for over `troupe.handler.stuck.ms` +
     /// 15 s, with the time since their last progress. These do not affect health.
     pub unpulled: BTreeMap<TopicPartition, Duration>,
+    /// The owned partitions that have waited for 15 s or more behind another producer's open transaction,
+    /// with that time. These do not affect health.
+    pub open_transactions: BTreeMap<TopicPartition, Duration>,
+    /// With `enable.auto.commit=false`, for how long the member has acknowledged records without a single
+    /// commit. `None` for the first five minutes, in a job, and if the application stores its own offsets.
+    /// This does not affect health.
+    pub never_committed: Option<Duration>,
     /// The dead-letter topics that do not exist, and the subscribed topics whose absence makes the member
     /// fail.
     pub missing_topics: Vec<String>,

@@ -106,6 +106,7 @@ impl SecurityBuilder {
         if errors.is_empty() {
             errors.extend(config.check().err());
             errors.extend(self.unmet_lookalikes(&config));
+            errors.extend(self.forgotten_protocol(&config));
         }
         if !errors.is_empty() {
             // The JAAS file is read for brokers and for ZooKeeper, and may fail twice in the same way.
@@ -118,6 +119,25 @@ impl SecurityBuilder {
             unused.map(|key| PropertyNotice::NotActedOn { key, about: why_unused(key, &config) }).collect();
 
         Ok((config, notices))
+    }
+
+    /// Refuses a store or a credential that goes unused only because `security.protocol` is not set. Whoever
+    /// has set it expects encryption or a login.
+    fn forgotten_protocol(&self, config: &SecurityConfig) -> Option<ConfigError> {
+        if self.values.contains_key(PROTOCOL) {
+            return None;
+        }
+
+        let is_unused = |key: &str| {
+            (config.tls.is_none() && keys::is_tls_store(key))
+                || (config.sasl.is_none() && keys::is_sasl_credential(key))
+        };
+        let (key, _) =
+            self.values.iter().find(|(key, value)| is_unused(key) && !value.expose().is_empty())?;
+
+        let why = "it has no effect without security.protocol; set that to SSL, SASL_SSL or SASL_PLAINTEXT, \
+                   or to PLAINTEXT for connections without encryption and login";
+        Some(ConfigError::invalid(key, why))
     }
 
     /// Refuses a key such as `KAFKA_SECURITY_PROTOCOL` if it asks for security that is not on.

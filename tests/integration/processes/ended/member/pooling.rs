@@ -289,6 +289,6 @@ pub async fn arbiter_stopped(told: Told) {
     });
     let member = builder(&told).subscription(subscription).spawn().await.expect("it starts");
 
-    let outcome = member.run_until_terminated().await.expect("signals can be waited for");
-    say(&format!("ended {}", outcome.into_result().expect_err("nobody has asked the member to end")));
+    let error = member.run_until_terminated().await.expect_err("nobody has asked the member to end");
+    say(&format!("ended {error}"));
 }

@@ -5,7 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use actix::prelude::*;
 use actix_web::{App, HttpServer};
 use futures_util::{FutureExt as _, StreamExt as _};
+use kafka_troupe::ShutdownOutcome;
 use kafka_troupe::StreamRuntime;
+use kafka_troupe::error::ShutdownError;
 use kafka_troupe::web::{self, Dashboard};
 
 use super::{Told, pooling, producing, say};
@@ -37,7 +39,7 @@ pub fn end(how: &str, told: &Told) {
         "handler-producer-kept" => under_tokio(told, producing::kept_by_handler),
         "pool-10-members" => under_tokio(told, |told| pooling::members_in_turn(told, 10, None)),
         "pool-10-members-shared" => {
-            under_tokio(told, |told| pooling::members_in_turn(told, 10, Some(StreamRuntime::new())))
+            under_tokio(told, |told| pooling::members_in_turn(told, 10, Some(StreamRuntime::new())));
         }
         "pool-1000-members" => under_tokio(told, |told| pooling::members_in_turn(told, 1_000, None)),
         "blocked-runtimes" => under_tokio(told, pooling::after_blocked_runtimes),
@@ -54,9 +56,20 @@ async fn start_and_wait(told: &Told) {
     told.wait_for_enough().await;
 }
 
+/// The outcome in a result of `run_until_terminated`, which is an error unless the member has ended cleanly.
+pub(super) fn outcome_of(ended: std::io::Result<ShutdownOutcome>) -> ShutdownOutcome {
+    match ended {
+        Ok(outcome) => {
+            assert_eq!(outcome.clone().into_result(), Ok(()));
+            outcome
+        }
+        Err(error) => *error.downcast::<ShutdownError>().expect("signals can be waited for").outcome,
+    }
+}
+
 async fn terminated(told: &Told) {
     let member = told.start("m").await.expect("it starts");
-    let outcome = member.run_until_terminated().await.expect("signals can be waited for");
+    let outcome = outcome_of(member.run_until_terminated().await);
     say(&format!("complete {}", outcome.is_complete()));
     outcome.cut_off.iter().for_each(|what| say(what));
 }
@@ -148,7 +161,7 @@ async fn arbiter(told: &Told) {
     told.wait_for_enough().await;
     System::current().stop();
     // no signal is sent
-    let outcome = member.run_until_terminated().await.expect("signals can be waited for");
+    let outcome = outcome_of(member.run_until_terminated().await);
     say(&format!("complete {}", outcome.is_complete()));
     let again = told.start("again").await.err();
     say(&format!("again {}", again.map(|error| error.to_string()).unwrap_or_default()));

@@ -116,8 +116,10 @@ fn config(scene: &Scene) -> ConsumerConfigBuilder {
         ("auto.commit.interval.ms", "2000"),
         ("troupe.drain.timeout.ms", "5000"),
         ("troupe.actions.dead.letter.topic", DEAD_LETTERS),
-        ("auto.offset.reset", if plan.has(Feature::ResetToLatest) { "latest" } else { "earliest" }),
     ];
+    if plan.has(Feature::ResetToLatest) {
+        properties.push(("auto.offset.reset", "latest"));
+    }
 
     let classic = [("session.timeout.ms", "10000"), ("heartbeat.interval.ms", "2000")];
     match plan.group {

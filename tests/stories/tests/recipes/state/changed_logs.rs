@@ -20,7 +20,7 @@ const FLUSH_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Change {
-    RetentionWithEarliest,
+    Retention,
     RetentionWithLatest,
     RecreationWithTopicId,
     RecreationWithoutTopicId,
@@ -112,8 +112,13 @@ impl Variant for Change {
             });
         }
 
-        let reset = if self == Self::RetentionWithLatest { "latest" } else { "earliest" };
-        scene.members(scene.config().property("auto.offset.reset", reset), move |builder, database| {
+        let config = match self {
+            Self::Retention => scene.config(),
+            Self::RetentionWithLatest => scene.config().property("auto.offset.reset", "latest"),
+            // on the defaults, an offset beyond the end would stop its partition
+            _ => scene.config().property("auto.offset.reset", "earliest"),
+        };
+        scene.members(config, move |builder, database| {
             let load = async move |claim| Counts::load(self, database.clone(), claim).await;
             builder.subscription(Subscription::topic(TOPIC).flush_after(FLUSH_AFTER).handle_partitions(load))
         });
@@ -132,7 +137,7 @@ impl Variant for Change {
 
     fn configure(self, simulation: Simulation) -> Simulation {
         match self {
-            Self::RetentionWithEarliest | Self::RetentionWithLatest => simulation.with(Fault::Retention),
+            Self::Retention | Self::RetentionWithLatest => simulation.with(Fault::Retention),
             Self::TruncationWithStartAt | Self::TruncationWithGroupOffset => {
                 simulation.with(Fault::Truncation)
             }
@@ -142,10 +147,10 @@ impl Variant for Change {
 }
 
 recipe! {
-    /// state.md: if retention has deleted the start offset, `auto.offset.reset=earliest` loses no further record.
+    /// state.md: if retention has deleted the start offset, no further record is lost.
     retention,
     Recipe {
-        simulation: |group| Change::RetentionWithEarliest.simulation(group),
+        simulation: |group| Change::Retention.simulation(group),
         usual_group: Group::Consumer,
         groups: Group::is_broker_group,
     }
@@ -162,11 +167,11 @@ recipe! {
 }
 
 mistake! {
-    /// state.md: set `auto.offset.reset` to `earliest`.
+    /// guarantees.md: `auto.offset.reset` also applies to an offset that retention has deleted.
     retention_with_latest,
     Mistake {
         wrong: Change::RetentionWithLatest.simulation(Group::Cooperative),
-        corrected: Change::RetentionWithEarliest.simulation(Group::Cooperative),
+        corrected: Change::Retention.simulation(Group::Cooperative),
         damage: Damage::Lost,
         trigger: Trigger::Any,
         line: "v1 seed=987164196 members=1 inputs=2,7 retention/at/1875/6617",

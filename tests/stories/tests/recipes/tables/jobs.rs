@@ -179,7 +179,7 @@ recipe! {
 }
 
 mistake! {
-    /// tables.md, "Jobs": set `auto.offset.reset=earliest`, or a job without offsets starts at the end.
+    /// rdkafka.md: with `auto.offset.reset=latest`, a job without offsets skips the existing records.
     starting_at_the_end,
     Mistake {
         wrong: Export::StartingAtTheEnd.simulation(Group::Cooperative),

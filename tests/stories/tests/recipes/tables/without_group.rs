@@ -1,4 +1,4 @@
-//! "Handlers without a group" in tables.md, and `assign` and `isolation.level` in rdkafka.md.
+//! "Handlers without a group" in tables.md, and `assign` in rdkafka.md.
 
 use std::collections::BTreeMap;
 
@@ -70,8 +70,8 @@ impl Variant for Reader {
         scene.run.fault("aborted-order", async move |_| abort_an_order(&cluster));
 
         let mut config = scene.config();
-        if self != Self::ReadingUncommitted {
-            config = config.property("isolation.level", "read_committed");
+        if self == Self::ReadingUncommitted {
+            config = config.property("isolation.level", "read_uncommitted");
         }
         if self == Self::StartingAtTheEnd {
             config = config.property("auto.offset.reset", "latest");
@@ -123,7 +123,7 @@ mistake! {
 }
 
 mistake! {
-    /// rdkafka.md: set `isolation.level`, or handlers get the records of aborted transactions.
+    /// exactly-once.md: with `read_uncommitted`, handlers get the records of aborted transactions.
     reading_uncommitted,
     Mistake {
         wrong: Reader::ReadingUncommitted.simulation(Group::None),

@@ -97,7 +97,7 @@ fn the_tutorial_shows_a_real_failure() {
 
 #[test]
 fn the_last_program_of_the_tutorial_passes_its_tests() {
-    let program = block(TUTORIAL, "StreamRuntime::new()");
+    let program = block(TUTORIAL, "billing(builder, book).spawn()");
     let (_main, below_main) = program.split_once("\n}\n").unwrap();
 
     // Here the simulation is returned instead of checked, and the module of the tests needs no attribute.

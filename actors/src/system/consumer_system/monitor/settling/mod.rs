@@ -164,7 +164,7 @@ fn positions(claim: &OwnedPartition) -> Sample {
     Sample {
         settled: settled(claim),
         acked: claim.positions.acked(),
-        end: claim.log.high_watermark(),
+        end: claim.log.readable_end(),
         ..Sample::default()
     }
 }
