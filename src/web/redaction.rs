@@ -135,8 +135,13 @@ fn redact_snapshots(status: &mut Status, replacements: &Replacements) {
     }
 
     redact_fields(&mut status.snapshot, replacements);
-    if status.snapshot.health.is_some() {
-        status.snapshot.health = Some(status.health().explained_by(&status.snapshot));
+
+    // A status from `Source::from_fn` may lack the faults behind its health, which must keep its state.
+    let of_faults = status.health().explained_by(&status.snapshot);
+    match &mut status.snapshot.health {
+        Some(health) if health.state == of_faults.state => *health = of_faults,
+        Some(_) => redact_lone_snapshot(&mut status.snapshot),
+        None => {}
     }
 }
 
