@@ -74,8 +74,7 @@ declare! {
             "troupe.former.group.ids", "name,name", default "none" => GroupIds::default(),
             check checks::former_group_ids;
             "Earlier names of this group. In its retry topics, the member handles the records that failed \
-             under these names, and skips those of any other group. With durable state, it takes over their \
-             changelog."
+             under these names. With durable state, it takes over their changelog."
         }
         consumer_id: Option<String>, set by String {
             "consumer.id", "name", default "none" => None, check checks::consumer_id;

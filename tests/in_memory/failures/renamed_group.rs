@@ -1,4 +1,4 @@
-//! A group that gets another name while records wait in its retry topic.
+//! The retries of another group, which may be the former name of this one.
 
 use kafka_troupe::ConsumerConfig;
 
@@ -25,30 +25,92 @@ async fn leave_a_retry(cluster: &TestCluster, group: &str) {
     member.shutdown().await;
 }
 
+fn in_each_group(test: impl AsyncFn(&TestCluster)) {
+    in_each([Group::ZooKeeper, Group::Cooperative, Group::Consumer], async |cluster| {
+        cluster.create_topic(RETRIES, 1);
+        test(cluster).await;
+    });
+}
+
+async fn skipped_records(member: &ConsumerHandle) -> u64 {
+    status(member).await.streams.iter().map(|stream| stream.skipped).sum()
+}
+
 #[test]
-fn the_advice_about_a_skipped_retry_lets_a_renamed_group_handle_it() {
-    let cluster = || TestCluster::new().topic(RETRIES, 1);
-    run_on(cluster, async |cluster| {
-        leave_a_retry(cluster, "shipping").await;
+fn a_retry_of_the_former_name_stops_its_partition_until_that_name_is_listed() {
+    in_each_group(async |cluster| {
+        leave_a_retry(cluster, "invoicing").await;
         leave_a_retry(cluster, "billing").await;
 
         let script = Script::default();
-        let unaware = join(cluster, "trial", &[], &script).await;
-        cluster.group("trial").until_handled(RETRIES).await;
-        assert_eq!(script.seen.all(), [""; 0]);
+        let unaware = join(cluster, "invoicing", &[], &script).await;
+        sleep(secs(120)).await;
+        let stop = halted(&unaware).await;
+        assert_eq!((stop.topic.as_str(), stop.offset), (RETRIES, 1));
+        assert_mentions(&faults(&unaware).await, &["\"billing\"", "troupe.former.group.ids", "skip"]);
+        unaware.shutdown().await;
 
-        let streams = status(&unaware).await.streams;
-        let why = streams.into_iter().find_map(|stream| stream.last_skipped).unwrap().why;
-        let advice = why.split(' ').find_map(|word| word.split_once('='));
-        let advice = advice.unwrap_or_else(|| panic!("no property is advised: {why}"));
-        assert_eq!(advice, ("troupe.former.group.ids", "billing"));
+        // the group's own retry, and the order of the other group
+        let mut seen = script.seen.all();
+        seen.sort();
+        assert_eq!(seen, ["billing", "invoicing"]);
 
-        let renamed = join(cluster, "invoicing", &[advice], &script).await;
+        let script = Script::default();
+        let renamed = join(cluster, "invoicing", &[("troupe.former.group.ids", "billing")], &script).await;
         cluster.group("invoicing").until_handled(RETRIES).await;
         assert_eq!(script.seen.all(), ["billing"]);
+        assert_eq!(skipped_records(&renamed).await, 0);
+    });
+}
 
-        let skipped: u64 = status(&renamed).await.streams.iter().map(|stream| stream.skipped).sum();
-        assert_eq!(skipped, 1, "the retry of shipping");
+#[test]
+fn an_operator_skips_a_retry_that_nobody_reads() {
+    in_each_group(async |cluster| {
+        leave_a_retry(cluster, "shipping").await;
+
+        let script = Script::default();
+        let member = join(cluster, "invoicing", &[], &script).await;
+        fault_with(&member, "shipping").await;
+
+        member.skip(RETRIES, 0, 0).await.unwrap();
+        cluster.group("invoicing").until_handled(RETRIES).await;
+        recovers(&member).await;
+        assert_eq!(script.seen.count(), 0);
+    });
+}
+
+#[test]
+fn a_stopped_partition_continues_once_the_other_group_has_members() {
+    in_each_group(async |cluster| {
+        leave_a_retry(cluster, "shipping").await;
+
+        let script = Script::default();
+        let member = join(cluster, "invoicing", &[], &script).await;
+        fault_with(&member, "shipping").await;
+
+        // without a commit, only the member shows that the group reads the retry
+        let _other = join(cluster, "shipping", &[NO_AUTO_COMMIT], &Script::default()).await;
+        cluster.group("invoicing").until_handled(RETRIES).await;
+        recovers(&member).await;
+        assert_eq!((script.seen.count(), skipped_records(&member).await), (0, 1));
+    });
+}
+
+#[test]
+fn only_the_retries_that_an_empty_group_has_committed_are_skipped() {
+    in_each_group(async |cluster| {
+        leave_a_retry(cluster, "shipping").await;
+        let other = join(cluster, "shipping", &[], &Script::default()).await;
+        cluster.group("shipping").until_handled(RETRIES).await;
+        other.shutdown().await;
+        leave_a_retry(cluster, "shipping").await;
+        sleep(secs(120)).await;
+
+        let script = Script::default();
+        let member = join(cluster, "invoicing", &[], &script).await;
+        fault_with(&member, "shipping").await;
+        assert_eq!(halted(&member).await.offset, 1);
+        assert_eq!((script.seen.count(), skipped_records(&member).await), (0, 1));
     });
 }
 

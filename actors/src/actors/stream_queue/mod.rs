@@ -20,8 +20,9 @@
 //! - *Supervision*: reports its own panic through an [`ExitGuard`]. Restarts its handler with a backoff, then
 //!   resumes at the acknowledged position.
 //! - *Talks to*: the `FetcherManager`, to refetch a partition, the registry, to list its partitions, and the
-//!   `OffsetCommitter`, to store a start offset that an actor has chosen. The drivers put dead letters and
-//!   retries into their claim's outbox, from which the `Writer` takes them.
+//!   `OffsetCommitter`, to store a start offset that an actor has chosen. It asks the member about another
+//!   group whose retry it finds ([`ReachOfGroup`]). The drivers put dead letters and retries into their
+//!   claim's outbox, from which the `Writer` takes them.
 //!
 //! # Scheduling
 //! The same rules apply to every way to consume.
@@ -71,6 +72,7 @@ mod turns;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use actix::WeakRecipient;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
@@ -105,6 +107,7 @@ pub(crate) use failure::messages::{
 };
 pub(crate) use handling::Handling;
 pub(crate) use mode::Mode;
+pub(crate) use queue::foreign_retries::ReachOfGroup;
 pub(crate) use queue::partition_actors::Claimed;
 use queue::partition_actors::PartitionActorEntry;
 use queue::queues::Queues;
@@ -178,6 +181,8 @@ pub(crate) struct StreamParts {
     pub(crate) registry: Arc<TopicRegistry>,
     /// The fetcher manager, for refetching partitions.
     pub(crate) fetchers: Slot<FetcherManager>,
+    /// Answers for the groups whose retries the stream finds. Set if the stream reads a retry topic.
+    pub(crate) other_groups: Option<WeakRecipient<ReachOfGroup>>,
     /// Reports a panic to the parent.
     pub(crate) guard: ExitGuard,
 }

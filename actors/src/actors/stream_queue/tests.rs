@@ -21,6 +21,7 @@ fn stream(credit: &Arc<Credit>, handler: Option<HandlerFactory>) -> Addr<StreamQ
         letters: None,
         registry: Arc::default(),
         fetchers: Slot::default(),
+        other_groups: None,
         guard: ExitGuard::new("stream", 1, Sink.start().recipient()),
     };
     StreamQueue::new(parts, StreamReport::default(), Slot::default()).start()

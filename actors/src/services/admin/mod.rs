@@ -40,6 +40,7 @@ pub use kafka_troupe_proto::kafka::metadata::TopicId;
 pub use partition_reader::{
     PartitionReadError, PartitionReadOptions, PartitionReader, ReadProgress, ReadUntil, StartAt,
 };
+pub(crate) use zookeeper::group_paths;
 pub(crate) use zookeeper::seeds::cluster_of;
 pub use zookeeper::{ClusterChange, GroupMove, OffsetNode, ZooKeeperAdmin};
 

@@ -355,6 +355,7 @@ impl ConsumerSystem {
             letters: handler.and_then(|handler| self.parts.dead_letters(handler.handling())),
             registry: Arc::clone(&self.parts.registry),
             fetchers: self.parts.fetchers.clone(),
+            other_groups: reads_retry_topic.then(|| ctx.address().downgrade().recipient()),
             guard,
         };
 

@@ -2,9 +2,9 @@
 //!
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`],
 //!   [`PauseTopic`], [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`,
-//!   `ReadTopicSetting`, `GetOutput`, `LogEnd`, `OffsetAt`, `FindTarget`, `MarkPositions`; events
-//!   `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek` (also the result of
-//!   `on_assigned`), `StreamSeek`, `Added` (a second member, for subscriptions added at runtime).
+//!   `ReadTopicSetting`, `GetOutput`, `LogEnd`, `OffsetAt`, `FindTarget`, `MarkPositions`, `ReachOfGroup`;
+//!   events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek` (also the
+//!   result of `on_assigned`), `StreamSeek`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a meter and a restart budget per child, the added
 //!   members, the `Monitor`, operators' running actions, and a guard that stops the threads when this actor
 //!   is dropped (`life.rs`).

@@ -1,56 +1,176 @@
-//! Keeps the retries of other groups from a handler. Those groups read them from the same topic themselves.
+//! Keeps the retries of other groups from a handler.
+//!
+//! A *foreign retry* is a record of a retry topic that has failed in another group. It is passed over only if
+//! that group reads it itself. After `billing` was renamed to `invoicing`, nobody would handle the retries
+//! of `billing`, so the first of them stops its partition.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use actix::WeakRecipient;
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::kafka::records::first_later;
 use kafka_troupe_proto::letters::group_other_than;
+use tokio::time::sleep;
 
 use crate::actors::stream_queue::delivery::reader::for_each_record;
-use crate::actors::stream_queue::{Failure, FetchedChunk, StreamQueue};
+use crate::actors::stream_queue::failure::policy::PARTITION_STOPPED;
+use crate::actors::stream_queue::{Failure, FetchedChunk, StreamQueue, StreamReport};
+use crate::data::registry::OwnedPartition;
+
+/// The time between two questions about the group at whose retry a partition is stopped.
+const ASK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Asks for the offset below which another group reads a partition itself. That is `i64::MAX` if the group
+/// has members, and otherwise its committed offset. It is 0 if neither is known.
+#[derive(Message)]
+#[rtype(result = "i64")]
+pub(crate) struct ReachOfGroup {
+    pub(crate) group: String,
+    pub(crate) partition: TopicPartition,
+}
+
+/// The foreign retries that one group has in a chunk.
+struct ForeignRetries {
+    claim: Arc<OwnedPartition>,
+    group: String,
+    first: i64,
+    /// The offsets after the first, in ascending order.
+    later: Vec<i64>,
+}
 
 impl StreamQueue {
-    /// Gives up and reports the records of a retry topic's chunk that have failed in another group. The names
-    /// in `troupe.former.group.ids` count as this group.
-    pub(crate) fn exclude_foreign_retries(&self, chunk: &mut FetchedChunk) {
-        let Some(handler) = &self.parts.handler else { return };
+    /// Returns the batches of a retry topic's chunk before its first foreign retry. If there is none, the
+    /// partition waits until that retry may be passed over.
+    pub(crate) fn admit_own_retries(
+        &mut self,
+        mut chunk: FetchedChunk,
+        ctx: &mut Context<Self>,
+    ) -> Option<FetchedChunk> {
         if chunk.is_screened {
-            return;
+            return Some(chunk);
         }
-        chunk.is_screened = true;
+        let Some(member) = self.parts.other_groups.clone() else { return Some(chunk) };
+        let Some(foreign) = self.first_foreign_retries(&chunk) else {
+            chunk.is_screened = true;
+            return Some(chunk);
+        };
 
-        let handling = handler.handling();
+        let any_time = i64::MIN;
+        let batch = first_later(&chunk.records, foreign.first, any_time);
+        if let Some(batch) = batch.filter(|batch| batch.base_offset > chunk.fetch_offset) {
+            let rest = chunk.split_off(batch.position, batch.base_offset);
+            self.queues.put_back(rest);
+            chunk.is_screened = true;
+            return Some(chunk);
+        }
+
+        let passed_over = foreign.pass_over(member, self.report.clone(), self.group().to_owned());
+        self.hold_back(&chunk, passed_over, ctx);
+        None
+    }
+
+    /// Finds the chunk's first foreign retry that is not given up, and the others of the same group. The
+    /// names in `troupe.former.group.ids` count as this group.
+    fn first_foreign_retries(&self, chunk: &FetchedChunk) -> Option<ForeignRetries> {
+        let handling = self.parts.handler.as_ref()?.handling();
         let mut own_names = vec![&*handling.group];
         own_names.extend(handling.former_groups.iter());
 
         let claim = &chunk.partition;
         let options = &self.parts.options;
         let offsets = chunk.fetch_offset.max(claim.positions.acked())..chunk.next_offset;
-        let mut records = 0;
-        let mut last = None;
+        let mut found: Option<ForeignRetries> = None;
         for_each_record(chunk, options, &mut options.decompressor(), offsets, |record| {
             let Some(group) = group_other_than(record.headers(), &own_names) else { return };
+            let offset = record.offset();
+            if claim.omits(offset).is_some() {
+                return;
+            }
 
-            let is_newly_excluded = claim.exclude(record.offset());
-            if is_newly_excluded {
-                records += 1;
-                last = Some((record.offset(), group));
+            match &mut found {
+                Some(retries) if retries.group == group => retries.later.push(offset),
+                Some(_) => {}
+                None => {
+                    let claim = Arc::clone(claim);
+                    found = Some(ForeignRetries { claim, group, first: offset, later: Vec::new() });
+                }
             }
         });
+        found
+    }
+}
 
-        let Some((offset, group)) = last else { return };
+impl ForeignRetries {
+    /// Waits until the group reads the first retry itself, and gives up each one that it reads. Meanwhile the
+    /// partition is reported as stopped.
+    async fn pass_over(self, member: WeakRecipient<ReachOfGroup>, report: StreamReport, own_group: String) {
+        let mut is_logged = false;
+
+        loop {
+            let reach = self.reach(&member).await;
+            if self.first < reach {
+                return self.exclude_below(reach, &report);
+            }
+
+            let stop = self.report_stop();
+            if !is_logged {
+                tracing::error!(failure = %stop, advice = %stop.advice(&own_group), "{PARTITION_STOPPED}");
+                is_logged = true;
+            }
+            sleep(ASK_INTERVAL).await;
+        }
+    }
+
+    async fn reach(&self, member: &WeakRecipient<ReachOfGroup>) -> i64 {
+        let partition = self.claim.topic_partition.clone();
+        let question = ReachOfGroup { group: self.group.clone(), partition };
+
+        // The member's address is not kept, because that would keep the member from ending.
+        let Some(reply) = member.upgrade().map(|member| member.send(question)) else { return 0 };
+        reply.await.unwrap_or(0)
+    }
+
+    fn report_stop(&self) -> Failure {
+        let group = &self.group;
         let why = format!(
-            "the record is a retry of group {group:?}; give each group its own retry topics. If this group \
-             was renamed, set troupe.former.group.ids={group} and reset its offsets in this topic to get the \
-             skipped retries"
+            "the record is a retry of group {group:?}, which shows neither members nor a commit past it. If \
+             that was the name of this group, add it to troupe.former.group.ids; otherwise start that group, \
+             or skip the record"
         );
-        tracing::error!(
+        let stop = Failure { partition: Arc::clone(&self.claim), offset: self.first, why, attempts: 1 };
+
+        self.claim.problems.set_retry(stop.offset, stop.attempts, &stop.why);
+        self.claim.problems.report_stopped(stop.offset);
+        stop.name();
+        stop
+    }
+
+    /// Keeps the retries below `reach`, of which the first is one, from being delivered.
+    fn exclude_below(self, reach: i64, report: &StreamReport) {
+        let Self { claim, group, first, mut later } = self;
+        later.retain(|offset| *offset < reach);
+
+        claim.problems.clear_retry(first);
+        claim.exclude(first);
+        for offset in &later {
+            claim.exclude(*offset);
+        }
+
+        let records = 1 + later.len() as u64;
+        let last = later.last().copied().unwrap_or(first);
+        let why = format!(
+            "the record is a retry of group {group:?}, which reads it itself; give each group its own retry \
+             topics"
+        );
+        tracing::warn!(
             partition = %claim.topic_partition,
             records,
-            last = offset,
+            last,
             why,
             "retries of another group are skipped"
         );
-
-        let last_skipped = Failure { partition: Arc::clone(claim), offset, why, attempts: 0 };
-        self.report.count_skipped(records, last_skipped);
+        report.count_skipped(records, Failure { partition: claim, offset: last, why, attempts: 0 });
     }
 }

@@ -44,13 +44,9 @@ impl StreamQueue {
             return Some(chunk);
         };
         let Some(delay) = handling.delay() else { return Some(chunk) };
-        let is_retry_topic = handling.stage > 0;
 
-        let mut due = self.admit_due(chunk, delay, ctx)?;
-        if is_retry_topic {
-            self.exclude_foreign_retries(&mut due);
-        }
-        Some(due)
+        let due = self.admit_due(chunk, delay, ctx)?;
+        self.admit_own_retries(due, ctx)
     }
 
     /// Returns the batches of a chunk that are due. If there is none, the partition waits for the first.

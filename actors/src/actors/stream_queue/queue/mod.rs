@@ -2,7 +2,7 @@
 //! handler is recreated.
 
 mod actor_replacement;
-mod foreign_retries;
+pub(super) mod foreign_retries;
 mod holding_back;
 pub(super) mod partition_actors;
 pub(super) mod queues;

@@ -385,13 +385,10 @@ impl OwnedPartition {
         self.positions.with(|outbox| outbox.drop_rejected(offset));
     }
 
-    /// Keeps a fetched record from being delivered. Returns `false` if it is already given up.
-    pub(crate) fn exclude(&self, offset: i64) -> bool {
-        let is_new = self.omits(offset).is_none();
-
+    /// Keeps a fetched record from being delivered.
+    pub(crate) fn exclude(&self, offset: i64) {
         let epoch = self.leader_epoch_of(offset);
         self.positions.progress(|progress| progress.exclude(offset, epoch));
-        is_new
     }
 
     /// Keeps a record that the failure policy has given up from being delivered again.

@@ -196,7 +196,7 @@ impl ZooKeeperAdmin {
 }
 
 /// The paths of a group, if its name is valid.
-fn group_paths(group: &str) -> Result<GroupPaths, AdminError> {
+pub(crate) fn group_paths(group: &str) -> Result<GroupPaths, AdminError> {
     check_name("group", group)?;
     Ok(GroupPaths::new(group))
 }

@@ -17,6 +17,7 @@ mod given_up;
 mod lag;
 mod named_topics;
 pub(super) mod open_transactions;
+mod other_groups;
 mod settling;
 mod stalls;
 mod stuck;
