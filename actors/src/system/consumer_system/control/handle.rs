@@ -305,7 +305,8 @@ impl ConsumerHandle {
     /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled.
     ///
     /// With automatic commits the new position is committed at once, otherwise by your next commit. The
-    /// committed offset may decrease. If `offset` is out of range, `auto.offset.reset` applies.
+    /// committed offset may decrease. `auto.offset.reset` applies to an offset before the log's start, and
+    /// one beyond its end by default stops the partition.
     ///
     /// While the partition waits for a listener's actor, the seek returns at once and sets where it starts,
     /// like [`BeforeStartingPartitions::seek`](crate::rebalance_listener::BeforeStartingPartitions::seek). A

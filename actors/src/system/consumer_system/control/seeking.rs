@@ -149,10 +149,11 @@ impl BeforeStartingPartitions {
     /// listener replies. [`ConsumerHandle::seek`] has the same effect during that time, but the first message
     /// can precede the handle.
     ///
-    /// With automatic commits the position is committed when the partition starts. If `offset` is out of
-    /// range, `auto.offset.reset` applies. A start that is cancelled or fails discards its seek, so seek in
-    /// every message. The seek is ignored with a warning if the member sees that the topic was recreated, and
-    /// knows of no progress in the new log, because the offset may be one of the old log. After
+    /// With automatic commits the position is committed when the partition starts. `auto.offset.reset`
+    /// applies to an offset before the log's start, and one beyond its end by default stops the partition. A
+    /// start that is cancelled or fails discards its seek, so seek in every message. The seek is ignored with
+    /// a warning if the member sees that the topic was recreated, and knows of no progress in the new log,
+    /// because the offset may be one of the old log. After
     /// [`emits_for_repeats`](crate::consumer_system::Builder::emits_for_repeats), or after
     /// [`stores_offsets`](crate::consumer_system::Builder::stores_offsets) with `troupe.exactly.once`, it
     /// never passes the committed offset.

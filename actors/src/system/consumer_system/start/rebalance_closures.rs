@@ -37,8 +37,9 @@ impl Builder {
     /// tolerate being run again.
     ///
     /// With automatic commits, a start offset is committed before its partition starts, even if it is lower
-    /// than the committed one. `auto.offset.reset` applies to an offset that is out of range. The offset also
-    /// overrules a [seek](crate::ConsumerHandle::seek) during the call, with a warning.
+    /// than the committed one. `auto.offset.reset` applies to an offset before the log's start, and one
+    /// beyond its end by default stops the partition. The offset also overrules a
+    /// [seek](crate::ConsumerHandle::seek) during the call, with a warning.
     ///
     /// **If the offsets are stored ones and the handlers emit**, also call
     /// [`emits_for_repeats`](Self::emits_for_repeats), or a crash can lose output.

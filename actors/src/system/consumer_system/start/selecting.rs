@@ -22,8 +22,9 @@ impl Builder {
     /// Starts partitions at these offsets, each the next one to consume. This needs
     /// `troupe.coordination=none`.
     ///
-    /// `auto.offset.reset` applies to the other partitions, and to an offset that is out of range. If it
-    /// skips records, the member logs a warning and counts them.
+    /// `auto.offset.reset` applies to the other partitions, and to an offset before the log's start. One
+    /// beyond its end by default stops the partition. If a reset skips records, the member logs a warning and
+    /// counts them.
     pub fn start_offsets(mut self, offsets: impl IntoIterator<Item = (TopicPartition, i64)>) -> Self {
         self.selection.offsets.extend(offsets);
         self

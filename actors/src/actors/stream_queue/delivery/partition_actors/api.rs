@@ -82,7 +82,8 @@ impl PartitionClaim {
     /// The offset is applied and committed like a [`seek`](crate::ConsumerHandle::seek), so the committed
     /// offset may decrease. The application's [seek](Self::is_sought) wins. The offset is also ignored, with
     /// a warning, if the member sees that the topic was recreated. Compare [`topic_id`](Self::topic_id) to be
-    /// sure of that. If the log no longer has the offset, `auto.offset.reset` applies.
+    /// sure of that. `auto.offset.reset` applies to an offset before the log's start, and one beyond its end
+    /// by default stops the partition.
     ///
     /// With `troupe.exactly.once`, the committed offset stays. The records before [`offset`](Self::offset)
     /// that the log still has are delivered again, but their output is dropped, and a later offset is
