@@ -42,7 +42,8 @@ fn is_free_of_records(fault: &Fault, status: &Status) -> bool {
     use FaultKind::*;
 
     match fault.kind {
-        Membership | Assignment | MissingTopic | SeparatedTopics | OpenTransaction | Metadata => true,
+        Membership | Assignment | OpenTransaction | Metadata => true,
+        MissingTopic | UnsafeTopic | SeparatedTopics => true,
         FetchFailed | FetchStalled | BatchTooLarge | UnreadableBatch | CommitFailed => true,
         HandlerStuck | FactoryStuck | FlushStuck | Unacknowledged | UnresponsiveActor => true,
         OutputRejected | TotalRejected | LetterUnstored | LetterRejected => true,

@@ -268,8 +268,9 @@ impl FailurePolicy {
     /// once to a permanent error.
     ///
     /// The topics must exist, belong to this subscription and group alone, and keep records for longer than
-    /// their delay. They need Kafka 0.11. The start logs an error for a topic that is compacted or whose
-    /// `retention.ms` is too short. A record of another group is skipped, logged as an error and counted.
+    /// their delay. They need Kafka 0.11. Nothing is written to a topic that is compacted or whose
+    /// `retention.ms` is too short. A record of another group stops its partition, unless that group has
+    /// members or has committed past it; it is then skipped, logged and counted.
     ///
     /// A record waits as with `Subscription::delay`, so it holds up neither health, a rebalance nor a
     /// shutdown. Rebalance listeners, `pause_topic` and `seek` treat a retry topic like any other.

@@ -58,9 +58,8 @@ impl Section {
         use FaultKind::*;
 
         match kind {
-            Membership | Assignment | MissingTopic | SeparatedTopics | TableUnavailable | OpenTransaction => {
-                Self::Member
-            }
+            Membership | Assignment | MissingTopic | UnsafeTopic | SeparatedTopics | TableUnavailable
+            | OpenTransaction => Self::Member,
             FetchFailed | FetchStalled | BatchTooLarge => Self::Unfetched,
             UnreadableBatch | RecordFailed | StreamStopped | ActorEnded | StateUnusable => Self::Halted,
             HandlerNotStarted => Self::Streams,

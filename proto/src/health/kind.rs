@@ -39,6 +39,9 @@ fault_kinds! {
     /// ready with `troupe.allow.missing.topics=true`, or if only a dead-letter topic is missing and no dead
     /// letter waits.
     MissingTopic = "missing_topic",
+    /// A delayed topic or a retry topic is compacted, or its `retention.ms` is not above its delay, so it can
+    /// delete records that wait. The member still reads it, and notices a correction within 15 s.
+    UnsafeTopic = "unsafe_topic",
     /// Records of co-partitioned topics that have the same key do not reach the same member.
     SeparatedTopics = "separated_topics",
     /// The member's table refuses lookups, because it is full, blocked or stale, or cannot finish its first

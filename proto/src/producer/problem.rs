@@ -53,6 +53,13 @@ pub enum OutputProblem {
         /// The broker that supplied the metadata.
         broker: String,
     },
+    /// The topic is a dead-letter or retry topic of the member, and could delete the record before it is
+    /// used.
+    #[error("the topic {why}")]
+    UnsafeTopic {
+        /// The setting, and how to correct it.
+        why: String,
+    },
     /// The record names a partition that its topic lacks.
     #[error("the record's partition does not exist; choose one below {partitions}, or add partitions")]
     UnknownPartition {
@@ -200,7 +207,7 @@ impl OutputProblem {
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Refused { error, .. } => error.disposition() == Disposition::Fatal,
-            Self::UnknownTopic { .. } | Self::NotAuthorized { .. } => true,
+            Self::UnknownTopic { .. } | Self::UnsafeTopic { .. } | Self::NotAuthorized { .. } => true,
             _ => self.is_of_record(),
         }
     }

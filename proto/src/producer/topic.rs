@@ -156,8 +156,13 @@ impl Topic {
         self.is_looking_up = false;
         self.refresh_at = shared.now + REFRESH_MS;
 
-        if let Ok(leaders) = &leaders {
-            self.resize(leaders, shared);
+        match &leaders {
+            Ok(leaders) => self.resize(leaders, shared),
+            // The leaders that are known would accept the records.
+            Err(OutputProblem::UnsafeTopic { .. }) => {
+                self.partitions.iter_mut().for_each(|partition| partition.leader = None);
+            }
+            Err(_) => {}
         }
 
         for (index, partition) in self.partitions.iter_mut().enumerate() {

@@ -13,4 +13,5 @@ mod renamed_group;
 mod retry_topics;
 mod skipping;
 mod undecodable_batches;
+mod unsafe_topics;
 pub mod unstored_letters;

@@ -231,16 +231,33 @@ fn a_job_waits_out_the_delay() {
 }
 
 #[test]
-fn a_topic_that_can_delete_waiting_records_is_reported_also_under_a_filter() {
-    for subscription in [topic(), Subscription::matching(TopicFilter::white_list("ord.*").unwrap())] {
-        run_timed(async |cluster| {
-            let (log, _guard) = Log::begin();
-            cluster.brokers().set_topic_config("orders", "retention.ms", "60000");
+fn a_topic_that_can_delete_waiting_records_fails_health_and_is_still_read() {
+    let settings = [
+        ("retention.ms", "60000", "-1", "can delete records before they are due"),
+        ("cleanup.policy", "compact,delete", "delete", "is compacted"),
+    ];
+    let all_orders = || Subscription::matching(TopicFilter::white_list("ord.*").unwrap());
 
-            let _member = start(cluster, &[], subscription.delay(DELAY).handle(recording().1)).await;
-            sleep(secs(20)).await;
-            assert_eq!(log.count("the delayed topic can delete records before they are due"), 1);
-        });
+    for (key, wrong, right, why) in settings {
+        for subscription in [topic(), all_orders()] {
+            run_timed(async |cluster| {
+                let (log, _guard) = Log::begin();
+                cluster.brokers().set_topic_config("orders", key, wrong);
+
+                let (seen, factory) = recording();
+                let member = start(cluster, &[], subscription.delay(DELAY).handle(factory)).await;
+                produce(cluster, &["a"]);
+                sleep(DELAY + secs(5)).await;
+                assert_eq!(seen.all(), ["a"]);
+                assert_eq!(log.count(&format!("the delayed topic {why}")), 1);
+                assert_kinds(&member, &[FaultKind::UnsafeTopic]).await;
+                assert_mentions(&faults(&member).await, &["topic orders", why, key]);
+
+                cluster.brokers().set_topic_config("orders", key, right);
+                sleep(secs(16)).await;
+                assert_kinds(&member, &[]).await;
+            });
+        }
     }
 }
 

@@ -26,6 +26,7 @@
 //! | `pool` | Keeps idle connections, and lends them |
 //! | `lookups`, `leaders` | Request metadata and coordinators, and index the leaders of a response |
 //! | `log_ends` | Asks a leader for offsets |
+//! | `topic_settings` | Asks whether a topic is compacted, or deletes its records early |
 //! | `seed_finder` | Finds the first brokers without `bootstrap.servers` |
 //! | `security_check` | Checks at startup that the brokers accept the security settings |
 //! | `acl`, `refusals` | Explain denials, and track the partitions whose offsets are refused |
@@ -42,6 +43,7 @@ mod security_check;
 mod seed_finder;
 #[cfg(test)]
 mod tests;
+pub(crate) mod topic_settings;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
-use kafka_troupe_proto::kafka::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
+use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsResponse;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use kafka_troupe_proto::{Compression, TopicPartition};
@@ -16,15 +16,13 @@ use crate::base::actor_meter::ActorMeter;
 use crate::base::supervise::Slot;
 use crate::base::tasks;
 use crate::clients::broker_connection::ConnectionError;
+use crate::clients::brokers::topic_settings::{CLEANUP_POLICY, reports_compaction, settings_request};
 use crate::clients::brokers::{Acl, BrokerAddress, Connection, LeaderConnection, Leaders, Listed};
 use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
 
 /// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
 pub type LogOffsets = BTreeMap<TopicPartition, Result<Option<i64>, String>>;
 
-/// The resource type of a topic in DescribeConfigs.
-const TOPIC_RESOURCE: i8 = 2;
-const CLEANUP_POLICY: &str = "cleanup.policy";
 const NO_SEARCH_BY_TIME: &str = "a search by time needs Kafka 0.10.1 and a message.format.version of 0.10.0 \
                                  or later; use an offset instead";
 
@@ -241,19 +239,10 @@ impl KafkaAdmin {
     }
 }
 
-fn settings_request(topic: &str, keys: &[&str]) -> DescribeConfigsRequest {
-    let keys = keys.iter().map(|key| (*key).into()).collect();
-    DescribeConfigsRequest { resource_type: TOPIC_RESOURCE, name: topic.into(), keys: Some(keys) }
-}
-
 /// Whether this broker reports the topic as compacted.
 pub(super) async fn is_compacted_at(connection: &mut Connection, topic: &str) -> bool {
     let response = connection.call(&settings_request(topic, &[CLEANUP_POLICY])).await;
     response.is_ok_and(|response| reports_compaction(&response))
-}
-
-fn reports_compaction(response: &DescribeConfigsResponse) -> bool {
-    response.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact"))
 }
 
 /// Finds a partition's leader. A missing topic or partition and a fatal error are permanent failures.

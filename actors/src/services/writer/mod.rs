@@ -16,7 +16,7 @@
 //! - *State*: the [`WriterState`], and a connection to each broker that has unanswered requests.
 //! - *Supervision*: restarted by its member or producer after a panic. The `WriterState` and the sources
 //!   survive, and unanswered batches are sent again under their sequence numbers.
-//! - *Talks to*: brokers (Metadata, InitProducerId, Produce).
+//! - *Talks to*: brokers (Metadata, InitProducerId, Produce, and DescribeConfigs for the topics of letters).
 
 mod buffer;
 mod collector;
@@ -102,6 +102,8 @@ pub(crate) struct WriterSetup {
     pub(crate) buffer: Option<Arc<Buffer>>,
     /// The id that Produce requests carry.
     pub(crate) transactional_id: Option<Arc<str>>,
+    /// The dead-letter and retry topics, with the delays of the latter.
+    pub(crate) letter_topics: Arc<OrderedMap<Arc<str>, Option<Duration>>>,
 }
 
 impl WriterSetup {
@@ -119,6 +121,7 @@ impl WriterSetup {
             sources: Vec::new(),
             buffer: None,
             transactional_id: None,
+            letter_topics: Arc::default(),
         }
     }
 
@@ -366,16 +369,31 @@ impl Writer {
     }
 
     fn look_up(&self, topics: Topics, ctx: &mut Context<Self>) {
-        let brokers_to_ask_last = BTreeSet::new();
-        let lookup = self.setup.client.clone().leaders(topics.clone(), brokers_to_ask_last);
+        let client = self.setup.client.clone();
+        let letter_topics = Arc::clone(&self.setup.letter_topics);
 
-        ctx.spawn(lookup.into_actor(self).map(move |found, this, ctx| {
+        let lookup = async move {
+            let brokers_to_ask_last = BTreeSet::new();
+            let found = client.clone().leaders(topics.clone(), brokers_to_ask_last).await;
+
+            let mut leaders_by_topic = Vec::new();
+            for topic in topics {
+                let mut leaders = requests::leaders_of(&topic, &found);
+                if let (Ok(_), Some(delay)) = (&leaders, letter_topics.get(&topic)) {
+                    leaders = requests::check_keeping(&client, &topic, *delay).await.and(leaders);
+                }
+                leaders_by_topic.push((topic, leaders));
+            }
+            (found, leaders_by_topic)
+        };
+
+        ctx.spawn(lookup.into_actor(self).map(move |(found, leaders_by_topic), this, ctx| {
             this.update(ctx, |state, _| {
                 if let Ok(leaders) = &found {
                     state.brokers.extend(leaders.brokers.iter().map(|broker| (broker.id, broker.clone())));
                 }
-                for topic in &topics {
-                    state.producer.looked_up(topic, requests::leaders_of(topic, &found));
+                for (topic, leaders) in leaders_by_topic {
+                    state.producer.looked_up(&topic, leaders);
                 }
             });
         }));

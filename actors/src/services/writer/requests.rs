@@ -1,4 +1,4 @@
-//! The writer's requests: leaders, a producer id, and the Produce requests to one broker.
+//! The writer's requests: leaders, a topic's settings, a producer id, and the Produce requests to one broker.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use crate::base::actor_meter::ActorMeter;
 use crate::base::occupancy::Stay;
 use crate::base::tasks;
 use crate::clients::broker_connection::{ConnectionError, SentRequest};
+use crate::clients::brokers::topic_settings::Keeping;
 use crate::clients::brokers::{self, BrokerAddress, ClusterClient, Connection};
 use crate::data::traces::{self, FOLLOWS_CONVENTIONS};
 
@@ -42,6 +43,19 @@ pub(super) fn leaders_of(topic: &Arc<str>, found: &Result<Arc<brokers::Leaders>,
         (Some(ErrorCode::UnknownTopicOrPartition), _) | (None, 0) => Err(Problem::UnknownTopic { broker }),
         (Some(error), 0) => Err(Problem::refused(&broker, error)),
         (_, count) => Ok((0..count).map(leader_of).collect()),
+    }
+}
+
+/// Fails if a dead-letter or retry topic could delete a letter before it is used.
+pub(super) async fn check_keeping(
+    client: &ClusterClient,
+    topic: &str,
+    delay: Option<Duration>,
+) -> Result<(), Problem> {
+    match client.keeping(topic, delay).await {
+        Ok(Keeping::Safe | Keeping::Unknown) => Ok(()),
+        Ok(Keeping::Unsafe { why }) => Err(Problem::UnsafeTopic { why }),
+        Err(why) => Err(Problem::Unreached { why: why.into() }),
     }
 }
 

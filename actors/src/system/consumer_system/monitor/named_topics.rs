@@ -16,14 +16,14 @@ use tokio::time::Instant;
 
 use super::Ctx;
 use crate::base::sync::lock;
-use crate::services::admin::KafkaAdmin;
+use crate::clients::brokers::topic_settings::Keeping;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
 /// The interval between checks of the subscribed topics, which need no request.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between lookups of the retry and dead-letter topics.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
-/// The interval between reads of their settings.
+/// The interval between reads of their settings, unless those are unsafe.
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
@@ -36,6 +36,15 @@ pub(super) struct NamedTopics {
     missing_for_letters: BTreeSet<String>,
     /// When the settings of each existing retry and dead-letter topic were read.
     settings_read: OrderedMap<Arc<str>, Instant>,
+    /// The topics that could delete a record before it is used.
+    unsafe_topics: OrderedMap<Arc<str>, UnsafeTopic>,
+}
+
+struct UnsafeTopic {
+    /// The setting, and how to correct it.
+    why: String,
+    /// The topic is a delayed one or a retry topic, so the member's own records wait in it.
+    has_delay: bool,
 }
 
 impl NamedTopics {
@@ -44,11 +53,14 @@ impl NamedTopics {
         self.missing.iter().filter(|(_, since)| since.elapsed() >= GRACE).map(|(name, _)| name)
     }
 
-    /// The fault, if any subscribed topic has been missing or separated from its partners for too long.
+    /// The fault, if any subscribed topic is unsafe, or has been missing or separated from its partners for
+    /// too long.
     pub(super) fn fault(&self) -> Option<Fault> {
         let names = Vec::from_iter(self.overdue().map(String::as_str)).join(", ");
         if names.is_empty() {
-            return self.separation.as_ref().map(|why| Fault::of_member(FaultKind::SeparatedTopics, why));
+            let separated =
+                self.separation.as_ref().map(|why| Fault::of_member(FaultKind::SeparatedTopics, why));
+            return separated.or_else(|| self.unsafe_fault());
         }
 
         let why = format!(
@@ -56,6 +68,12 @@ impl NamedTopics {
              topic, grant Describe and Read on it, or set troupe.allow.missing.topics=true"
         );
         Some(Fault::of_member(FaultKind::MissingTopic, why))
+    }
+
+    /// A dead-letter topic has no such fault, because only a letter that waits for it holds up the member.
+    fn unsafe_fault(&self) -> Option<Fault> {
+        let (topic, found) = self.unsafe_topics.iter().find(|(_, found)| found.has_delay)?;
+        Some(Fault::of_member(FaultKind::UnsafeTopic, format!("the topic {topic} {}", found.why)))
     }
 
     /// The missing topics of every kind.
@@ -125,7 +143,7 @@ impl NamedTopics {
         // A delayed filter may not have matched a topic yet, and a member of a ZooKeeper group can join
         // before it has read the brokers.
         if topics.is_empty() || parts.brokers.brokers().iter().all(Vec::is_empty) {
-            ctx.run_later(CHECK_INTERVAL / 5, |system, ctx| Self::watch_letter_topics(&system.parts, ctx));
+            ctx.run_later(CHECK_INTERVAL / 5, Self::watch_again);
             return;
         }
 
@@ -147,18 +165,28 @@ impl NamedTopics {
                 }
             }
 
-            ctx.run_later(LOOKUP_INTERVAL, |system, ctx| Self::watch_letter_topics(&system.parts, ctx));
+            ctx.run_later(LOOKUP_INTERVAL, Self::watch_again);
         }));
+    }
+
+    fn watch_again(system: &mut ConsumerSystem, ctx: &mut Ctx) {
+        // the member may have lost its partitions of a topic that a delayed filter matches
+        let delays = system.parts.delays();
+        let unsafe_topics = &mut system.monitor.topics.unsafe_topics;
+        unsafe_topics.retain(|topic, found| !found.has_delay || delays.contains_key(topic));
+
+        Self::watch_letter_topics(&system.parts, ctx);
     }
 
     /// Reports a change in the existence of a dead-letter topic, and checks the settings of any topic when
     /// that is due.
-    fn note_topic(&mut self, parts: &Arc<Parts>, exists: bool, topic: Arc<str>, ctx: &mut Ctx) {
+    fn note_topic(&mut self, parts: &Parts, exists: bool, topic: Arc<str>, ctx: &mut Ctx) {
         let is_for_letters =
             lock(&parts.writing.setup.state).letters.topics.iter().any(|name| **name == *topic);
 
         if !exists {
             self.settings_read.remove(&topic);
+            self.unsafe_topics.remove(&topic);
             // any other topic is a subscribed one, and is reported as that
             if !is_for_letters {
                 return;
@@ -180,49 +208,52 @@ impl NamedTopics {
             tracing::info!(%topic, "the dead-letter topic exists now");
         }
 
-        if self.settings_read.get(&topic).is_none_or(|at| at.elapsed() >= SETTINGS_INTERVAL) {
-            self.settings_read.insert(Arc::clone(&topic), Instant::now());
-            ctx.spawn(fut::wrap_future(check_settings(Arc::clone(parts), topic, is_for_letters)));
+        let is_due = self.settings_read.get(&topic).is_none_or(|at| at.elapsed() >= SETTINGS_INTERVAL);
+        if is_due || self.unsafe_topics.contains_key(&topic) {
+            Self::check_settings(parts, topic, ctx);
         }
     }
-}
 
-/// Reports a topic that could delete a record before it is used.
-async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, is_for_letters: bool) {
-    let brokers = KafkaAdmin::with(parts.client());
-    let is_retry_topic = parts.writing.delays.contains_key(&topic);
-    let is_compacted = brokers.is_compacted(&topic).await == Ok(true);
+    /// Finds out whether a topic could delete a record before it is used.
+    fn check_settings(parts: &Parts, topic: Arc<str>, ctx: &mut Ctx) {
+        let delay = parts.delays().get(&topic).copied();
+        let kind = match delay {
+            None => "dead-letter topic",
+            Some(_) if parts.writing.delays.contains_key(&topic) => "retry topic",
+            Some(_) => "delayed topic",
+        };
 
-    let report = |message: &str| tracing::error!(%topic, "{message}");
-    if is_compacted && is_for_letters {
-        report(
-            "the dead-letter topic is compacted, so it keeps only the last letter of each key; set \
-             cleanup.policy=delete",
-        );
+        let client = parts.client().routine();
+        let name = Arc::clone(&topic);
+        let keeping = async move { client.keeping(&name, delay).await };
+
+        ctx.spawn(fut::wrap_future(keeping).map(move |keeping, system: &mut ConsumerSystem, _| {
+            // without an answer, the next lookup asks again
+            if let Ok(keeping) = keeping {
+                system.monitor.topics.note_settings(topic, kind, delay.is_some(), keeping);
+            }
+        }));
     }
 
-    let Some(&delay) = parts.delays().get(&topic) else { return };
-    let kind = if is_retry_topic { "retry topic" } else { "delayed topic" };
+    /// Logs a change in the judgement of a topic's settings.
+    fn note_settings(&mut self, topic: Arc<str>, kind: &str, has_delay: bool, keeping: Keeping) {
+        let is_first_read = self.settings_read.insert(Arc::clone(&topic), Instant::now()).is_none();
+        let earlier = self.unsafe_topics.remove(&topic);
 
-    let retention = brokers.topic_setting(&topic, "retention.ms").await.ok().flatten();
-    match retention.and_then(|text| text.parse::<i64>().ok()) {
-        Some(retention_ms) if (0..=delay.as_millis() as i64).contains(&retention_ms) => tracing::error!(
-            %topic,
-            retention_ms,
-            ?delay,
-            "the {kind} can delete records before they are due; raise its retention.ms well above the delay"
-        ),
-        Some(_) => {}
-        None => tracing::info!(
-            %topic,
-            "the retention of the {kind} was not checked, which needs Kafka 1.1 and the ACL DescribeConfigs"
-        ),
-    }
-
-    if is_compacted {
-        report(&format!(
-            "the {kind} is compacted, so a record can replace an earlier one that waits; set \
-             cleanup.policy=delete"
-        ));
+        match keeping {
+            Keeping::Unsafe { why } => {
+                if earlier.is_none_or(|earlier| earlier.why != why) {
+                    tracing::error!(%topic, "the {kind} {why}");
+                }
+                self.unsafe_topics.insert(topic, UnsafeTopic { why, has_delay });
+            }
+            Keeping::Safe if earlier.is_some() => tracing::info!(%topic, "the {kind} keeps its records now"),
+            Keeping::Unknown if is_first_read => tracing::info!(
+                %topic,
+                "the settings of the {kind} were not checked, which needs Kafka 1.1 and the ACL \
+                 DescribeConfigs"
+            ),
+            Keeping::Safe | Keeping::Unknown => {}
+        }
     }
 }

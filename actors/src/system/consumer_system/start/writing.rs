@@ -72,7 +72,10 @@ impl Writing {
         let is_needed = has_letters || output.is_some() || config.exactly_once;
 
         let output = output.cloned().unwrap_or_else(|| Self::output(config));
-        let of_buffer = WriterSetup::of(output.buffer(), client.clone(), settings);
+        let mut of_buffer = WriterSetup::of(output.buffer(), client.clone(), settings);
+        let without_delay = letter_topics.iter().map(|topic| (Arc::from(topic.as_str()), None));
+        let with_delay = delays.iter().map(|(topic, delay)| (Arc::clone(topic), Some(*delay)));
+        of_buffer.letter_topics = Arc::new(without_delay.chain(with_delay).collect_tree());
         let collector = output.collector();
 
         // With exactly once, the open transaction is its writer's only source, so the buffer needs a second
@@ -82,6 +85,7 @@ impl Writing {
         let mut direct = None;
         if config.exactly_once {
             setup = WriterSetup::new(collector.writer().clone(), client, settings);
+            setup.letter_topics = Arc::clone(&of_buffer.letter_topics);
             let id = transactional_id(config);
             transactions = Some(Transacting::install(&mut setup, collector, id, config.transaction_timeout));
             direct = Some(of_buffer);
