@@ -219,6 +219,8 @@ fn the_retries_of_another_group_are_reported_and_not_handled() {
                     TestRecord::value(group).header("kafka_dlt-original-consumer-group", group),
                 );
             }
+            cluster.group("other").commit(SOON, 0, 5);
+
             let calls = Recorder::default();
             let member = start(cluster, &[], failing(handler, policy(secs(40)), &calls)).await;
             group(cluster).until_handled(SOON).await;
