@@ -385,7 +385,10 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                     &[Postgres, PostgresTuned, RdkafkaPostgres, RdkafkaPostgresDefaults],
                 );
                 // as in the manual's recipes
-                [GATHERED, BY_KEY].map(|variant| Workload { variant, streams: 2, ..base.clone() }).into()
+                let [gathered, mut by_key] =
+                    [GATHERED, BY_KEY].map(|variant| Workload { variant, streams: 2, ..base.clone() });
+                by_key.contenders.insert(1, PostgresOneStream);
+                vec![gathered, by_key]
             }
             Case::Groups => vec![new(100, 20_000_000, 3000, &[Floor, Handler, Classic, Kip848])],
             Case::Distance => {

@@ -49,6 +49,7 @@ pub enum Contender {
     SendToByKey,
     SendBatchesTo,
     Postgres,
+    PostgresOneStream,
     PostgresTuned,
     Classic,
     Kip848,
@@ -129,6 +130,7 @@ impl Contender {
             Self::SendToByKey => "Troupe, `send_to` another thread, `by_key(256)`",
             Self::SendBatchesTo => "Troupe, `send_batches_to` another thread",
             Self::Postgres => "Troupe, the recipe",
+            Self::PostgresOneStream => "Troupe, one stream",
             Self::PostgresTuned => "Troupe, tuned",
             Self::Classic => "Troupe, classic protocol",
             Self::Kip848 => "Troupe, KIP-848",
@@ -173,7 +175,7 @@ impl Contender {
         match self {
             Self::Floor => Program::Rust("floor"),
             Self::Avro | Self::AvroLibrary | Self::Converter => Program::Rust("avro"),
-            Self::Postgres | Self::PostgresTuned => Program::Rust(TROUPE_POSTGRES),
+            Self::Postgres | Self::PostgresOneStream | Self::PostgresTuned => Program::Rust(TROUPE_POSTGRES),
             Self::RdkafkaPostgres | Self::RdkafkaPostgresDefaults => Program::Rust("rdkafka-postgres"),
             Self::Protobuf | Self::Prost => Program::Rust("protobuf"),
             Self::Rdkafka | Self::RdkafkaDefaults | Self::RdkafkaWaiting | Self::RdkafkaGathered => {

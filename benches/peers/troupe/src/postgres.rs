@@ -1,5 +1,5 @@
 //! Troupe with the recipes of `docs/database.md`, set up as in `examples/postgres`. The mode `postgres-tuned` also follows
-//! that page's advice on cost.
+//! that page's advice on cost, and `postgres-one-stream` only its advice on streams.
 
 use invoices::{BATCH_RECORDS, BATCH_WAIT, CALL_TIMEOUT, CALLS, Database, Input};
 use kafka_troupe::{
@@ -17,7 +17,7 @@ async fn main() -> Result {
     let database = Database::new(course)?;
 
     // one thread then makes all calls and reads their responses
-    let has_one_stream = job.mode == "postgres-tuned" && job.recipe == "by-key";
+    let has_one_stream = job.mode != "postgres" && job.recipe == "by-key";
     let streams = if has_one_stream { 1 } else { job.streams };
     let calls = CALLS * (job.streams / streams) as usize;
 
@@ -57,8 +57,7 @@ async fn main() -> Result {
 fn config(job: &Job) -> Result<ConsumerConfig> {
     let mut config = ConsumerConfig::builder()
         .property("group.id", &job.fresh_group())
-        .property("bootstrap.servers", &job.bootstrap)
-        .property("auto.offset.reset", "earliest");
+        .property("bootstrap.servers", &job.bootstrap);
 
     for (key, value) in &job.properties {
         config = config.property(key, value);
