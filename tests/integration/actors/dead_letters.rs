@@ -19,7 +19,6 @@ async fn give_up_all(cluster: &Cluster, topic: &str, letters: &str) -> ConsumerH
     let config = ConsumerConfig::builder()
         .zookeeper_connect(cluster.zookeeper_connect())
         .group_id(topic)
-        .property("auto.offset.reset", "smallest")
         .property("zookeeper.session.timeout.ms", "20000")
         .property("socket.timeout.ms", "10000");
     let config = match cluster.broker(0).version().is_kraft() {

@@ -32,7 +32,7 @@ fn a_default_member_joins_a_default_librdkafka_member(version: KafkaVersion) {
     let group = Group::shared(version, "fallback", 2).on_brokers(&[]);
     troupe_cluster::debian_program("kcat", "kcat").unwrap();
     group.start_light_load();
-    let kcat = group.join_kcat();
+    let kcat = group.join_kcat(&[FROM_BEGINNING]);
     group.wait_for_readers(&["kcat"]);
     let member = group.spawn("member", 1, &[]);
     member.wait_for_log(&["WARN", "partition.assignment.strategy"]);

@@ -114,8 +114,8 @@ impl<'a> Mixed<'a> {
                 _ if self.readers.contains(&name) => continue,
                 // Debian's librdkafka predates KIP-848
                 "kcat" if !self.is_classic => continue,
-                "kcat" => self.kcat = Some(self.group.join_kcat()),
-                "java" => self.java = Some(self.group.join_java(name)),
+                "kcat" => self.kcat = Some(self.group.join_kcat(&[FROM_BEGINNING])),
+                "java" => self.java = Some(self.group.join_java(name, &[FROM_BEGINNING])),
                 "blocking" => self.blocking = Some(self.group.start_blocking(name, &[])),
                 _ => {
                     let session = (self.is_classic && name != "leaving").then_some(SESSION);
@@ -177,8 +177,10 @@ fn a_classic_member_reads_on_while_its_group_is_converted_and_converted_back(ver
     let classic = group.start_blocking("classic", &[FINAL_COMMIT_ONLY]);
     group.wait_for_readers(&["classic"]);
     let converted = group.on("converted").on_brokers(&[KIP_848]);
-    let (java, newer) =
-        (converted.join_java("java"), converted.start_blocking("newer", &[FINAL_COMMIT_ONLY]));
+    let (java, newer) = (
+        converted.join_java("java", &[FROM_BEGINNING]),
+        converted.start_blocking("newer", &[FINAL_COMMIT_ONLY]),
+    );
     group.wait_for_readers(&["classic", "java", "newer"]);
     java.leave().unwrap();
     // a conversion during this rebalance can fence the classic member, which then repeats records

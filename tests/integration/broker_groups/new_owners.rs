@@ -72,7 +72,7 @@ fn troupe_and_java_resume_where_the_log_was_truncated(version: KafkaVersion) {
     until("the follower leads", || partition().leader as usize == 3 - id);
     source.produce(100);
 
-    let (troupe, java) = (groups[0].start("m2", 1, &[]), groups[1].join_java("java"));
+    let (troupe, java) = (groups[0].start("m2", 1, &[]), groups[1].join_java("java", &[FROM_BEGINNING]));
     for group in &groups {
         group.wait_for_total(200);
         assert_eq!(group.history().offsets(0), Vec::from_iter((0..100).chain(50..150)), "{}", group.name);

@@ -8,7 +8,7 @@ use crate::support::*;
 
 /// Starts a member of the group `name` on the topic of that name. It sends each record `bad` to a topic that does not exist.
 fn start(config: ConsumerConfigBuilder, name: &str) -> ConsumerHandle {
-    let config = config.group_id(name).property("auto.offset.reset", "smallest").build().unwrap();
+    let config = config.group_id(name).build().unwrap();
     let policy = FailurePolicy::retry(0).then(Then::DeadLetter("no-such-topic".into()));
     let records = Subscription::topic(name).on_failure(policy).handle_async(async |record| {
         anyhow::ensure!(record.text() != "bad", "on purpose");

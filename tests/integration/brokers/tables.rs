@@ -14,9 +14,7 @@ on_versions!([V4_1_1], long [V3_9_1, V4_4_0]: readers_wait_for_a_transaction_and
 on_versions!([V0_8_2_2, V4_1_1], long [V1_1_1]: two_members_without_a_group_each_handle_every_record);
 
 fn config(cluster: &Cluster) -> ConsumerConfigBuilder {
-    let config =
-        ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap()).coordination(Coordination::None);
-    config.property("isolation.level", "read_committed")
+    ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap()).coordination(Coordination::None)
 }
 
 /// Writes `key=value`, or a tombstone for `key`, for each word.

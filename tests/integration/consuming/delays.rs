@@ -26,7 +26,7 @@ async fn each_compressed_message_waits_one_delay_and_is_delivered_once() {
             noted.lock().unwrap().push((record.offset(), Instant::now()));
             anyhow::Ok(())
         });
-        let reading = config().group_id(NAME).property("auto.offset.reset", "earliest").build().unwrap();
+        let reading = config().group_id(NAME).build().unwrap();
         let member = ConsumerSystem::builder(reading).subscription(delayed).start().await.unwrap();
 
         // The second and the third burst are fetched together, and are due at different times.

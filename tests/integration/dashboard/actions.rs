@@ -57,7 +57,6 @@ impl Service {
         let config = ConsumerConfig::builder()
             .bootstrap_servers(cluster.bootstrap().as_str())
             .group_id(name)
-            .property("auto.offset.reset", "earliest")
             .property("troupe.actions.dead.letter.topic", &letters);
         let (is_repaired, log) = (Arc::<AtomicBool>::default(), Log::default());
         let (repaired, sink) = (Arc::clone(&is_repaired), log.clone());

@@ -34,7 +34,7 @@ async fn the_diagram_points_to_a_slow_handler_a_slow_broker_and_a_slow_zookeeper
     cluster.create_topic("orders", 2, 1).unwrap();
     let zookeeper = Proxy::start(cluster.zookeeper_connect()).unwrap();
     let config = ConsumerConfig::builder().zookeeper_connect(zookeeper.address()).group_id("billing");
-    let config = config.consumer_id("one").property("auto.offset.reset", "smallest");
+    let config = config.consumer_id("one");
     let config = config.property("zookeeper.session.timeout.ms", "18000").build().unwrap();
 
     let delay_ms = Arc::new(AtomicU64::new(0));

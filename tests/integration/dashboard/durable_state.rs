@@ -45,7 +45,7 @@ impl Handler<Timer> for Offsets {
 
 async fn start(cluster: &Cluster) -> ConsumerHandle {
     let config = ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap().as_str()).group_id(NAME);
-    let config = config.exactly_once(true).property("auto.offset.reset", "earliest");
+    let config = config.exactly_once(true);
 
     let load = async |state: State| Ok::<_, StateError>(Offsets(state.map("offsets", Json::new())?));
     let subscribed =
@@ -125,7 +125,7 @@ async fn the_page_names_the_source_for_which_a_timer_waits() {
     cluster.create_topic_with(FED_STATE, 1, 1, &[("cleanup.policy", "compact")]).unwrap();
 
     let config = ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap().as_str()).group_id(FED);
-    let config = config.exactly_once(true).property("auto.offset.reset", "earliest");
+    let config = config.exactly_once(true);
     let builder = ConsumerSystem::builder(config.build().unwrap());
 
     let output = builder.output();

@@ -14,7 +14,6 @@ async fn join(cluster: &Cluster, name: &str) -> ConsumerHandle {
         .zookeeper_connect(cluster.zookeeper_connect().as_str())
         .group_id("shipping")
         .property("consumer.id", name)
-        .property("auto.offset.reset", "smallest")
         .build()
         .unwrap();
     let parcels = Subscription::topic("parcels").streams(2).handle_async(async |_| anyhow::Ok(()));

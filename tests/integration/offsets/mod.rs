@@ -5,5 +5,7 @@ mod commits;
 mod coordinator;
 mod migration;
 mod moving;
+mod new_groups;
+mod retention;
 mod rollout;
 mod stored;

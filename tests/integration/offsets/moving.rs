@@ -102,7 +102,7 @@ impl Journey<'_> {
                 member.join().unwrap();
                 foreign(member)
             }
-            Side::Java | Side::CooperativeJava => foreign(on_brokers.join_java(name)),
+            Side::Java | Side::CooperativeJava => foreign(on_brokers.join_java(name, &[FROM_BEGINNING])),
             Side::OursOnBrokers => ours(on_brokers.start_blocking(name, &[])),
             Side::Ours if name.starts_with("bridge-") => ours(group.start_blocking(
                 name,

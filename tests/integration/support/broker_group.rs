@@ -26,7 +26,7 @@ impl Group<'_> {
     pub(super) fn broker_properties(&self, member: &str, settings: &[String]) -> String {
         let is_classic = !settings.iter().any(|it| it == KIP_848);
         format!(
-            "bootstrap.servers={} group.id={} client.id={member} auto.offset.reset=earliest enable.auto.commit=true \
+            "bootstrap.servers={} group.id={} client.id={member} enable.auto.commit=true \
              auto.commit.interval.ms=1000 metadata.max.age.ms=2000 {} {}",
             self.cluster.bootstrap(),
             self.name,
@@ -59,38 +59,39 @@ impl Group<'_> {
     /// Downloads, compiles and installs the other clients. Call this before a load starts: it can take minutes.
     pub fn prepare_clients(&self) {
         debian_program("kcat", "kcat").unwrap();
-        drop(self.on(&self.topic).on_brokers(&[]).java_member("unused"));
+        drop(self.on(&self.topic).on_brokers(&[]).java_member("unused", &[]));
     }
 
     /// Joins a Java consumer with [`Self::properties`]. Its release is the newest that suits the brokers.
-    pub fn join_java(&self, member: &str) -> JavaMember {
-        let mut java = self.java_member(member);
+    pub fn join_java(&self, member: &str, more: &[&str]) -> JavaMember {
+        let mut java = self.java_member(member, more);
         java.join().unwrap();
         java
     }
 
-    fn java_member(&self, member: &str) -> JavaMember {
+    fn java_member(&self, member: &str, more: &[&str]) -> JavaMember {
         let version = match self.cluster.broker(0).version() {
             V0_9_0_1 => V0_9_0_1,
             version => version.max(V3_9_1),
         };
         let lines: Vec<_> =
-            self.properties(member, &[]).iter().map(|(key, value)| format!("{key}={value}")).collect();
+            self.properties(member, more).iter().map(|(key, value)| format!("{key}={value}")).collect();
         let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
         self.cluster.group_member(version, &self.topic, (&self.output(), member), &lines).unwrap()
     }
 
     /// Joins a librdkafka consumer named `kcat` with [`Self::properties`], after [`Self::prepare_clients`].
-    pub fn join_kcat(&self) -> Kcat {
-        let mut more = vec![
+    pub fn join_kcat(&self, more: &[&str]) -> Kcat {
+        let mut own = vec![
             "topic.metadata.refresh.interval.ms=2000",
             "metadata.max.age.ms=60000",
             "reconnect.backoff.max.ms=1000",
         ];
         if self.cluster.broker(0).version() == V0_9_0_1 {
-            more.extend(["api.version.request=false", "broker.version.fallback=0.9.0.1"]);
+            own.extend(["api.version.request=false", "broker.version.fallback=0.9.0.1"]);
         }
-        let settings = self.properties("kcat", &more).into_iter().map(|(key, value)| {
+        own.extend(more);
+        let settings = self.properties("kcat", &own).into_iter().map(|(key, value)| {
             let value = match value.rsplit('.').next() {
                 Some("RangeAssignor") => "range",
                 Some("RoundRobinAssignor") => "roundrobin",
@@ -134,7 +135,7 @@ impl Group<'_> {
 }
 
 /// A running kcat, which is killed when dropped.
-pub struct Kcat(Process);
+pub struct Kcat(pub Process);
 
 impl Leave for Kcat {
     type Report = ();

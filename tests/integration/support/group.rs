@@ -85,7 +85,7 @@ impl<'a> Group<'a> {
         self
     }
 
-    /// A member's properties: read from the beginning and commit often. `more` overrides them.
+    /// A member's properties, with frequent commits. `more` overrides them.
     pub fn properties(&self, member: &str, more: &[&str]) -> BTreeMap<String, String> {
         let lines = match &self.on_brokers {
             Some(settings) => self.broker_properties(member, settings),
@@ -98,7 +98,7 @@ impl<'a> Group<'a> {
 
     fn zookeeper_properties(&self, member: &str) -> String {
         let mut lines = format!(
-            "zookeeper.connect={} group.id={} consumer.id={member} {LONG_SESSION} auto.offset.reset=smallest \
+            "zookeeper.connect={} group.id={} consumer.id={member} {LONG_SESSION} \
              rebalance.backoff.ms=1000 auto.commit.interval.ms=100",
             self.home.zookeeper_connect(),
             self.name

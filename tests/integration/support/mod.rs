@@ -37,6 +37,8 @@ pub use znodes::Znodes;
 pub const LONG_SESSION: &str = "zookeeper.session.timeout.ms=20000";
 /// A session for a member that is meant to lose it.
 pub const SHORT_SESSION: &str = "zookeeper.session.timeout.ms=3000";
+/// What Kafka's other clients need to start a new group as Troupe does.
+pub const FROM_BEGINNING: &str = "auto.offset.reset=earliest";
 pub const MANUAL_COMMITS: &str = "auto.commit.enable=false";
 pub const FINAL_COMMIT_ONLY: &str = "auto.commit.interval.ms=3600000";
 /// The owners of four partitions that two members share.

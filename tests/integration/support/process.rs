@@ -16,9 +16,11 @@ fn consume_from([flag, address]: [&str; 2], group: &str, topic: &str) -> Command
 }
 
 impl Group<'_> {
-    /// Starts a member process with [`Self::properties`]. An empty value in `more` removes a property.
+    /// Starts a member process with [`Self::properties`], which reads from the beginning as a library's member does. An
+    /// empty value in `more` removes a property.
     pub fn spawn(&self, member: &str, threads: u32, more: &[&str]) -> Process {
         let mut properties = self.properties(member, more);
+        properties.entry("auto.offset.reset".to_owned()).or_insert_with(|| "earliest".to_owned());
         let mut take = |key| properties.remove(key).unwrap();
         let (flag, address) = match self.on_brokers {
             Some(_) => ("--bootstrap-server", take("bootstrap.servers")),

@@ -25,7 +25,7 @@ pub async fn kept(told: Told) {
 /// Like [`kept`], in the call of a handler. The member reads the topic `TOPIC-input`.
 pub async fn kept_by_handler(told: Told) {
     let enqueued = Arc::new(Notify::new());
-    let config = told.settings().group_id(told.topic.as_str()).property("auto.offset.reset", "earliest");
+    let config = told.settings().group_id(told.topic.as_str());
     let input = Subscription::topic(format!("{}-input", told.topic));
 
     let of_handler = Arc::clone(&enqueued);
