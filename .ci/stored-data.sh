@@ -3,7 +3,7 @@
 # a release are in RELEASE/bin, and those of this tree in git/bin.
 
 # member FOLDER TOPIC GROUP PROPERTY...: becomes that build's member, in a ZooKeeper group.
-member() { exec "$1/bin/member" "$2" "zookeeper.connect=$ZOOKEEPER" "group.id=$3" "${@:4}"; }
+member() { exec "$1/bin/member" "$2" "zookeeper.connect=$ZOOKEEPER" "group.id=$3" auto.offset.reset=smallest "${@:4}"; }
 # read_from FOLDER STORAGE and read_as FOLDER COORDINATION: that member, for the caller's $old or $group.
 read_from() { member "$1" "$old" "$old-$2" "offsets.storage=$2" dual.commit.enabled=false; }
 read_as() { member "$1" "$group" "$group" "bootstrap.servers=$BROKERS" "troupe.coordination=$2"; }
@@ -87,7 +87,7 @@ open_format_3() {
 }
 
 # read_topic FOLDER TOPIC PROPERTY...: becomes that build's member, in a group of the topic's name.
-read_topic() { exec "$1/bin/member" "$2" "bootstrap.servers=$BROKERS" "group.id=$2" "${@:3}"; }
+read_topic() { exec "$1/bin/member" "$2" "bootstrap.servers=$BROKERS" "group.id=$2" auto.offset.reset=smallest "${@:3}"; }
 
 # open_stamps RELEASE TOPIC PROPERTY...: the topic grows after the release has read it. Only the stamp tells this tree
 # to read the added partitions from their beginning, and a misread topic id would repeat the first hundred.
@@ -250,4 +250,72 @@ open_format_6() {
   git/bin/troupe consume --bootstrap-server "$BROKERS" --topic "$topic.events" --from-beginning \
     --isolation-level read_committed --max-messages 100 --timeout-ms 60000 >output
   expect_records 3
+}
+
+# upgrade_from_latest RELEASE: replaces members whose default start is the log's end, in each kind of consumer group.
+upgrade_from_latest() {
+  local brokers=bootstrap.servers=$BROKERS
+  upgrade_running_group "$1" "$1-in-zookeeper" "zookeeper.connect=$ZOOKEEPER"
+  upgrade_running_group "$1" "$1-on-brokers" "$brokers"
+  upgrade_without_commits "$1" "$1-uncommitted" "$brokers" enable.auto.commit=false
+}
+
+# start_member FOLDER TOPIC PROPERTY...: starts that build's member with its own default start. It appends to `output`.
+start_member() { RUST_LOG=info "$1/bin/member" "$2" "group.id=$2" "${@:3}" >>output 2>>"$2.log" & }
+
+# has_positions TOPIC: the members have chosen the start of both partitions.
+has_positions() { (($(grep -c 'position reset' "$1.log") >= 2)); }
+
+# end_member PID: terminates a member, which must exit with 0.
+end_member() {
+  kill "$1"
+  wait "$1"
+}
+
+# upgrade_running_group RELEASE TOPIC PROPERTY...: two members of the release skip the first hundred records. This tree
+# replaces one after the other, while they work. Each later record is handled once, and none of the first hundred.
+upgrade_running_group() {
+  local old=$1 topic=$2 members=() member size=3 handled=0
+  fill "$topic" $size
+  : >output
+  : >"$topic.log"
+  for member in first second; do
+    start_member "$old" "${@:2}"
+    members+=($!)
+  done
+  wait_until has_positions "$topic"
+
+  for member in "${members[@]}"; do
+    cluster produce "$topic" --records 100 --size $((++size))
+    wait_until has_lines $((handled + 10))
+    start_member git "${@:2}"
+    members+=($!)
+    end_member "$member"
+    wait_until has_lines $((handled += 90))
+  done
+
+  cluster produce "$topic" --records 100 --size 6
+  wait_until has_lines 270
+  end_member "${members[2]}"
+  end_member "${members[3]}"
+  step diff <(for size in 4 5 6; do seq -f "%0${size}g" 0 99; done | grep -v '7$' | sort) <(sort output)
+}
+
+# upgrade_without_commits RELEASE TOPIC PROPERTY...: a member of the release skips a hundred records, and commits nothing.
+# This tree reads them, and logs their number.
+upgrade_without_commits() {
+  local old=$1 topic=$2
+  fill "$topic" 3
+  : >output
+  : >"$topic.log"
+  start_member "$old" "${@:2}"
+  wait_until has_positions "$topic"
+  end_member $!
+  diff /dev/null output
+
+  start_member git "${@:2}"
+  wait_until has_lines 90
+  end_member $!
+  expect_records 3 '7$'
+  step diff <(echo 100) <(grep -oP 'backlog=\K\d+' "$topic.log" | jq --slurp add)
 }

@@ -39,12 +39,14 @@ impl Handler<Record<DeadLetter>> for Printer {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
+    let filter = tracing_subscriber::EnvFilter::from_default_env();
+    tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
+
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [topic, properties @ ..] = arguments.as_slice() else {
         anyhow::bail!("usage: member TOPIC KEY=VALUE...");
     };
-    let properties = format!("auto.offset.reset=smallest\n{}", properties.join("\n"));
-    let config = ConsumerConfig::from_properties(&properties)?.config;
+    let config = ConsumerConfig::from_properties(&properties.join("\n"))?.config;
     let subscription = if topic.ends_with(".letters") {
         Subscription::topic(topic).decoder(Protobuf::<DeadLetter>::new()).handle(|| Printer)
     } else {
