@@ -26,7 +26,7 @@ jobs:
     runs-on: ubuntu-latest
     # The scripts install Debian's packages as root. The tests need an init process that reaps killed servers.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     # GitHub's maximum, because the long run and the release checks each take hours on two cores
     timeout-minutes: 360
@@ -38,8 +38,18 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version: "1.27"
           cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       # the checkout belongs to the runner's user, and the container runs as root
       - run: git config --global --add safe.directory '*'
       - run: rustup component add clippy rustfmt

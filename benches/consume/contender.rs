@@ -369,7 +369,7 @@ impl Program {
             }
             Self::Go => {
                 debian_program("go", "golang-go")?;
-                let needs = "Go 1.21 or later, which downloads the toolchain that go.mod names";
+                let needs = "Go 1.27";
                 ("go", "build -C franz-go -buildvcs=false -o ../target/franz-go".to_owned(), needs)
             }
             Self::Java(class, jars) => {

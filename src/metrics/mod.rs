@@ -1,4 +1,4 @@
-//! Metrics as Prometheus text, or for a recorder of the `metrics` crate.
+//! Metrics as Prometheus text, or for a recorder of the `metrics` crate, version 0.25.
 //!
 //! ```no_run
 //! # async fn route(system: kafka_troupe::ConsumerHandle) -> String {

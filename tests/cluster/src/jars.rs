@@ -13,7 +13,7 @@ use std::{
 const JDK: &str = "default-jdk-headless";
 
 /// Spring Kafka, which brings its own Kafka client.
-const SPRING: &str = "org.springframework.kafka:spring-kafka:4.2.0";
+const SPRING: &str = "org.springframework.kafka:spring-kafka:4.2.1";
 
 const AVRO: &str = "org.apache.avro:avro:1.12.2";
 

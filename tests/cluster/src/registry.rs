@@ -92,7 +92,7 @@ pub fn confluent_go_client(arguments: &[&str]) -> Vec<String> {
     // `Process` would not wait long enough for the first build
     let output = go.output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "go run . {arguments:?}, which needs Go 1.21 or later: {errors}");
+    assert!(output.status.success(), "go run . {arguments:?}, which needs Go 1.27: {errors}");
 
     String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect()
 }

@@ -116,7 +116,7 @@ impl Handler<Record> for Window {
         if self.records.len() == 10 && self.setup.recipe != Recipe::Timer {
             self.close(Some(&record)).unwrap();
 
-            if self.setup.failures.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok() {
+            if self.setup.failures.try_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok() {
                 let error = (self.setup.error)();
                 return Box::pin(async {
                     sleep(millis(500)).await;

@@ -91,7 +91,7 @@ impl Incarnation {
     /// Counts a recreation, and marks the positions as outdated.
     pub(super) fn advance(&self) {
         let one_recreation = 1 << Self::NUMBER_SHIFT;
-        let _ = self.0.fetch_update(AcqRel, Acquire, |word| Some((word + one_recreation) | Self::OUTDATED));
+        let _ = self.0.try_update(AcqRel, Acquire, |word| Some((word + one_recreation) | Self::OUTDATED));
     }
 
     /// Marks the positions as current, unless the topic was recreated again after incarnation `number`.

@@ -219,14 +219,14 @@ impl DeliveryGate {
 
     /// Ends delivery permanently, and any drain.
     pub fn close(&self) {
-        let _ = self.word.fetch_update(SeqCst, SeqCst, |word| Some((word & !DRAINING) | CLOSED));
+        let _ = self.word.try_update(SeqCst, SeqCst, |word| Some((word & !DRAINING) | CLOSED));
         self.changed.notify_waiters();
     }
 
     /// Ends delivery permanently, but lets the stream finish its buffered records until
     /// [`close`](Self::close).
     pub(crate) fn begin_drain(&self) {
-        let update = self.word.fetch_update(SeqCst, SeqCst, |word| {
+        let update = self.word.try_update(SeqCst, SeqCst, |word| {
             let is_closed = word & CLOSED != 0;
             if is_closed { None } else { Some(word | CLOSED | DRAINING) }
         });
@@ -337,7 +337,7 @@ impl DeliveryGate {
 
     /// Starts the next round. A shut gate starts its next round when it reopens.
     pub(super) fn next_round(&self) {
-        let _ = self.word.fetch_update(SeqCst, SeqCst, |word| {
+        let _ = self.word.try_update(SeqCst, SeqCst, |word| {
             let is_shut = word & SHUT != 0;
             if is_shut { None } else { Some(word + ONE_ROUND) }
         });
@@ -347,7 +347,7 @@ impl DeliveryGate {
     ///
     /// If another thread changes the gate meanwhile, `rewind` may be called again.
     pub(super) fn reopen(&self, rewind: impl Fn()) -> bool {
-        let update = self.word.fetch_update(SeqCst, SeqCst, |word| {
+        let update = self.word.try_update(SeqCst, SeqCst, |word| {
             if word & STAYS_SHUT != 0 {
                 return None;
             }
