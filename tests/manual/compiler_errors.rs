@@ -42,20 +42,22 @@ fn code_spans(cell: &str) -> Vec<String> {
 /// Runs `rustc` on the libraries that Cargo has built for this test. `cargo check` would check them all
 /// again.
 struct Compiler {
-    dependencies: PathBuf,
+    /// The output folder of each build.
+    dependencies: Vec<PathBuf>,
     troupe: PathBuf,
     anyhow: PathBuf,
 }
 
 impl Compiler {
     fn new() -> Self {
+        // Cargo writes each build into `build/PACKAGE/HASH/out`, this program too.
         let test_program = std::env::current_exe().unwrap();
-        let dependencies = test_program.parent().unwrap().to_owned();
+        let packages = test_program.ancestors().nth(4).unwrap();
 
         Self {
-            troupe: newest_library(&dependencies, "kafka_troupe", "testkit"),
-            anyhow: newest_library(&dependencies, "anyhow", "lib.rs"),
-            dependencies,
+            dependencies: entries(packages).flat_map(|package| outputs(&package)).collect(),
+            troupe: newest_library(&packages.join("kafka-troupe"), "testkit"),
+            anyhow: newest_library(&packages.join("anyhow"), "lib.rs"),
         }
     }
 
@@ -73,7 +75,7 @@ impl Compiler {
             .current_dir(in_repository(""))
             .args(["-", "--edition=2024", "--crate-type=lib", "--emit=metadata", "--allow=unused"])
             .args(["--out-dir", env!("CARGO_TARGET_TMPDIR")])
-            .arg(format!("-Ldependency={}", self.dependencies.display()))
+            .args(self.dependencies.iter().map(|folder| format!("-Ldependency={}", folder.display())))
             .arg(format!("--extern=kafka_troupe={}", self.troupe.display()))
             .arg(format!("--extern=anyhow={}", self.anyhow.display()))
             .stdin(Stdio::piped())
@@ -86,21 +88,30 @@ impl Compiler {
     }
 }
 
-/// The newest build of a crate that has `source` in the path of one of its files.
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    folder.read_dir().into_iter().flatten().map(|entry| entry.unwrap().path())
+}
+
+/// The output folders of a package's builds.
+fn outputs(package: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    entries(package).map(|build| build.join("out"))
+}
+
+/// The metadata of the newest build of a package's library that has `source` in the path of one of its files.
 ///
-/// The folder can hold builds with other features and of older code. Cargo has just brought one of them up to
+/// A package can have builds with other features and of older code. Cargo has just brought one of them up to
 /// date, so the newest one has the current code.
-fn newest_library(dependencies: &Path, name: &str, source: &str) -> PathBuf {
+fn newest_library(package: &Path, source: &str) -> PathBuf {
     let has_source = |library: &PathBuf| {
         let file_name = library.file_name().unwrap().to_str().unwrap();
-        let hash = file_name.strip_prefix(&format!("lib{name}-")).and_then(|rest| rest.strip_suffix(".rlib"));
+        let name = file_name.strip_prefix("lib").and_then(|rest| rest.strip_suffix(".rlib"));
 
-        hash.is_some_and(|hash| read(dependencies.join(format!("{name}-{hash}.d"))).contains(source))
+        name.is_some_and(|name| read(library.with_file_name(format!("{name}.d"))).contains(source))
     };
 
-    let files = dependencies.read_dir().unwrap().map(|file| file.unwrap().path());
-    let libraries = files.filter(has_source);
-    libraries.max_by_key(|library| library.metadata().unwrap().modified().unwrap()).expect(name)
+    let libraries = outputs(package).flat_map(|output| entries(&output)).filter(has_source);
+    let newest = libraries.max_by_key(|library| library.metadata().unwrap().modified().unwrap());
+    newest.unwrap_or_else(|| panic!("no library in {}", package.display())).with_extension("rmeta")
 }
 
 #[test]

@@ -92,9 +92,8 @@ impl Example {
 
 /// The path of an example's executable.
 pub fn program(name: &str) -> PathBuf {
-    let test = std::env::current_exe().unwrap();
-    let folder = test.ancestors().nth(2).unwrap();
-    let program = folder.join("examples").join(name);
+    let examples = PathBuf::from(env!("CARGO_BIN_EXE_troupe")).with_file_name("examples");
+    let program = examples.join(name);
 
     assert!(program.exists(), "{name} is not built; run `cargo build --workspace --examples` first");
     program
