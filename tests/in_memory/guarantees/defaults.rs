@@ -165,7 +165,6 @@ fn the_admin_omits_aborted_records_of_a_topic_but_does_not_wait_at_a_log_end() {
         transact(cluster, "k", "open");
         let mut options = PartitionReadOptions::default();
         options.until = ReadUntil::LogEnd;
-        options.read.read_committed = true;
 
         let mut reader = admin.read_partitions([(orders(0), StartAt::Earliest)], options).await;
         assert_eq!(reader.next().await.unwrap().unwrap().text(), "a");

@@ -60,7 +60,7 @@ fn readers_wait_for_a_transaction_and_notice_a_recreation(version: KafkaVersion)
     let table = Table::builder(config(cluster).build().unwrap(), topic, (Utf8, Utf8)).spawn().wait().unwrap();
     let admin = KafkaAdmin::from_config(config(cluster)).wait().unwrap();
     let mut to_end = PartitionReadOptions::default();
-    to_end.until = ReadUntil::LogEnd;
+    to_end.until = ReadUntil::HighWatermark;
     let readers = [
         admin.read_topic(topic).wait().unwrap(),
         admin.read_partitions([(first.clone(), StartAt::Earliest)], to_end).wait(),

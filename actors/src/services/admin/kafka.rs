@@ -218,7 +218,7 @@ impl KafkaAdmin {
 
     /// Sets whether a log ends at the last stable offset, where the first open transaction begins
     /// (`isolation.level=read_committed`), and whether readers omit aborted records. By default a log ends at
-    /// the high watermark, and [`read_topic`](Self::read_topic) omits them.
+    /// the high watermark, and readers omit them.
     pub fn with_read_committed(self, read_committed: bool) -> Self {
         let level =
             if read_committed { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted };

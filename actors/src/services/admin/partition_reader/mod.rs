@@ -72,7 +72,7 @@ use walk::{Chunk, Walk};
 /// let broker = BrokerAddress { id: -1, host: "localhost".to_owned(), port: 9092 };
 /// let connect = ConnectOptions::new("reader", Duration::from_secs(30));
 /// let mut options = PartitionReadOptions::default();
-/// options.until = ReadUntil::LogEnd;
+/// options.until = ReadUntil::HighWatermark;
 /// let partitions = [(TopicPartition::new("orders", 0), StartAt::Earliest)];
 /// let mut reader = PartitionReader::start(vec![broker], connect, partitions, options).await;
 /// while let Some(record) = reader.next().await {
@@ -143,16 +143,16 @@ impl KafkaAdmin {
 
     /// Calls [`PartitionReader::start`] with this client's brokers and connections.
     ///
-    /// Each of the [`read`](PartitionReadOptions::read) options that has its default follows the client's
-    /// configuration. If that selects `read_committed`, [`ReadUntil::LogEnd`] becomes
-    /// [`ReadUntil::HighWatermark`].
+    /// The checksums and the size limit of [`read`](PartitionReadOptions::read) follow the client's
+    /// configuration if they have their defaults. If the client has chosen `read_committed`, the reader uses
+    /// it too, and [`ReadUntil::LogEnd`] becomes [`ReadUntil::HighWatermark`].
     pub async fn read_partitions(
         &self,
         partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
         mut options: PartitionReadOptions,
     ) -> PartitionReader {
         let read = &mut options.read;
-        if self.is_read_committed() && !read.read_committed {
+        if self.is_read_committed() {
             read.read_committed = true;
             if options.until == ReadUntil::LogEnd {
                 options.until = ReadUntil::HighWatermark;

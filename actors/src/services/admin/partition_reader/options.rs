@@ -48,7 +48,7 @@ pub enum ReadUntil {
 pub struct PartitionReadOptions {
     /// Where reading ends (never).
     pub until: ReadUntil,
-    /// Options for checksums, transactions and decompression.
+    /// Options for checksums, transactions and decompression (the defaults, with `read_committed`).
     pub read: ReadOptions,
     /// The fetch size per partition (1 MiB, `fetch.message.max.bytes`). The size grows to fit a larger
     /// record.
@@ -75,7 +75,7 @@ impl Default for PartitionReadOptions {
     fn default() -> Self {
         Self {
             until: ReadUntil::default(),
-            read: ReadOptions::default(),
+            read: ReadOptions { read_committed: true, ..ReadOptions::default() },
             fetch_bytes: 1 << 20,
             most_fetch_bytes: 100 << 20,
             max_wait: Duration::from_millis(500),
