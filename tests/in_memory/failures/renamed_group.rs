@@ -64,6 +64,23 @@ fn a_retry_of_the_former_name_stops_its_partition_until_that_name_is_listed() {
 }
 
 #[test]
+fn a_member_that_has_ended_but_is_still_listed_does_not_count_as_a_reader() {
+    in_each([Group::Cooperative, Group::Consumer], async |cluster| {
+        cluster.create_topic(RETRIES, 1);
+        leave_a_retry(cluster, "billing").await;
+        sleep(secs(60)).await;
+
+        // a static member does not leave its group, and this one ends without a commit
+        let properties = [("group.instance.id", "only"), NO_AUTO_COMMIT];
+        join(cluster, "billing", &properties, &Script::default()).await.shutdown().await;
+
+        let member = join(cluster, "invoicing", &[], &Script::default()).await;
+        fault_with(&member, "billing").await;
+        assert_eq!((halted(&member).await.offset, skipped_records(&member).await), (0, 0));
+    });
+}
+
+#[test]
 fn an_operator_skips_a_retry_that_nobody_reads() {
     in_each_group(async |cluster| {
         leave_a_retry(cluster, "shipping").await;

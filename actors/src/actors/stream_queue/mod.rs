@@ -107,7 +107,7 @@ pub(crate) use failure::messages::{
 };
 pub(crate) use handling::Handling;
 pub(crate) use mode::Mode;
-pub(crate) use queue::foreign_retries::ReachOfGroup;
+pub(crate) use queue::foreign_retries::{Reach, ReachOfGroup};
 pub(crate) use queue::partition_actors::Claimed;
 use queue::partition_actors::PartitionActorEntry;
 use queue::queues::Queues;

@@ -22,10 +22,19 @@ use crate::data::registry::OwnedPartition;
 /// The time between two questions about the group at whose retry a partition is stopped.
 const ASK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Asks for the offset below which another group reads a partition itself. That is `i64::MAX` if the group
-/// has members, and otherwise its committed offset. It is 0 if neither is known.
+/// How far another group reads a partition itself.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Reach {
+    /// The offset below which it does. That is `i64::MAX` if the group has members, and otherwise its
+    /// committed offset. It is 0 if neither is known.
+    pub(crate) end: i64,
+    /// The group lists members, but not yet for longer than it would list a process that has ended.
+    pub(crate) has_unconfirmed_members: bool,
+}
+
+/// Asks how far another group reads a partition itself.
 #[derive(Message)]
-#[rtype(result = "i64")]
+#[rtype(result = "Reach")]
 pub(crate) struct ReachOfGroup {
     pub(crate) group: String,
     pub(crate) partition: TopicPartition,
@@ -104,32 +113,37 @@ impl StreamQueue {
 
 impl ForeignRetries {
     /// Waits until the group reads the first retry itself, and gives up each one that it reads. Meanwhile the
-    /// partition is reported as stopped.
+    /// partition is reported as stopped, unless the group lists members.
     async fn pass_over(self, member: WeakRecipient<ReachOfGroup>, report: StreamReport, own_group: String) {
         let mut is_logged = false;
 
         loop {
             let reach = self.reach(&member).await;
-            if self.first < reach {
-                return self.exclude_below(reach, &report);
+            if self.first < reach.end {
+                return self.exclude_below(reach.end, &report);
             }
 
-            let stop = self.report_stop();
-            if !is_logged {
-                tracing::error!(failure = %stop, advice = %stop.advice(&own_group), "{PARTITION_STOPPED}");
-                is_logged = true;
+            if !reach.has_unconfirmed_members {
+                let stop = self.report_stop();
+                if !is_logged {
+                    let advice = stop.advice(&own_group);
+                    tracing::error!(failure = %stop, %advice, "{PARTITION_STOPPED}");
+                    is_logged = true;
+                }
             }
             sleep(ASK_INTERVAL).await;
         }
     }
 
-    async fn reach(&self, member: &WeakRecipient<ReachOfGroup>) -> i64 {
+    async fn reach(&self, member: &WeakRecipient<ReachOfGroup>) -> Reach {
         let partition = self.claim.topic_partition.clone();
         let question = ReachOfGroup { group: self.group.clone(), partition };
 
         // The member's address is not kept, because that would keep the member from ending.
-        let Some(reply) = member.upgrade().map(|member| member.send(question)) else { return 0 };
-        reply.await.unwrap_or(0)
+        let Some(reply) = member.upgrade().map(|member| member.send(question)) else {
+            return Reach::default();
+        };
+        reply.await.unwrap_or_default()
     }
 
     fn report_stop(&self) -> Failure {

@@ -37,6 +37,7 @@ use super::{ConsumerSystem, Parts, Status};
 use crate::clients::brokers::ClusterClient;
 use lag::LagRefresh;
 use named_topics::NamedTopics;
+use other_groups::OtherGroups;
 use settling::{Settling, Unsettled};
 use stalls::Stalls;
 use stuck::StuckHandlers;
@@ -53,6 +54,7 @@ pub(super) struct Monitor {
     topics: NamedTopics,
     lag: LagRefresh,
     uncommitted: Uncommitted,
+    other_groups: OtherGroups,
 }
 
 impl Monitor {
@@ -64,6 +66,7 @@ impl Monitor {
             topics: NamedTopics::default(),
             lag: LagRefresh::new(parts),
             uncommitted: Uncommitted::default(),
+            other_groups: OtherGroups::default(),
         }
     }
 
