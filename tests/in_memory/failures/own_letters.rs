@@ -1,5 +1,7 @@
 //! No subscription reads the dead letters that its own failures write.
 
+use kafka_troupe::LetterFormat;
+
 use crate::harness::*;
 
 const LETTERS: &str = "orders.dead";
@@ -29,6 +31,28 @@ fn a_filter_leaves_out_the_members_dead_letter_topic() {
         sleep(secs(5)).await;
         assert_eq!((cluster.records(LETTERS).len(), status(&member).await.partitions.len()), (1, 1));
     });
+}
+
+#[test]
+fn two_groups_with_one_filter_do_not_exchange_their_dead_letters() {
+    for format in [LetterFormat::Envelope, LetterFormat::Spring] {
+        on_brokers(async |cluster| {
+            let topics = ["orders.dead-a", "orders.dead-b"];
+            topics.into_iter().for_each(|topic| cluster.create_topic(topic, 1));
+
+            let mut members = Vec::new();
+            for letters in topics {
+                let policy = retry(0).then(Then::DeadLetter(letters.into())).letters(format);
+                let failing = all_orders().on_failure(policy).handle(Script::always(Action::Fail).factory());
+                members.push(start(cluster, &[("group.id", letters)], failing).await);
+            }
+
+            produce(cluster, &["bad"]);
+            sleep(secs(20)).await;
+            assert_eq!(topics.map(|topic| cluster.records(topic).len()), [1, 1]);
+            assert_mentions(&faults(&members[0]).await, &["change the filter", "leaves out orders.dead-b"]);
+        });
+    }
 }
 
 #[test]

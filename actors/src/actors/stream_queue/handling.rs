@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use kafka_troupe_proto::config::{ConsumerConfig, GroupIds};
 use kafka_troupe_proto::group::FailurePolicy;
+use kafka_troupe_proto::letters;
+use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 use kafka_troupe_proto::{Origin, TopicPartition};
 
 use super::errors::cause::TimedOut;
@@ -27,6 +29,8 @@ pub(crate) struct Handling {
     pub(crate) has_policy: bool,
     /// The number of the retry topic that the stream reads, or 0 for the subscribed topic.
     pub(crate) stage: usize,
+    /// The subscription's filter, unless it names its topics.
+    pub(crate) filter: Option<TopicFilter>,
     /// How old a record of the subscribed topics must be before it is delivered.
     pub(crate) delay: Option<Duration>,
     /// The topics whose handlers forward records to the subscribed topic, if the application has declared
@@ -108,6 +112,36 @@ impl Handling {
             return Some(ErrorKind::Transient);
         }
         error.kind()
+    }
+
+    /// Checks that a letter for one of these records cannot begin an endless exchange with another group.
+    ///
+    /// Two groups read `orders.*`, and write to `orders.dead-a` and `orders.dead-b`. Each would fail on the
+    /// other's letter, and answer it with a new one.
+    ///
+    /// # Errors
+    /// Describes a record that is a letter, if the filter also matches the topic in which it has failed.
+    pub(crate) fn check_no_letter_loop(&self, records: &[Record]) -> Result<(), String> {
+        let Some(filter) = self.filter.as_ref().filter(|_| self.stage == 0) else { return Ok(()) };
+
+        for record in records {
+            let stored = letters::read(record.key(), record.value(), record.timestamp(), record.headers());
+            let Some(letter) = stored.map(|stored| stored.letter) else { continue };
+
+            // A redriven record is back in its topic, and may still have the headers of its failure.
+            let is_redriven = letter.topic == record.topic();
+            if !is_redriven && filter.allows(&letter.topic, &[]) {
+                return Err(format!(
+                    "offset {} is a letter of group {:?}, and a letter about it could return without end; \
+                     change the filter {:?} so that it leaves out {}",
+                    record.offset(),
+                    letter.group,
+                    filter.pattern(),
+                    record.topic()
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Counts records that the policy is about to skip or dead-letter.

@@ -117,7 +117,8 @@ impl Subscription {
     /// A member has at most one filter, and finds new topics within `troupe.filter.max.age.ms`. Outside a
     /// ZooKeeper group, it can also have named topics and retry topics, which the filter leaves out.
     pub fn matching(filter: TopicFilter) -> Self {
-        Self::of(Topics::Matching(filter))
+        let handling = Handling { filter: Some(filter.clone()), ..Handling::default() };
+        Self { handling, ..Self::of(Topics::Matching(filter)) }
     }
 
     fn of(topics: Topics) -> Self {

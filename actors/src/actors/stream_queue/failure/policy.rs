@@ -130,7 +130,7 @@ impl Executor {
 
     fn skip(&self, failure: Failure, records: &[Record]) -> FailureOutcome {
         if let Err(limit) = self.handling.count_given_up(&failure.partition, records) {
-            return self.stop_at_limit(failure, &limit);
+            return self.stop_because(failure, &limit);
         }
 
         for offset in records.iter().map(Record::offset) {
@@ -146,12 +146,16 @@ impl Executor {
         destination: &Destination,
         records: &[Record],
     ) -> FailureOutcome {
+        if let Err(letter_loop) = self.handling.check_no_letter_loop(records) {
+            return self.stop_because(failure, &letter_loop);
+        }
+
         // A record that goes to a retry topic gets further attempts, so it does not count towards the give-up
         // limit.
         if !destination.is_retry_topic()
             && let Err(limit) = self.handling.count_given_up(&failure.partition, records)
         {
-            return self.stop_at_limit(failure, &limit);
+            return self.stop_because(failure, &limit);
         }
 
         for record in records {
@@ -162,8 +166,8 @@ impl Executor {
         FailureOutcome::GivenUp
     }
 
-    fn stop_at_limit(&self, failure: Failure, limit: &str) -> FailureOutcome {
-        self.stop_partition(Failure { why: format!("{}; {limit}", failure.why), ..failure })
+    fn stop_because(&self, failure: Failure, reason: &str) -> FailureOutcome {
+        self.stop_partition(Failure { why: format!("{}; {reason}", failure.why), ..failure })
     }
 
     fn stop_partition(&self, failure: Failure) -> FailureOutcome {
