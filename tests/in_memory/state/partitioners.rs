@@ -148,6 +148,25 @@ fn keys_that_fit_no_partitioner_fail_the_questions_until_a_later_sample_fits() {
 }
 
 #[test]
+fn a_partitioner_that_fits_two_partitions_by_chance_is_not_used() {
+    let two = NonZeroU32::new(2).unwrap();
+
+    for salt in 0..10 {
+        run(async |cluster| {
+            cluster.create_topic("orders", 2);
+            for key in keys() {
+                let partition = Partitioner::Murmur2.partition_of(format!("{salt} {key}").as_bytes(), two);
+                cluster.produce("orders", TestRecord::value("x").key(key).partition(partition));
+            }
+
+            let member = join(cluster, &[]).await;
+            let error = member.ask_key::<Counter>("orders", "key").send(Count).await.unwrap_err();
+            assert_mentions(&error.to_string(), &[DECLARATION]);
+        });
+    }
+}
+
+#[test]
 fn a_sample_that_cannot_be_read_delays_only_the_first_question() {
     run_with_partitions(async |cluster| {
         produce_as_java(cluster);

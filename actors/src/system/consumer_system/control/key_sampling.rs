@@ -263,15 +263,20 @@ impl Sample {
         self.keys.iter().filter(is_misplaced).count()
     }
 
-    /// With two partitions, the wrong partitioner places about half of the keys right, and often most. So the
-    /// better one decides.
+    /// Whether a partitioner that misplaces this many keys misplaces at most half as many as chance would.
+    ///
+    /// With two partitions, any wrong partitioner misplaces about 16 of 32 keys, so the limit is 8.
+    fn beats_chance(&self, misplaced: usize) -> bool {
+        let partitions = self.partition_count.get() as usize;
+        2 * misplaced * partitions <= self.keys.len() * (partitions - 1)
+    }
+
     fn finding(&self) -> Finding {
         let [first, second] = CANDIDATES;
         let by_first = self.misplaced_by(first.partitioner);
         let by_second = self.misplaced_by(second.partitioner);
 
-        let fits_most = 2 * by_first.min(by_second) < self.keys.len();
-        if !fits_most && !self.keys.is_empty() {
+        if !self.beats_chance(by_first.min(by_second)) {
             return Finding::FitsNone;
         }
 
