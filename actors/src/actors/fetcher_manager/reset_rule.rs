@@ -72,7 +72,8 @@ impl BeyondEnd {
 
         Some(format!(
             "offset {offset} is beyond the log's end {end}, as after a restore of the brokers; seek to {end} \
-             to continue, {advice}"
+             to continue, {advice}; do that before a restart, which may trust the offset once the log has \
+             reached it"
         ))
     }
 }
