@@ -301,7 +301,12 @@ fn delete_records(world: &Rc<World>) {
     world.log(format_args!("{partition} has nothing before {offset} any more"));
     world.history.count("deleted records");
     world.history.expired(&partition);
+
+    let unhandled = world.history.handled(&partition);
     world.brokers.delete_before(&partition, offset);
+
+    let has_passed = world.brokers.range(&partition).is_some_and(|(start, _)| start > unhandled);
+    world.history.add("retention past the group's offset", has_passed.into());
 }
 
 fn crash(world: &Rc<World>) {

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_troupe::testkit::internals::Chance;
+use kafka_troupe_actors::ConsumerHandle;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::{FailurePolicy, InFlight, Then};
 use tokio::time::sleep;
@@ -50,14 +51,20 @@ impl OnFailure {
     }
 }
 
-/// Periodically resumes stopped partitions, as an operator would.
+/// Periodically resumes stopped partitions, as an operator would, or seeks where a resume does not help.
 pub async fn resume(world: Rc<World>) {
     loop {
         sleep(POLL).await;
         for member in world.running() {
             let Some(handle) = world.handle(&member) else { continue };
-            let Ok(status) = handle.status().await.map(|status| status.snapshot) else { continue };
-            let stopped = status.halted.into_iter().filter(|halted| halted.reason == "failed");
+            let Ok(status) = handle.status().await else { continue };
+
+            let beyond_end = status.faults.iter().filter(|it| it.cause.contains("beyond the log's end"));
+            for partition in beyond_end.filter_map(|fault| fault.partition.as_ref()) {
+                seek_to_start(&world, &handle, partition).await;
+            }
+
+            let stopped = status.snapshot.halted.into_iter().filter(|halted| halted.reason == "failed");
             let stopped: Vec<_> = stopped.map(|it| TopicPartition::new(it.topic, it.partition)).collect();
             world.history.add("stopped partitions", stopped.len() as u64);
             if world.plan.on_failure == OnFailure::Unset {
@@ -68,6 +75,19 @@ pub async fn resume(world: Rc<World>) {
             let _ = handle.resume(stopped).await;
         }
     }
+}
+
+/// Continues a partition whose offset is beyond its log's end, without skipping a record.
+async fn seek_to_start(world: &World, handle: &ConsumerHandle, partition: &TopicPartition) {
+    let Some((start, _)) = world.brokers.range(partition) else { return };
+    if !world.history.is_rewritten(partition) {
+        world.history.violated(format!("false stop: {partition} has lost no record"));
+    }
+
+    world.log(format_args!("the operator seeks {partition} to {start}"));
+    world.history.count("offsets beyond the end");
+    // fails if the partition has moved, and then it stops again at its new owner
+    let _ = handle.seek(&partition.topic, partition.partition, start).await;
 }
 
 /// The application pauses a topic for a while.

@@ -7,10 +7,11 @@
 //! |---|---|
 //! | Setting up a run | `plan`, `coordination`, `world`, `offset_storage` |
 //! | The application | `worker`, `handling`, `service`, `sink`, `stateful` |
-//! | Faults | `faults`, `changes`, `group_faults`, `offsets_faults`, `letters`, `load`, `freezing` |
+//! | Faults | `faults`, `changes`, `group_faults`, `offsets_faults`, `letters`, `load`, `freezing`, `aborting` |
 //! | Checks during the run | `history` (safety), `skips` (reports), `progress` (deadlines) |
 //! | Checks after the last fault | `verdict` |
 
+mod aborting;
 mod changes;
 mod coordination;
 mod faults;
@@ -38,6 +39,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use kafka_troupe::testkit::Run;
+use kafka_troupe::testkit::internals::Chance;
 use tokio::time::{Instant, sleep};
 use tracing_subscriber::filter::LevelFilter;
 use troupe_ways::Group;
@@ -64,6 +66,9 @@ pub async fn run(run: &Run, seed: u64, log: MemberLog) -> Findings {
 
     let world = World::new(seed, run.trace());
     let _reading = log.read(run, Warnings::new(&world), LevelFilter::WARN);
+    if world.plan.aborts {
+        actix::spawn(aborting::abort_input(Rc::clone(&world), Chance::new(seed, 22)));
+    }
     let result = whole_run(&world).await;
 
     Findings {

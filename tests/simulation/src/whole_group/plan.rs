@@ -15,6 +15,8 @@ use crate::GROUP;
 
 /// Seeds that are multiples of this number are loaded runs, unless topics change.
 const LOADED_EVERY: u64 = 5;
+/// Seeds with these remainders of 16 have aborted input, unless topics change.
+const ABORTING: [u64; 2] = [8, 15];
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -30,8 +32,10 @@ pub struct Plan {
     pub calm: bool,
     /// Topics change together with their owners.
     pub changes: bool,
-    /// `auto.offset.reset` is `largest` instead of `smallest`.
+    /// `auto.offset.reset` is `largest`, and otherwise not set.
     pub largest: bool,
+    /// A producer aborts transactions in the topics.
+    pub aborts: bool,
     /// `auto.commit.enable`.
     pub auto_commit: bool,
     /// `partition.assignment.strategy`: round-robin instead of range.
@@ -96,6 +100,8 @@ impl Plan {
             calm: chance.once_in(5) && !changes,
             changes,
             largest,
+            // a truncation could destroy a marker, and leave its transaction open
+            aborts: ABORTING.contains(&(seed % 16)) && !changes,
             // `largest` must be committed, or the next owner resolves it to a later offset
             auto_commit: largest || !chance.once_in(6),
             round_robin: chance.once_in(4),
@@ -111,9 +117,10 @@ impl Plan {
             fetchers: chance.one_of(&[1, 3, 1]).unwrap_or(1),
             small_fetches: Chance::new(seed, 20).once_in(3),
             in_flight: handling::draw_in_flight(&how),
-            on_failure: Some(handling::draw_on_failure(&how))
-                .filter(|_| !dead_letters)
-                .unwrap_or(OnFailure::DeadLetters),
+            on_failure: match handling::draw_on_failure(&how) {
+                _ if dead_letters => OnFailure::DeadLetters,
+                drawn => drawn,
+            },
             pauses: how.once_in(3),
             per_record: None,
             by_brokers: None,
@@ -149,11 +156,11 @@ impl Plan {
         let properties = format!(
             "{coordination}group.id={GROUP}\nconsumer.id={name}\nclient.id={name}\n\
              auto.commit.interval.ms={}\nrebalance.backoff.ms={}\n\
-             auto.offset.reset={}\nauto.commit.enable={}\n\
+             {}auto.commit.enable={}\n\
              fetch.wait.max.ms=500\nnum.consumer.fetchers={}\n{}offsets.channel.backoff.ms={}\noffsets.channel.socket.timeout.ms={}\n",
             self.commit_interval,
             self.backoff,
-            if self.largest { "largest" } else { "smallest" },
+            if self.largest { "auto.offset.reset=largest\n" } else { "" },
             self.auto_commit,
             self.fetchers,
             storage.properties(),

@@ -117,6 +117,8 @@ fn no_record_is_skipped_silently_when_topics_change_together_with_their_owners()
         CHANGE_SEEDS + 285_092_354,
         // a handler panics on a record whose offset the recreated topic reuses
         CHANGE_SEEDS + BROKER_SEEDS + 241,
+        // a new owner's offset is beyond the end of a truncated log, and waits for a seek
+        CHANGE_SEEDS + 157,
         // retention deletes the group's position under `largest`
         CHANGE_SEEDS + BROKER_SEEDS + 28,
     ];
@@ -133,6 +135,7 @@ fn no_record_is_skipped_silently_when_topics_change_together_with_their_owners()
         "changes with a rebalance",
         "changes with all members replaced",
         "reported skips",
+        "offsets beyond the end",
     ];
     assert_occurred(&counts, &events);
 }
@@ -159,6 +162,14 @@ fn fixed_seeds_of_services_pass_and_cover_every_kind_of_handler_and_failure() {
         "dead letters",
     ];
     assert_occurred(&counts, &events);
+}
+
+#[test]
+fn groups_on_the_defaults_read_no_aborted_record_and_all_that_retention_leaves() {
+    for seed in [159, BROKER_SEEDS + 47] {
+        let counts = sum([check(seed)]);
+        assert_occurred(&counts, &["aborted transactions", "retention past the group's offset"]);
+    }
 }
 
 #[test]

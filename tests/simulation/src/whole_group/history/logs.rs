@@ -3,6 +3,7 @@
 //! | Records | Must be |
 //! |---|---|
 //! | Deleted by retention, a truncation or the deletion of their topic | Nothing |
+//! | Of an aborted transaction | Not delivered |
 //! | Before a new group's first position under `largest` | Nothing |
 //! | Of a partition that was added or recreated while the group had offsets of its topic | Handled |
 //! | Below a truncated offset in ZooKeeper, if Kafka has no truncated one and the next claim's first fetch follows the truncation | Nothing |
@@ -147,6 +148,14 @@ impl History {
                 log.start = if log.start == Start::Free { Start::Free } else { Start::Reported };
             });
         }
+    }
+
+    /// Records the offsets of an aborted transaction, including that of its marker.
+    pub fn aborted(&self, partition: &TopicPartition, offsets: impl IntoIterator<Item = i64>) {
+        for offset in offsets {
+            self.inner().audit.exempt(partition, offset..offset + 1);
+        }
+        self.count("aborted transactions");
     }
 
     /// Records a warning about skipped records.

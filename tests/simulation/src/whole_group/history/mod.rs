@@ -36,6 +36,9 @@ use crate::whole_group::offsets_faults::LATEST;
 use crate::whole_group::plan::Plan;
 use crate::whole_group::worker::HandlerState;
 
+/// The value of each record of an aborted transaction.
+pub const ABORTED: &str = "aborted";
+
 /// A shared handle to the history of a run.
 #[derive(Clone)]
 pub struct History {
@@ -242,6 +245,9 @@ impl History {
     ) {
         let (member, process, storage) = (&*to.member, &to.process, to.storage);
         let (offset, value) = (record.offset(), &record.text());
+        if *value == ABORTED {
+            return self.violated(format!("aborted input: {member} got {partition}@{offset}"));
+        }
         if self.is_destroyed(partition, offset, value) {
             return self.trace.log(format_args!("{member} gets the destroyed {partition}@{offset}"));
         }
