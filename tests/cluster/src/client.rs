@@ -180,6 +180,32 @@ impl Client {
         })
     }
 
+    /// Deletes a partition's records before `offset`, as retention does. Needs Kafka 0.11.
+    ///
+    /// # Errors
+    /// [`ClusterError::Kafka`] if `offset` is beyond the log's end; [`ClusterError::TimedOut`] without a leader.
+    pub fn delete_before(&self, topic: &str, partition: i32, offset: i64) -> Result<(), ClusterError> {
+        let mut body = Writer::default();
+        body.len(1);
+        body.string(topic);
+        body.len(1);
+        body.i32(partition);
+        body.i64(offset);
+        body.i32(5_000); // how long the leader waits for its followers
+
+        until_accepted(Api::DELETE_RECORDS, &format!("{topic}-{partition}"), || {
+            let response = self.leader(topic, partition)?.call(Api::DELETE_RECORDS, &body.0)?;
+            let mut response = Reader(&response);
+            response.i32()?; // throttle time
+            response.i32()?; // one topic
+            response.string()?;
+            response.i32()?; // one partition
+            response.i32()?; // its index
+            response.i64()?; // its new start
+            Ok((response.i16()?, ()))
+        })
+    }
+
     /// A connection to the partition's leader.
     pub(crate) fn leader(&self, topic: &str, partition: i32) -> io::Result<Connection> {
         let metadata = self.metadata(&[topic]).map_err(io::Error::other)?;

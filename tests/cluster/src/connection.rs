@@ -19,6 +19,7 @@ impl Api {
     pub(crate) const PRODUCE: Self = Self { name: "Produce", key: 0, version: 3 };
     pub(crate) const LIST_OFFSETS: Self = Self { name: "ListOffsets", key: 2, version: 1 };
     pub(crate) const METADATA: Self = Self { name: "Metadata", key: 3, version: 1 };
+    pub(crate) const DELETE_RECORDS: Self = Self { name: "DeleteRecords", key: 21, version: 0 };
     /// From 0.9 on.
     pub(crate) const OFFSET_COMMIT: Self = Self { name: "OffsetCommit", key: 8, version: 2 };
     /// From 0.8.2 on.

@@ -197,6 +197,21 @@ fn run(arguments: &str) -> Result<(), String> {
 const BRIEF: &str =
     "--faults kill-member,pause-member,isolate-member,grow-topic,recreate-topic,panicking-handlers";
 
+/// The pause adds a backlog, without which no fetch grows.
+const GAPS: &str = "--whole-round --faults aborted-input,retention,pause-member";
+
+#[test]
+fn groups_read_no_aborted_record_and_all_that_retention_leaves() {
+    run(&format!("--coordination classic {GAPS}")).unwrap();
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn the_other_groups_read_no_aborted_record_and_all_that_retention_leaves() {
+    run(&format!("--coordination zookeeper {GAPS}")).unwrap();
+    run(&format!("--coordination consumer --exactly-once {GAPS}")).unwrap();
+}
+
 #[test]
 #[ignore = "long run: more groups"]
 fn classic_groups_keep_the_guarantees_under_faults() {

@@ -165,7 +165,7 @@ fn a_slow_factory_chooses_the_first_offset_of_a_new_group() {
 fn a_replay_of_a_log_that_retention_has_shortened_repeats_no_output() {
     let group = pipeline("start-expired", &[EXACTLY_ONCE]).with_records(120);
     group.cluster.client().commit_offset(&group.name, &group.topic, 0, 100).unwrap();
-    crate::tools::support::delete_records_before(group.cluster, &group.topic, 10);
+    group.cluster.client().delete_before(&group.topic, 0, 10).unwrap();
     assert_eq!(offsets(output(&group, &deferring(&group, Some(0)))), Vec::from_iter(100..120));
 }
 

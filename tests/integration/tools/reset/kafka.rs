@@ -43,7 +43,7 @@ impl Group {
 
     fn of_existing(cluster: &'static Cluster, topic: &str) -> Self {
         let group = Self { cluster, topic: topic.to_owned(), name: format!("group-of-{topic}") };
-        delete_records_before(cluster, &group.topic, 2);
+        cluster.client().delete_before(&group.topic, 0, 2).unwrap();
         group.commit();
         group
     }

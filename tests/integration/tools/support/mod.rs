@@ -146,15 +146,3 @@ pub fn sorted(mut lines: Vec<String>) -> Vec<String> {
     lines.sort_unstable();
     lines
 }
-
-/// Deletes the records of partition 0 before `offset`, with Kafka's tool.
-pub fn delete_records_before(cluster: &Cluster, topic: &str, offset: i64) {
-    let text =
-        format!(r#"{{"partitions":[{{"topic":"{topic}","partition":0,"offset":{offset}}}],"version":1}}"#);
-    let class = match version_of(cluster) {
-        V1_1_1 => "kafka.admin.DeleteRecordsCommand",
-        _ => "org.apache.kafka.tools.DeleteRecordsCommand",
-    };
-    let (servers, file) = (cluster.bootstrap(), write_file(cluster, topic, &text));
-    old_tool(cluster, class, &["--bootstrap-server", &servers, "--offset-json-file", &file]).printed();
-}

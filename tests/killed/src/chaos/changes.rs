@@ -156,7 +156,7 @@ fn cut(world: &World<'_>, partition: usize, offset: i64, (storage, excuse): (Sto
     world.outcome()?;
     let end = std::mem::replace(&mut lock(&world.ends)[partition], offset);
     for (group, (_, audit)) in world.servers.groups.iter().zip(&mut *lock(&world.audits)) {
-        audit.cut(partition.try_into()?, offset..end, Some(excuse).filter(|_| group.storage == storage));
+        audit.cut(partition.try_into()?, offset..end, (group.storage == storage).then_some(excuse));
     }
     Ok(())
 }

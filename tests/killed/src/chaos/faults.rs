@@ -11,7 +11,9 @@ use crate::changes::OfTopic;
 use crate::member::Behaviour;
 use crate::servers::{CONTROLLER, COORDINATOR, LEADER};
 use crate::world::World;
-use crate::{Args, MEMBERS, Mode, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, lock, share, transactions};
+use crate::{
+    Args, MEMBERS, Mode, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, gaps, lock, share, transactions,
+};
 
 /// Long enough for a session to expire and for a successor to read.
 const PAST_SESSION: Duration = Duration::from_secs(SESSION.as_secs() + 5);
@@ -66,6 +68,10 @@ pub enum Fault {
     RecreateTopic,
     /// An unclean election truncates a log; not in `moving` or with transactions
     TruncateLog,
+    /// Java's producer aborts a transaction in the topic; not with durable state
+    AbortedInput,
+    /// Retention passes the groups' offsets while no member runs; not in `moving` or with durable state
+    Retention,
     /// A produce quota allows about half of the output, and a member restarts under it
     SlowWrites,
     /// Handlers outlast the drain timeout during a restart
@@ -120,6 +126,10 @@ impl Fault {
             Self::TruncateLog if args.exactly_once => false,
             // the first stops the topic until an operator accepts it, and after the second no count is known
             Self::GrowTopic | Self::RecreateTopic if args.state => false,
+            // a count is known only if each offset has a record
+            Self::AbortedInput | Self::Retention if args.state => false,
+            // a move restarts the members, and waits for their offsets
+            Self::Retention => mode != Mode::Moving,
             // a move requires that nobody lowers an offset in only one store
             Self::RecreateTopic | Self::TruncateLog => mode != Mode::Moving,
             _ => true,
@@ -169,7 +179,11 @@ impl Fault {
                 cluster.broker(broker).stop()?;
                 restart(world, cluster.broker(broker))
             }
-            Self::Downtime => stop_all(world, Duration::from_secs(random.u64(20..40))),
+            Self::Downtime => {
+                while_all_are_down(world, || world.sleep(Duration::from_secs(random.u64(20..40))))
+            }
+            Self::AbortedInput => gaps::abort_input(world),
+            Self::Retention => gaps::pass_offsets(world),
             Self::PauseMember => pause(world, member),
             Self::IsolateMember => isolate(world, member),
             Self::CutMemberFromCoordinator => cut_member(&[servers.broker_links(member)[COORDINATOR]]),
@@ -284,16 +298,17 @@ fn pause(world: &World<'_>, member: usize) -> Result {
 }
 
 /// Kills all members but the first, which is only paused because no fault restarts it.
-fn stop_all(world: &World<'_>, downtime: Duration) -> Result {
+pub fn while_all_are_down<T>(world: &World<'_>, downtime: impl FnOnce() -> Result<T>) -> Result<T> {
     let mut processes = Vec::from_iter(world.members.iter().map(lock));
-    let [first, others @ ..] = &mut processes[..] else { return Ok(()) };
+    let [first, others @ ..] = &mut processes[..] else { return downtime() };
 
     first.program()?.pause()?;
     others.iter_mut().try_for_each(|process| process.kill())?;
-    world.sleep(downtime)?;
+    let result = downtime()?;
 
     others.iter_mut().try_for_each(|process| process.start(world))?;
-    Ok(first.program()?.resume()?)
+    first.program()?.resume()?;
+    Ok(result)
 }
 
 /// The member's requests, including its commits, arrive after its successors have committed.

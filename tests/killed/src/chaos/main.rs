@@ -5,6 +5,7 @@
 //! | Check | Fails if |
 //! |---|---|
 //! | No silent skip | A record is out of order, or is never handled and committed. The "Limits of the evidence" in `docs/guarantees.md` are exempt. |
+//! | No aborted input | A handler gets a record of an aborted transaction. |
 //! | One reader | A member gets a second record after its successor got one. |
 //! | Commits | A fenced commit lowers an offset in the store's own log, except after a truncation or a recreation. |
 //! | Output | A commit passes a record before Java's consumer can find its output, or a failed call has output. |
@@ -16,6 +17,7 @@
 
 mod changes;
 mod faults;
+mod gaps;
 mod member;
 mod moving;
 mod process;

@@ -48,6 +48,8 @@ impl Slot {
         let name = self.name();
         // the first backtrace would load the debug information, which looks like a leak
         let mut command: Vec<OsString> = vec!["RUST_BACKTRACE=0".into()];
+        // so would the 2 MiB buffer of each ended ZooKeeper session, which glibc otherwise keeps for reuse
+        command.push("MALLOC_MMAP_THRESHOLD_=1048576".into());
         command.extend([std::env::current_exe()?.into(), "member".into(), world.folder.into()]);
         command.extend([self.index.to_string().into(), name.clone().into()]);
         command.extend(world.servers.properties(self.index, self.coordination).map(OsString::from));

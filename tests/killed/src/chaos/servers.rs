@@ -30,6 +30,13 @@ pub struct Group {
     settings: &'static str,
 }
 
+impl Group {
+    /// Whether the group has chosen `largest`, instead of the default.
+    pub fn starts_at_end(&self) -> bool {
+        self.settings.contains("largest")
+    }
+}
+
 pub struct Servers {
     pub cluster: Cluster,
     pub groups: Vec<Group>,
@@ -85,7 +92,7 @@ impl Servers {
 
     /// Checks that each group under `largest` has stored its first positions.
     pub fn check_positions(&self) -> Result {
-        for group in self.groups.iter().filter(|it| it.settings.contains("largest")) {
+        for group in self.groups.iter().filter(|it| it.starts_at_end()) {
             for (topic, count) in [(TOPIC, PARTITIONS), (OTHER_TOPIC, 1)] {
                 let stored = self.cluster.client().committed_offsets(&group.name, topic)?;
                 if stored.len() < count {
@@ -201,7 +208,7 @@ fn groups_of(mode: Mode) -> &'static [(&'static str, Storage, &'static str)] {
             ("dynamic", Storage::Kafka, "auto.offset.reset=largest group.protocol=consumer"),
             ("static", Storage::Kafka, "group.protocol=consumer group.instance.id=m#"),
         ],
-        Mode::Share => &[("jobs", Storage::Kafka, "auto.offset.reset=smallest")],
+        Mode::Share => &[("jobs", Storage::Kafka, "")],
         Mode::Moving => &[("moving", Storage::Both, "")],
     }
 }

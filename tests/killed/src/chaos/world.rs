@@ -17,7 +17,7 @@ use crate::verdict::Tally;
 use crate::{Args, MEMBERS, OTHER_TOPIC, RECOVERY, Result, TOPIC, lock};
 
 /// Records per partition and second.
-const RATE: i64 = 20;
+pub const RATE: i64 = 20;
 const POLL: Duration = Duration::from_millis(200);
 
 pub struct World<'a> {
