@@ -254,10 +254,10 @@ open_format_6() {
 
 # upgrade_from_latest RELEASE: replaces members whose default start is the log's end, in each kind of consumer group.
 upgrade_from_latest() {
-  local brokers=bootstrap.servers=$BROKERS
+  local servers=bootstrap.servers=$BROKERS
   upgrade_running_group "$1" "$1-in-zookeeper" "zookeeper.connect=$ZOOKEEPER"
-  upgrade_running_group "$1" "$1-on-brokers" "$brokers"
-  upgrade_without_commits "$1" "$1-uncommitted" "$brokers" enable.auto.commit=false
+  upgrade_running_group "$1" "$1-on-brokers" "$servers"
+  upgrade_without_commits "$1" "$1-uncommitted" "$servers" enable.auto.commit=false
 }
 
 # start_member FOLDER TOPIC PROPERTY...: starts that build's member with its own default start. It appends to `output`.

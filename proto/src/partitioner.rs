@@ -43,14 +43,13 @@ fn murmur2(bytes: &[u8]) -> u32 {
     const MULTIPLIER: u32 = 0x5bd1_e995;
 
     let mut hash = SEED ^ bytes.len() as u32;
-    let mut words = bytes.chunks_exact(4);
-    for word in &mut words {
-        let mixed = little_endian(word).wrapping_mul(MULTIPLIER);
+    let (words, rest) = bytes.as_chunks::<4>();
+    for word in words {
+        let mixed = u32::from_le_bytes(*word).wrapping_mul(MULTIPLIER);
         let mixed = (mixed ^ mixed >> 24).wrapping_mul(MULTIPLIER);
         hash = hash.wrapping_mul(MULTIPLIER) ^ mixed;
     }
 
-    let rest = words.remainder();
     if !rest.is_empty() {
         hash = (hash ^ little_endian(rest)).wrapping_mul(MULTIPLIER);
     }

@@ -66,11 +66,10 @@ pub(crate) fn tick() -> Tick {
 
 /// Whether this thread runs on the testkit's paused clock.
 pub(crate) fn is_paused() -> bool {
-    #[cfg(feature = "testkit")]
-    if paused::now().is_some() {
-        return true;
+    cfg_select! {
+        feature = "testkit" => paused::now().is_some(),
+        _ => false,
     }
-    false
 }
 
 /// Converts a duration to nanoseconds, and saturates.

@@ -174,7 +174,8 @@ fn changes_of_multi(body: &mut Reader<'_>) -> io::Result<Vec<Change>> {
 /// `None` is null, which is not the same as empty.
 fn buffer(body: &mut Reader<'_>) -> io::Result<Option<Vec<u8>>> {
     let is_null = Reader(body.0).i32()? < 0;
-    Ok(Some(body.bytes()?.to_vec()).filter(|_| !is_null))
+    let bytes = body.bytes()?;
+    Ok((!is_null).then(|| bytes.to_vec()))
 }
 
 fn text(body: &mut Reader<'_>) -> io::Result<String> {

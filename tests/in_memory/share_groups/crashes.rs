@@ -31,7 +31,7 @@ async fn supervise_with(
 ) {
     let Times { good, until_crash } = times;
 
-    for life in 0.. {
+    for life in 0..u32::MAX {
         let crashed = Arc::new(Notify::new());
         let is_dead = Arc::new(AtomicBool::new(false));
 

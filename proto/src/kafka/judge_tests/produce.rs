@@ -1,6 +1,5 @@
 use super::{decodes, judge_decode, judge_encode, judge_topic, text};
 use crate::kafka::produce::{ProduceRequest, ProduceResponse, ProduceTopic, ProducedBatch, ProducedTopic};
-use bytes::Bytes;
 use kafka_protocol::messages as judge;
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
@@ -29,7 +28,7 @@ proptest! {
         let topics: Vec<_> = judged.topic_data.iter().map(|topic| ProduceTopic {
             topic: Arc::from(topic.name.as_str()),
             partitions: topic.partition_data.iter()
-                .map(|data| (data.index, data.records.clone().map_or(Bytes::new(), |batch| batch)))
+                .map(|data| (data.index, data.records.clone().unwrap_or_default()))
                 .collect(),
         }).collect();
         prop_assert_eq!(topics, request.topics);
