@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kafka_troupe::testkit::{Cause, Fault, Process, Simulation, TestCluster, TestRecord};
 use kafka_troupe::{Builder, Gather, HandlerError, HandlerResult, InFlight, Record};
-use sqlx::{Executor as _, PgPool};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 use tokio::time::timeout;
 use troupe_postgres_example::sink::Sink;
 use troupe_postgres_example::{CALL_TIMEOUT, Invoice, TOPIC, classify, invoices, keyed, pool};
@@ -133,7 +133,8 @@ async fn create_schema(schema: String) -> anyhow::Result<PgPool> {
     pool.set_connect_options(options.options([("search_path", &schema)]));
 
     // a story that was cut short in an earlier run may have left its schema behind
-    pool.execute(format!("drop schema if exists {schema} cascade; create schema {schema}").as_str()).await?;
+    let recreate = format!("drop schema if exists {schema} cascade; create schema {schema}");
+    pool.execute(AssertSqlSafe(recreate)).await?;
     pool.execute(include_str!("../schema.sql")).await?;
     Ok(pool)
 }
@@ -141,9 +142,9 @@ async fn create_schema(schema: String) -> anyhow::Result<PgPool> {
 /// Returns the amounts in `table`, in ascending order.
 async fn read_and_drop_schema(pool: PgPool, schema: String, table: &str) -> sqlx::Result<Vec<String>> {
     let select = format!("select cents::text from {table} order by {table}.cents");
-    let amounts = sqlx::query_scalar(&select).fetch_all(&pool).await?;
+    let amounts = sqlx::query_scalar(AssertSqlSafe(select)).fetch_all(&pool).await?;
 
-    pool.execute(format!("drop schema {schema} cascade").as_str()).await?;
+    pool.execute(AssertSqlSafe(format!("drop schema {schema} cascade"))).await?;
     pool.close().await;
     Ok(amounts)
 }
