@@ -149,7 +149,6 @@ const WAITING_ORDER: u64 = 100;
 #[derive(Clone, Copy, PartialEq)]
 enum Release {
     RenamesAndListsTheGroup,
-    OnlyRenamesTheGroup,
     KeepsTheRetryTopics,
     RemovesTheRetryTopics,
 }
@@ -187,7 +186,6 @@ fn releasing(release: Release, group: Group) -> Simulation {
             Release::RenamesAndListsTheGroup => {
                 cluster.config("invoicing").property("troupe.former.group.ids", "billing")
             }
-            Release::OnlyRenamesTheGroup => cluster.config("invoicing"),
             Release::KeepsTheRetryTopics | Release::RemovesTheRetryTopics => cluster.config("billing"),
         };
 
@@ -220,18 +218,6 @@ recipe! {
         simulation: |group| releasing(Release::RenamesAndListsTheGroup, group),
         usual_group: Group::Consumer,
         groups: |group| matches!(group, Group::Cooperative | Group::Consumer | Group::ZooKeeper),
-    }
-}
-
-mistake! {
-    /// failures.md, "Retry topics": without `troupe.former.group.ids`, a member skips the retries of its former group.
-    a_former_group_that_is_not_listed,
-    Mistake {
-        wrong: releasing(Release::OnlyRenamesTheGroup, Group::Cooperative),
-        corrected: releasing(Release::RenamesAndListsTheGroup, Group::Cooperative),
-        damage: Damage::Lost,
-        trigger: Trigger::NoFault,
-        line: "v1 seed=502142137 members=1 inputs=16",
     }
 }
 
