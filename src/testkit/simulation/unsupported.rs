@@ -10,7 +10,7 @@ use super::report::{Cause, Violation};
 /// Words of the panic with which tokio refuses a socket or a signal on the story's runtime.
 const TOKIO_WITHOUT_IO: &str = "IO is disabled";
 /// Words of the panic with which tokio refuses `block_in_place` on the story's runtime.
-const TOKIO_WITH_ONE_THREAD: &str = "can call blocking only when running on the multi-threaded runtime";
+const TOKIO_WITH_ONE_THREAD: &str = "cannot call `block_in_place`";
 
 const REMEDY_FOR_IO: &str = "A story has no sockets and no signals. Make each call to a real server with \
                              process.outside(name, future), and connect to it with run.outside(future). Or \
