@@ -38,7 +38,7 @@ impl ConsumerHandle {
     /// `group.instance.id`, or if the shutdown was not [complete](ShutdownOutcome::is_complete). Pass the
     /// error out of `main`, so that the process exits with 1 and its supervisor restarts it. The error wraps
     /// a [`ShutdownError`](crate::system::consumer_system::ShutdownError) with the outcome, which
-    /// [`downcast`](io::Error::downcast) returns.
+    /// `io::Error::downcast` returns.
     ///
     /// Also fails if the signal handlers cannot be installed. The member then keeps running. If a
     /// [spawned](crate::system::consumer_system::Builder::spawn) member fails to join, the error wraps its
