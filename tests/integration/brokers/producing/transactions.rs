@@ -59,7 +59,10 @@ fn offsets_that_overlap_output_do_not_wait_for_the_backoff(version: KafkaVersion
     let transactions = || output_of(&member).transactions.unwrap();
 
     group.start_load_every(Duration::from_millis(5), 1);
-    until_value("300 commits", transactions, |status| status.committed >= 300 || status.aborted > 0);
+    // in steps, because a busy machine commits only a few transactions per second
+    for count in (50..=300).step_by(50) {
+        until_value(&format!("{count} commits"), transactions, |it| it.committed >= count || it.aborted > 0);
+    }
     group.stop_load();
 
     assert_eq!(transactions().last_abort, None);
