@@ -81,6 +81,61 @@ fn a_member_that_has_ended_but_is_still_listed_does_not_count_as_a_reader() {
 }
 
 #[test]
+fn a_member_that_has_ended_does_not_count_during_a_long_session() {
+    run_in(Group::Cooperative, async |cluster| {
+        cluster.create_topic(RETRIES, 1);
+        leave_a_retry(cluster, "billing").await;
+
+        let properties = [("group.instance.id", "only"), ("session.timeout.ms", "290000"), NO_AUTO_COMMIT];
+        join(cluster, "billing", &properties, &Script::default()).await.shutdown().await;
+
+        let member = join(cluster, "invoicing", &[], &Script::default()).await;
+        sleep(secs(400)).await;
+        assert_eq!(skipped_records(&member).await, 0);
+        assert_mentions(&faults(&member).await, &["\"billing\""]);
+    });
+}
+
+#[test]
+fn two_running_groups_that_share_a_retry_topic_each_handle_their_own_retries() {
+    in_each_group(async |cluster| {
+        let mut members = Vec::new();
+        for group in ["billing", "shipping"] {
+            let script = Script::always(Action::Fail);
+            let policy = retry(0).retry_topics([(RETRIES, secs(2))]).then(Then::Skip);
+            let subscription = topic().on_failure(policy).handle(script.factory());
+            members.push((start(cluster, &[("group.id", group)], subscription).await, script));
+        }
+
+        for _ in 0..100 {
+            produce(cluster, &["bad"]);
+            sleep(secs(1)).await;
+        }
+        sleep(secs(100)).await;
+
+        for (_, script) in &members {
+            assert_eq!(script.seen.count(), 200);
+        }
+    });
+}
+
+#[test]
+fn a_group_that_now_reads_other_topics_does_not_count_as_a_reader() {
+    in_each_group(async |cluster| {
+        leave_a_retry(cluster, "billing").await;
+
+        cluster.create_topic("payments", 1);
+        let payments = Subscription::topic("payments").handle(Script::default().factory());
+        let _billing = start(cluster, &[("group.id", "billing")], payments).await;
+
+        let member = join(cluster, "invoicing", &[], &Script::default()).await;
+        sleep(secs(200)).await;
+        assert_eq!(skipped_records(&member).await, 0);
+        assert_mentions(&faults(&member).await, &["\"billing\""]);
+    });
+}
+
+#[test]
 fn an_operator_skips_a_retry_that_nobody_reads() {
     in_each_group(async |cluster| {
         leave_a_retry(cluster, "shipping").await;
@@ -107,6 +162,7 @@ fn a_stopped_partition_continues_once_the_other_group_has_members() {
 
         // without a commit, only the member shows that the group reads the retry
         let _other = join(cluster, "shipping", &[NO_AUTO_COMMIT], &Script::default()).await;
+        sleep(secs(30 * 60)).await;
         cluster.group("invoicing").until_handled(RETRIES).await;
         recovers(&member).await;
         assert_eq!((script.seen.count(), skipped_records(&member).await), (0, 1));

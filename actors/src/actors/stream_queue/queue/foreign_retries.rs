@@ -4,6 +4,7 @@
 //! that group reads it itself. After `billing` was renamed to `invoicing`, nobody would handle the retries
 //! of `billing`, so the first of them stops its partition.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,10 +26,10 @@ const ASK_INTERVAL: Duration = Duration::from_secs(5);
 /// How far another group reads a partition itself.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Reach {
-    /// The offset below which it does. That is `i64::MAX` if the group has members, and otherwise its
+    /// The offset below which it does. That is `i64::MAX` if a member owns the partition, and otherwise the
     /// committed offset. It is 0 if neither is known.
     pub(crate) end: i64,
-    /// The group lists members, but not yet for longer than it would list a process that has ended.
+    /// A member may own the partition, but is not yet known to be running.
     pub(crate) has_unconfirmed_members: bool,
 }
 
@@ -113,9 +114,10 @@ impl StreamQueue {
 
 impl ForeignRetries {
     /// Waits until the group reads the first retry itself, and gives up each one that it reads. Meanwhile the
-    /// partition is reported as stopped, unless the group lists members.
+    /// partition is reported as stopped, unless a member of that group may own it.
     async fn pass_over(self, member: WeakRecipient<ReachOfGroup>, report: StreamReport, own_group: String) {
-        let mut is_logged = false;
+        let mut is_stop_logged = false;
+        let mut is_wait_logged = false;
 
         loop {
             let reach = self.reach(&member).await;
@@ -125,11 +127,18 @@ impl ForeignRetries {
 
             if !reach.has_unconfirmed_members {
                 let stop = self.report_stop();
-                if !is_logged {
+                if !mem::replace(&mut is_stop_logged, true) {
                     let advice = stop.advice(&own_group);
                     tracing::error!(failure = %stop, %advice, "{PARTITION_STOPPED}");
-                    is_logged = true;
                 }
+            } else if !mem::replace(&mut is_wait_logged, true) {
+                tracing::warn!(
+                    partition = %self.claim.topic_partition,
+                    offset = self.first,
+                    other_group = self.group,
+                    "a retry of another group waits until that group has committed past it or is known to \
+                     be running; give each group its own retry topics"
+                );
             }
             sleep(ASK_INTERVAL).await;
         }
@@ -149,9 +158,9 @@ impl ForeignRetries {
     fn report_stop(&self) -> Failure {
         let group = &self.group;
         let why = format!(
-            "the record is a retry of group {group:?}, which shows neither members nor a commit past it. If \
-             that was the name of this group, add it to troupe.former.group.ids; otherwise start that group, \
-             or skip the record"
+            "the record is a retry of group {group:?}, which neither reads this partition nor has committed \
+             past it. If that was the name of this group, add it to troupe.former.group.ids; otherwise start \
+             that group, or skip the record"
         );
         let stop = Failure { partition: Arc::clone(&self.claim), offset: self.first, why, attempts: 1 };
 

@@ -1,56 +1,81 @@
 //! Finds out how far another group reads a partition, for a stream that has found one of its retries.
 //!
 //! A group lists a killed or static member until its session expires. If `billing` ends and its successor
-//! `invoicing` starts at once, `billing` seems to have members for 45 s. So members count only once they have
-//! been listed for longer than a session.
+//! `invoicing` starts at once, `billing` seems to have members for 45 s, or for up to 30 minutes. So a group
+//! counts as a reader only once the partition has had an owner there for a minute, and that owner has
+//! committed meanwhile. Without a commit, the owner must outlast the longest session.
 
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
-use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::zk::offset::parse_offset;
 use tokio::time::Instant;
 
 use super::Ctx;
 use crate::actors::stream_queue::{Reach, ReachOfGroup};
-use crate::actors::zk_session::{ReadChildren, ReadData, ZkSession};
+use crate::actors::zk_session::{ReadData, ZkSession};
 use crate::base::supervise::Slot;
 use crate::services::admin::{KafkaAdmin, group_paths};
 use crate::system::consumer_system::ConsumerSystem;
 
-/// The longest session under KIP-848 that brokers allow by default, which exceeds the other defaults.
-const USUAL_SESSION: Duration = Duration::from_secs(60);
-/// The time that a server may need to notice an expired session.
-const EXPIRY_DELAY: Duration = Duration::from_secs(5);
+/// How long a renamed group and its successor may both run, as in a rolling deployment.
+const OVERLAP: Duration = Duration::from_secs(60);
+/// The default of the brokers' `group.max.session.timeout.ms`, and a margin for noticing the expiry.
+const LONGEST_SESSION: Duration = Duration::from_secs(30 * 60 + 5);
 
-/// Since when each other group has listed members, whenever it was asked.
+/// The partitions that have had an owner in another group, whenever that group was asked.
 #[derive(Default)]
-pub(super) struct OtherGroups(OrderedMap<String, Instant>);
+pub(super) struct OtherGroups(OrderedMap<(String, TopicPartition), FirstSeen>);
 
-/// What ZooKeeper or the brokers show of a group.
+/// When an owner was first seen, and its group's offset at that time.
+#[derive(Clone, Copy)]
+struct FirstSeen {
+    at: Instant,
+    committed: i64,
+}
+
+/// What ZooKeeper or the brokers show of a partition in a group.
 #[derive(Default)]
 struct Shown {
-    has_members: bool,
+    ownership: Ownership,
     committed: Option<i64>,
 }
 
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Ownership {
+    #[default]
+    Unowned,
+    /// The group has members, but shows no assignment, as a classic group does while it rebalances.
+    Hidden,
+    Owned,
+}
+
 impl OtherGroups {
-    fn reach(&mut self, group: String, shown: &Shown, config: &ConsumerConfig) -> Reach {
+    fn reach(&mut self, question: ReachOfGroup, shown: &Shown) -> Reach {
+        let key = (question.group, question.partition);
         let committed = shown.committed.unwrap_or(0);
-        if !shown.has_members {
-            self.0.remove(&group);
-            return Reach { end: committed, has_unconfirmed_members: false };
+
+        match shown.ownership {
+            Ownership::Unowned => {
+                self.0.remove(&key);
+                Reach { end: committed, has_unconfirmed_members: false }
+            }
+            Ownership::Owned if self.confirms_owner(key, committed) => {
+                Reach { end: i64::MAX, has_unconfirmed_members: false }
+            }
+            Ownership::Owned | Ownership::Hidden => Reach { end: committed, has_unconfirmed_members: true },
         }
+    }
 
-        let listed_since = self.0.get(&group).copied().unwrap_or_else(Instant::now);
-        self.0.insert(group, listed_since);
+    /// Notes that the partition has an owner now, and returns whether that owner is known to be running.
+    fn confirms_owner(&mut self, key: (String, TopicPartition), committed: i64) -> bool {
+        let first = self.0.get(&key).copied().unwrap_or(FirstSeen { at: Instant::now(), committed });
+        self.0.insert(key, first);
 
-        // A former name of this group has this group's settings.
-        let own_session = config.session_timeout.unwrap_or_default().max(config.zookeeper_session_timeout);
-        let is_confirmed = listed_since.elapsed() > own_session.max(USUAL_SESSION) + EXPIRY_DELAY;
-
-        Reach { end: if is_confirmed { i64::MAX } else { committed }, has_unconfirmed_members: !is_confirmed }
+        let has_committed = committed != first.committed;
+        first.at.elapsed() > if has_committed { OVERLAP } else { LONGEST_SESSION }
     }
 }
 
@@ -60,34 +85,36 @@ impl Handler<ReachOfGroup> for ConsumerSystem {
     fn handle(&mut self, question: ReachOfGroup, _: &mut Ctx) -> Self::Result {
         let session = self.parts.session.clone();
         let brokers = KafkaAdmin::with(self.parts.client());
-        let group = question.group.clone();
 
-        let shown = async move {
+        let asking = async move {
             let in_zookeeper = shown_in_zookeeper(&session, &question).await.unwrap_or_default();
             let in_kafka = shown_in_kafka(&brokers, &question).await;
 
-            Shown {
-                has_members: in_zookeeper.has_members || in_kafka.has_members,
+            let shown = Shown {
+                ownership: in_zookeeper.ownership.max(in_kafka.ownership),
                 committed: in_zookeeper.committed.max(in_kafka.committed),
-            }
+            };
+            (question, shown)
         };
 
-        Box::pin(shown.into_actor(self).map(move |shown, member, _| {
-            member.monitor.other_groups.reach(group, &shown, &member.parts.config)
-        }))
+        Box::pin(
+            asking
+                .into_actor(self)
+                .map(|(question, shown), member, _| member.monitor.other_groups.reach(question, &shown)),
+        )
     }
 }
 
 /// `None` if the member has no session.
 async fn shown_in_zookeeper(session: &Slot<ZkSession>, question: &ReachOfGroup) -> Option<Shown> {
     let paths = group_paths(&question.group).ok()?;
-    let members = session.send(ReadChildren { path: paths.ids(), watch: false }).await.ok()?;
+    let owner = session.send(ReadData { path: paths.owner(&question.partition), watch: false }).await.ok()?;
 
     let path = paths.offset(&question.partition);
     let node = session.send(ReadData { path: path.clone(), watch: false }).await.ok()?;
 
     Some(Shown {
-        has_members: members.is_ok_and(|members| !members.is_empty()),
+        ownership: if owner.is_ok() { Ownership::Owned } else { Ownership::Unowned },
         committed: node.ok().and_then(|(data, _)| parse_offset(&path, &data).ok()?),
     })
 }
@@ -96,10 +123,16 @@ async fn shown_in_kafka(brokers: &KafkaAdmin, question: &ReachOfGroup) -> Shown 
     let ReachOfGroup { group, partition } = question;
 
     let described = brokers.consumers(group).await.ok().flatten();
+    let members = described.map(|described| described.members).unwrap_or_default();
+    let ownership = if members.iter().any(|member| member.partitions.contains(partition)) {
+        Ownership::Owned
+    } else if !members.is_empty() && members.iter().all(|member| member.partitions.is_empty()) {
+        Ownership::Hidden
+    } else {
+        Ownership::Unowned
+    };
+
     let offsets = brokers.committed(group, Some(std::slice::from_ref(partition))).await.ok();
 
-    Shown {
-        has_members: described.is_some_and(|described| !described.members.is_empty()),
-        committed: offsets.and_then(|offsets| Some(offsets.get(partition)?.offset)),
-    }
+    Shown { ownership, committed: offsets.and_then(|offsets| Some(offsets.get(partition)?.offset)) }
 }
