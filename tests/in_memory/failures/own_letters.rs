@@ -56,6 +56,25 @@ fn two_groups_with_one_filter_do_not_exchange_their_dead_letters() {
 }
 
 #[test]
+fn a_letter_that_returns_through_another_group_stops_its_partition() {
+    on_brokers(async |cluster| {
+        cluster.create_topic(LETTERS, 1);
+
+        // the retries bound the letters if they do loop
+        let slow = Subscription::topic(LETTERS).on_failure(retry(3).then(Then::DeadLetter("orders".into())));
+        let _other =
+            start(cluster, &[("group.id", "other")], slow.handle(Script::always(Action::Fail).factory()))
+                .await;
+        let member = start(cluster, &[], failing(topic(), LETTERS)).await;
+
+        produce(cluster, &["bad"]);
+        sleep(secs(60)).await;
+        assert_eq!((cluster.records("orders").len(), cluster.records(LETTERS).len()), (2, 1));
+        assert_mentions(&faults(&member).await, &["about orders", "without end"]);
+    });
+}
+
+#[test]
 fn in_zookeeper_a_filter_that_matches_the_dead_letter_topic_is_refused() {
     in_each([Group::ZooKeeper, Group::Bridge], async |cluster| {
         let why = refusal(cluster, [failing(all_orders(), LETTERS)]).await;

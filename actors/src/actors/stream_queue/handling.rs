@@ -1,11 +1,13 @@
 //! The settings that a subscription gives to the handlers of its streams.
 
+use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::config::{ConsumerConfig, GroupIds};
 use kafka_troupe_proto::group::FailurePolicy;
-use kafka_troupe_proto::letters;
+use kafka_troupe_proto::letters::{self, LetterFormat};
+use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 use kafka_troupe_proto::{Origin, TopicPartition};
 
@@ -120,23 +122,26 @@ impl Handling {
     /// other's letter, and answer it with a new one.
     ///
     /// # Errors
-    /// Describes a record that is a letter, if the filter also matches the topic in which it has failed.
+    /// Describes a record that is a letter about a topic which this subscription reads too.
     pub(crate) fn check_no_letter_loop(&self, records: &[Record]) -> Result<(), String> {
-        let Some(filter) = self.filter.as_ref().filter(|_| self.stage == 0) else { return Ok(()) };
+        // each record of a retry topic is such a letter
+        if self.stage > 0 {
+            return Ok(());
+        }
 
         for record in records {
-            let stored = letters::read(record.key(), record.value(), record.timestamp(), record.headers());
-            let Some(letter) = stored.map(|stored| stored.letter) else { continue };
+            let is_read = |topic: &str| {
+                topic == record.topic() || self.filter.as_ref().is_some_and(|it| it.allows(topic, &[]))
+            };
 
-            // A redriven record is back in its topic, and may still have the headers of its failure.
-            let is_redriven = letter.topic == record.topic();
-            if !is_redriven && filter.allows(&letter.topic, &[]) {
+            if let Some(letter) = letters_in(record).find(|letter| is_read(&letter.topic)) {
                 return Err(format!(
-                    "offset {} is a letter of group {:?}, and a letter about it could return without end; \
-                     change the filter {:?} so that it leaves out {}",
+                    "offset {} holds a letter of group {:?} about {}, and a letter about it could return \
+                     without end; change the filter or the dead-letter topics so that this subscription \
+                     leaves out {}",
                     record.offset(),
                     letter.group,
-                    filter.pattern(),
+                    letter.topic,
                     record.topic()
                 ));
             }
@@ -196,4 +201,19 @@ impl Handling {
     pub(crate) fn subscribed_delay(&self) -> Option<Duration> {
         self.delay.filter(|_| self.stage == 0)
     }
+}
+
+/// The letter that a record is, and then the letter that each one wraps.
+fn letters_in(record: &Record) -> impl Iterator<Item = DeadLetter> {
+    let stored = letters::read(record.key(), record.value(), record.timestamp(), record.headers());
+
+    // A redriven record is back in its topic, and may still have the headers of its failure.
+    let outermost =
+        stored.filter(|it| it.format != LetterFormat::Spring || it.letter.topic != record.topic());
+
+    let wrapped = |outer: &DeadLetter| {
+        let inner = letters::read(None, outer.value.as_deref(), None, iter::empty())?;
+        Some(inner.letter)
+    };
+    iter::successors(outermost.map(|stored| stored.letter), wrapped)
 }

@@ -235,13 +235,18 @@ impl FollowUp {
     }
 
     /// Skips the record, or sends its letter to `letter_topic`. Stops the partition instead, if that would
-    /// exceed the policy's give-up limit.
+    /// exceed the policy's give-up limit or begin a loop of letters.
     fn give_up(&mut self, letter_topic: Option<Arc<str>>) -> Step {
         let partition = &self.job.locked().lock.partition;
         let give_up_counts = &self.stream.member.parts.registry.give_up_counts;
         let records = std::slice::from_ref(&self.job.record);
-        if let Err(limit) = self.stream.handling.count_given_up_in(give_up_counts, partition, records) {
-            self.why = format!("{}; {limit}", self.why);
+        let handling = &self.stream.handling;
+
+        let no_loop = if letter_topic.is_some() { handling.check_no_letter_loop(records) } else { Ok(()) };
+        if let Err(reason) =
+            no_loop.and_then(|()| handling.count_given_up_in(give_up_counts, partition, records))
+        {
+            self.why = format!("{}; {reason}", self.why);
             return self.stop(Stop::Partition, FOREVER);
         }
 
