@@ -167,6 +167,43 @@ fn a_partitioner_that_fits_two_partitions_by_chance_is_not_used() {
 }
 
 #[test]
+fn older_keys_decide_if_the_last_records_have_only_hot_keys_that_fit_both_partitioners() {
+    run_with_partitions(async |cluster| {
+        let written_to = |key: &str| Partitioner::Crc32.partition_of(key.as_bytes(), PARTITIONS);
+        let fits_both =
+            |key: &String| written_to(key) == Partitioner::Murmur2.partition_of(key.as_bytes(), PARTITIONS);
+
+        let hot = (0..16).flat_map(|_| keys().filter(fits_both));
+        for key in keys().chain(hot) {
+            cluster.produce("orders", TestRecord::value("x").partition(written_to(&key)).key(key));
+        }
+
+        let member = join(cluster, &[]).await;
+        for key in keys() {
+            let (asked, _) = member.ask_key::<Counter>("orders", &key).send(Count).await.unwrap();
+            assert_eq!(asked, written_to(&key), "{key}");
+        }
+    });
+}
+
+#[test]
+fn a_finding_from_a_few_keys_is_checked_again_soon() {
+    run_with_partitions(async |cluster| {
+        // as if these keys were from before the topic grew, and fit the other partitioner by chance
+        for key in ["a", "b", "c", "d"] {
+            let partition = Partitioner::Crc32.partition_of(key.as_bytes(), PARTITIONS);
+            cluster.produce("orders", TestRecord::value("x").key(key).partition(partition));
+        }
+        let member = join(cluster, &[]).await;
+        assert!(keys_found(&member).await < 50);
+
+        produce_as_java(cluster);
+        sleep(secs(5)).await;
+        assert_eq!(keys_found(&member).await, 100);
+    });
+}
+
+#[test]
 fn a_sample_that_cannot_be_read_delays_only_the_first_question() {
     run_with_partitions(async |cluster| {
         produce_as_java(cluster);

@@ -24,6 +24,10 @@ use crate::system::consumer_system::{ConsumerSystem, Parts};
 /// fewer partitions.
 const SAMPLED_PARTITIONS: u32 = 4;
 const RECORDS_PER_PARTITION: u64 = 16;
+/// The records of a second sample, if both partitioners fit the first, as they may with a few hot keys.
+const MORE_RECORDS_PER_PARTITION: u64 = 1_000;
+/// Fewer keys can fit the wrong partitioner by chance, so their finding is checked again soon.
+const CONCLUSIVE_KEYS: usize = 16;
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long after the beginning of a sample questions wait for it.
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
@@ -99,6 +103,8 @@ struct TopicSampling {
     undecided_samples: u32,
     /// The last sample could not be read, so no question waits for the next.
     is_unreadable: bool,
+    /// The finding is a partitioner that fits enough keys, so no question waits for the next sample.
+    is_conclusive: bool,
     has_warned: bool,
 }
 
@@ -162,6 +168,7 @@ impl TopicSampling {
             awaited_until: None,
             undecided_samples: 0,
             is_unreadable: false,
+            is_conclusive: false,
             has_warned: false,
         }
     }
@@ -177,7 +184,7 @@ impl TopicSampling {
         // This also keeps further questions from beginning a sample while this one is read.
         self.next_sample = now + RETRY_INTERVAL;
 
-        let is_awaited = !matches!(self.finding, Finding::Fits(_)) && !self.is_unreadable;
+        let is_awaited = !self.is_conclusive && !self.is_unreadable;
         self.awaited_until = is_awaited.then_some(now + LONGEST_WAIT);
     }
 
@@ -202,10 +209,11 @@ impl TopicSampling {
         }
 
         let finding = sample.finding();
+        let has_enough_keys = sample.keys.len() >= CONCLUSIVE_KEYS;
         let interval = match finding {
-            Finding::Fits(_) => RECHECK_INTERVAL,
+            Finding::Fits(_) if has_enough_keys => RECHECK_INTERVAL,
             Finding::FitsNone => RETRY_INTERVAL,
-            Finding::Undecided => {
+            Finding::Fits(_) | Finding::Undecided => {
                 self.undecided_samples = self.undecided_samples.saturating_add(1);
                 backoff(FIRST_RETRY_INTERVAL, self.undecided_samples, RETRY_INTERVAL)
             }
@@ -216,6 +224,7 @@ impl TopicSampling {
             && (sample.keys.is_empty() || matches!(self.finding, Finding::Fits(_)));
         if !keeps_finding {
             self.finding = finding;
+            self.is_conclusive = has_enough_keys && matches!(finding, Finding::Fits(_));
         }
 
         self.report(topic, mapping, sample);
@@ -305,10 +314,22 @@ fn sampled_partitions(question: &CheckMapping) -> BTreeSet<i32> {
 
 /// Reads the last keys of a few partitions. Returns what it has got within the time limit.
 async fn read_sample(parts: Arc<Parts>, question: CheckMapping) -> Sample {
+    let recent = read_last(&parts, &question, RECORDS_PER_PARTITION).await;
+    if recent.keys.is_empty() || recent.finding() != Finding::Undecided {
+        return recent;
+    }
+
+    // If the older keys fit neither partitioner, the topic may have grown since.
+    let larger = read_last(&parts, &question, MORE_RECORDS_PER_PARTITION).await;
+    if matches!(larger.finding(), Finding::Fits(_)) { larger } else { recent }
+}
+
+/// Reads the keys of the last `count` records of each sampled partition.
+async fn read_last(parts: &Parts, question: &CheckMapping, count: u64) -> Sample {
     let topic = &question.topic;
-    let starts = sampled_partitions(&question).into_iter().map(|partition| {
-        (TopicPartition::new(&**topic, partition), StartAt::BeforeEnd(RECORDS_PER_PARTITION))
-    });
+    let starts = sampled_partitions(question)
+        .into_iter()
+        .map(|partition| (TopicPartition::new(&**topic, partition), StartAt::BeforeEnd(count)));
     let options = PartitionReadOptions {
         until: ReadUntil::LogEnd,
         read: ReadOptions::from(&*parts.config),
