@@ -189,6 +189,24 @@ fn a_record_that_two_versions_of_a_reference_read_differently_stops_until_the_re
 }
 
 #[test]
+fn another_order_of_fields_stops_only_a_record_whose_fields_differ() {
+    kafka_troupe::testkit::run(async {
+        let registry = MemoryRegistry::new();
+        for names in [["cents", "tax"], ["tax", "cents"]] {
+            let fields = names.map(|name| json!({ "name": name, "type": "long" }));
+            let schema = json!({ "type": "record", "name": "R", "fields": fields });
+            registry.insert("r", &json!({ "schema": schema.to_string() }));
+        }
+        let id = referring(&registry, &[("R", 1), ("R", 2)]);
+
+        let records = [[4, 4], [4, 6]].map(|payload| TestRecord::value(super::framed(id, &payload)));
+        let outcomes = decoded(Avro::generic(&registry.client()), records).await;
+        assert_eq!(outcomes[0], r#"Generic(schema id 3, {"cents":2,"tax":2})"#);
+        assert_mentions(&outcomes[1], &["stopped: "]);
+    });
+}
+
+#[test]
 fn two_versions_of_a_reference_stop_no_record_that_has_one_reading() {
     kafka_troupe::testkit::run(async {
         let registry = MemoryRegistry::new();

@@ -89,10 +89,25 @@ impl Rivals {
 impl Rival {
     /// `None` if the payload does not fit this version.
     fn meaning_of(&self, payload: &[u8]) -> Option<Meaning> {
-        let value = self.as_written.read_generic(payload).ok()?;
+        let mut value = self.as_written.read_generic(payload).ok()?;
         let json = serde_json::to_value(self.as_written.schema().json(&value)).ok()?;
 
+        sort_fields(&mut value);
         Some(Meaning { value, json })
+    }
+}
+
+/// Sorts the fields of each record by name, because their order means nothing.
+fn sort_fields(value: &mut Value) {
+    match value {
+        Value::Record(fields) => {
+            fields.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+            fields.iter_mut().for_each(|(_, field)| sort_fields(field));
+        }
+        Value::Array(items) => items.iter_mut().for_each(sort_fields),
+        Value::Map(entries) => entries.values_mut().for_each(sort_fields),
+        Value::Union(_, branch) => sort_fields(branch),
+        _ => {}
     }
 }
 
