@@ -57,7 +57,7 @@ fn two_groups_with_one_filter_do_not_exchange_their_dead_letters() {
 
 #[test]
 fn a_letter_that_returns_through_another_group_stops_its_partition() {
-    on_brokers(async |cluster| {
+    in_each([Group::ZooKeeper, Group::Cooperative, Group::Share], async |cluster| {
         cluster.create_topic(LETTERS, 1);
 
         // the retries bound the letters if they do loop

@@ -80,19 +80,49 @@ fn a_member_that_has_ended_but_is_still_listed_does_not_count_as_a_reader() {
     });
 }
 
+/// Leaves a retry of `billing`, which then lists a static member that has ended for 290 s.
+async fn leave_a_retry_and_a_long_session(cluster: &TestCluster) {
+    leave_a_retry(cluster, "billing").await;
+
+    let properties = [("group.instance.id", "only"), ("session.timeout.ms", "290000"), NO_AUTO_COMMIT];
+    join(cluster, "billing", &properties, &Script::default()).await.shutdown().await;
+}
+
+/// Waits for longer than that session, and asserts that the retry of `billing` has stopped its partition.
+async fn assert_retry_is_kept(member: &ConsumerHandle) {
+    sleep(secs(400)).await;
+    assert_eq!(skipped_records(member).await, 0);
+    assert_mentions(&faults(member).await, &["\"billing\""]);
+}
+
 #[test]
 fn a_member_that_has_ended_does_not_count_during_a_long_session() {
     run_in(Group::Cooperative, async |cluster| {
         cluster.create_topic(RETRIES, 1);
-        leave_a_retry(cluster, "billing").await;
+        leave_a_retry_and_a_long_session(cluster).await;
+        assert_retry_is_kept(&join(cluster, "invoicing", &[], &Script::default()).await).await;
+    });
+}
 
-        let properties = [("group.instance.id", "only"), ("session.timeout.ms", "290000"), NO_AUTO_COMMIT];
-        join(cluster, "billing", &properties, &Script::default()).await.shutdown().await;
+#[test]
+fn an_offset_that_cannot_be_read_does_not_count_as_a_commit() {
+    run_in(Group::Cooperative, async |cluster| {
+        // an earlier retry, which the group has committed
+        cluster.create_topic(RETRIES, 1);
+        leave_a_retry(cluster, "billing").await;
+        let billing = join(cluster, "billing", &[], &Script::default()).await;
+        cluster.group("billing").until_handled(RETRIES).await;
+        billing.shutdown().await;
+        leave_a_retry_and_a_long_session(cluster).await;
 
         let member = join(cluster, "invoicing", &[], &Script::default()).await;
+        sleep(secs(70)).await;
+        cluster.brokers().set_script(|request| {
+            if request.api == ApiKey::OffsetFetch.code() { Fate::Close } else { Fate::Respond }
+        });
+
         sleep(secs(400)).await;
-        assert_eq!(skipped_records(&member).await, 0);
-        assert_mentions(&faults(&member).await, &["\"billing\""]);
+        assert_eq!(skipped_records(&member).await, 1, "only the committed retry is skipped");
     });
 }
 
@@ -128,10 +158,7 @@ fn a_group_that_now_reads_other_topics_does_not_count_as_a_reader() {
         let payments = Subscription::topic("payments").handle(Script::default().factory());
         let _billing = start(cluster, &[("group.id", "billing")], payments).await;
 
-        let member = join(cluster, "invoicing", &[], &Script::default()).await;
-        sleep(secs(200)).await;
-        assert_eq!(skipped_records(&member).await, 0);
-        assert_mentions(&faults(&member).await, &["\"billing\""]);
+        assert_retry_is_kept(&join(cluster, "invoicing", &[], &Script::default()).await).await;
     });
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Reach {
     /// committed offset. It is 0 if neither is known.
     pub(crate) end: i64,
     /// A member may own the partition, but is not yet known to be running.
-    pub(crate) has_unconfirmed_members: bool,
+    pub(crate) has_unconfirmed_owner: bool,
 }
 
 /// Asks how far another group reads a partition itself.
@@ -125,7 +125,7 @@ impl ForeignRetries {
                 return self.exclude_below(reach.end, &report);
             }
 
-            if !reach.has_unconfirmed_members {
+            if !reach.has_unconfirmed_owner {
                 let stop = self.report_stop();
                 if !mem::replace(&mut is_stop_logged, true) {
                     let advice = stop.advice(&own_group);

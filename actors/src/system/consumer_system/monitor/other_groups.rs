@@ -29,11 +29,11 @@ const LONGEST_SESSION: Duration = Duration::from_secs(30 * 60 + 5);
 #[derive(Default)]
 pub(super) struct OtherGroups(OrderedMap<(String, TopicPartition), FirstSeen>);
 
-/// When an owner was first seen, and its group's offset at that time.
+/// When an owner was first seen, and the first offset of its group that could be read since then.
 #[derive(Clone, Copy)]
 struct FirstSeen {
     at: Instant,
-    committed: i64,
+    committed: Option<i64>,
 }
 
 /// What ZooKeeper or the brokers show of a partition in a group.
@@ -60,22 +60,25 @@ impl OtherGroups {
         match shown.ownership {
             Ownership::Unowned => {
                 self.0.remove(&key);
-                Reach { end: committed, has_unconfirmed_members: false }
+                Reach { end: committed, has_unconfirmed_owner: false }
             }
-            Ownership::Owned if self.confirms_owner(key, committed) => {
-                Reach { end: i64::MAX, has_unconfirmed_members: false }
+            Ownership::Owned if self.confirms_owner(key, shown.committed) => {
+                Reach { end: i64::MAX, has_unconfirmed_owner: false }
             }
-            Ownership::Owned | Ownership::Hidden => Reach { end: committed, has_unconfirmed_members: true },
+            Ownership::Owned | Ownership::Hidden => Reach { end: committed, has_unconfirmed_owner: true },
         }
     }
 
     /// Notes that the partition has an owner now, and returns whether that owner is known to be running.
-    fn confirms_owner(&mut self, key: (String, TopicPartition), committed: i64) -> bool {
-        let first = self.0.get(&key).copied().unwrap_or(FirstSeen { at: Instant::now(), committed });
+    fn confirms_owner(&mut self, key: (String, TopicPartition), committed: Option<i64>) -> bool {
+        let mut first = self.0.get(&key).copied().unwrap_or(FirstSeen { at: Instant::now(), committed });
+        first.committed = first.committed.or(committed);
         self.0.insert(key, first);
 
-        let has_committed = committed != first.committed;
-        first.at.elapsed() > if has_committed { OVERLAP } else { LONGEST_SESSION }
+        // `None` may be a failed lookup, so only a step from one offset to a larger one is a commit.
+        let has_committed = committed > first.committed;
+        let required = if has_committed { OVERLAP } else { LONGEST_SESSION };
+        first.at.elapsed() > required
     }
 }
 
