@@ -243,9 +243,8 @@ impl FollowUp {
         let handling = &self.stream.handling;
 
         let no_loop = if letter_topic.is_some() { handling.check_no_letter_loop(records) } else { Ok(()) };
-        if let Err(reason) =
-            no_loop.and_then(|()| handling.count_given_up_in(give_up_counts, partition, records))
-        {
+        let counted = no_loop.and_then(|()| handling.count_given_up_in(give_up_counts, partition, records));
+        if let Err(reason) = counted {
             self.why = format!("{}; {reason}", self.why);
             return self.stop(Stop::Partition, FOREVER);
         }

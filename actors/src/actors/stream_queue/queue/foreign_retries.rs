@@ -4,7 +4,6 @@
 //! that group reads it itself. After `billing` was renamed to `invoicing`, nobody would handle the retries
 //! of `billing`, so the first of them stops its partition.
 
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -127,11 +126,13 @@ impl ForeignRetries {
 
             if !reach.has_unconfirmed_owner {
                 let stop = self.report_stop();
-                if !mem::replace(&mut is_stop_logged, true) {
+                if !is_stop_logged {
+                    is_stop_logged = true;
                     let advice = stop.advice(&own_group);
                     tracing::error!(failure = %stop, %advice, "{PARTITION_STOPPED}");
                 }
-            } else if !mem::replace(&mut is_wait_logged, true) {
+            } else if !is_wait_logged {
+                is_wait_logged = true;
                 tracing::warn!(
                     partition = %self.claim.topic_partition,
                     offset = self.first,

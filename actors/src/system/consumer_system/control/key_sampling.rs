@@ -99,7 +99,7 @@ struct TopicSampling {
     next_sample: Instant,
     /// Until when questions wait for the sample that is being read.
     awaited_until: Option<Instant>,
-    /// The samples that have decided nothing.
+    /// The samples that have decided nothing, or had too few keys.
     undecided_samples: u32,
     /// The last sample could not be read, so no question waits for the next.
     is_unreadable: bool,

@@ -12,6 +12,7 @@
 //!
 //! [`lag`] keeps the end offsets fresh, on which these checks rely. All of them run on timers of the
 //! `ConsumerSystem`, and read the registry, so they also work while a handler blocks its thread.
+//! [`other_groups`] tells a stream whether another group reads a retry that the stream has found.
 
 mod given_up;
 mod lag;
