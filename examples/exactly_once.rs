@@ -142,17 +142,13 @@ async fn main() -> anyhow::Result<()> {
     // fail at once if the database is unusable, rather than in a handler
     open(&path)?;
 
-    let config = ConsumerConfig::builder()
-        .property(address_property, &address)
-        .group_id("exactly_once")
-        // under a failure policy with dead letters, no stored position may pass a letter that a crash could still lose
-        .dead_letters_wait(true)
-        .build()?;
+    let config =
+        ConsumerConfig::builder().property(address_property, &address).group_id("exactly_once").build()?;
 
     let new_handler = move || Balances { database: open(&path).expect("cannot reopen the database") };
     let transfers = Subscription::topic("transfers").streams(2).handle_batches(500, new_handler);
 
-    let member = ConsumerSystem::builder(config).subscription(transfers).spawn().await?;
+    let member = ConsumerSystem::builder(config).stores_offsets().subscription(transfers).spawn().await?;
     member.run_until_terminated().await?;
     Ok(())
 }

@@ -23,7 +23,7 @@
 //!
 //! | message | sent | timeout |
 //! |---|---|---|
-//! | [`BeforeStartingPartitions`] | after the partition is claimed and its position read, before the first record is delivered | [`Builder::rebalance_listener_timeout`] |
+//! | [`BeforeStartingPartitions`] | after the partition is claimed and its position read, before the first record is delivered | none; health reports the wait after [`Builder::rebalance_listener_timeout`] |
 //! | [`BeforeReleasingPartitions`] | after handlers have finished, before the final commit and the release | the rest of `troupe.drain.timeout.ms`, at least a quarter of it |
 //! | [`OwnershipLost`] | when another member may already own the partitions | not awaited |
 //!
@@ -34,20 +34,17 @@
 //! The listener can [choose where a partition starts](BeforeStartingPartitions::seek), and
 //! [prevent the final commit](BeforeReleasingPartitions::fail) if it could not store its state.
 //!
-//! If the listener times out, panics or has stopped, a release proceeds, and so does the start of a partition
-//! with a valid committed offset. **An offset reset waits for the listener** if it would skip records, or if
-//! commits are not automatic. That wait ends with the listener's late seek or reply, or with a seek through
-//! the member's handle. After a panic no reply can come, so restart the process.
+//! **A start waits for the listener**, however long that takes, so give its own requests timeouts. If the
+//! listener outlives a panic, as it does one in the future of its reply, it gets the message again, with a
+//! backoff from 100 ms to 5 s. If its mailbox has closed, the member ends with that error. An actix
+//! `Supervisor` can restart a stopped listener.
 //!
-//! If the application has declared that it stores offsets, every start waits like that, unless the partition
-//! has an actor of its own. A job waits for a late listener too, and fails if the listener fails at the job's
-//! shutdown.
+//! A release proceeds if the listener times out, panics or has stopped. At the shutdown of a job, that fails
+//! the job.
 //!
-//! The failure is logged and counted in the
-//! [status](crate::status::RebalanceListener). (In the old consumer, an exception
-//! failed the rebalance attempt after ownership was taken.) An actix `Supervisor` can restart a stopped
-//! listener. A listener must not wait for the member to finish a rebalance or to shut down, because both wait
-//! for the listener.
+//! Each failure is logged and counted in the [status](crate::status::RebalanceListener). (In the old
+//! consumer, an exception failed the rebalance attempt after ownership was taken.) A listener must not wait
+//! for the member to shut down, or for its new partitions to deliver, because both wait for the listener.
 //!
 //! ```
 //! use actix::prelude::*;

@@ -24,7 +24,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     (
         "Handlers and shutdown",
         "troupe.drain.timeout.ms troupe.shutdown.timeout.ms troupe.handler.stuck.ms troupe.actions.dead.letter.topic \
-         troupe.dead.letters.wait enable.auto.offset.store troupe.pull.max.open.records consumer.timeout.ms \
+         enable.auto.offset.store troupe.pull.max.open.records consumer.timeout.ms \
          troupe.share.max.records",
     ),
     (

@@ -15,9 +15,6 @@ pub(crate) enum Hazard {
     UnflushedRelease,
     CommitPastRunningCall,
     PresumedAcknowledgement,
-    OutputBehindStoredOffset,
-    LetterBehindStoredOffset,
-    OvertakingStoredOffset,
     OutputWithoutInput,
 }
 
@@ -46,21 +43,6 @@ impl Hazard {
             Self::PresumedAcknowledgement => {
                 "a seek or an offset reset has acknowledged pulled records, because their loop has never \
                  called ack(); if the loop finishes records later, subscribe with pull_with_acks"
-            }
-            Self::OutputBehindStoredOffset => {
-                "an offset from on_assigned or a listener can be ahead of output that a crash has lost; if \
-                 it is a stored one, call emits_for_repeats() on the builder, and emit again for each record \
-                 that is stored already; without a group or automatic commits, await Output::send before the \
-                 offset is stored"
-            }
-            Self::LetterBehindStoredOffset => {
-                "later records do not wait for this dead letter, so a stored offset can pass it before it is \
-                 safe; if the application stores offsets, call stores_offsets() on the builder"
-            }
-            Self::OvertakingStoredOffset => {
-                "a start offset skips uncommitted records, although their subscription lets later records \
-                 finish first; if the application stores offsets, call stores_offsets() on the builder, or \
-                 use Record::id as a unique key"
             }
             Self::OutputWithoutInput => {
                 "PartitionClaim::emit was called while no record was deferred, so nothing repeats that \

@@ -10,9 +10,9 @@
 //! | `start_at` | Any | No | Moves | Moves |
 //! | `start_at` | Any | Yes | Stays | Replays |
 //! | The mark of a changelog | Any | Yes | Moves | Replays |
-//! | `on_assigned`, listener | None | Either | Moves | Moves |
-//! | `on_assigned`, listener | `stores_offsets` | No | Moves | Moves |
-//! | `on_assigned`, listener | `stores_offsets` | Yes | Stays | Moves |
+//! | `on_assigned`, listener | `only_rewinds` | Either | Stays | Moves |
+//! | `on_assigned`, listener | None, `stores_offsets`, `only_sends` | No | Moves | Moves |
+//! | `on_assigned`, listener | None, `stores_offsets`, `only_sends` | Yes | Stays | Moves |
 //! | `on_assigned`, listener | `emits_for_repeats` | No | Stays | Moves |
 //! | `on_assigned`, listener | `emits_for_repeats` | Yes | Stays | Replays |
 //!
@@ -20,22 +20,25 @@
 
 use std::fmt;
 
-/// What an application has said about its start offsets. Each variant includes the earlier ones.
+/// What an application has said about its start offsets. Of two declarations, the later variant counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Declaration {
-    /// The offset of a closure or a listener may be a deliberate seek.
+    /// A start offset counts as a stored one, if the application supplies any.
     #[default]
     None,
-    /// The offset comes from a store, and the handlers ignore the records before it.
+    /// The offsets come from no store, and the handlers ignore no record.
+    OnlyRewinds,
+    /// The offsets come from a store, and the handlers ignore the records before them.
     StoresOffsets,
-    /// The handlers still emit the output of those records.
+    /// The handlers also await `Output::send` before they store an offset.
+    OnlySends,
+    /// The handlers also emit, even for the records that they have stored already.
     EmitsForRepeats,
 }
 
 impl Declaration {
-    /// Whether the offset of a closure or a listener may not pass the committed one.
-    pub(crate) fn keeps_to_commit(self, is_transactional: bool) -> bool {
-        self == Self::EmitsForRepeats || (self == Self::StoresOffsets && is_transactional)
+    pub(crate) fn stores_offsets(self) -> bool {
+        self >= Self::StoresOffsets
     }
 }
 
@@ -44,9 +47,7 @@ impl Declaration {
 pub(crate) enum Source {
     /// The factory of a partition's actor, by `start_at`.
     Actor,
-    /// `on_assigned`.
-    Closure,
-    /// The seek of a rebalance listener.
+    /// `on_assigned`, or the seek of a listener's actor.
     Listener,
 }
 
@@ -83,9 +84,6 @@ pub(crate) struct Facts {
     pub(crate) position: Option<i64>,
     /// The offset from which no input has had output, if that is known.
     pub(crate) output_end: Option<i64>,
-    /// The first offset from which the claim has read without a jump. `None` if even an offset equal to
-    /// `position` is a seek.
-    pub(crate) read_from: Option<i64>,
     /// The application has sought deliberately, through its member or its stream.
     pub(crate) is_sought: bool,
     pub(crate) log_change: Option<LogChange>,
@@ -105,38 +103,34 @@ pub(crate) enum Start {
 /// Why a start offset moves nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WhyIgnored {
-    /// Delivery has reached the offset, and has skipped nothing from there on.
+    /// The partition is at that offset.
     Reached,
-    /// A deliberate seek overrules a stored offset.
+    /// A deliberate seek overrules a start offset.
     Sought,
     /// The offset may belong to an earlier log, and would skip records of this one.
     OtherLog(LogChange),
     /// The output of the records before the offset may never have been stored.
     OutputMayBeMissing,
+    /// The application only rewinds, and the offset is ahead.
+    NoRewind,
 }
 
 /// Decides where a partition starts whose application has asked for `offset`.
 pub(crate) fn decide(offset: i64, facts: Facts) -> Start {
     let Facts { source, declaration, is_transactional, .. } = facts;
-    let is_stored = source == Source::Actor || declaration != Declaration::None;
 
     if let Some(change) = facts.log_change
         && would_skip_after(change, offset, facts.position)
-        // The rest of a truncated log keeps its offsets, so a deliberate seek past the cut still has a
-        // meaning.
-        && (is_stored || change != LogChange::Truncated)
     {
         return Start::Stay(WhyIgnored::OtherLog(change));
     }
 
-    // Other programs rely on the documented rule that the offset of a closure or a late listener follows
-    // their seek.
-    if facts.is_sought && (source == Source::Actor || declaration == Declaration::EmitsForRepeats) {
+    if facts.is_sought {
         return Start::Stay(WhyIgnored::Sought);
     }
 
     let Some(position) = facts.position else { return Start::Move };
-    if facts.read_from.is_some_and(|first| (first..=position).contains(&offset)) {
+    if offset == position {
         return Start::Stay(WhyIgnored::Reached);
     }
 
@@ -144,8 +138,12 @@ pub(crate) fn decide(offset: i64, facts: Facts) -> Start {
         Source::Actor if facts.has_state && offset > position => (false, false),
         Source::Actor => (is_transactional, true),
         // A position in a deleted topic protects no output.
-        _ if facts.log_change == Some(LogChange::Replaced) => (false, false),
-        _ => (declaration.keeps_to_commit(is_transactional), declaration == Declaration::EmitsForRepeats),
+        Source::Listener if facts.log_change == Some(LogChange::Replaced) => (false, false),
+        Source::Listener => match declaration {
+            Declaration::OnlyRewinds if offset > position => return Start::Stay(WhyIgnored::NoRewind),
+            Declaration::EmitsForRepeats => (true, true),
+            _ => (is_transactional, false),
+        },
     };
 
     // The store has 7, and 8 is committed because record 7 became a dead letter. That is no restored store.
@@ -154,7 +152,7 @@ pub(crate) fn decide(offset: i64, facts: Facts) -> Start {
 
     if !keeps_to_commit {
         Start::Move
-    } else if offset >= position {
+    } else if offset > position {
         Start::Stay(WhyIgnored::OutputMayBeMissing)
     } else if may_replay && is_transactional && repeats_output {
         Start::Replay
@@ -175,7 +173,7 @@ pub(crate) fn would_skip_after(change: LogChange, offset: i64, position: Option<
 
 #[cfg(test)]
 mod tests {
-    use super::Declaration::{EmitsForRepeats, StoresOffsets};
+    use super::Declaration::{EmitsForRepeats, OnlyRewinds, OnlySends, StoresOffsets};
     use super::Source::*;
     use super::Start::*;
     use super::*;
@@ -184,23 +182,21 @@ mod tests {
 
     /// Offset 100 is committed, and nothing is delivered.
     fn facts(source: Source, declaration: Declaration, is_transactional: bool) -> Facts {
-        let position = Some(100);
         Facts {
             source,
             declaration,
             is_transactional,
             has_state: false,
-            position,
+            position: Some(100),
             output_end: None,
-            read_from: position,
             is_sought: false,
             log_change: None,
         }
     }
 
     fn all_facts() -> impl Iterator<Item = Facts> {
-        let declarations = [Declaration::None, StoresOffsets, EmitsForRepeats];
-        [Actor, Closure, Listener].into_iter().flat_map(move |source| {
+        let declarations = [Declaration::None, OnlyRewinds, StoresOffsets, OnlySends, EmitsForRepeats];
+        [Actor, Listener].into_iter().flat_map(move |source| {
             declarations.into_iter().flat_map(move |declaration| {
                 [false, true].map(|is_transactional| facts(source, declaration, is_transactional))
             })
@@ -211,22 +207,21 @@ mod tests {
     fn each_row_of_the_table_holds() {
         for facts in all_facts() {
             let expected = match (facts.source, facts.declaration, facts.is_transactional) {
-                (Actor, _, true) | (Closure | Listener, EmitsForRepeats, true) => [BEHIND, Replay],
-                (Closure | Listener, StoresOffsets, true) | (Closure | Listener, EmitsForRepeats, false) => {
-                    [BEHIND, Move]
-                }
+                (Actor, _, true) | (Listener, EmitsForRepeats, true) => [BEHIND, Replay],
+                (Listener, OnlyRewinds, _) => [Stay(WhyIgnored::NoRewind), Move],
+                (Listener, _, true) | (Listener, EmitsForRepeats, false) => [BEHIND, Move],
                 _ => [Move, Move],
             };
 
             assert_eq!([decide(130, facts), decide(70, facts)], expected, "{facts:?}");
             assert_eq!(decide(100, facts), Stay(WhyIgnored::Reached));
-            assert_eq!(decide(130, Facts { position: None, read_from: None, ..facts }), Move);
+            assert_eq!(decide(130, Facts { position: None, ..facts }), Move);
         }
     }
 
     #[test]
     fn only_records_that_have_had_output_are_replayed() {
-        let facts = Facts { output_end: Some(90), ..facts(Closure, EmitsForRepeats, true) };
+        let facts = Facts { output_end: Some(90), ..facts(Listener, EmitsForRepeats, true) };
         assert_eq!([decide(89, facts), decide(90, facts), decide(130, facts)], [Replay, Move, BEHIND]);
     }
 
@@ -244,20 +239,17 @@ mod tests {
     }
 
     #[test]
-    fn after_a_truncation_only_a_deliberate_seek_passes_the_position() {
+    fn after_a_truncation_no_offset_passes_the_position() {
         for facts in all_facts() {
-            let is_deliberate = facts.source != Actor && facts.declaration == Declaration::None;
             let start = decide(130, Facts { log_change: Some(LogChange::Truncated), ..facts });
-            assert_eq!(start == Move, is_deliberate, "{facts:?}");
+            assert_eq!(start, Stay(WhyIgnored::OtherLog(LogChange::Truncated)), "{facts:?}");
         }
     }
 
     #[test]
-    fn a_seek_overrules_the_offset_of_an_actor_or_of_handlers_that_emit_for_repeats() {
+    fn a_seek_overrules_every_offset() {
         for facts in all_facts() {
-            let is_overruled = facts.source == Actor || facts.declaration == EmitsForRepeats;
-            let expected = if is_overruled { Stay(WhyIgnored::Sought) } else { Move };
-            assert_eq!(decide(70, Facts { is_sought: true, ..facts }), expected, "{facts:?}");
+            assert_eq!(decide(70, Facts { is_sought: true, ..facts }), Stay(WhyIgnored::Sought), "{facts:?}");
         }
     }
 }

@@ -87,6 +87,10 @@ pub(crate) const RENAMED: &[(&str, Option<&str>)] = &[
 /// Keys that Troupe has retired, each with the text of its warning. They fail no start, even in strict mode.
 const RETIRED: &[(&str, &str)] = &[
     (
+        "troupe.dead.letters.wait",
+        "remove it; if the application stores offsets, call Builder::stores_offsets",
+    ),
+    (
         "troupe.fetch.adaptive.connection",
         "remove it; troupe.fetch.adaptive.max.bytes=0 turns the second connection off",
     ),

@@ -257,18 +257,6 @@ declare! {
             "troupe.actions.dead.letter.topic", "name", default "none" => None, check checks::optional_topic;
             "The topic for an operator's action Dead-letter, if the failure policy names none."
         }
-        // An unset value stays `None`, because with exactly once it differs from both `true` and `false`.
-        dead_letters_wait: Option<bool>, set by bool {
-            "troupe.dead.letters.wait", "true or false",
-            default "true, or false with troupe.exactly.once" => None;
-            "Whether later records wait until a dead letter or a retry is stored and, with exactly once, \
-             committed. Set `true` if the application stores offsets itself, so that no such offset passes \
-             a dead letter that a crash could still lose. `false` is faster. Without exactly once, records \
-             wait despite `false` if the member has a partition's actor, rebalance closures, a listener, \
-             manual commits or no group. With exactly once, if the property is not set, records wait only \
-             in a partition whose start was chosen by `on_assigned` or a listener. `stores_offsets` and \
-             `emits_for_repeats` imply `true`."
-        }
         handler_stuck: Duration {
             "troupe.handler.stuck.ms", "milliseconds", default "30000", check checks::millis::<0>;
             "How long a handler may spend on one record or batch before health reports it, without \

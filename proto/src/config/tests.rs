@@ -82,6 +82,7 @@ fn fetches_grow_only_past_limits_that_are_defaults() {
 #[test]
 fn a_retired_key_causes_one_warning_and_fails_no_strict_start() {
     for key in [
+        "troupe.dead.letters.wait",
         "troupe.fetch.adaptive.connection",
         "troupe.fetch.message.max.bytes.limit",
         "troupe.opentelemetry.conventions",

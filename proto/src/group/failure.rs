@@ -30,9 +30,9 @@ pub enum Then {
     /// Write the record, its origin and the error to this topic. No commit passes the record until that is
     /// stored.
     ///
-    /// `troupe.dead.letters.wait` decides whether later records wait too. With `InFlight::by_key`, only those
-    /// of the same key do. With `window` none does, but the failed record still counts towards its
-    /// partition's limit.
+    /// Later records wait too; with exactly once, only if the application stores or supplies offsets. With
+    /// `InFlight::by_key`, only those of the same key do. With `window` none does, but the failed record
+    /// still counts towards its partition's limit.
     ///
     /// A dead letter that is too large is tried with gzip, and then with its error cut to 128 bytes and an
     /// envelope's key replaced by `topic-partition@offset`. After that, [`FailurePolicy::rejected_output`]

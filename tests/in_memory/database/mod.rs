@@ -1,6 +1,7 @@
 //! An application that stores offsets itself never passes a letter that a crash can still lose.
 
 mod buffers;
+mod declarations;
 mod output;
 mod warnings;
 
@@ -12,8 +13,6 @@ use kafka_troupe_actors::consumer_system::actions::Action as Click;
 
 use crate::harness::*;
 
-const WAIT: Property = ("troupe.dead.letters.wait", "true");
-const NO_WAIT: Property = ("troupe.dead.letters.wait", "false");
 /// Only a request can end a transaction within a test.
 const RARE_TRANSACTIONS: [Property; 3] =
     [EXACTLY_ONCE, ("troupe.transaction.interval.ms", "3600000"), ("transaction.timeout.ms", "7200000")];
@@ -78,18 +77,39 @@ fn produce_one_bad_record(cluster: &TestCluster) {
     cluster.brokers().append_keyed(&orders(0), &records);
 }
 
+/// Starts a member whose later records wait for a letter even with transactions.
+async fn start_waiting(builder: Builder, way: Way, subscribed: Subscribed) -> ConsumerHandle {
+    // `stores_offsets` refuses `by_key`, but any start offset brings the wait too.
+    let builder = match way.concurrency() {
+        Concurrency::ByKey => builder.only_rewinds().on_assigned(async |assigned| {
+            let committed = assigned.partitions.into_iter();
+            anyhow::Ok(Vec::from_iter(committed.map(|(partition, offset)| (partition, offset.unwrap_or(0)))))
+        }),
+        _ => builder.stores_offsets(),
+    };
+    builder.subscription(subscribed).start().await.unwrap()
+}
+
 async fn assert_crash_loses_no_letter(cluster: &TestCluster, way: Way, properties: &[Property<'_>]) {
     let database = Database::default();
     produce_one_bad_record(cluster);
     letters_are_delayed(cluster, true);
 
-    let first = start(cluster, properties, database.subscribe(way)).await;
+    let join = async |id| {
+        let builder = builder(cluster, id, properties);
+        if properties.contains(&EXACTLY_ONCE) {
+            start_waiting(builder, way, database.subscribe(way)).await
+        } else {
+            builder.subscription(database.subscribe(way)).start().await.unwrap()
+        }
+    };
+
+    let first = join("a").await;
     sleep(secs(5)).await;
     cluster.kill(&first).await;
     letters_are_delayed(cluster, false);
 
-    let _second =
-        builder(cluster, "b", properties).subscription(database.subscribe(way)).start().await.unwrap();
+    let _second = join("b").await;
     sleep(secs(60)).await;
     group(cluster).until_committed("orders").await;
     assert_eq!((database.rows.count(), letters(cluster)), (29, vec![10]), "{way:?}, {properties:?}");
@@ -115,7 +135,7 @@ fn a_crash_loses_no_letter_of_a_handler_that_stores_offsets() {
             run_way_in(kind, way, async |cluster| assert_crash_loses_no_letter(cluster, way, &[]).await);
         }
         run_way_in(Group::Cooperative, way, async |cluster| {
-            assert_crash_loses_no_letter(cluster, way, &[EXACTLY_ONCE, WAIT]).await;
+            assert_crash_loses_no_letter(cluster, way, &[EXACTLY_ONCE]).await;
         });
     }
 }
@@ -127,7 +147,12 @@ fn with_transactions_later_records_also_wait_for_the_letter_of_an_operator() {
             let database = Database::default();
             let stopping = retry(0).undecodable(Then::DeadLetter(DEAD.into())).then(Then::StopPartition);
             produce_one_bad_record(cluster);
-            let member = start(cluster, &[EXACTLY_ONCE, WAIT], database.subscribe_with(way, stopping)).await;
+            let member = start_waiting(
+                builder(cluster, "a", &[EXACTLY_ONCE]),
+                way,
+                database.subscribe_with(way, stopping),
+            )
+            .await;
             fault_with(&member, "offset 10").await;
 
             letters_are_delayed(cluster, true);
@@ -144,40 +169,63 @@ fn with_transactions_later_records_also_wait_for_the_letter_of_an_operator() {
 
 #[test]
 fn with_transactions_a_partition_asks_for_a_commit_only_if_it_waits() {
-    for (wait, listener_seeks, is_awaited) in
-        [(None, false, false), (None, true, true), (Some(WAIT), false, true), (Some(NO_WAIT), true, false)]
-    {
+    for (is_declared, listener_seeks) in [(false, false), (false, true), (true, false)] {
         on_brokers(async |cluster| {
             let database = Database::default();
-            let properties = Vec::from_iter(RARE_TRANSACTIONS.into_iter().chain(wait));
             let seeking = listener(move |notice| {
                 if let (Notice::Start(start), true) = (notice, listener_seeks) {
                     start.seek(&orders(0), 0).unwrap();
                 }
                 async {}
             });
-            let builder = builder(cluster, "a", &properties).rebalance_listener(seeking);
+            let builder = builder(cluster, "a", &RARE_TRANSACTIONS).rebalance_listener(seeking);
+            let builder = if is_declared { builder.stores_offsets() } else { builder };
             let _member = builder.subscription(database.subscribe(Way::Closure)).start().await.unwrap();
             sleep(secs(5)).await;
 
             produce_one_bad_record(cluster);
             sleep(secs(2)).await;
 
+            let is_awaited = is_declared || listener_seeks;
             let expected = if is_awaited { (vec![10], Some(11)) } else { (vec![], Some(0)) };
-            assert_eq!(database.rows.count(), 29, "{wait:?}, {listener_seeks}");
-            assert_eq!((letters(cluster), committed(cluster, 0)), expected, "{wait:?}, {listener_seeks}");
+            assert_eq!(database.rows.count(), 29, "{is_declared}, {listener_seeks}");
+            assert_eq!(
+                (letters(cluster), committed(cluster, 0)),
+                expected,
+                "{is_declared}, {listener_seeks}"
+            );
         });
     }
 }
 
 #[test]
+fn with_transactions_an_added_member_inherits_the_wait() {
+    on_brokers(async |cluster| {
+        cluster.create_topic("more", 1);
+        let idle = Subscription::topic("more").handle(recording().1);
+        let first = start_waiting(builder(cluster, "a", &[EXACTLY_ONCE]), Way::Closure, idle).await;
+
+        let database = Database::default();
+        letters_are_delayed(cluster, true);
+        produce_one_bad_record(cluster);
+        let _added = first.subscribe().subscription(database.subscribe(Way::Closure)).start().await.unwrap();
+
+        database.rows.reaches(10).await;
+        sleep(secs(2)).await;
+        assert_eq!(database.rows.count(), 10);
+    });
+}
+
+#[test]
 fn other_keys_and_partitions_continue_while_a_letter_waits() {
-    for properties in [&[][..], &[EXACTLY_ONCE, WAIT]] {
+    for properties in [&[][..], &[EXACTLY_ONCE]] {
         on_brokers(async |cluster| {
             cluster.create_topic("orders", 2);
             let (database, records) =
                 (Database::default(), [(Some("a"), "bad"), (Some("a"), "x"), (Some("b"), "x")]);
-            let _member = start(cluster, properties, database.subscribe(Way::ByKey)).await;
+            let _member =
+                start_waiting(builder(cluster, "a", properties), Way::ByKey, database.subscribe(Way::ByKey))
+                    .await;
             sleep(secs(5)).await;
 
             letters_are_delayed(cluster, true);
@@ -199,10 +247,12 @@ fn other_keys_and_partitions_continue_while_a_letter_waits() {
 /// With transactions, the letter cannot even be written before the slow record has finished.
 #[test]
 fn a_key_keeps_waiting_for_its_letter_after_a_pause() {
-    for properties in [&[][..], &[EXACTLY_ONCE, WAIT]] {
+    for properties in [&[][..], &[EXACTLY_ONCE]] {
         on_brokers(async |cluster| {
             let database = Database::default();
-            let member = start(cluster, properties, database.subscribe(Way::ByKey)).await;
+            let member =
+                start_waiting(builder(cluster, "a", properties), Way::ByKey, database.subscribe(Way::ByKey))
+                    .await;
             sleep(secs(5)).await;
 
             letters_are_delayed(cluster, true);
@@ -262,8 +312,8 @@ fn deferring(database: &Database, flushes: &Recorder<()>) -> Subscribed {
 fn a_letter_behind_deferred_records_forces_a_flush_so_that_a_crash_cannot_lose_it() {
     on_brokers(async |cluster| {
         let (database, flushes) = (Database::default(), Recorder::default());
-        let properties = Vec::from_iter(RARE_TRANSACTIONS.into_iter().chain([WAIT]));
-        let _member = start(cluster, &properties, deferring(&database, &flushes)).await;
+        let declared = builder(cluster, "a", &RARE_TRANSACTIONS).stores_offsets();
+        let _member = declared.subscription(deferring(&database, &flushes)).start().await.unwrap();
         sleep(secs(5)).await;
 
         letters_are_delayed(cluster, true);
@@ -278,7 +328,7 @@ fn a_letter_behind_deferred_records_forces_a_flush_so_that_a_crash_cannot_lose_i
 }
 
 #[test]
-fn without_the_property_a_letter_neither_closes_a_window_nor_waits_behind_it() {
+fn without_the_declaration_a_letter_neither_closes_a_window_nor_waits_behind_it() {
     on_brokers(async |cluster| {
         let (database, flushes) = (Database::default(), Recorder::default());
         produce_one_bad_record(cluster);

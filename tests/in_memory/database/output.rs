@@ -4,13 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use kafka_troupe::Output;
-use kafka_troupe::error::{CatchUpError, StartError};
+use kafka_troupe::error::StartError;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe_actors::testkit::OffsetsFault;
 
 use crate::harness::*;
-
-const UNSAFE_START: &str = "call emits_for_repeats()";
 
 /// How the start offset reaches the member.
 #[derive(Clone, Copy, Debug)]
@@ -23,15 +21,11 @@ enum Source {
 
 const SOURCES: [Source; 3] = [Source::Closure, Source::Listener, Source::LateListener];
 
-type Declare = fn(Builder) -> Builder;
-
 #[derive(Clone, Default)]
 struct Ledger {
     next_offset: Arc<Mutex<i64>>,
     rows: Recorder<i64>,
     deliveries: Recorder<i64>,
-    /// The handler emits nothing for a record that it has stored already.
-    ignores_repeats: bool,
 }
 
 impl Ledger {
@@ -50,8 +44,6 @@ impl Ledger {
             if record.offset() >= storing.next_offset() {
                 storing.rows.push(record.offset());
                 storing.set_next_offset(record.offset() + 1);
-            } else if storing.ignores_repeats {
-                return Ok(());
             }
             output.emit(&record, Outgoing::to(OUT).value(record.offset().to_string()))
         });
@@ -88,12 +80,11 @@ fn with_output_in(kind: Group, test: impl AsyncFnOnce(&TestCluster)) {
 async fn crash_with_unstored_events(
     cluster: &TestCluster,
     source: Source,
-    declare: Declare,
     properties: &[Property<'_>],
 ) -> Ledger {
     let ledger = Ledger::default();
     produce_batch(cluster, &["x"; 10]);
-    let first = ledger.join(declare(builder(cluster, "a", properties)), source).await;
+    let first = ledger.join(builder(cluster, "a", properties).emits_for_repeats(), source).await;
     sleep(secs(40)).await;
     group(cluster).until_committed("orders").await;
 
@@ -103,7 +94,7 @@ async fn crash_with_unstored_events(
     cluster.kill(&first).await;
     cluster.brokers().refuse_produce(OUT, None);
 
-    let _second = ledger.join(declare(builder(cluster, "b", properties)), source).await;
+    let _second = ledger.join(builder(cluster, "b", properties).emits_for_repeats(), source).await;
     sleep(secs(120)).await;
     group(cluster).until_committed("orders").await;
 
@@ -113,16 +104,11 @@ async fn crash_with_unstored_events(
 
 #[test]
 fn with_transactions_a_crash_loses_and_repeats_no_event() {
-    for declare in [Builder::stores_offsets as Declare, Builder::emits_for_repeats] {
-        for source in SOURCES {
-            on_brokers(async |cluster| {
-                let (log, _guard) = Log::begin();
-                crash_with_unstored_events(cluster, source, declare, &[EXACTLY_ONCE]).await;
-
-                assert_eq!(events(cluster), Vec::from_iter(0..30), "{source:?}");
-                assert_eq!(log.count(UNSAFE_START), 0);
-            });
-        }
+    for source in SOURCES {
+        on_brokers(async |cluster| {
+            crash_with_unstored_events(cluster, source, &[EXACTLY_ONCE]).await;
+            assert_eq!(events(cluster), Vec::from_iter(0..30), "{source:?}");
+        });
     }
 }
 
@@ -131,35 +117,10 @@ fn without_transactions_a_crash_loses_no_event_of_handlers_that_emit_for_repeats
     for kind in owning_groups().filter(|kind| *kind != Group::None) {
         for source in SOURCES {
             with_output_in(kind, async |cluster| {
-                let (log, _guard) = Log::begin();
-                crash_with_unstored_events(cluster, source, Builder::emits_for_repeats, &[]).await;
-
+                crash_with_unstored_events(cluster, source, &[]).await;
                 assert_eq!(BTreeSet::from_iter(events(cluster)), BTreeSet::from_iter(0..30), "{source:?}");
-                assert_eq!(log.count(UNSAFE_START), 0);
             });
         }
-    }
-}
-
-/// Such a program may not recognize repeats.
-#[test]
-fn a_program_that_does_not_declare_it_gets_no_repeats_and_a_warning() {
-    let undeclared: Declare = |builder| builder;
-
-    for (declare, properties) in
-        [(undeclared, &[EXACTLY_ONCE][..]), (undeclared, &[]), (Builder::stores_offsets, &[])]
-    {
-        on_brokers(async |cluster| {
-            let (log, _guard) = Log::begin();
-            let ledger = Ledger::default();
-            ledger.set_next_offset(20);
-            produce_batch(cluster, &["x"; 30]);
-            group(cluster).commit("orders", 0, 10);
-
-            let _member = ledger.join(declare(builder(cluster, "a", properties)), Source::Closure).await;
-            assert_eq!(ledger.deliveries.settled().await, Vec::from_iter(20..30));
-            assert_eq!(log.count(UNSAFE_START), 1, "{properties:?}");
-        });
     }
 }
 
@@ -276,66 +237,22 @@ fn the_declaration_is_refused_where_no_commit_shows_the_stored_output() {
     run_in(Group::Share, async |cluster| assert_mentions(&refusal(cluster, &[]).await, &["Record::id"]));
 }
 
-#[test]
-fn with_transactions_a_handler_that_emits_nothing_for_its_repeats_gets_a_warning() {
-    on_brokers(async |cluster| {
-        let (log, _guard) = Log::begin();
-        let ledger = Ledger { ignores_repeats: true, ..Ledger::default() };
-        ledger.set_next_offset(20);
-        produce_batch(cluster, &["x"; 30]);
-        group(cluster).commit("orders", 0, 10);
-
-        let _member =
-            ledger.join(builder(cluster, "a", &[EXACTLY_ONCE]).stores_offsets(), Source::Closure).await;
-        group(cluster).until_committed("orders").await;
-        assert_eq!(log.count(UNSAFE_START), 1);
-    });
-}
-
 /// The database was restored to offset 7. A row of record 10 would make the records from there on look like repeats.
 #[test]
 fn a_partition_waits_for_a_late_listener_whose_offset_is_behind_the_committed_one() {
-    for declare in [Builder::stores_offsets as Declare, Builder::emits_for_repeats] {
-        for kind in [Group::ZooKeeper, Group::Cooperative] {
-            with_output_in(kind, async |cluster| {
-                let ledger = Ledger::default();
-                ledger.set_next_offset(7);
-                produce_batch(cluster, &["x"; 13]);
-                group(cluster).commit("orders", 0, 10);
+    for kind in [Group::ZooKeeper, Group::Cooperative] {
+        with_output_in(kind, async |cluster| {
+            let ledger = Ledger::default();
+            ledger.set_next_offset(7);
+            produce_batch(cluster, &["x"; 13]);
+            group(cluster).commit("orders", 0, 10);
 
-                let member = ledger.join(declare(builder(cluster, "a", &[])), Source::LateListener).await;
-                fault_with(&member, "orders-0 waits for its start offset").await;
+            let member =
+                ledger.join(builder(cluster, "a", &[]).emits_for_repeats(), Source::LateListener).await;
+            fault_with(&member, "holds up orders-0").await;
 
-                member.run_to_end().await.unwrap();
-                assert_eq!(ledger.rows.all(), Vec::from_iter(7..13));
-            });
-        }
-    }
-}
-
-#[test]
-fn the_wait_for_a_listener_ends_with_its_reply_or_after_its_panic_with_a_seek() {
-    for panics in [false, true] {
-        on_brokers(async |cluster| {
-            let (values, factory) = recording();
-            produce(cluster, &["0", "1", "2"]);
-            group(cluster).commit("orders", 0, 1);
-
-            let slow = listener(move |_| async move {
-                assert!(!panics, "as planned");
-                sleep(secs(50)).await;
-            });
-            let declared = builder(cluster, "a", &[]).stores_offsets().rebalance_listener(slow);
-            let member = declared.subscription(topic().handle(factory)).start().await.unwrap();
-            sleep(secs(45)).await;
-            assert_eq!(values.count(), 0);
-
-            if panics {
-                fault_with(&member, "before it chose one; restart the process").await;
-                assert!(matches!(member.caught_up().await, Err(CatchUpError::Blocked { .. })));
-                member.seek("orders", 0, 1).await.unwrap();
-            }
-            assert_eq!(values.take(2).await, ["1", "2"]);
+            member.run_to_end().await.unwrap();
+            assert_eq!(ledger.rows.all(), Vec::from_iter(7..13));
         });
     }
 }

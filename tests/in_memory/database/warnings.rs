@@ -3,7 +3,6 @@
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::{Flush, InFlight, Output, PartitionClaim};
 
-use super::{NO_WAIT, lettering};
 use crate::harness::*;
 
 /// Runs a program in its risky and in its safe form. Only the former may log `advice`, and only once.
@@ -84,34 +83,6 @@ fn a_seek_that_acknowledges_for_a_loop() {
         let pulling = actix::spawn(async move { while stream.next().await.is_some() {} });
         member.seek("orders", 0, 4).await.unwrap();
         pulling.abort();
-    });
-}
-
-#[test]
-fn a_dead_letter_that_a_stored_offset_can_pass() {
-    assert_warns("later records do not wait for this dead letter", async |cluster, is_risky| {
-        let builder =
-            builder(cluster, "a", if is_risky { &[NO_WAIT, EXACTLY_ONCE] } else { &[EXACTLY_ONCE] });
-        let subscribed = topic().on_failure(lettering()).handle(Script::on("bad", Action::Fail).factory());
-        produce_batch(cluster, &["x", "bad", "bad"]);
-
-        let loading = builder.on_assigned(async |_| anyhow::Ok(vec![(orders(0), 1)]));
-        let _member = loading.subscription(subscribed).start().await.unwrap();
-        group(cluster).until_committed("orders").await;
-    });
-}
-
-#[test]
-fn a_start_offset_with_records_that_overtake_each_other() {
-    assert_warns("lets later records finish first", async |cluster, is_risky| {
-        let subscription = if is_risky { topic().in_flight(InFlight::by_key(4)) } else { topic() };
-        produce_batch(cluster, &["x"; 5]);
-        group(cluster).commit("orders", 0, 1);
-
-        let loading = builder(cluster, "a", &[]).on_assigned(async |_| anyhow::Ok(vec![(orders(0), 3)]));
-        let subscribed = subscription.handle_async(async |_| anyhow::Ok(()));
-        let _member = loading.subscription(subscribed).start().await.unwrap();
-        group(cluster).until_committed("orders").await;
     });
 }
 

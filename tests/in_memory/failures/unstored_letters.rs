@@ -1,10 +1,7 @@
 //! Dead letters as the output of their records.
 
 use crate::harness::*;
-use crate::producing::progress::actors;
 use crate::producing::{copy, copying, output, run_pipeline, start_with};
-
-const NO_WAIT: Property = ("troupe.dead.letters.wait", "false");
 
 pub fn lettering() -> Subscription {
     topic().on_failure(retry(0).then(Then::DeadLetter(DEAD.into())))
@@ -38,20 +35,19 @@ async fn recover(cluster: &TestCluster) -> Vec<i64> {
 }
 
 #[test]
-fn without_the_wait_a_partition_continues_while_its_commit_waits_for_the_letters() {
-    // A partition's actor may store offsets, so it always waits.
-    let continues = |handler: &SyncWay| !matches!(handler.way, Way::PartitionActor | Way::State);
-
-    for handler in SyncWay::handlers().filter(continues) {
+fn the_commit_waits_for_each_letter_and_so_do_records_that_keep_their_order() {
+    for handler in SyncWay::handlers().filter(|handler| handler.way != Way::State) {
         run_way(handler.way, async |cluster| {
             cluster.brokers().refuse_produce(DEAD, Some(ErrorCode::NotEnoughReplicas));
             let handled = Recorder::default();
             produce_batch(cluster, &["good", "bad", "good", "bad", "good"]);
             let member =
-                start(cluster, &[QUICK_COMMIT, NO_WAIT], handler.subscribe(lettering(), judging(&handled)))
-                    .await;
+                start(cluster, &[QUICK_COMMIT], handler.subscribe(lettering(), judging(&handled))).await;
             sleep(secs(5)).await;
-            assert!(handled.all().contains(&4) && committed(cluster, 0) <= Some(1));
+            let is_in_order =
+                matches!(handler.way.concurrency(), Concurrency::One | Concurrency::ByPartition);
+            assert!(!(is_in_order && handled.all().contains(&4)));
+            assert!(committed(cluster, 0) <= Some(1));
             assert_eq!(status(&member).await.streams[0].dead_letters, 0);
             let failed = if handler.fails_whole_batch { vec![0, 1, 2, 3] } else { vec![1, 3] };
             assert_eq!(recover(cluster).await, failed);
@@ -61,47 +57,17 @@ fn without_the_wait_a_partition_continues_while_its_commit_waits_for_the_letters
 }
 
 #[test]
-fn unstored_letters_are_bounded_and_survive_the_restart_of_their_stream() {
+fn an_unstored_letter_survives_the_restart_of_its_stream() {
     run_in_outage(async |cluster| {
         produce_batch(cluster, &[&*"x".repeat(1_000); 50]);
-        let properties = [QUICK_COMMIT, NO_WAIT, ("troupe.output.max.bytes", "20000")];
         let member =
-            start(cluster, &properties, with_closure(lettering(), judging(&Recorder::default()))).await;
+            start(cluster, &[QUICK_COMMIT], with_closure(lettering(), judging(&Recorder::default()))).await;
         sleep(secs(3)).await;
-        assert!((5..20).contains(&status(&member).await.partitions[0].acked));
+        assert_eq!(status(&member).await.partitions[0].acked, 0);
         crash(&member, "stream-queue/orders-0");
         sleep(secs(3)).await;
         assert_eq!(recover(cluster).await, Vec::from_iter(0..50));
     });
-}
-
-/// The offset of a later record would pass the letter, and a crash would then lose it.
-#[test]
-fn even_without_the_wait_a_partition_waits_for_each_letter_if_the_application_may_store_offsets() {
-    for case in ["partition actor", "listener", "gathering with a listener", "no automatic commits"] {
-        run_in_outage(async |cluster| {
-            let handled = Recorder::default();
-            let (usual, work) = (builder(cluster, "a", &[NO_WAIT]), judging(&handled));
-            let listening = || builder(cluster, "a", &[NO_WAIT]).rebalance_listener(listener(async |_| {}));
-            let builder = match case {
-                "partition actor" => usual.subscription(actors(lettering(), |_| None, move |_, it| work(it))),
-                "listener" => listening().subscription(with_closure(lettering(), work)),
-                "no automatic commits" => builder(cluster, "a", &[NO_AUTO_COMMIT, NO_WAIT])
-                    .subscription(with_closure(lettering(), work)),
-                _ => listening().subscription(
-                    lettering().handle_gathered_async(kafka_troupe::Gather::records(2), async move |batch| {
-                        batch.iter().try_for_each(|it| work(it))
-                    }),
-                ),
-            };
-            produce_batch(cluster, &["bad", "good"]);
-            let _member = builder.start().await.unwrap();
-            sleep(secs(5)).await;
-            assert_eq!(handled.count(), 0, "{case}");
-            cluster.brokers().refuse_produce(DEAD, None);
-            assert_eq!((handled.next().await, letters(cluster, DEAD)), (1, vec![0]), "{case}");
-        });
-    }
 }
 
 #[test]
@@ -132,13 +98,19 @@ fn a_letter_for_an_invalid_topic_stops_its_partition() {
     }
 }
 
+/// Each record has a key of its own, so none waits for the letter of another.
+async fn start_by_key(cluster: &TestCluster, [a, b, c]: [&str; 3]) -> ConsumerHandle {
+    cluster.brokers().append_keyed(&orders(0), &[(Some("a"), a), (Some("b"), b), (Some("c"), c)]);
+
+    let by_key = lettering().in_flight(InFlight::by_key(4));
+    start(cluster, &[], with_closure(by_key, judging(&Recorder::default()))).await
+}
+
 #[test]
 fn only_a_seek_past_all_handled_records_gives_up_their_unstored_letters() {
     run(async |cluster| {
         let (log, _guard) = Log::begin();
-        produce_batch(cluster, &["bad", "good", "good"]);
-        let member =
-            start(cluster, &[NO_WAIT], with_closure(lettering(), judging(&Recorder::default()))).await;
+        let member = start_by_key(cluster, ["bad", "good", "good"]).await;
         sleep(secs(2)).await;
         assert_mentions(&member.seek("orders", 0, 2).await.unwrap_err().to_string(), &["is not stored"]);
         sleep(secs(2)).await;
@@ -156,9 +128,7 @@ fn a_seek_past_a_rejected_letter_reports_the_letters_that_it_drops() {
         let (log, _guard) = Log::begin();
         cluster.create_topic(DEAD, 1);
         cluster.brokers().set_max_message_bytes(DEAD, 10);
-        produce_batch(cluster, &["bad", "bad", "good"]);
-        let member =
-            start(cluster, &[NO_WAIT], with_closure(lettering(), judging(&Recorder::default()))).await;
+        let member = start_by_key(cluster, ["bad", "bad", "good"]).await;
         sleep(secs(2)).await;
         member.seek("orders", 0, 3).await.unwrap();
         assert_mentions(

@@ -18,23 +18,25 @@ fn assert_between(took: Duration, least: Duration, most: Duration) {
 }
 
 #[test]
-fn a_silent_listener_delays_a_start_by_its_timeout_and_a_release_by_the_drain_timeout() {
+fn a_silent_listener_delays_a_release_by_the_drain_timeout() {
     run_timed(async |cluster| {
         produce(cluster, &["first"]);
-        let (begun, script) = (Instant::now(), Script::default());
+        let script = Script::default();
         let member = builder(cluster, "b", &[DRAIN]).subscription(topic().handle(script.factory()));
-        let silent = listener(|_| std::future::pending());
-        let member = member.rebalance_listener(silent).rebalance_listener_timeout(secs(7));
-        let member = member.start().await.unwrap();
+        let silent = listener(async |notice| {
+            if let Notice::Release(_) = notice {
+                std::future::pending().await
+            }
+        });
+        let member = member.rebalance_listener(silent).start().await.unwrap();
         script.done.reaches(1).await;
-        assert_between(begun.elapsed(), secs(7), secs(8));
         let producing = async {
             sleep(secs(1)).await;
             produce(cluster, &["second"]);
         };
         assert_between(tokio::join!(take_over(cluster), producing).0, secs(2), secs(4));
         let calls = status(&member).await.listener.unwrap();
-        assert_eq!((calls.late, calls.failed), (2, 0));
+        assert_eq!((calls.late, calls.failed), (1, 0));
         assert_mentions(&calls.last_error, &["before the release of orders-0: no answer within 3000"]);
     });
 }

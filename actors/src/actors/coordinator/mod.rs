@@ -32,9 +32,8 @@
 //! - *The core talks to*: `TopicMetadata` (topics and brokers, with `bootstrap.servers`), `OffsetCommitter`
 //!   (positions, final commit), `FetcherManager` (start, stop, brokers, recreated topics), `StreamQueue`
 //!   (discard chunks), brokers (the group's offsets, the check of a topic id), the application's
-//!   [listener](crate::rebalance_listener). With rebalance closures, or a listener that supplies stored
-//!   offsets, a partition starts halted. The `ConsumerSystem` ends that halt when the partition is at its
-//!   start offset.
+//!   [listener](crate::rebalance_listener). With a listener or closures, a partition starts halted. The
+//!   `ConsumerSystem` ends that halt when the partition is at its start offset.
 //! - *The back ends talk to*: `ZkSession` (all znodes), `GroupSession` (subscription, completed revocations),
 //!   `OffsetCommitter` (a bridge's tags, commits for the lease), `TopicMetadata` (which topics to poll);
 //!   brokers (log ends, to verify the cluster of a group that has recorded none; for a bridge, the members of
@@ -221,7 +220,7 @@ struct Core {
     clock_origin: Instant,
     /// The session in which this member registered.
     session: SessionEpoch,
-    /// Claimed partitions that wait for their position or the listener, with the rebalance that claimed them.
+    /// Claimed partitions that wait for their position, with the rebalance that claimed them.
     ///
     /// Removing an entry cancels the start: its result is ignored unless this map still has the same
     /// rebalance for it.

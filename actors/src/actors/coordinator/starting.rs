@@ -1,5 +1,5 @@
-//! Starts claimed partitions: reads the position, calls the listener, registers the claim and starts
-//! fetching.
+//! Starts claimed partitions: reads the position, registers the claim, starts fetching and calls the
+//! listener.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,14 +17,11 @@ use super::recreated::PositionTopic;
 use super::{CoordinatorParts, Core, Ctx, Incarnation, RebalanceCoordinator, spawn, topic_ids};
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::StartFetching;
-use crate::actors::offset_committer::{CommitSought, Found, ReadPosition, ReadStores};
+use crate::actors::offset_committer::{Found, ReadPosition, ReadStores};
 use crate::actors::stream_queue::Claimed;
 use crate::base::mailbox::Address;
 use crate::data::registry::{Claim, Halt, HaltReason, OwnedPartition, Position};
-use crate::data::start_offset::{Declaration, Start, WhyIgnored};
-use crate::services::rebalance_listener::{
-    AssignedPartitions, ChosenStart, RebalanceListener, ReleaseCall, ReleaseReason,
-};
+use crate::services::rebalance_listener::{AssignedPartitions, RebalanceListener};
 use crate::services::topic_metadata::PollNow;
 
 /// Whether a bridge claims a partition under a grant of the broker group. A member that is no bridge never
@@ -78,16 +75,6 @@ struct PositionRead {
 #[derive(Message)]
 #[rtype(result = "()")]
 struct AskListener;
-
-/// How a new claim gets to the offset of a seek that has preceded it.
-#[derive(Default)]
-struct ListenerMoves {
-    /// The claim begins at this offset.
-    seek: Option<i64>,
-    /// This offset may not pass the committed one. It takes the way of `on_assigned`, which commits before it
-    /// delivers.
-    stored_offset: Option<i64>,
-}
 
 impl Core {
     /// Starts a claimed partition by reading its position. Only a read after the claim is sure to see the
@@ -246,11 +233,6 @@ impl Core {
             return Err(why.to_owned());
         }
 
-        let listener_choice = match &self.parts.listener {
-            Some(listener) => listener.pending.on_partition_start(partition),
-            None => Default::default(),
-        };
-
         let mut position = ready.position;
         let mut decided = ready.decided;
         if self.record_start_incarnation(partition, ready.incarnation) == PositionTopic::Deleted {
@@ -289,72 +271,20 @@ impl Core {
             claim.fetch_by_topic_id(id);
         }
         self.recall_recreation(&mut claim, &decided);
-        let ListenerMoves { seek, stored_offset } = self.follow_listener(&mut claim, listener_choice);
         claim.start.note_output_before(ready.output_end.or(position.offset).unwrap_or(0));
+        if self.parts.listener.is_some() {
+            claim.gate.halt(HaltReason::Starting, Halt::now("the partition waits for its start offset"));
+        }
 
-        tracing::info!(
-            %partition,
-            offset = seek.or(position.offset),
-            thread = %start.thread,
-            "partition starts"
-        );
-        // After a seek, a copy of the claim at that offset takes its place.
-        let claim = Arc::new(seek.map(|offset| claim.sought(offset)).unwrap_or(claim));
+        tracing::info!(%partition, offset = position.offset, thread = %start.thread, "partition starts");
+        let claim = Arc::new(claim);
 
         self.parts.registry.insert(Arc::clone(&claim));
-        if seek.is_some() {
-            self.parts.committer.do_send(CommitSought(Arc::clone(&claim)));
-        }
-        if let Some(listener) = self.parts.listener.as_ref().filter(|_| stored_offset.is_some()) {
-            listener.pending.start_halted(partition.clone(), Arc::clone(&claim.start), stored_offset);
-        }
         queue.do_send(Claimed(claim.topic_partition.clone()));
         let assigned = Assigned { partition: claim, stream: queue.recipient() };
         self.parts.fetchers.do_send(StartFetching(vec![assigned]));
 
         Ok(())
-    }
-
-    /// Halts a new claim that must wait for the application's start offset, and returns how it gets there.
-    fn follow_listener(&self, claim: &mut OwnedPartition, chosen: ChosenStart) -> ListenerMoves {
-        // The listener's answer, which may still be outstanding, reaches the claim through this shared state.
-        claim.start = chosen.start;
-        let Some(listener) = &self.parts.listener else { return ListenerMoves::default() };
-        let declaration = claim.credit.declaration;
-
-        let stores_offsets = declaration != Declaration::None && !claim.credit.has_partition_actors;
-        if listener.halts_partitions() {
-            claim.gate.halt(HaltReason::Starting, Halt::now("the partition waits for on_assigned"));
-        } else if stores_offsets && claim.start.require_answer() {
-            tracing::warn!(
-                partition = %claim.topic_partition,
-                why = "the application stores offsets",
-                "the partition waits for its rebalance listener"
-            );
-            claim
-                .gate
-                .halt(HaltReason::Starting, Halt::now("the partition waits for its rebalance listener"));
-        }
-
-        let Some(offset) = chosen.seek_target else { return ListenerMoves::default() };
-        if declaration.keeps_to_commit(self.parts.config.exactly_once) {
-            if chosen.deliberate_target.is_some() {
-                claim.start.sought_by_application();
-                return ListenerMoves { seek: chosen.deliberate_target, stored_offset: None };
-            }
-
-            claim.gate.halt(HaltReason::Starting, Halt::now("the partition moves to its start offset"));
-            return ListenerMoves { seek: None, stored_offset: Some(offset) };
-        }
-
-        let Start::Stay(ignored) = claim.decide_early_seek(offset) else {
-            return ListenerMoves { seek: Some(offset), stored_offset: None };
-        };
-        if let WhyIgnored::OtherLog(change) = ignored {
-            let partition = &claim.topic_partition;
-            tracing::warn!(%partition, offset, why = change.to_string(), "ignored the listener's seek");
-        }
-        ListenerMoves::default()
     }
 
     /// Tells a new claim what this member remembers of a recreation of its topic.
@@ -375,7 +305,7 @@ impl Core {
         claim.follows_recreation |= !has_progress && history.is_new_log(partition);
     }
 
-    /// Reports a failed start to the machine, after notifying the listener if it has seen the start.
+    /// Reports a failed start to the machine.
     fn start_failed(&mut self, start: PartitionStart, why: String, ctx: &mut Ctx) {
         let PartitionStart { generation, partition, .. } = start;
         self.starting.remove(&partition);
@@ -385,19 +315,17 @@ impl Core {
             self.traces.report_start_failure(generation, &why);
         }
 
-        let parts = &self.parts;
-        let limit = parts.config.drain_timeout;
-        let partitions = [partition.clone()].into();
-        let call = ReleaseCall::about(parts.listener.clone(), parts.call_context(generation), &partitions);
-        let io = async move { call.ask(&[], ReleaseReason::StartFailed, limit).await };
-        spawn(io, ctx, move |(), this, ctx| {
+        spawn(std::future::ready(()), ctx, move |(), this, ctx| {
             this.step(Input::StartFailed { generation, partition, why }, ctx);
         });
     }
 }
 
 impl RebalanceCoordinator {
-    /// Calls the listener for the ready partitions of one rebalance, and starts them together.
+    /// Registers the ready partitions of one rebalance, and calls the listener for them together.
+    ///
+    /// The call may take any time, and it needs the lease. Only a member with claims can renew the lease or
+    /// show the lag of these partitions. So the claims come first, halted, and the call runs afterwards.
     fn ask_listener(
         &mut self,
         listener: &Arc<RebalanceListener>,
@@ -407,20 +335,8 @@ impl RebalanceCoordinator {
     ) {
         let positions =
             starts.iter().map(|ready| (ready.start.partition.clone(), ready.position.offset)).collect_tree();
-
-        // Closures may take any time, and they need the lease. Only a member with claims can renew the lease
-        // or show the lag of these partitions. So the claims come first, halted, and the closure runs
-        // afterwards.
-        if listener.halts_partitions() {
-            listener.begin_start(generation, &positions);
-            for ready in starts {
-                self.finish_start(ready, ctx);
-            }
-
-            let CoordinatorParts { consumer_id, registry, .. } = &*self.core.parts;
-            let assigned = AssignedPartitions::new(consumer_id.to_string(), positions, Arc::clone(registry));
-            listener.assign(assigned);
-            return;
+        for ready in starts {
+            self.finish_start(ready, ctx);
         }
 
         // Without a grant the listener gets the plan of the whole group, which the check of the peers has
@@ -429,13 +345,12 @@ impl RebalanceCoordinator {
             (None, Some(peers)) => Arc::clone(peers.plan()),
             _ => Arc::new(self.core.machine.plan().clone()),
         };
-        let context = self.core.parts.call_context(generation);
-        let answer = listener.before_starting(context, positions, assignment);
-        spawn(answer, ctx, |(), this, ctx| {
-            for ready in starts {
-                this.finish_start(ready, ctx);
-            }
-        });
+
+        let CoordinatorParts { consumer_id, registry, .. } = &*self.core.parts;
+        let assigned = AssignedPartitions::new(consumer_id.to_string(), positions, Arc::clone(registry));
+        if let Some(call) = listener.assign(assigned, generation, assignment) {
+            self.core.spawn_operation(call);
+        }
     }
 
     /// Begins to fetch a ready partition, unless its start was cancelled meanwhile.

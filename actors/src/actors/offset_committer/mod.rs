@@ -75,7 +75,7 @@ pub(crate) use rewriting::PLAIN_PROOFS;
 pub(crate) use rewriting::{ProveMembership, TagOffsets};
 pub use seek_error::SeekError;
 pub use seeking::CommitSeek;
-pub(crate) use seeking::{CommitSkip, CommitSought, CommitStart};
+pub(crate) use seeking::{CommitSkip, CommitStart};
 pub(crate) use transactor::{Acceptance, Rewind, Transacting, TransactorSetup};
 
 use crate::actors::zk_session::ZkSession;

@@ -27,7 +27,7 @@ pub struct CommitSeek {
     pub offset: i64,
 }
 
-/// A [`CommitSeek`] to the offset that a partition's actor has chosen.
+/// A [`CommitSeek`] to a start offset of the application.
 ///
 /// The application has stored the results up to that offset, so a move forwards is ordinary progress: it is
 /// applied first and then committed. A seek is stored first, and undone if it is interrupted. Treating a
@@ -105,7 +105,7 @@ async fn replace_claim(
         return Ok(None);
     }
     if is_start && claim.may_be_of_old_log(offset) {
-        let why = "the topic was recreated or truncated after the actor had loaded".to_owned();
+        let why = "the topic was recreated or truncated after the start offset was loaded".to_owned();
         return Err(CommitError::Store { partition: partition.clone(), why });
     }
 
@@ -171,36 +171,4 @@ fn spawn_commit_of_start(queue: Arc<CommitQueue>, registry: Arc<TopicRegistry>, 
     tasks::spawn_local(async move {
         let _ = queue.run(current_claim, "start_at").await;
     });
-}
-
-/// Reports a new claim that starts at the target of a seek. Its position is stored if automatic commit is
-/// enabled.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct CommitSought(pub(crate) Arc<OwnedPartition>);
-
-impl Handler<CommitSought> for OffsetCommitter {
-    type Result = ();
-
-    fn handle(&mut self, CommitSought(claim): CommitSought, ctx: &mut Self::Context) {
-        if !self.setup.automatic {
-            return;
-        }
-
-        // If the commit below fails, the commits that renew the lease still need an offset to repeat.
-        claim.commits.sending_to_kafka(claim.positions.settled());
-
-        // The first commit of a rebalance covers all its sought claims, so that the others need no request.
-        let registry = Arc::clone(&self.setup.registry);
-        let unstored_claims = move || {
-            let is_unstored =
-                |claim: &OwnedPartition| claim.is_sought && claim.commits.committed_ms().is_none();
-            if is_unstored(&claim) { registry.matching(is_unstored) } else { Vec::new() }
-        };
-
-        let queue = Arc::clone(&self.queue);
-        ctx.spawn(fut::wrap_future(async move {
-            let _ = queue.run(unstored_claims, "seek").await;
-        }));
-    }
 }

@@ -60,6 +60,10 @@ pub struct Credit {
     pub(crate) has_overtaking_calls: bool,
     /// What the application has said about its start offsets.
     pub(crate) declaration: Declaration,
+    /// This member stores offsets, or the one that it was added to does.
+    pub(crate) stores_offsets: bool,
+    /// A stored offset could pass any output that the stream's handler emits.
+    pub(crate) forbids_emit: bool,
     /// The warnings that the member has given, which all its streams share.
     pub(crate) hazards: Arc<Hazards>,
     /// The changelog of those actors, if they have durable state.
@@ -106,6 +110,8 @@ impl Credit {
             has_partition_actors: false,
             has_overtaking_calls: false,
             declaration: Declaration::None,
+            stores_offsets: false,
+            forbids_emit: false,
             hazards: Arc::default(),
             changelog: None,
             delay: None,

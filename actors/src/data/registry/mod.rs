@@ -44,9 +44,9 @@ pub(crate) use history::{Recalled, Resume};
 pub(crate) use partition::state::{AwaitedSource, CommittedTimers, FailingTimer, NextTimer};
 pub(crate) use partition::state::{LONGEST_STANDSTILL, StateReport, describe_lost_changelog};
 pub(crate) use partition::{
-    ActorStep, Binding, BlockingInput, DecoderWait, Delayed, DeliveryGate, DueWait, GiveUpCounts,
-    GiveUpLimit, HaltCause, LetterNote, ListenerAnswer, ListenerStart, Outbox, OutputReport, ReadEpoch,
-    Rejection, Retried, TakenOutput, Unanswered,
+    ActorStep, Binding, BlockingInput, ClaimStart, DecoderWait, Delayed, DeliveryGate, DueWait, GiveUpCounts,
+    GiveUpLimit, HaltCause, LetterNote, Outbox, OutputReport, ReadEpoch, Rejection, Retried, TakenOutput,
+    Unanswered,
 };
 pub(crate) use partition::{Gate, NO_EPOCH, NO_VERSION, Round};
 pub use partition::{Halt, HaltReason, Joint, NO_OFFSET, OwnedPartition};

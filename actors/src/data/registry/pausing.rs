@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 
-use super::{Halt, HaltReason, ListenerStart, OwnedPartition, RememberedTopics, TopicRegistry};
+use super::{ClaimStart, Halt, HaltReason, OwnedPartition, RememberedTopics, TopicRegistry};
 use crate::data::lease::SessionEpoch;
 use crate::data::traces::{DeferringGuard, lock_deferring_spans};
 
@@ -136,16 +136,16 @@ impl TopicRegistry {
     pub(crate) fn claim_of(
         &self,
         partition: &TopicPartition,
-        start: &Arc<ListenerStart>,
+        start: &Arc<ClaimStart>,
     ) -> Option<Arc<OwnedPartition>> {
         self.get(partition).filter(|claim| Arc::ptr_eq(&claim.start, start))
     }
 
-    /// Ends a partition's wait for `on_assigned`. Returns its claim, if it has waited.
+    /// Ends a partition's wait for its start offset. Returns its claim, if it has waited.
     pub(crate) fn end_starting(
         &self,
         partition: &TopicPartition,
-        start: &Arc<ListenerStart>,
+        start: &Arc<ClaimStart>,
     ) -> Option<Arc<OwnedPartition>> {
         let _pausing = self.paused.lock();
         let claim = self.claim_of(partition, start).filter(|claim| claim.is_starting())?;

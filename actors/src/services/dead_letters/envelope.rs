@@ -9,23 +9,13 @@ use kafka_troupe_proto::{LetterFormat, OutputProblem, letters};
 use super::{DeadLetterError, EncodedLetter, Route};
 use crate::base::clock;
 use crate::base::supervise::Slot;
-use crate::data::hazards::Hazard;
 use crate::data::record::{Record, TimestampType};
-use crate::data::registry::{LetterNote, ListenerAnswer, OwnedPartition};
+use crate::data::registry::{LetterNote, OwnedPartition};
 use crate::data::traces::FOLLOWS_CONVENTIONS;
 use crate::services::writer::{Collector, Output, Writer, Written};
 
 /// The length in bytes at which a reason is truncated, because an error message may quote the whole record.
 pub(crate) const MAX_REASON_BYTES: usize = 8 << 10;
-
-/// Whether the later records of a partition wait for a dead letter or a retry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LetterWait {
-    Always,
-    Never,
-    /// Only in a partition whose start the rebalance listener has chosen, or may still choose.
-    IfListenerSought,
-}
 
 /// The handle through which a member's streams reach its [`Writer`]. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -34,18 +24,16 @@ pub(crate) struct DeadLetters {
     collector: Arc<Collector>,
     /// Takes the letters that a caller awaits.
     writer: Slot<Writer>,
-    wait: LetterWait,
     group: Arc<str>,
     consumer_id: Arc<str>,
 }
 
 impl DeadLetters {
     /// The letters go where the member's output goes.
-    pub(crate) fn new(output: &Output, wait: LetterWait, group: &str, consumer_id: &str) -> Self {
+    pub(crate) fn new(output: &Output, group: &str, consumer_id: &str) -> Self {
         Self {
             collector: Arc::clone(output.collector()),
             writer: output.buffer().writer().clone(),
-            wait,
             group: group.into(),
             consumer_id: consumer_id.into(),
         }
@@ -89,30 +77,20 @@ impl DeadLetters {
         note: Arc<dyn LetterNote>,
     ) -> bool {
         let epoch = claim.evidence.epoch_before(input + 1);
-        let is_awaited = match self.wait {
-            LetterWait::Always => true,
-            LetterWait::Never => false,
-            LetterWait::IfListenerSought => claim.start.answer() != ListenerAnswer::NoSeek,
-        };
+        let is_awaited = claim.waits_for_letters();
 
-        if claim.is_replayed(input) {
-            // The record is given up as usual, but its first delivery has decided whether it has a letter.
-            if !claim.credit.has_partition_actors {
-                tracing::warn!(
-                    partition = %claim.topic_partition,
-                    offset = input,
-                    why = note.reason(),
-                    "a record has failed in a replay of committed records, and gets no further dead letter"
-                );
-            }
-        } else if !is_awaited && claim.start.has_supplied_offset() {
-            claim.report(Hazard::LetterBehindStoredOffset);
+        // The record is given up as usual, but its first delivery has decided whether it has a letter.
+        if claim.is_replayed(input) && !claim.credit.has_partition_actors {
+            tracing::warn!(
+                partition = %claim.topic_partition,
+                offset = input,
+                why = note.reason(),
+                "a record has failed in a replay of committed records, and gets no further dead letter"
+            );
         }
 
         claim.positions.with(|outbox| {
             outbox.bind_letters(self.collector.id(), || self.collector.bind(claim));
-            // A flush closes windows early, which only the application may choose.
-            outbox.letter_waits.may_force_flush = self.wait == LetterWait::Always;
             let is_staged = outbox.stage_letter(input, epoch, &letter.bytes, note, is_awaited);
 
             // A replay drops the letter.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 
-use crate::data::registry::{ListenerStart, OwnedPartition, TopicRegistry};
+use crate::data::registry::{ClaimStart, OwnedPartition, TopicRegistry};
 
 /// The partitions that wait for the closure of
 /// [`Builder::on_assigned`](crate::consumer_system::Builder::on_assigned).
@@ -20,7 +20,7 @@ pub struct AssignedPartitions {
     /// one.
     pub partitions: BTreeMap<TopicPartition, Option<i64>>,
     /// Identifies each partition's claim, so that the claim of a later assignment is not mistaken for it.
-    pub(super) starts: OrderedMap<TopicPartition, Arc<ListenerStart>>,
+    pub(super) starts: OrderedMap<TopicPartition, Arc<ClaimStart>>,
     registry: Arc<TopicRegistry>,
 }
 
@@ -52,6 +52,11 @@ impl AssignedPartitions {
     /// The claim of each partition; `None` if it was revoked or lost.
     fn claims(&self) -> impl Iterator<Item = Option<Arc<OwnedPartition>>> {
         self.starts.iter().map(|(partition, start)| self.registry.claim_of(partition, start))
+    }
+
+    /// Whether this is one of the partitions, and was neither revoked nor lost.
+    pub(super) fn owns(&self, partition: &TopicPartition) -> bool {
+        self.starts.get(partition).is_some_and(|start| self.registry.claim_of(partition, start).is_some())
     }
 
     /// Keeps the partitions that `is_kept` selects.

@@ -1,4 +1,4 @@
-//! Calls the rebalance listener with a timeout.
+//! Calls the rebalance listener. A start waits for it without a limit, and a release with one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,10 +14,13 @@ use kafka_troupe_proto::group::assignor::Plan;
 use kafka_troupe_proto::schemas::status::v1 as status;
 use tokio::time::timeout;
 
-use super::closures::{Assign, ClosureListener, ListenerParts, RebalanceClosures, Reports};
-use super::replies::{ALL_PARTITIONS, Flush, PendingStarts};
+use super::assigning::{Assignment, ListenerEnded, ListeningMember};
+use super::closures::{Assign, ClosureListener, ListenerParts, RebalanceClosures};
+use super::replies::{ALL_PARTITIONS, Flush, Seeks};
+use super::reports::Reports;
 use super::{
     AssignedPartitions, BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason,
+    StartOffsets,
 };
 use crate::base::sync::lock;
 use crate::base::tasks;
@@ -32,16 +35,21 @@ const RESTART_ADVICE: &str = "unless a Supervisor restarts the listener, restart
 
 /// A member's listener and its call history, which survive a restart of the rebalance coordinator.
 pub(crate) struct RebalanceListener {
-    /// The actor's type, for logs.
-    name: &'static str,
-    releasing: Recipient<BeforeReleasingPartitions>,
-    kind: ListenerKind,
-    lost: Recipient<OwnershipLost>,
-    /// How long a start waits for the listener.
+    mailboxes: ListenerMailboxes,
+    member: Arc<ListeningMember>,
+    /// How long a start may wait for the listener before the member is failing.
     start_limit: Duration,
     history: Mutex<CallHistory>,
-    /// The announced partitions in which the listener can still seek.
-    pub(crate) pending: Arc<PendingStarts>,
+    reports: Arc<Reports>,
+}
+
+/// Where a listener receives its calls.
+pub(crate) struct ListenerMailboxes {
+    /// The actor's type, for logs.
+    name: &'static str,
+    kind: ListenerKind,
+    releasing: Recipient<BeforeReleasingPartitions>,
+    lost: Recipient<OwnershipLost>,
 }
 
 enum ListenerKind {
@@ -49,7 +57,6 @@ enum ListenerKind {
     Actor(Recipient<BeforeStartingPartitions>),
     Closures {
         listener: Addr<ClosureListener>,
-        reports: Arc<Reports>,
         /// The application has set `on_revoked`.
         has_on_revoked: bool,
     },
@@ -78,12 +85,8 @@ pub(crate) struct CallContext {
     pub(crate) generation: Generation,
 }
 
-impl RebalanceListener {
-    /// The default start timeout: long enough to load state, short enough not to look like an outage.
-    pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
-
-    /// Wraps `listener` with the default start timeout.
-    pub(crate) fn new<A>(listener: &Addr<A>) -> Self
+impl ListenerMailboxes {
+    pub(crate) fn of_actor<A>(listener: &Addr<A>) -> Self
     where
         A: Handler<BeforeReleasingPartitions> + Handler<BeforeStartingPartitions> + Handler<OwnershipLost>,
         A::Context: ToEnvelope<A, BeforeReleasingPartitions>
@@ -95,25 +98,35 @@ impl RebalanceListener {
             releasing: listener.clone().recipient(),
             kind: ListenerKind::Actor(listener.clone().recipient()),
             lost: listener.clone().recipient(),
-            start_limit: Self::START_LIMIT,
-            history: Mutex::default(),
-            pending: Arc::default(),
         }
+    }
+}
+
+impl RebalanceListener {
+    /// The default start timeout: long enough to load state, short enough not to look like an outage.
+    pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
+
+    /// Wraps an actor of the application.
+    pub(crate) fn of_actor(mailboxes: ListenerMailboxes, member: ListeningMember) -> Self {
+        let reports = Arc::new(Reports::new("BeforeStartingPartitions"));
+        let member = Arc::new(member);
+
+        Self { mailboxes, member, start_limit: Self::START_LIMIT, history: Mutex::default(), reports }
     }
 
     /// Starts the actor that runs `closures` on `arbiter`. `loss_limit` is the time limit of `on_lost`.
     pub(crate) fn of_closures(
         closures: RebalanceClosures,
+        member: ListeningMember,
         arbiter: &ArbiterHandle,
         loss_limit: Duration,
     ) -> Self {
         let has_on_revoked = closures.revoked.is_some();
-        let pending = Arc::default();
-        let reports = Arc::default();
-
+        let member = Arc::new(member);
+        let reports = Arc::new(Reports::new("on_assigned"));
         let parts = ListenerParts {
             closures,
-            pending: Arc::clone(&pending),
+            member: Arc::clone(&member),
             reports: Arc::clone(&reports),
             loss_limit,
         };
@@ -127,23 +140,16 @@ impl RebalanceListener {
             Box::pin(ctx.into_future(ClosureListener::new(parts)))
         });
 
-        Self {
+        let mailboxes = ListenerMailboxes {
             name: "(closures)",
             releasing: listener.clone().recipient(),
             lost: listener.clone().recipient(),
-            kind: ListenerKind::Closures { listener, reports, has_on_revoked },
-            start_limit: Self::START_LIMIT,
-            history: Mutex::default(),
-            pending,
-        }
+            kind: ListenerKind::Closures { listener, has_on_revoked },
+        };
+        Self { mailboxes, member, start_limit: Self::START_LIMIT, history: Mutex::default(), reports }
     }
 
-    /// Whether partitions are claimed before the listener is called, and stay halted until it has succeeded.
-    pub(crate) fn halts_partitions(&self) -> bool {
-        matches!(self.kind, ListenerKind::Closures { .. })
-    }
-
-    /// Sets how long a start waits for the listener.
+    /// Sets how long a start may wait for the listener before the member is failing.
     pub(crate) fn waiting_for(self, start_limit: Duration) -> Self {
         Self { start_limit, ..self }
     }
@@ -152,63 +158,77 @@ impl RebalanceListener {
         lock(&self.history)
     }
 
-    /// Notes that these partitions start, each with its stored position. Returns the number of their call.
-    pub(crate) fn begin_start(
+    /// Notes that the listener hears of the start of these partitions, and so must hear of their end.
+    pub(super) fn begin_start<'a>(
         &self,
         generation: Generation,
-        positions: &BTreeMap<TopicPartition, Option<i64>>,
-    ) -> u64 {
-        self.history().started.extend(positions.keys().map(|partition| (partition.clone(), generation)));
-        self.pending.begin(self.name, positions)
+        partitions: impl Iterator<Item = &'a TopicPartition>,
+    ) {
+        self.history().started.extend(partitions.map(|partition| (partition.clone(), generation)));
     }
 
-    /// Calls `on_assigned` until it succeeds, for partitions that are claimed and halted.
-    pub(crate) fn assign(&self, assigned: AssignedPartitions) {
-        if let ListenerKind::Closures { listener, .. } = &self.kind {
-            listener.do_send(Assign(assigned));
-        }
-    }
-
-    /// Sends [`BeforeStartingPartitions`] to the application's actor immediately. The returned future waits
-    /// for the reply.
-    pub(crate) fn before_starting(
+    /// Asks for the start offsets of partitions that are claimed and halted, until the listener has answered.
+    ///
+    /// Closures have a thread of their own. For an actor this returns a task, which must run on the thread
+    /// that sends the releases, so that no start follows the release of its partition.
+    pub(crate) fn assign(
         self: &Arc<Self>,
-        call_context: CallContext,
-        partitions: BTreeMap<TopicPartition, Option<i64>>,
-        assignment: Arc<Plan>,
-    ) -> impl Future<Output = ()> + use<> {
-        let CallContext { consumer_id, generation } = call_context;
-        let names: Vec<_> = partitions.keys().cloned().collect();
-        let limit = self.start_limit;
-        let call = self.begin_start(generation, &partitions);
-        let message = BeforeStartingPartitions {
-            consumer_id,
-            generation,
-            partitions,
-            assignment,
-            answer_within: limit,
-            pending: Arc::clone(&self.pending),
-            call,
-        };
-
-        let ListenerKind::Actor(actor) = &self.kind else {
-            unreachable!("closures are called through `assign`")
-        };
-        let request = actor.send(message);
-        let pending = Arc::clone(&self.pending);
-        let answer = async move {
-            let answer = request.await;
-            match answer {
-                Ok(()) => pending.replied(call),
-                Err(_) => pending.failed(call),
+        assigned: AssignedPartitions,
+        generation: Generation,
+        plan: Arc<Plan>,
+    ) -> Option<impl Future<Output = ()> + use<>> {
+        let actor = match &self.mailboxes.kind {
+            ListenerKind::Actor(actor) => actor.clone(),
+            ListenerKind::Closures { listener, .. } => {
+                self.begin_start(generation, assigned.partitions.keys());
+                listener.do_send(Assign(assigned));
+                return None;
             }
-            answer
         };
 
+        let assignment = Assignment::new(Arc::clone(&self.member), &self.reports, assigned);
         let this = Arc::clone(self);
-        async move {
-            this.wait_for_reply("start", &names, limit, answer).await;
+        Some(async move {
+            assignment.run(async |assigned| this.ask_actor(&actor, assigned, generation, &plan).await).await;
+        })
+    }
+
+    /// Does for an actor what `on_assigned` is for closures: its seeks are the start offsets.
+    async fn ask_actor(
+        &self,
+        actor: &Recipient<BeforeStartingPartitions>,
+        assigned: AssignedPartitions,
+        generation: Generation,
+        plan: &Arc<Plan>,
+    ) -> Result<StartOffsets, String> {
+        self.begin_start(generation, assigned.partitions.keys());
+
+        let seeks = Arc::new(Seeks::new(assigned.clone()));
+        let message = BeforeStartingPartitions {
+            consumer_id: assigned.consumer_id,
+            generation,
+            partitions: assigned.partitions,
+            assignment: Arc::clone(plan),
+            answer_within: self.start_limit,
+            seeks: Arc::clone(&seeks),
+        };
+        let reply = actor.send(message).await;
+        let offsets = seeks.end();
+
+        if reply.is_ok() {
+            self.history().calls.failing.clear();
+            return Ok(offsets);
         }
+
+        // The mailbox outlives a panic in the future of a reply, and a restart by a `Supervisor`.
+        if !actor.connected() {
+            let name = self.mailboxes.name;
+            (self.member.ended)(ListenerEnded(format!(
+                "rebalance listener {name} has panicked or stopped, so no partition can start; restart the \
+                 process"
+            )));
+        }
+        Err(LISTENER_FAILED.to_owned())
     }
 
     /// Sends [`OwnershipLost`] for those of `partitions` that were started.
@@ -220,7 +240,12 @@ impl RebalanceListener {
         }
 
         let CallContext { consumer_id, generation } = call_context;
-        self.lost.do_send(OwnershipLost { consumer_id, generation, partitions, why: why.to_owned() });
+        self.mailboxes.lost.do_send(OwnershipLost {
+            consumer_id,
+            generation,
+            partitions,
+            why: why.to_owned(),
+        });
     }
 
     /// Records the end of the starts in `started`, and returns their partitions for the listener's message.
@@ -239,25 +264,17 @@ impl RebalanceListener {
         ended
     }
 
-    /// Returns the started partitions that `is_stopping` selects. Those that still wait for the listener
-    /// accept no more seeks.
+    /// Returns the started partitions that `is_stopping` selects.
     fn begin_stop(&self, is_stopping: impl Fn(&TopicPartition) -> bool) -> Started {
         let mut started = self.history().started.clone();
         started.retain(|partition, _| is_stopping(partition));
-
-        for partition in started.keys() {
-            self.pending.end(partition);
-        }
         started
     }
 
-    /// Waits up to `limit` for the listener's reply, and records the call. Returns whether the listener has
+    /// Waits up to `limit` for the reply to a release, and records the call. Returns whether the listener has
     /// replied in time.
-    ///
-    /// `step` is "start" or "release", for the log and the status.
     async fn wait_for_reply(
         self: &Arc<Self>,
-        step: &'static str,
         partitions: &[TopicPartition],
         limit: Duration,
         answer: impl Future<Output = Result<(), MailboxError>> + 'static,
@@ -286,7 +303,7 @@ impl RebalanceListener {
 
         let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
         let partitions = partitions.join(", ");
-        let error = format!("before the {step} of {partitions}: {why}");
+        let error = format!("before the release of {partitions}: {why}");
         calls.last_error = error.clone();
         // A late listener may still reply, so a restart is advised only for one that has failed.
         calls.failing = if is_late { error.clone() } else { format!("{error}; {RESTART_ADVICE}") };
@@ -296,10 +313,10 @@ impl RebalanceListener {
             tasks::spawn_local(Arc::clone(self).await_late_reply(error, answer));
         }
         tracing::warn!(
-            listener = self.name,
+            listener = self.mailboxes.name,
             partitions,
             why,
-            "rebalance listener failed; continuing with the {step}"
+            "rebalance listener failed; continuing with the release"
         );
         false
     }
@@ -335,14 +352,11 @@ impl RebalanceListener {
     }
 
     pub(crate) fn describe(&self) -> status::RebalanceListener {
-        let mut listener =
-            status::RebalanceListener { name: self.name.to_owned(), ..self.history().calls.clone() };
-        if let ListenerKind::Closures { reports, .. } = &self.kind {
-            reports.add_to(&mut listener, self.start_limit);
-        }
-        if let Some(held_up) = self.pending.describe_held_up() {
-            listener.failing = held_up;
-        }
+        let mut listener = status::RebalanceListener {
+            name: self.mailboxes.name.to_owned(),
+            ..self.history().calls.clone()
+        };
+        self.reports.add_to(&mut listener, self.start_limit);
         listener
     }
 }
@@ -352,8 +366,7 @@ fn release_positions(
     partitions: &[TopicPartition],
     stopped: &[Arc<OwnedPartition>],
 ) -> BTreeMap<TopicPartition, Option<i64>> {
-    // Until a claim has moved to the offset from `on_assigned`, its position says nothing about the
-    // application's store.
+    // Until a claim has moved to its start offset, its position says nothing about the application's store.
     let offsets: BTreeMap<_, _> = stopped
         .iter()
         .filter(|claim| !claim.is_starting())
@@ -423,22 +436,27 @@ impl ReleaseCall {
             flush: Arc::clone(&flush),
         };
 
-        let answer = listener.releasing.send(message);
-        let has_replied = listener.wait_for_reply("release", &names, limit, answer).await;
-        if !has_replied && matches!(listener.kind, ListenerKind::Closures { has_on_revoked: true, .. }) {
+        let answer = listener.mailboxes.releasing.send(message);
+        let has_replied = listener.wait_for_reply(&names, limit, answer).await;
+        if !has_replied
+            && matches!(listener.mailboxes.kind, ListenerKind::Closures { has_on_revoked: true, .. })
+        {
             let why = "on_revoked has not finished in time (troupe.drain.timeout.ms)".to_owned();
             lock(&flush).fail(ALL_PARTITIONS, why);
         }
 
         let failure = lock(&flush).failure.take();
         if (failure.is_some() || !has_replied)
-            && !listener.pending.has_manual_commits()
+            && !listener.member.has_manual_commits
             && let Some(claim) = stopped.first().filter(|claim| claim.credit.group.is_some())
         {
             claim.report(Hazard::UnflushedRelease);
         }
 
-        if why == ReleaseReason::Shutdown && !has_replied && matches!(listener.kind, ListenerKind::Actor(_)) {
+        if why == ReleaseReason::Shutdown
+            && !has_replied
+            && matches!(listener.mailboxes.kind, ListenerKind::Actor(_))
+        {
             let mut history = listener.history();
             history.unanswered_shutdown =
                 Some(format!("its rebalance listener has failed {}", history.calls.last_error));

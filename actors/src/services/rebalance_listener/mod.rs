@@ -2,9 +2,11 @@
 //! released. The module `kafka_troupe::messages` has its rules, and an example.
 
 mod assigned;
+mod assigning;
 mod calls;
 mod closures;
 mod replies;
+mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -18,10 +20,10 @@ use kafka_troupe_proto::group::assignor::Plan;
 
 use crate::base::sync::lock;
 pub use assigned::{AssignedPartitions, StartOffsets};
-pub(crate) use calls::{CallContext, RebalanceListener, ReleaseCall};
+pub(crate) use assigning::{ListenerEnded, ListeningMember, StartChosen};
+pub(crate) use calls::{CallContext, ListenerMailboxes, RebalanceListener, ReleaseCall};
 pub(crate) use closures::{Closure, RebalanceClosures};
-use replies::{ALL_PARTITIONS, Flush, PendingStarts};
-pub(crate) use replies::{ChosenStart, LateSeek, ListeningMember};
+use replies::{ALL_PARTITIONS, Flush, Seeks};
 
 /// Announces revoked partitions, after delivery has stopped and handlers have finished or timed out. Once the
 /// listener replies or [`answer_within`](Self::answer_within) elapses, their offsets are committed (with
@@ -35,7 +37,7 @@ pub struct BeforeReleasingPartitions {
     /// This member's sequence number for the rebalance that revokes the partitions.
     pub generation: Generation,
     /// The revoked partitions, each with the next offset to consume: all earlier records are acknowledged.
-    /// `None` if the partition never had a position, or had not yet moved to the offset from `on_assigned`.
+    /// `None` if the partition never had a position, or had not yet moved to its start offset.
     pub partitions: BTreeMap<TopicPartition, Option<i64>>,
     /// The reason for the release.
     pub why: ReleaseReason,
@@ -75,13 +77,11 @@ pub enum ReleaseReason {
     Shutdown,
     /// The rebalance coordinator was restarted after a panic, and will start the partitions again.
     Restarted,
-    /// The partitions failed to start. The start is retried after `rebalance.backoff.ms`.
-    StartFailed,
 }
 
-/// Announces claimed partitions and their positions. Delivery begins once the listener replies. After
-/// [`answer_within`](Self::answer_within), it also begins where no offset reset could skip records.
-/// Partitions start independently, so one rebalance may send several of these messages concurrently.
+/// Announces claimed partitions and their positions. Delivery begins once the listener replies, however long
+/// that takes. Partitions start independently, so one rebalance may send several of these messages
+/// concurrently.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -98,11 +98,9 @@ pub struct BeforeStartingPartitions {
     /// `partition.assignment.strategy=range` it covers only this member's topics. If brokers coordinate the
     /// group, it holds only this member's share.
     pub assignment: Arc<Plan>,
-    /// How long the member waits for the listener's reply.
+    /// How long the listener may take before health reports the wait.
     pub answer_within: Duration,
-    pub(crate) pending: Arc<PendingStarts>,
-    /// The number by which `pending` knows this call.
-    pub(crate) call: u64,
+    pub(crate) seeks: Arc<Seeks>,
 }
 
 /// Reports partitions that were lost because the session expired or their owner nodes were taken. Delivery

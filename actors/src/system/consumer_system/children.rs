@@ -352,7 +352,7 @@ impl ConsumerSystem {
             options,
             handler: handler.map(|handler| handler.for_stream(&self.parts.config, &report.meter)),
             commit_after: self.parts.commit_after.clone(),
-            letters: handler.and_then(|handler| self.parts.dead_letters(handler.handling())),
+            letters: handler.and_then(|_| self.parts.dead_letters()),
             registry: Arc::clone(&self.parts.registry),
             fetchers: self.parts.fetchers.clone(),
             other_groups: reads_retry_topic.then(|| ctx.address().downgrade().recipient()),

@@ -3,8 +3,8 @@
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`],
 //!   [`PauseTopic`], [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`,
 //!   `ReadTopicSetting`, `GetOutput`, `LogEnd`, `OffsetAt`, `FindTarget`, `MarkPositions`, `ReachOfGroup`;
-//!   events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek` (also the
-//!   result of `on_assigned`), `StreamSeek`, `Added` (a second member, for subscriptions added at runtime).
+//!   events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`, `Rewind`, `StartChosen`,
+//!   `ListenerEnded`, `StreamSeek`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a meter and a restart budget per child, the added
 //!   members, the `Monitor`, operators' running actions, and a guard that stops the threads when this actor
 //!   is dropped (`life.rs`).
@@ -99,7 +99,7 @@ use crate::data::hazards::Hazards;
 use crate::data::lease::Lease;
 use crate::data::membership::Membership;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
-use crate::services::dead_letters::{DeadLetters, LetterWait};
+use crate::services::dead_letters::DeadLetters;
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 use crate::services::writer::Writer;
@@ -252,30 +252,13 @@ impl Parts {
     }
 
     /// A stream's handle for dead letters, if a failure policy needs one.
-    fn dead_letters(&self, handling: &Handling) -> Option<DeadLetters> {
+    fn dead_letters(&self) -> Option<DeadLetters> {
         if !self.writing.has_letters {
             return None;
         }
 
-        let wait = self.letter_wait(handling);
         let group = &self.config.group_id;
-        Some(DeadLetters::new(&self.writing.output, wait, group, self.consumer_id.as_str()))
-    }
-
-    /// Applies `troupe.dead.letters.wait`.
-    fn letter_wait(&self, handling: &Handling) -> LetterWait {
-        // in each of these cases, the application may store its position itself
-        let keeps_own_position = handling.mode.is_per_partition()
-            || self.listener.is_some()
-            || !self.commits_automatically()
-            || !self.config.has_group();
-
-        match (self.config.dead_letters_wait, self.config.exactly_once) {
-            (Some(true), _) | (None, false) => LetterWait::Always,
-            (None, true) => LetterWait::IfListenerSought,
-            (Some(false), false) if keeps_own_position => LetterWait::Always,
-            (Some(false), _) => LetterWait::Never,
-        }
+        Some(DeadLetters::new(&self.writing.output, group, self.consumer_id.as_str()))
     }
 }
 

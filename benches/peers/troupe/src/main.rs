@@ -137,9 +137,6 @@ fn config(job: &Job) -> Result<ConsumerConfig> {
     let mut config = ConsumerConfig::builder()
         .property("group.id", &job.fresh_group())
         .property("auto.offset.reset", if job.latest { "largest" } else { "smallest" });
-    if job.mode == "letters" {
-        config = config.property("troupe.dead.letters.wait", "false");
-    }
     if job.mode == "share-tuned" {
         config = config.property("troupe.share.max.records", "100000");
     }

@@ -43,7 +43,6 @@ pub const IGNORED_IN_SHARE_GROUP: &[&str] = &[
     "auto.commit.interval.ms",
     "offsets.commit.max.retries",
     "troupe.new.partitions.reset",
-    "troupe.dead.letters.wait",
     "num.consumer.fetchers",
     "queued.max.message.chunks",
 ];

@@ -9,7 +9,7 @@ use kafka_troupe::{AssignedPartitions, Flush, PartitionClaim};
 
 use crate::harness::*;
 
-/// Longer than a session, and than a member waits for a listener's actor.
+/// Longer than a session, and than the listener's timeout.
 const OUTAGE: Duration = secs(70);
 
 /// A database that has the next offset of each partition, and notes the calls that have succeeded.
@@ -306,8 +306,8 @@ fn no_panic_of_the_members_actors_starts_a_partition_that_waits() {
 }
 
 #[test]
-fn a_seek_during_the_wait_applies_unless_the_closure_has_an_offset() {
-    for (stored, first) in [(Some(7), 7), (None, 5)] {
+fn a_seek_during_the_wait_overrules_the_offset_of_the_closure() {
+    for stored in [Some(7), None] {
         in_each(owning_groups(), async |cluster| {
             produce_batch(cluster, &["x"; 10]);
             let database = stored.map(Database::with_offset).unwrap_or_default();
@@ -319,7 +319,7 @@ fn a_seek_during_the_wait_applies_unless_the_closure_has_an_offset() {
             assert_eq!(database.rows.settled().await, [0; 0]);
 
             database.is_down.store(false, SeqCst);
-            assert_eq!(database.rows.settled().await, Vec::from_iter(first..10));
+            assert_eq!(database.rows.settled().await, Vec::from_iter(5..10));
         });
     }
 }

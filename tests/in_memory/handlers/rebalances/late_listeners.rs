@@ -2,14 +2,13 @@
 
 use crate::harness::*;
 
-/// How long the database is down. The member waits 30 s for its listener.
+/// How long the database is down. Health reports the wait after 30 s.
 const OUTAGE: Duration = secs(40);
 
 #[derive(Clone, Copy, Debug)]
 enum Answer {
     Seek(i64),
     NoSeek,
-    Panic,
 }
 
 /// Starts a member on 400 records. Returns it with the offsets that it delivers.
@@ -27,16 +26,17 @@ async fn listening(
         match answer {
             Answer::Seek(offset) => start.seek(&orders(0), offset).unwrap(),
             Answer::NoSeek => {}
-            Answer::Panic => panic!("the database is gone"),
         }
     });
+    start_with(builder(cluster, "a", properties).rebalance_listener(slow)).await
+}
 
+async fn start_with(builder: Builder) -> (ConsumerHandle, Recorder<i64>) {
     let (rows, sink) = Recorder::pair();
     let store = sync(move |record: Record, _| {
         sink.push(record.offset());
         Ok(())
     });
-    let builder = builder(cluster, "a", properties).rebalance_listener(slow);
     (builder.subscription(topic().handle(store)).start().await.unwrap(), rows)
 }
 
@@ -92,64 +92,72 @@ fn a_late_reply_without_a_seek_skips_no_record_that_arrived_during_the_wait() {
         sleep(secs(35)).await;
         produce(cluster, &["during the wait"]);
 
-        fault_with(&member, "the offset reset waits for rebalance listener").await;
+        fault_with(&member, "holds up orders-0").await;
         assert_eq!(rows.count(), 0);
         assert_eq!(rows.next().await, 400);
         recovers(&member).await;
     });
 }
 
+/// A handler that had stored record 100 would take 50 to 99 for repeats.
 #[test]
-fn a_partition_that_can_skip_nothing_starts_without_the_listener() {
-    for (stored, properties) in [(Some(100), &[LARGEST, NO_AUTO_COMMIT][..]), (None, &[])] {
-        run(async |cluster| {
-            stored.inspect(|offset| group(cluster).commit("orders", 0, *offset));
-            let (_member, rows) = listening(cluster, properties, secs(3_600), Answer::NoSeek).await;
-
-            sleep(secs(35)).await;
-            assert_eq!(rows.all(), Vec::from_iter(stored.unwrap_or(0)..400));
-        });
-    }
-}
-
-#[test]
-fn a_late_seek_in_a_running_partition_recovers_records_and_repeats_none_for_nothing() {
-    for (target, again) in [(50, 50..400), (100, 0..0), (200, 0..0)] {
+fn a_partition_with_a_committed_offset_waits_too() {
+    for (answer, first) in [(Answer::Seek(50), 50), (Answer::Seek(200), 200), (Answer::NoSeek, 100)] {
         run(async |cluster| {
             group(cluster).commit("orders", 0, 100);
-            let (member, rows) = listening(cluster, &[], OUTAGE, Answer::Seek(target)).await;
+            let (member, rows) = listening(cluster, &[], OUTAGE, answer).await;
 
-            assert_eq!(rows.take(300).await, Vec::from_iter(100..400));
-            assert_eq!(rows.settled().await, Vec::from_iter(again.clone()));
+            sleep(OUTAGE - secs(1)).await;
+            assert_eq!(rows.count(), 0);
+            assert_eq!(rows.settled().await, Vec::from_iter(first..400));
             assert_eq!(member.health().await, Health::Healthy);
         });
     }
 }
 
+/// A panic in the future of the reply leaves the actor alive.
 #[test]
-fn a_listener_that_panics_keeps_the_partition_waiting_until_a_restart_or_a_seek() {
-    for (delay, restarts) in [(secs(0), true), (OUTAGE, true), (secs(0), false)] {
-        in_each(one_of(owning_groups(), Group::Consumer), async |cluster| {
-            let (member, rows) = listening(cluster, &[LARGEST], delay, Answer::Panic).await;
+fn a_listener_that_outlives_its_panic_is_asked_again() {
+    run(async |cluster| {
+        produce_batch(cluster, &["x"; 5]);
+        let is_down = Arc::new(AtomicBool::new(true));
+        let database_is_down = Arc::clone(&is_down);
 
-            let reasons = fault_with(&member, "restart the process, or seek").await;
-            assert_mentions(&reasons, &["Listener", "panicked or stopped"]);
-            assert_eq!((rows.count(), committed(cluster, 0)), (0, None));
-
-            if restarts {
-                member.shutdown().await;
-                let (_member, rows) = listening(cluster, &[LARGEST], secs(0), Answer::Seek(200)).await;
-                assert_eq!(rows.settled().await, Vec::from_iter(200..800));
-            } else {
-                member.seek("orders", 0, 200).await.unwrap();
-                assert_eq!(rows.settled().await, Vec::from_iter(200..400));
+        let failing = listener(move |notice| {
+            let is_down = database_is_down.load(SeqCst);
+            async move {
+                let Notice::Start(start) = notice else { return };
+                if is_down {
+                    start.seek(&orders(0), 4).unwrap();
+                    panic!("the database is gone");
+                }
             }
         });
-    }
+        let (member, rows) = start_with(builder(cluster, "a", &[]).rebalance_listener(failing)).await;
+        assert_mentions(&fault_with(&member, "is retried for orders-0").await, &["Listener", "panicked"]);
+
+        is_down.store(false, SeqCst);
+        assert_eq!(rows.settled().await, [0, 1, 2, 3, 4], "the seek of a failed call is discarded");
+        recovers(&member).await;
+    });
+}
+
+#[test]
+fn a_listener_whose_mailbox_has_closed_ends_the_member() {
+    in_each(one_of(owning_groups(), Group::Consumer), async |cluster| {
+        produce_batch(cluster, &["x"; 5]);
+        let dying = listener(|_| -> std::future::Ready<()> { panic!("the database is gone") });
+        let (member, rows) = start_with(builder(cluster, "a", &[LARGEST]).rebalance_listener(dying)).await;
+
+        until_async("the member ends", async || !member.health().await.is_live()).await;
+        let why = member.shutdown().await.cut_off.concat();
+        assert_mentions(&why, &["Listener", "panicked or stopped", "restart the process"]);
+        assert_eq!((rows.count(), committed(cluster, 0)), (0, None));
+    });
 }
 
 #[test]
 #[ignore = "long run: more groups"]
-fn a_listener_that_panics_keeps_the_partition_waiting_until_a_restart_or_a_seek_in_more_groups() {
-    in_more_groups(a_listener_that_panics_keeps_the_partition_waiting_until_a_restart_or_a_seek);
+fn a_listener_whose_mailbox_has_closed_ends_the_member_in_more_groups() {
+    in_more_groups(a_listener_whose_mailbox_has_closed_ends_the_member);
 }

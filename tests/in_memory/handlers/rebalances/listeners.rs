@@ -192,15 +192,12 @@ fn a_failed_flush_commits_nothing_for_its_partitions() {
 }
 
 #[test]
-fn a_listener_that_panics_delays_nothing() {
+fn a_listener_that_panics_at_a_release_prevents_no_commit() {
     with_five_records(async |cluster| {
         let builder = builder(cluster, "a", &[("auto.offset.reset", "smallest")]);
         let (handle, mut stream, _) = listening(builder, |_| panic!("told to panic")).await;
         take(&mut stream, 5).await;
         stream.ack();
-        crash(&handle, "rebalance-coordinator");
-        sleep(secs(1)).await;
-        let calls = status(&handle).await.listener.unwrap();
-        assert!(calls.late == 0 && calls.last_error.ends_with("the listener panicked or stopped"));
+        assert_eq!(shut_down(cluster, &handle).await, Some(5));
     });
 }

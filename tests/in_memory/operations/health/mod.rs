@@ -217,12 +217,14 @@ fn a_late_listener_fails_health_until_it_replies() {
         let call = starts().await;
         let why = fails(&handle).await;
         assert_kinds(&handle, &[FaultKind::Listener]).await;
-        assert!(why.contains("Listener") && why.contains("orders-0") && why.contains("3000 ms"), "{why}");
+        assert!(
+            why.contains("Listener") && why.contains("orders-0") && why.contains("has not finished"),
+            "{why}"
+        );
         drop(call);
         becomes(&handle, &Health::Healthy).await;
         let listener = handle.status().await.unwrap().snapshot.listener.unwrap();
-        assert_eq!((listener.late, &*listener.failing), (1, ""));
-        assert!(!listener.last_error.is_empty(), "the last error is kept");
+        assert_eq!((listener.asked, listener.failed, &*listener.failing), (1, 0, ""));
         handle.shutdown().await;
     });
 }

@@ -196,11 +196,13 @@ fn a_dead_listener_ends_the_job_and_a_late_one_does_not() {
     for is_dead in [true, false] {
         in_each(one_of(owning_groups(), Group::ZooKeeper), async |cluster| {
             produce(cluster, &["a"]);
-            let slow = listener(move |notice| async move {
-                let Notice::Start(start) = notice else { return };
+            let slow = listener(move |notice| {
                 assert!(!is_dead, "the database is gone");
-                sleep(secs(100)).await;
-                start.seek(&orders(0), 0).unwrap();
+                async move {
+                    let Notice::Start(start) = notice else { return };
+                    sleep(secs(100)).await;
+                    start.seek(&orders(0), 0).unwrap();
+                }
             });
 
             let builder = builder(cluster, "a", &[LARGEST]).rebalance_listener(slow);
@@ -208,7 +210,10 @@ fn a_dead_listener_ends_the_job_and_a_late_one_does_not() {
             let outcome = run_job(&member).await;
 
             if is_dead {
-                assert_blocked(outcome, &["has panicked or stopped", "restart the process"]);
+                assert_mentions(
+                    &outcome.unwrap_err().to_string(),
+                    &["has panicked or stopped", "restart the process"],
+                );
             } else {
                 assert!(outcome.is_ok() && committed(cluster, 0) == Some(1), "{outcome:?}");
             }

@@ -7,13 +7,15 @@ async fn rewinding_late(cluster: &TestCluster, script: &Script, panics: bool) ->
     produce_batch(cluster, &["x"; 10]);
     group(cluster).commit("orders", 0, 10);
 
-    let rewinding = listener(move |notice| async move {
-        let Notice::Start(starting) = notice else { return };
+    let rewinding = listener(move |notice| {
         assert!(!panics, "as planned");
-        sleep(secs(60)).await;
+        async move {
+            let Notice::Start(starting) = notice else { return };
+            sleep(secs(60)).await;
 
-        // A call without partitions refuses the seek.
-        let _ = starting.seek(&orders(0), 0);
+            // A call without partitions refuses the seek.
+            let _ = starting.seek(&orders(0), 0);
+        }
     });
     let builder = builder(cluster, "a", &[]).rebalance_listener(rewinding);
     builder.subscription(topic().handle(script.factory())).spawn().await.unwrap()
@@ -46,8 +48,7 @@ fn a_listener_that_has_panicked_ends_the_job() {
         let member = rewinding_late(cluster, &Script::default(), true).await;
 
         let error = run_job(&member).await.unwrap_err();
-        assert!(matches!(error, CatchUpError::Blocked { .. }), "{error:?}");
-        assert_mentions(&error.to_string(), &["orders-0", "listener"]);
+        assert_mentions(&error.to_string(), &["Listener", "panicked or stopped"]);
     });
 }
 

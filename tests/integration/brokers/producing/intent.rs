@@ -61,7 +61,9 @@ fn assert_restart_loses_no_letter(name: &str, settings: &[&str]) {
             10 => Err(HandlerError::permanent("a bad record")),
             offset => database.insert(offset),
         });
-        group.builder(member, &[]).subscription(storing).started()
+        let builder = group.builder(member, &[]);
+        let builder = if settings.contains(&EXACTLY_ONCE) { builder.stores_offsets() } else { builder };
+        builder.subscription(storing).started()
     };
 
     let first = start("first");
@@ -83,7 +85,7 @@ fn a_restart_loses_no_letter_of_a_handler_that_stores_offsets() {
 
 #[test]
 fn a_restart_loses_no_letter_of_a_handler_that_stores_offsets_beside_transactions() {
-    assert_restart_loses_no_letter("own-offsets-once", &[EXACTLY_ONCE, "troupe.dead.letters.wait=true"]);
+    assert_restart_loses_no_letter("own-offsets-once", &[EXACTLY_ONCE]);
 }
 
 /// Seeks to the database's offset, once the database is up.
@@ -138,11 +140,12 @@ fn a_listener_that_outlasts_its_timeout_loses_no_row() {
     let builder = group.builder("m", &[]).rebalance_listener(listener).subscription(storing);
     let member = builder.rebalance_listener_timeout(Duration::from_secs(1)).started();
 
-    let status = member.wait_for("the reset is decided", |status| {
-        status.partitions.iter().any(|it| it.fetched >= 0 || it.unfetched.contains("rebalance listener"))
-    });
+    let health = || format!("{:?}", member.health().wait());
+    until_value("the wait is reported", health, |health: &String| health.contains("has not finished"));
+    assert_contains(&health(), &["Failing", "Seeking"]);
+
+    let status = member.wait_for("the partition is claimed", |status| !status.partitions.is_empty());
     assert_eq!(status.partitions[0].fetched, -1, "the partition has started without the listener");
-    assert_contains(&format!("{:?}", member.health().wait()), &["Failing", "Seeking"]);
 
     repair.send_replace(true);
     until("all rows", || database.next_offset() == 400);

@@ -259,11 +259,7 @@ async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
     let builder = if args.state {
         builder.subscription(state::subscribe(worker, &changelog, args.record_time.map(Duration::from_secs)))
     } else {
-        builder
-            .rebalance_listener(worker.clone().start())
-            // the audit needs each `started` line before the first delivery, also after a pause
-            .rebalance_listener_timeout(Duration::from_secs(600))
-            .subscription(worker.subscribe(args.index))
+        builder.rebalance_listener(worker.clone().start()).subscription(worker.subscribe(args.index))
     };
     let other = Subscription::topic(OTHER_TOPIC).handle_async(async move |_| other.handled_other());
     let member = builder.subscription(other).start().await?;

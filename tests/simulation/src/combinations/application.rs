@@ -270,7 +270,7 @@ impl Application {
     fn add_closures(self: &Arc<Self>, builder: Builder) -> Builder {
         let assigning = Arc::clone(self);
 
-        let builder = builder.on_assigned(async move |assigned| {
+        let builder = builder.only_rewinds().on_assigned(async move |assigned| {
             assigning.query().await;
             if assigning.scene.is_troubled() && assigning.scene.chance.once_in(3) {
                 return Err("an outage");

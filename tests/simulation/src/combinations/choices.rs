@@ -67,10 +67,6 @@ pub enum Choice {
     Replies,
     /// The input is co-partitioned with a second topic, which shares its streams unless each partition has an actor.
     CoPartitioned,
-    /// `troupe.dead.letters.wait=true`.
-    WaitsForLetters,
-    /// `troupe.dead.letters.wait=false`.
-    PassesLetters,
     /// The subscription asks for acknowledgements itself, without `enable.auto.offset.store=false`.
     PullsWithAcks,
     /// The policy treats a timeout as a transient error.
@@ -153,8 +149,7 @@ const OF_READERS: &[Choice] = &[NoGroup, Job, Lookups];
 /// Features that are drawn after those of readers, likewise.
 const OF_SUBSCRIPTIONS: &[Choice] = &[KeepRetrying, Replies, CoPartitioned];
 /// Choices that come from a hash of the seed and their name. Add new ones here.
-const BY_NAME: &[Choice] =
-    &[WaitsForLetters, PassesLetters, PullsWithAcks, TransientTimeouts, RebalanceClosures, ByPartition];
+const BY_NAME: &[Choice] = &[PullsWithAcks, TransientTimeouts, RebalanceClosures, ByPartition];
 /// The name by which a seed with a stream's actor chooses `attach_to`, which delivers one record at a time.
 pub const ATTACHED_ACTOR: &str = "AttachedActor";
 
@@ -164,7 +159,7 @@ impl Choice {
         match self {
             Deferral | StartAt => Some(PartitionActor),
             SlowWrites | RejectedWrites | NarrowLink | SettledRejections => Some(Emits),
-            LetterOutages | WaitsForLetters | PassesLetters => Some(DeadLetter),
+            LetterOutages => Some(DeadLetter),
             SeveralBatches => Some(GatheredBatches),
             Reordering => Some(SeveralBatches),
             Timers => Some(Deferral),
@@ -190,7 +185,6 @@ impl Choice {
             | (RetryTopics | Transactions, NoGroup)
             | (NoGroup, HandOvers)
             | (Seeks, Actions)
-            | (WaitsForLetters, PassesLetters)
             | (NoPolicy, TransientTimeouts)
             | (Pull | NoPolicy | StopPartition | StopStream, Limit)
             | (StreamActor | Batches | GatheredBatches | PartitionActor | Pull | Timeouts, Replies)

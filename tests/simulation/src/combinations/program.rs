@@ -84,9 +84,6 @@ pub fn config(scene: &Scene) -> ConsumerConfigBuilder {
     if scene.has(Actions) {
         config = config.property("troupe.actions.dead.letter.topic", DEAD_LETTERS);
     }
-    if scene.has(WaitsForLetters) || scene.has(PassesLetters) {
-        config = config.property("troupe.dead.letters.wait", &scene.has(WaitsForLetters).to_string());
-    }
     config
 }
 

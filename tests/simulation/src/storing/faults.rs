@@ -124,6 +124,7 @@ impl Faults {
     /// Counts the simulation's faults, and checks that no process ends by itself.
     fn note(self: &Rc<Self>, event: &Event) {
         let scene = &self.scene;
+        scene.journal().has_had_fault |= matches!(event, Event::Fault { .. });
 
         match event {
             Event::Fault { fault: AnyFault::BuiltIn(Fault::Kill), process: Some(name) } => {

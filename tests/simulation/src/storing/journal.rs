@@ -10,7 +10,9 @@ pub struct Journal {
     pub counts: Counts,
     /// The first violation that was noticed during the run.
     pub violation: Option<String>,
-    /// The processes that were killed or asked to shut down. No other may end.
+    /// The story has had a fault, after which the simulation lets a process exit with an error.
+    pub has_had_fault: bool,
+    /// The processes that were killed, asked to shut down, or have lost their listener. No other may end.
     pub departing: BTreeSet<String>,
     /// The inputs that the operator has skipped.
     pub skipped: BTreeSet<Input>,

@@ -28,9 +28,6 @@ pub async fn watch(process: Arc<Process>, member: ConsumerHandle) {
 
             // the member continues while the operator reads
             sleep(process.chance.millis(0, 500)).await;
-            if line.contains("listener") && line.contains("restart") {
-                return restart(&process, &member).await;
-            }
             if let Some((partition, offset)) = advised_skip(&line) {
                 give_up(&process, &member, partition, offset).await;
             }
@@ -39,16 +36,6 @@ pub async fn watch(process: Arc<Process>, member: ConsumerHandle) {
             }
         }
     }
-}
-
-/// Shuts the member down, so that the simulation replaces its process.
-async fn restart(process: &Process, member: &ConsumerHandle) {
-    let scene = &process.scene;
-    scene.count("advised restarts");
-    scene.journal().departing.insert(process.name().to_owned());
-
-    let outcome = member.shutdown().await;
-    scene.trace.log(format_args!("the operator has shut {} down: {outcome:?}", process.name()));
 }
 
 /// Skips or dead-letters the record that health has named.

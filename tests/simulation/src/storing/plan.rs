@@ -56,10 +56,8 @@ pub enum Feature {
     TransientTimeouts,
     /// The handler also emits a record for each input.
     Emits,
-    /// `troupe.dead.letters.wait=true`.
+    /// The application calls `stores_offsets`, so later records wait for a letter even with transactions.
     WaitsForLetters,
-    /// `troupe.dead.letters.wait=false`.
-    PassesLetters,
     /// The call with a record also stores a snapshot, and acknowledges the records that this covers.
     Checkpoints,
     /// A timer closes windows, which stay open across flushes.
@@ -88,7 +86,7 @@ pub enum Feature {
     SlowStore,
     /// The store is down for a few seconds at a time.
     ShortOutages,
-    /// The store is down once, for longer than a member waits for its listener.
+    /// The store is down once, for longer than the listener's timeout.
     LongOutage,
     PanickingListener,
     /// A call fails after it has acknowledged a receipt.
@@ -122,7 +120,6 @@ const FEATURES: &[(Feature, u64)] = &[
     (Feature::RetryTopic, 3),
     (Feature::Emits, 2),
     (Feature::WaitsForLetters, 3),
-    (Feature::PassesLetters, 2),
     (Feature::Checkpoints, 2),
     (Feature::WindowTimer, 2),
     (Feature::TotalsOfLastRecord, 3),
@@ -216,11 +213,6 @@ impl Plan {
         self.recipe == Recipe::Windows || self.has(Feature::Emits)
     }
 
-    /// Whether a listener's application that emits calls only `stores_offsets`, which is enough with transactions.
-    pub fn only_stores_offsets(&self) -> bool {
-        self.has(Feature::Transactions) && chooses(self.seed, "OnlyStoresOffsets", 2)
-    }
-
     /// Whether the member commits without being asked, as it always does with transactions.
     pub fn commits_automatically(&self) -> bool {
         self.commits == Commits::Automatic || self.has(Feature::Transactions)
@@ -248,11 +240,14 @@ impl Plan {
             Transactions => self.group != Group::ZooKeeper && recipe != Recipe::Buffer,
             ResetToLatest => matches!(recipe, Recipe::SeekingListener | Recipe::Snapshots),
             TransientTimeouts => self.has(Timeouts),
+            // these need or imply `stores_offsets`, which refuses retry topics
+            RetryTopic if recipe == Recipe::SeekingListener || self.must_ask_to_wait_for_letters() => false,
             // a record that is retried forever never reaches its retry topic
             RetryTopic => !has_actor && !self.has(StopsAtBadRecords) && !self.retries_forever(),
             Emits => self.can_emit(),
-            PassesLetters => {
-                matches!(recipe, Recipe::UniqueKey | Recipe::Windows) && !self.has(WaitsForLetters)
+            // `stores_offsets` refuses these
+            WaitsForLetters => {
+                self.way != Way::ByKey && !self.has(RetryTopic) && (has_actor || !self.has(Emits))
             }
             // only a flush waits for output, and only transactions keep a start from passing it
             Checkpoints => recipe == Recipe::Snapshots && (!self.has(Emits) || self.has(Transactions)),
@@ -273,8 +268,8 @@ impl Plan {
             // after a recreation, the member trusts a stored offset only once a flush has stored it
             Recreation => !self.has(Checkpoints) && !self.has(ResetToLatest) && !self.has(Jobs),
             StaleBroker => self.has(Recreation),
-            Streams | StopsAtBadRecords | Timeouts | WaitsForLetters | SlowStore | ShortOutages
-            | LongOutage | SlowWrites | LetterOutages | Kills | HandOvers => true,
+            Streams | StopsAtBadRecords | Timeouts | SlowStore | ShortOutages | LongOutage | SlowWrites
+            | LetterOutages | Kills | HandOvers => true,
         }
     }
 
@@ -300,17 +295,9 @@ impl Plan {
     }
 
     /// Whether the stored offset could pass an uncommitted letter by default. With transactions, a partition waits for
-    /// its letters by default only if a listener has supplied its start offset.
+    /// its letters by default only after a start offset, and forces no flush for them.
     fn must_ask_to_wait_for_letters(&self) -> bool {
-        let listener_may_fail = self.has(Feature::LongOutage) || self.has(Feature::PanickingListener);
-        let is_safe_by_default = match self.recipe {
-            Recipe::OffsetWithResult | Recipe::Snapshots => false,
-            // a partition never starts without the offset from `on_assigned`
-            Recipe::SeekingListener => self.has(Feature::Closures) || !listener_may_fail,
-            Recipe::UniqueKey | Recipe::Buffer | Recipe::Windows => true,
-        };
-
-        self.has(Feature::Transactions) && !is_safe_by_default
+        self.has(Feature::Transactions) && matches!(self.recipe, Recipe::OffsetWithResult | Recipe::Snapshots)
     }
 
     /// The names under which a report counts this run's choices.

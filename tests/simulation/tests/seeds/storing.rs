@@ -26,11 +26,11 @@ fn fixed_seeds_of_stores_pass_and_cover_every_recipe_and_fault() {
         "actors",
         "actors with snapshots",
         "actors with windows",
-        "advised restarts",
         "buffers",
         "checkpoints",
         "commits of a record",
         "commits of offsets",
+        "dead listeners",
         "discards by the operator",
         "failed commits",
         "failed flushes",
@@ -156,11 +156,9 @@ fn a_loop_that_retries_by_seeking_loses_no_record() {
 }
 
 #[test]
-fn a_dead_listener_costs_no_record_and_health_advises_a_restart() {
-    let events = ["panics of listeners", "advised restarts"];
-
-    check_faults(525, &["own:records/at/5790/3632"], &events);
-    check_story(15, Story::Drawn(STORE_SEEDS + 15), &events);
+fn a_listener_that_panics_or_dies_costs_no_record() {
+    check_faults(525, &["own:records/at/5790/3632"], &["panics of listeners"]);
+    check_story(15, Story::Drawn(STORE_SEEDS + 15), &["panics of listeners", "dead listeners"]);
 }
 
 /// The actor has emitted its totals and forgotten their records when the call fails.

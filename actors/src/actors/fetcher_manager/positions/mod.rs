@@ -66,7 +66,7 @@ pub(super) enum PositionOutcome {
     Reset(NewPosition),
     /// A broker reported the position as out of range, but the leader's log contains it.
     InRange,
-    /// The reset waits until `on_assigned` or the factory of the partition's actor has answered.
+    /// The reset waits until the listener or the factory of the partition's actor has answered.
     Postponed,
     /// The partition needs a new position, which the policy `none` or [`BeyondEnd`] forbids.
     Forbidden(String),
@@ -224,14 +224,6 @@ fn refusal(
     let claim = &query.in_doubt.claim;
     let retry = |why: String| Some(Err(ResolveError::retry(why)));
 
-    // A reset that was postponed for the rebalance listener waits while that may still choose another
-    // position.
-    if claim.start.postponed_reset(old).is_some()
-        && let Some(why) = claim.start.why_reset_waits(old)
-    {
-        return retry(why);
-    }
-
     let why_unhandled = unhandled(claim);
     if !claim.evidence.is_granted() {
         return retry(NOT_GRANTED.to_owned());
@@ -239,7 +231,7 @@ fn refusal(
     if awaits_last_owner {
         return retry(AWAITS_LAST_OWNER.to_owned());
     }
-    if claim.awaits_start_offset() && (query.time.is_none() || claim.actor.postponed_reset().is_some()) {
+    if claim.awaits_start_offset() && (query.time.is_none() || claim.start.postponed_reset.get().is_some()) {
         return Some(Ok(PositionOutcome::Postponed));
     }
 
@@ -310,16 +302,11 @@ async fn conclude_and_store(store: &ResetStore, query: PositionQuery, answers: &
             Err(ResolveError::retry("the claim ended during the offset reset".to_owned()))
         }
         Ok(PositionOutcome::Reset(position)) if claim.awaits_start_offset() => {
-            claim.actor.postpone_reset(position.offset);
+            claim.start.postponed_reset.get_or_init(|| position.offset);
             Ok(PositionOutcome::Postponed)
         }
         Ok(PositionOutcome::Reset(position)) => {
-            match claim.start.postpone_reset(position.old, position.offset, position.passes_records) {
-                Some(why) => Err(ResolveError::retry(why)),
-                None => {
-                    persist(store, &claim, query.incarnation, position).await.map(|()| PositionOutcome::Good)
-                }
-            }
+            persist(store, &claim, query.incarnation, position).await.map(|()| PositionOutcome::Good)
         }
         other => other,
     };
@@ -395,7 +382,6 @@ fn start_before_stored_offset(query: &PositionQuery, answers: &Answers, old: i64
         was_read: true,
         skipped: Some(log_start - old),
         backlog: None,
-        passes_records: false,
         lost: None,
         epoch: NO_EPOCH,
     })
@@ -420,8 +406,7 @@ fn choose_position(
     // Records that have arrived while the partition's actor or the listener was loading are not skipped. If
     // the log ended at 100 when the reset was postponed, and ends at 120 by now, the policy `largest` starts
     // at 100.
-    let postponed_for_actor = if old == NO_OFFSET { claim.actor.postponed_reset() } else { None };
-    let postponed = claim.start.postponed_reset(old).or(postponed_for_actor);
+    let postponed = claim.start.postponed_reset.get().copied().filter(|_| old == NO_OFFSET);
     let by_policy = listed.map(|now| postponed.map_or(now, |then| then.min(now)));
 
     // An offset that may belong to another topic must not skip what the policy would read.
@@ -457,7 +442,6 @@ fn choose_position(
         was_read: query.was_read,
         skipped,
         backlog,
-        passes_records: resume.is_none() && begin.is_none_or(|begin| begin < offset),
         lost: None,
         epoch,
     }))
@@ -535,7 +519,6 @@ fn truncated(
         was_read: true,
         skipped: None,
         backlog: None,
-        passes_records: false,
         lost: Some(old - end),
         epoch,
     }))

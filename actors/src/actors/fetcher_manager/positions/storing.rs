@@ -53,8 +53,6 @@ pub(in super::super) struct NewPosition {
     pub(super) skipped: Option<i64>,
     /// How many offsets follow the position, if the policy is to start at the beginning.
     pub(super) backlog: Option<i64>,
-    /// The log may still have unread records before the position.
-    pub(super) passes_records: bool,
     /// After a truncation, the number of fetched offsets that the log has lost.
     pub(super) lost: Option<i64>,
     /// The latest leader epoch that a record before the position can have, or `NO_EPOCH`.

@@ -15,7 +15,7 @@ use crate::actors::stream_queue::{Ending, FailedWith, KnownFailures, StreamQueue
 use crate::base::mailbox::Address;
 use crate::base::supervise::RestartBudget;
 use crate::data::registry::{HaltReason, OwnedPartition};
-use crate::data::start_offset::{Source, Start, WhyIgnored};
+use crate::data::start_offset::{Source, Start};
 
 /// The stream's record of one partition's actor.
 pub(crate) struct PartitionActorEntry {
@@ -32,7 +32,7 @@ pub(crate) struct PartitionActorEntry {
     budget: RestartBudget,
 }
 
-/// The stream has a new claim, or that claim no longer waits for `on_assigned`.
+/// The stream has a new claim, or that claim no longer waits for its start offset.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Claimed(pub(crate) TopicPartition);
@@ -252,24 +252,7 @@ impl Handler<Loaded> for StreamQueue {
 
         match offset.zip(start) {
             Some((offset, Start::Move)) => return self.seek_to_start(claim, offset),
-            Some((offset, Start::Stay(WhyIgnored::OtherLog(change)))) => {
-                tracing::warn!(
-                    %partition,
-                    offset,
-                    why = change.to_string(),
-                    "ignored the start offset of the partition's actor"
-                );
-            }
-            Some((offset, Start::Stay(WhyIgnored::OutputMayBeMissing))) => {
-                tracing::warn!(
-                    %partition,
-                    offset,
-                    committed = acked,
-                    why = "troupe.exactly.once",
-                    "the output before the actor's start offset is not committed; starting at the committed \
-                     offset"
-                );
-            }
+            Some((offset, Start::Stay(why))) => claim.log_ignored_start(offset, why),
             Some((offset, Start::Replay)) => {
                 let is_replaying = claim.replay(acked, offset);
                 if !is_replaying {
@@ -283,7 +266,7 @@ impl Handler<Loaded> for StreamQueue {
                 self.drop_stale();
                 self.fetch_anew([Arc::clone(&claim)], ctx);
             }
-            Some((_, Start::Stay(WhyIgnored::Reached | WhyIgnored::Sought))) | None => {}
+            None => {}
         }
 
         claim.actor.set_loaded();

@@ -58,8 +58,6 @@ struct StartFacts {
     /// The acknowledged position is that of an actor's state. It is not while a replay has yet to begin:
     /// between two actors, the position is at the committed offset.
     is_at_position: bool,
-    /// What `auto.offset.reset` chose while the factory was running.
-    postponed_reset: Option<i64>,
     /// The incarnation of the topic whose records an actor has last flushed.
     flushed_in: Option<u64>,
     /// The log was truncated, and no actor has flushed since.
@@ -109,14 +107,6 @@ impl PartitionActor {
 
     pub(super) fn leave_position(&self) {
         lock(&self.start).is_at_position = false;
-    }
-
-    pub(crate) fn postponed_reset(&self) -> Option<i64> {
-        lock(&self.start).postponed_reset
-    }
-
-    pub(crate) fn postpone_reset(&self, offset: i64) {
-        lock(&self.start).postponed_reset = Some(offset);
     }
 
     pub(super) fn flushed_in(&self) -> Option<u64> {

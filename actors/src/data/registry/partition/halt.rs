@@ -16,7 +16,7 @@ pub enum HaltReason {
     Failed,
     /// A record cannot be read.
     Unreadable,
-    /// The partition waits until the closure of `Builder::on_assigned` has succeeded.
+    /// The partition waits until `Builder::on_assigned` has succeeded, or the rebalance listener has replied.
     Starting,
 }
 

@@ -13,9 +13,6 @@ pub(crate) struct LetterWaits {
     of_partition: BTreeSet<i64>,
     /// These keep their place among the records in flight, so only the later records of their key wait.
     of_key: BTreeSet<i64>,
-    /// With transactions: a partition's actor must flush if its deferred records keep an awaited letter from
-    /// being written. The application must choose this, with `troupe.dead.letters.wait=true`.
-    pub(crate) may_force_flush: bool,
 }
 
 impl LetterWaits {

@@ -11,7 +11,7 @@
 //! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
 //! | [`Problems`] | failed fetches, retried and delayed records | whoever meets one |
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
-//! | [`ListenerStart`] | whether the rebalance listener has chosen the start, or may still do so | rebalance listener |
+//! | [`ClaimStart`] | what follows from the application's start offset | whoever applies that offset, fetchers |
 //!
 //! No part refers to another. The methods in this file, `blocking_inputs.rs`, `redelivering.rs`,
 //! `starting.rs`, `state.rs` and `transacting.rs` span several parts.
@@ -25,7 +25,6 @@ mod gate;
 mod give_up_counts;
 mod halt;
 mod letter_waits;
-mod listener_start;
 mod log_state;
 #[cfg(test)]
 mod loom_tests;
@@ -69,7 +68,6 @@ pub use gate::{Gate, Round};
 pub(crate) use give_up_counts::{GiveUpCounts, GiveUpLimit};
 pub(crate) use halt::HaltCause;
 pub use halt::{Halt, HaltReason};
-pub(crate) use listener_start::{ListenerAnswer, ListenerStart};
 pub(crate) use log_state::{LogState, ReadEpoch};
 use outbox::lazy::LazyOutbox;
 pub(crate) use outbox::{Binding, LetterNote, Outbox, OutputReport, TakenOutput};
@@ -78,6 +76,7 @@ pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub(crate) use problems::UnwrittenLetter;
 pub(crate) use problems::{DecoderWait, Problems, Retried, SkippedByReset};
+pub(crate) use starting::ClaimStart;
 
 use super::{Claim, Credit, QueueLoad};
 use crate::base::clock;
@@ -125,14 +124,11 @@ pub struct OwnedPartition {
     /// Whether the stored offset or the member's history showed a recreation of the topic when the partition
     /// was claimed.
     pub(crate) follows_recreation: bool,
-    /// The claim began at the target of a seek.
-    pub(crate) is_sought: bool,
     /// The offset that delivery had reached before it returned to the records of a lost buffer, or
     /// [`NO_OFFSET`].
     redelivers_to: i64,
-    /// Whether the rebalance listener has chosen where the partition starts. Renewed copies of the claim
-    /// share it.
-    pub(crate) start: Arc<ListenerStart>,
+    /// Renewed copies of the claim share it.
+    pub(crate) start: Arc<ClaimStart>,
     pub(crate) problems: Problems,
     pub(crate) actor: PartitionActor,
     /// How many `AckToken`s of this claim exist.
@@ -179,7 +175,6 @@ impl OwnedPartition {
             evidence: CommitEvidence::default(),
             has_history: false,
             follows_recreation: false,
-            is_sought: false,
             redelivers_to: NO_OFFSET,
             start: Arc::default(),
             problems: Problems::default(),
@@ -302,7 +297,6 @@ impl OwnedPartition {
     /// Copies the claim at the target of a seek.
     pub(crate) fn sought(&self, offset: i64) -> Self {
         let mut sought = self.renewed();
-        sought.is_sought = true;
         sought.redelivers_to = NO_OFFSET;
         sought.actor.set_sought(Some(offset));
         sought.commits.detach();
@@ -320,12 +314,14 @@ impl OwnedPartition {
         let moved = self.sought(offset);
         let given_up = self.positions.progress(|progress| progress.given_up().clone());
 
-        // The copy counts as sought only if the original is still at the target of a seek.
+        // The copy counts as sought if the original is still at the target of a seek. The offset of a
+        // listener overrules that of the partition's actor in the same way.
         let was_sought = self.actor.is_sought(self.positions.finished());
-        moved.actor.set_sought(was_sought.then_some(offset));
+        let overrules_actor = self.is_starting() && self.credit.has_partition_actors;
+        moved.actor.set_sought((was_sought || overrules_actor).then_some(offset));
 
-        // In a recreated topic, the same offsets hold other records.
-        if !self.commits.incarnation.is_outdated() {
+        // In a recreated topic, the same offsets hold other records. A starting claim has read nothing.
+        if !self.commits.incarnation.is_outdated() && !self.is_starting() {
             moved.positions.progress(|progress| progress.inherit(&given_up));
             moved.log.set_read_epoch(self.read_epoch());
         }
@@ -452,7 +448,7 @@ impl OwnedPartition {
         Some((end - handled).max(0))
     }
 
-    /// Whether the partition waits for the application's `on_assigned`.
+    /// Whether the partition waits for the application's `on_assigned` or rebalance listener.
     pub(crate) fn is_starting(&self) -> bool {
         self.gate.is_halted_as(HaltReason::Starting)
     }
@@ -462,7 +458,8 @@ impl OwnedPartition {
         let mut halts = self.gate.halts(self.positions.delivered());
 
         let has_failed = halts.iter().any(|(reason, _)| *reason == HaltReason::Failed);
-        if !has_failed && let Some(halt) = self.reported_stop() {
+        let stop = self.reported_stop().or_else(|| self.start.refusal.get().cloned());
+        if !has_failed && let Some(halt) = stop {
             halts.push((HaltReason::Failed, halt));
         }
         halts
@@ -558,7 +555,7 @@ impl OwnedPartition {
         } else if self.positions.is_out_of_room() {
             Some("their output has reached troupe.output.max.bytes, or what fits a transaction")
         } else if self.positions.letter_needs_flush() {
-            Some("a later record's letter waits for them, because of troupe.dead.letters.wait=true")
+            Some("a later record's letter waits for them, because the application stores offsets")
         } else if has_commit_barrier {
             Some("their output may be the result of acknowledged records")
         } else {

@@ -1,36 +1,68 @@
 //! What a claim knows about a start offset of the application: the facts for [`start_offset::decide`], and
-//! the hazards that follow from its result.
+//! what follows from its result.
+//!
+//! If the member has a rebalance listener or closures, each claim begins with [`HaltReason::Starting`]. Even
+//! a committed offset waits. Suppose that it is 100, and that the application is still loading 70. A handler
+//! that stored record 100 would take 70 to 99 for repeats.
 
-use super::{NO_OFFSET, OwnedPartition};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
+
+use super::{Halt, HaltReason, NO_OFFSET, OwnedPartition};
 use crate::data::hazards::Hazard;
 use crate::data::registry::Recalled;
 use crate::data::start_offset::{self, Declaration, Facts, LogChange, Source, Start, WhyIgnored};
 
+const UNDECLARED_EMIT: &str = "a handler that stores offsets has called emit, so a stored offset could pass \
+                               output that a crash loses; emit again for each record that is stored already \
+                               and call emits_for_repeats() on the builder, or await Output::send instead";
+
+/// One start of a partition. All copies of the claim share it, so its address tells them from the claim of a
+/// later assignment.
+#[derive(Debug, Default)]
+pub(crate) struct ClaimStart {
+    /// No input from this offset on has had output from an earlier owner, or a total from this one.
+    output_end: AtomicI64,
+    has_supplied_offset: AtomicBool,
+    /// The listener has supplied a stored offset, and the handler has not promised to emit for repeats.
+    forbids_emit: AtomicBool,
+    /// The stored offset, if the partition has started at the lower committed one instead.
+    unused_offset: OnceLock<i64>,
+    /// What the offset reset chose when it first had to wait for the application.
+    pub(crate) postponed_reset: OnceLock<i64>,
+    /// Set if the member's settings allow no start offset. No resume lifts this stop.
+    pub(super) refusal: OnceLock<Halt>,
+}
+
+impl ClaimStart {
+    /// Keeps the partition from ever starting, and shows it as stopped.
+    pub(crate) fn refuse(&self, why: &str) {
+        self.refusal.get_or_init(|| Halt::now(why));
+    }
+
+    pub(crate) fn note_supplied_offset(&self) {
+        self.has_supplied_offset.store(true, SeqCst);
+    }
+
+    /// Whether the application has supplied a start offset, which it has therefore probably stored.
+    pub(crate) fn has_supplied_offset(&self) -> bool {
+        self.has_supplied_offset.load(SeqCst)
+    }
+
+    /// The application's stored offset, if the partition has started before it.
+    pub(crate) fn unused_offset(&self) -> Option<i64> {
+        self.unused_offset.get().copied()
+    }
+
+    /// Notes that the inputs before `offset` may have had output.
+    pub(crate) fn note_output_before(&self, offset: i64) {
+        self.output_end.fetch_max(offset, SeqCst);
+    }
+}
+
 impl OwnedPartition {
     /// Decides where this claim, which is in the registry, starts or continues if `source` asks for `offset`.
     pub(crate) fn decide_start(&self, offset: i64, source: Source) -> Start {
-        let position = self.positions.delivered();
-        let first = if source == Source::Actor { position } else { self.read_epoch().from };
-
-        self.decide_with(offset, source, (first != NO_OFFSET).then_some(first))
-    }
-
-    /// Like [`decide_start`](Self::decide_start), for a listener's seek that has preceded the claim.
-    pub(crate) fn decide_early_seek(&self, offset: i64) -> Start {
-        let read_from = None;
-        self.decide_with(offset, Source::Listener, read_from)
-    }
-
-    fn decide_with(&self, offset: i64, source: Source, read_from: Option<i64>) -> Start {
-        let is_sought = match source {
-            Source::Actor => self.actor.is_sought(self.positions.finished()),
-            // A seek replaces the claim a moment before it tells `start`.
-            Source::Closure | Source::Listener => {
-                let has_stepped = self.start.step() == Some(self.positions.delivered());
-                self.start.is_overruled() || (self.is_starting() && self.is_sought && !has_stepped)
-            }
-        };
-
         let facts = Facts {
             source,
             declaration: self.credit.declaration,
@@ -38,8 +70,7 @@ impl OwnedPartition {
             has_state: self.has_state(),
             position: Some(self.positions.delivered()).filter(|position| *position != NO_OFFSET),
             output_end: self.output_end(),
-            read_from,
-            is_sought,
+            is_sought: self.actor.is_sought(self.positions.finished()),
             log_change: self.log_change(),
         };
         let start = start_offset::decide(offset, facts);
@@ -49,55 +80,79 @@ impl OwnedPartition {
     }
 
     fn note_start(&self, offset: i64, facts: Facts, start: Start) {
-        if facts.is_sought && start == Start::Move {
-            tracing::warn!(
-                partition = %self.topic_partition,
-                offset,
-                "the start offset of on_assigned or a listener undoes a seek; seek again, or change the \
-                 stored offset"
-            );
-        }
-
-        if offset > 0 {
+        // The offset of durable state is Troupe's own, and commits together with the dead letters.
+        if !facts.has_state {
             self.start.note_supplied_offset();
         }
         if start == Start::Stay(WhyIgnored::OutputMayBeMissing) {
-            self.start.note_unused_offset(offset);
+            self.start.unused_offset.get_or_init(|| offset);
         }
         if facts.position.is_none() {
             self.start.note_output_before(offset);
         }
 
-        // A member that never commits has no position, so any offset may have passed the output of an earlier
-        // process.
-        let never_commits = self.start.has_manual_commits() || self.credit.group.is_none();
-        let committed = facts.position.or(never_commits.then_some(0));
-        let passes_commit = start == Start::Move && committed.is_some_and(|committed| offset > committed);
-        if passes_commit && self.credit.has_overtaking_calls {
-            self.report(Hazard::OvertakingStoredOffset);
-        }
-
         // A partition's actor stores its offset in a flush, which waits for its output.
-        let is_unprotected =
-            !self.credit.has_partition_actors && !facts.declaration.keeps_to_commit(facts.is_transactional);
-        if is_unprotected && (passes_commit || facts.declaration == Declaration::StoresOffsets) {
-            self.start.note_risk_to_output(0);
-        }
+        let may_emit = self.credit.has_partition_actors
+            || matches!(facts.declaration, Declaration::OnlyRewinds | Declaration::EmitsForRepeats);
+        self.start.forbids_emit.store(!may_emit, SeqCst);
+    }
 
-        // The repeats before `offset` get their output only if the handler emits for them, which it has not
-        // declared.
-        let gets_repeats =
-            start == Start::Stay(WhyIgnored::OutputMayBeMissing) && facts.source != Source::Actor;
-        if gets_repeats && facts.declaration == Declaration::StoresOffsets {
-            self.start.note_risk_to_output(offset);
+    pub(crate) fn log_ignored_start(&self, offset: i64, ignored: WhyIgnored) {
+        let partition = &self.topic_partition;
+        let position = self.positions.acked();
+
+        match ignored {
+            WhyIgnored::Reached => {}
+            WhyIgnored::Sought => {
+                let why = "the application has sought";
+                tracing::info!(%partition, offset, why, "ignored the start offset");
+            }
+            WhyIgnored::OtherLog(change) => {
+                tracing::warn!(%partition, offset, why = change.to_string(), "ignored the start offset");
+            }
+            WhyIgnored::NoRewind => {
+                let why = "only_rewinds: it is beyond the committed offset";
+                tracing::warn!(%partition, offset, position, why, "ignored the start offset");
+            }
+            WhyIgnored::OutputMayBeMissing => {
+                tracing::info!(
+                    %partition,
+                    offset,
+                    committed = position,
+                    "the stored offset is ahead; starting at the committed offset, so that no output is lost"
+                );
+            }
         }
+    }
+
+    /// Stops the partition after an emit, if an offset that the application stores could pass that output.
+    #[inline]
+    pub(crate) fn check_emit(&self) {
+        if self.credit.forbids_emit || self.start.forbids_emit.load(SeqCst) {
+            self.stop_for_emit();
+        }
+    }
+
+    #[cold]
+    fn stop_for_emit(&self) {
+        if !self.gate.is_halted_as(HaltReason::Failed) {
+            tracing::error!(partition = %self.topic_partition, why = UNDECLARED_EMIT, "the partition stops");
+            self.gate.halt(HaltReason::Failed, Halt::now(UNDECLARED_EMIT));
+        }
+    }
+
+    /// Whether later records wait for a dead letter or a retry. With transactions that costs a commit, so
+    /// they wait only if the application may store an offset that would pass the letter.
+    pub(crate) fn waits_for_letters(&self) -> bool {
+        !self.is_transactional() || self.credit.stores_offsets || self.start.has_supplied_offset()
     }
 
     /// The offset from which no input has had output. Only transactions with `emits_for_repeats` keep track
     /// of it.
     pub(crate) fn output_end(&self) -> Option<i64> {
         let is_tracked = self.credit.declaration == Declaration::EmitsForRepeats && self.is_transactional();
-        is_tracked.then(|| self.start.output_end().max(self.positions.with(|outbox| outbox.output_end)))
+        is_tracked
+            .then(|| self.start.output_end.load(SeqCst).max(self.positions.with(|outbox| outbox.output_end)))
     }
 
     /// What has happened to the log, unless an offset that the application stores is known to be from

@@ -221,10 +221,6 @@ impl Output {
         }
 
         let staged = claim.positions.with(|outbox| {
-            if !outbox.has_output() && claim.start.shows_risk_to_output(input) {
-                claim.report(Hazard::OutputBehindStoredOffset);
-            }
-
             let is_bound = outbox.bind(collector.id(), || collector.bind(claim));
             if !is_bound {
                 return None;
@@ -242,6 +238,9 @@ impl Output {
             }
             Some(staged)
         });
+
+        // This returns no error, which would let the failure policy give up a good record.
+        claim.check_emit();
 
         let why = match staged {
             Some(Ok(())) => return Ok(()),

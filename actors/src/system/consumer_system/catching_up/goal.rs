@@ -28,7 +28,7 @@ use super::obstacles::Obstacle;
 use super::sharing::SharedListings;
 use super::timers::wait_for_timers;
 use crate::clients::brokers::Topics;
-use crate::data::registry::{Halt, HaltReason, ListenerAnswer, OwnedPartition};
+use crate::data::registry::{Halt, HaltReason, OwnedPartition};
 use crate::system::consumer_system::ConsumerHandle;
 
 /// The interval between comparisons of the positions, which need no request.
@@ -386,8 +386,9 @@ impl Goal {
             Some(held) => held.min(handled),
             None => handled,
         };
-        if is_confirmed && position >= goal {
-            return wait_for_start_offset(claim);
+        // Offset 100 is committed at the end of the log, but the listener may still seek to 0.
+        if is_confirmed && position >= goal && !claim.is_starting() {
+            return None;
         }
 
         if let Some(wait) = wait_for_halt(claim, position) {
@@ -457,34 +458,8 @@ pub(super) fn wait_for_halt(claim: &OwnedPartition, position: i64) -> Option<Wai
 
     let wait = match reason {
         HaltReason::Paused | HaltReason::TopicPaused => Wait::Other(format!("{partition} is paused")),
-        HaltReason::Starting => wait_for_start_offset(claim)
-            .filter(|_| claim.start.is_required())
-            .unwrap_or_else(|| Wait::Other(format!("{partition} waits for on_assigned"))),
+        HaltReason::Starting => Wait::Other(format!("{partition} waits for its start offset")),
         _ => Wait::Failed(CatchUpError::Stopped { partition, offset: offset.unwrap_or(position), why }),
     };
     Some(wait)
-}
-
-/// The wait for a rebalance listener that may still move a partition, which has reached its goal without it.
-///
-/// Offset 100 is committed at the end of the log, and the listener needs a minute before it seeks to 0.
-fn wait_for_start_offset(claim: &OwnedPartition) -> Option<Wait> {
-    let partition = claim.topic_partition.clone();
-    let listener = claim.start.listener();
-
-    match claim.start.answer() {
-        ListenerAnswer::NoSeek | ListenerAnswer::Sought => None,
-        ListenerAnswer::Awaited | ListenerAnswer::Seeking(_) => Some(Wait::Other(format!(
-            "rebalance listener {listener} may still choose the start of {partition}"
-        ))),
-        ListenerAnswer::Failed => {
-            // A seek to a stored offset can pass output that is missing.
-            let other_advice = if claim.start.is_required() { "" } else { ", or seek" };
-            let why = format!(
-                "rebalance listener {listener} has panicked or stopped before it chose the start; restart \
-                 the process{other_advice}"
-            );
-            Some(Wait::Failed(CatchUpError::Blocked { partition, why }))
-        }
-    }
 }

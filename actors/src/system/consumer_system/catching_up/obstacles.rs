@@ -9,7 +9,7 @@ use kafka_troupe_proto::TopicPartition;
 use tokio::time::Instant;
 
 use super::CatchUpError;
-use crate::data::registry::{ListenerAnswer, OwnedPartition};
+use crate::data::registry::OwnedPartition;
 
 /// Why a partition cannot be finished.
 pub(super) struct Obstacle {
@@ -55,7 +55,7 @@ impl Obstacle {
             refusal.clone()
         } else {
             let claim = claim?;
-            why_unfetched(claim).or_else(|| what_state_lacks(claim))?
+            claim.problems.lasting_fetch_failure().or_else(|| what_state_lacks(claim))?
         };
         Some(Self { standing, why })
     }
@@ -76,21 +76,6 @@ impl Obstacle {
         };
         Some(Self { standing, why })
     }
-}
-
-/// Why the claim is not fetched, if the cause does not pass by itself.
-fn why_unfetched(claim: &OwnedPartition) -> Option<String> {
-    if let Some(why) = claim.problems.lasting_fetch_failure() {
-        return Some(why);
-    }
-
-    // An offset reset waits for the rebalance listener, which may choose another start. One that is merely
-    // late may still answer, so it is no obstacle.
-    let is_listener_dead = claim.start.answer() == ListenerAnswer::Failed;
-    if is_listener_dead && claim.problems.fetch_failure().is_some() {
-        return claim.start.why_reset_waits(claim.positions.fetched());
-    }
-    None
 }
 
 /// The ACL or the room that the claim's durable state lacks.

@@ -376,7 +376,7 @@ async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> 
     let handling = parts.handling_of(&claim).unwrap_or(&default_handling);
 
     let topic = parts.operator_letter_topic(&claim);
-    let letters = parts.dead_letters(handling);
+    let letters = parts.dead_letters();
     let topic = topic.ok_or_else(no_letter_topic)?;
     let letters = letters.ok_or_else(no_letter_topic)?;
 

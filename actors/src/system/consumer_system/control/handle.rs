@@ -51,6 +51,8 @@ pub struct ConsumerHandle {
     pub(crate) fed_topics: Arc<FedTopics>,
     /// Unset if the member starts at the end only because it has no group.
     pub(crate) has_start: bool,
+    /// An added member inherits the wait for dead letters that follows from this.
+    pub(crate) stores_offsets: bool,
     pub(crate) life: Arc<Life>,
     pub(crate) config: Arc<ConsumerConfig>,
     pub(crate) ports: Ports,
@@ -308,11 +310,8 @@ impl ConsumerHandle {
     /// committed offset may decrease. `auto.offset.reset` applies to an offset before the log's start, and
     /// one beyond its end by default stops the partition.
     ///
-    /// While the partition waits for a listener's actor, the seek returns at once and sets where it starts,
-    /// like [`BeforeStartingPartitions::seek`](crate::rebalance_listener::BeforeStartingPartitions::seek). A
-    /// partition that waits for [`on_assigned`](crate::system::consumer_system::Builder::on_assigned) keeps
-    /// waiting, and the closure's start offset takes precedence, with a warning. After
-    /// [`emits_for_repeats`](crate::system::consumer_system::Builder::emits_for_repeats), the seek does.
+    /// While the partition waits for `on_assigned` or a rebalance listener, the seek sets where it starts,
+    /// and overrules their offset. The partition still waits for their answer.
     ///
     /// # Errors
     /// Returns [`SeekError`] if this member does not own the partition, `offset` is negative, or the position

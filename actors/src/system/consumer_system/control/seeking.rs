@@ -146,20 +146,14 @@ impl ConsumerHandle {
 
 impl BeforeStartingPartitions {
     /// Starts a partition of this message at `offset` instead of its stored position. Call it before the
-    /// listener replies. [`ConsumerHandle::seek`] has the same effect during that time, but the first message
-    /// can precede the handle.
+    /// listener replies. A start that is cancelled or fails discards its seek, so seek in every message.
     ///
-    /// With automatic commits the position is committed when the partition starts. `auto.offset.reset`
-    /// applies to an offset before the log's start, and one beyond its end by default stops the partition. A
-    /// start that is cancelled or fails discards its seek, so seek in every message. The seek is ignored with
-    /// a warning if the member sees that the topic was recreated, and knows of no progress in the new log,
-    /// because the offset may be one of the old log. After
-    /// [`emits_for_repeats`](crate::consumer_system::Builder::emits_for_repeats), or after
-    /// [`stores_offsets`](crate::consumer_system::Builder::stores_offsets) with `troupe.exactly.once`, it
-    /// never passes the committed offset.
+    /// The offset follows the rules of [`on_assigned`](crate::consumer_system::Builder::on_assigned), so it
+    /// counts as a [stored one](crate::consumer_system::Builder::stores_offsets). If the member's settings do
+    /// not allow that, the partition stops, and health says what to change.
     ///
-    /// A listener that is late can still seek. If the partition has started at its committed offset
-    /// meanwhile, it moves to `offset`, unless it has already delivered that record.
+    /// The seek is ignored with a warning if the member sees that the topic was recreated, and knows of no
+    /// progress in the new log, because the offset may be one of the old log.
     ///
     /// # Errors
     /// [`SeekError::Negative`]; [`SeekError::NotOwned`] if the message does not list the partition, the
@@ -169,7 +163,7 @@ impl BeforeStartingPartitions {
             return Err(SeekError::Negative { partition: partition.clone(), offset });
         }
 
-        let is_set = self.pending.seek_in_call(partition, self.call, offset);
+        let is_set = self.seeks.set(partition, offset);
         if is_set { Ok(()) } else { Err(SeekError::NotOwned(partition.clone())) }
     }
 }
@@ -283,7 +277,7 @@ async fn seek_in_added(added: &[ConsumerHandle], request: SeekRequest) -> Result
     Err(SeekError::NotOwned(request.seek.partition))
 }
 
-/// Moves a partition that this member owns, or that waits for its listener. Added members are not asked.
+/// Moves a partition that this member owns. Added members are not asked.
 async fn seek_own(
     parts: &Parts,
     request: SeekRequest,
@@ -292,14 +286,6 @@ async fn seek_own(
     let Seek { partition, offset } = request.seek;
     if offset < 0 {
         return Err(SeekError::Negative { partition, offset });
-    }
-
-    // no claim exists until the listener has replied, and the listener may be waiting for this seek
-    if let Some(listener) = &parts.listener {
-        let is_start_set = listener.pending.seek_before_start(&partition, offset);
-        if is_start_set {
-            return Ok(());
-        }
     }
 
     let Some(claim) = parts.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
@@ -311,16 +297,14 @@ async fn seek_own(
         refuse_seek_behind_state(&claim, offset)?;
     }
 
-    let reason = if request.may_skip { Reason::SeekOrSkip(offset) } else { Reason::Seek(offset) };
-    match Recovery::new(parts, Arc::clone(&claim), reason).with_taken_back(taken_back).run().await {
-        Outcome::Done | Outcome::NotBlocking => {
-            claim.start.sought_by_application();
+    // a listener may seek to its stored offset through the handle
+    if claim.is_starting() {
+        claim.start.note_supplied_offset();
+    }
 
-            if let Some(listener) = parts.listener.as_ref().filter(|_| claim.start.is_required()) {
-                listener.pending.start_halted(partition, Arc::clone(&claim.start), None);
-            }
-            Ok(())
-        }
+    let reason = if request.may_skip { Reason::SeekOrSkip(offset) } else { Reason::Seek(offset) };
+    match Recovery::new(parts, claim, reason).with_taken_back(taken_back).run().await {
+        Outcome::Done | Outcome::NotBlocking => Ok(()),
         Outcome::NotOwned => Err(SeekError::NotOwned(partition)),
         Outcome::SeekFailed(error) => Err(error),
     }

@@ -17,6 +17,7 @@ use crate::actors::zk_session;
 use crate::actors::zk_session::SessionState;
 use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, Outbox, OwnedPartition};
+use crate::services::rebalance_listener::ListenerEnded;
 use crate::services::topic_metadata;
 use crate::system::consumer_system::life::{Life, ShutdownOutcome};
 use crate::system::consumer_system::status::collecting::DESCRIBE_TIMEOUT;
@@ -68,6 +69,18 @@ impl Handler<coordinator::MemberRefused> for ConsumerSystem {
     ) {
         self.stop_guard.life().cut_off(why);
         ctx.notify(Shutdown { within: None, why: "the group coordinator refused the member" });
+    }
+}
+
+impl Handler<ListenerEnded> for ConsumerSystem {
+    type Result = ();
+
+    fn handle(&mut self, ListenerEnded(why): ListenerEnded, ctx: &mut Self::Context) {
+        // A member that is leaving starts no partition, and its listener may have ended with the runtime.
+        if !self.parts.is_stopping() {
+            self.stop_guard.life().cut_off(why);
+            ctx.notify(Shutdown { within: None, why: "the rebalance listener has ended" });
+        }
     }
 }
 

@@ -6,9 +6,9 @@ use std::sync::{Arc, Weak};
 
 use kafka_troupe_proto::collections::OrderedMap;
 
-use crate::data::registry::{ListenerStart, OwnedPartition};
+use crate::data::registry::{ClaimStart, OwnedPartition};
 
-/// The address of a [`ListenerStart`], which a claim shares with its copies. Any other claim of the partition
+/// The address of a [`ClaimStart`], which a claim shares with its copies. Any other claim of the partition
 /// has begun at the committed offset, and so gets the buffer's records again.
 type StartId = usize;
 
@@ -18,7 +18,7 @@ pub(super) struct Unflushed(OrderedMap<StartId, Range>);
 #[derive(Debug)]
 struct Range {
     /// Keeps the address from being used again.
-    start: Weak<ListenerStart>,
+    start: Weak<ClaimStart>,
     first: i64,
     last: i64,
     /// The lowest offset that was added since the last flush has begun. After a seek, that can precede the

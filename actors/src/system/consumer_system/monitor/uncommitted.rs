@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::Ctx;
 use crate::data::registry::OwnedPartition;
-use crate::data::start_offset::Declaration;
 use crate::system::consumer_system::Parts;
 use crate::system::consumer_system::life::Life;
 
@@ -82,7 +81,7 @@ impl Uncommitted {
 }
 
 fn stores_own_offset(claim: &OwnedPartition) -> bool {
-    claim.credit.declaration != Declaration::None || claim.start.has_supplied_offset()
+    claim.credit.declaration.stores_offsets() || claim.start.has_supplied_offset()
 }
 
 fn has_acknowledged(claim: &OwnedPartition) -> bool {

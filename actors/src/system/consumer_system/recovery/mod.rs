@@ -12,9 +12,9 @@
 //! Two recoveries of one partition can overlap. The registry accepts only the first copy, and the other
 //! recovery then begins again with that copy.
 
-mod late_seeks;
 mod rejections;
 mod rewinding;
+mod start_offsets;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use kafka_troupe_proto::TopicPartition;
 
 use super::{Parts, SeekError};
-use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip};
+use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip, CommitStart};
 use crate::actors::stream_queue::{Clear, Failure, Letter, TakenBack};
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
 
@@ -273,7 +273,10 @@ impl<'a> Recovery<'a> {
                 // the committer installs the copy, so that no commit of the old position can follow that of
                 // the new one
                 let seek = CommitSeek { claim: Arc::clone(&self.claim), offset };
-                let reply = self.parts.committer.send(seek).await;
+                let reply = match self.reason {
+                    Reason::Start(_) => self.parts.committer.send(CommitStart(seek)).await,
+                    _ => self.parts.committer.send(seek).await,
+                };
 
                 match reply.unwrap_or(Err(CommitError::NotRunning)) {
                     Ok(Some(_)) => {

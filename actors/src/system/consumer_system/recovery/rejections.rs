@@ -148,7 +148,7 @@ impl RejectedInput<'_> {
 
     /// Builds the record's dead letter for `topic`. `None` if the member writes no letters.
     async fn letter(&self, topic: Arc<str>) -> Result<Option<Letter>, String> {
-        let Some(letters) = self.parts.dead_letters(self.handling) else { return Ok(None) };
+        let Some(letters) = self.parts.dead_letters() else { return Ok(None) };
         let record = self.read_and_count().await?;
 
         let destination = Destination::new(self.handling, &letters, topic);

@@ -26,7 +26,7 @@ use crate::base::mailbox::Address;
 use crate::base::supervise::Slot;
 use crate::base::tasks;
 use crate::data::share_status::SharePartitionStatus;
-use crate::services::dead_letters::{DeadLetters, LetterWait};
+use crate::services::dead_letters::DeadLetters;
 
 /// How often a shutdown checks whether the handlers have finished.
 const DRAIN_CHECK: Duration = Duration::from_millis(5);
@@ -153,8 +153,7 @@ fn new_stream(
 
     let group = parts.config.group_id.as_str();
     let handling = handling.for_stream(&parts.config, &report.meter);
-    let letters =
-        DeadLetters::new(&parts.writing.output, LetterWait::Always, group, parts.consumer_id.as_str());
+    let letters = DeadLetters::new(&parts.writing.output, group, parts.consumer_id.as_str());
 
     Some(Stream {
         name,

@@ -19,7 +19,7 @@ use super::ports::{Arbiters, Ports};
 use super::selecting;
 #[cfg(feature = "state")]
 use super::source_offsets::Join;
-use super::stored_offsets;
+use super::stored_offsets::{StoringMember, with_partition_actors};
 use super::writing::Writing;
 use crate::actors::coordinator::{Requirements, Selection};
 use crate::actors::offset_committer::{Inherited, MemoryStore};
@@ -39,8 +39,8 @@ use crate::data::registry::{Credit, TopicRegistry};
 use crate::data::start_offset::Declaration;
 use crate::services::admin::cluster_of;
 use crate::services::rebalance_listener::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, ListeningMember, OwnershipLost, RebalanceClosures,
-    RebalanceListener,
+    BeforeReleasingPartitions, BeforeStartingPartitions, ListenerMailboxes, ListeningMember, OwnershipLost,
+    RebalanceClosures, RebalanceListener,
 };
 use crate::services::writer::Output;
 use crate::system::consumer_system::children::STREAM;
@@ -106,8 +106,10 @@ pub struct Builder {
     subscribed: Vec<Subscribed>,
     co_partitioned: Vec<CoPartitioned>,
     pub(crate) selection: Selection,
+    /// Set even if the list was empty, as it is at the first run of an application that stores offsets.
+    pub(super) has_start_offsets: bool,
     ports: Ports,
-    listener: Option<RebalanceListener>,
+    listener: Option<ListenerMailboxes>,
     pub(super) closures: RebalanceClosures,
     listener_start_limit: Duration,
     offsets: Offsets,
@@ -116,8 +118,10 @@ pub struct Builder {
     pending: PendingHandle,
     /// The number of records that triggers a commit; 0 disables the trigger.
     commit_after: u32,
-    /// See [`Builder::stores_offsets`] and [`Builder::emits_for_repeats`].
+    /// See [`Builder::stores_offsets`] and the calls that it names.
     declaration: Declaration,
+    /// The member that the new one is added to stores offsets.
+    parent_stores_offsets: bool,
     hazards: Arc<Hazards>,
     /// The running system that the new member is added to.
     parent: Option<Address<ConsumerSystem>>,
@@ -143,6 +147,7 @@ impl Builder {
             subscribed: Vec::new(),
             co_partitioned: Vec::new(),
             selection: Selection::default(),
+            has_start_offsets: false,
             ports: Ports::default(),
             listener: None,
             closures: RebalanceClosures::default(),
@@ -152,6 +157,7 @@ impl Builder {
             pending: PendingHandle(Arc::default()),
             commit_after: 0,
             declaration: Declaration::None,
+            parent_stores_offsets: false,
             hazards: Arc::default(),
             parent: None,
         }
@@ -162,6 +168,7 @@ impl Builder {
         self.parent = Some(parent.system.clone());
         self.ports = parent.ports.clone();
         self.offsets = parent.offsets.for_added_member();
+        self.parent_stores_offsets = parent.stores_offsets;
         self
     }
 
@@ -207,19 +214,13 @@ impl Builder {
             + ToEnvelope<A, BeforeStartingPartitions>
             + ToEnvelope<A, OwnershipLost>,
     {
-        self.listener = Some(RebalanceListener::new(&listener));
+        self.listener = Some(ListenerMailboxes::of_actor(&listener));
         self
     }
 
-    /// Sets how long new partitions wait for the rebalance listener (default 30 s) before they start anyway,
-    /// with a warning. The member is then failing, and a job and `caught_up` wait until the listener has
-    /// answered. A longer timeout leaves more time to load state, but lets a hung listener block the
-    /// partitions for longer. Releases use `troupe.drain.timeout.ms` instead, because other members wait for
-    /// them.
-    ///
-    /// An offset reset keeps waiting for the listener if it would skip records, or if commits are not
-    /// automatic. Partitions always keep waiting for [`on_assigned`](Self::on_assigned), and after this time
-    /// the member reports that as a fault.
+    /// Sets how long new partitions wait for the rebalance listener or [`on_assigned`](Self::on_assigned)
+    /// before health reports that (default 30 s). They keep waiting, so give the listener's own requests
+    /// timeouts. Releases use `troupe.drain.timeout.ms` instead, because other members wait for them.
     pub fn rebalance_listener_timeout(mut self, before_start: Duration) -> Self {
         self.listener_start_limit = before_start;
         self
@@ -262,15 +263,15 @@ impl Builder {
     }
 
     /// Declares that the handlers store each partition's offset with their results, and ignore the records
-    /// before it.
+    /// before it. Offsets from [`on_assigned`](Self::on_assigned), a listener's seek and
+    /// [`start_offsets`](Self::start_offsets) imply this.
     ///
     /// Such an offset stands for all earlier records, so none of those may finish later. If record 11 is
     /// stored with the offset 12 while record 10 waits in a retry topic, the handler then ignores 10 as a
     /// repeat, and it is lost.
     ///
-    /// The member therefore lets later records wait for each dead letter, as with
-    /// `troupe.dead.letters.wait=true`. The start refuses `false` for that property, retry topics,
-    /// `InFlight::by_key` and `window`, `Gather::allow_reordering` and a share group. An
+    /// Later records therefore wait for each dead letter, also with `troupe.exactly.once`. The start refuses
+    /// retry topics, `InFlight::by_key` and `window`, `Gather::allow_reordering` and a share group. An
     /// [added](ConsumerHandle::subscribe) member inherits the wait, but needs its own declaration for the
     /// refusals.
     ///
@@ -279,12 +280,33 @@ impl Builder {
     /// also closes an open window. Without the wait, the partition continues, and the dead letter commits
     /// after the next flush.
     ///
-    /// A partition waits for a rebalance listener that is late or has failed, unless the partition has an
-    /// actor of its own. With `troupe.exactly.once`, an offset from [`on_assigned`](Self::on_assigned) or a
-    /// listener never moves a partition beyond its committed offset. If the handlers also emit, call
-    /// [`emits_for_repeats`](Self::emits_for_repeats) instead.
+    /// With `troupe.exactly.once`, an offset from `on_assigned` or a listener never moves a partition beyond
+    /// its committed offset.
+    ///
+    /// A stored offset could also pass output that a crash has lost. A member with an
+    /// [`output`](Self::output) must therefore call [`emits_for_repeats`](Self::emits_for_repeats) or
+    /// [`only_sends`](Self::only_sends) instead, unless it has an actor for each partition.
     pub fn stores_offsets(mut self) -> Self {
         self.declaration = self.declaration.max(Declaration::StoresOffsets);
+        self
+    }
+
+    /// Declares that the handlers [store offsets](Self::stores_offsets), and that they await
+    /// [`Output::send`] before they store the offset of its input. An [`emit`](Output::emit) stops its
+    /// partition.
+    pub fn only_sends(mut self) -> Self {
+        self.declaration = self.declaration.max(Declaration::OnlySends);
+        self
+    }
+
+    /// Declares that the offsets from [`on_assigned`](Self::on_assigned), a listener or
+    /// [`start_offsets`](Self::start_offsets) are not [stored ones](Self::stores_offsets). They only make a
+    /// partition repeat records, for example from 0 to rebuild a cache, so the start refuses nothing.
+    ///
+    /// An offset beyond the committed one is ignored, with a warning. To skip records, use
+    /// [`ConsumerHandle::seek`]. A partition without a committed offset starts at any offset.
+    pub fn only_rewinds(mut self) -> Self {
+        self.declaration = self.declaration.max(Declaration::OnlyRewinds);
         self
     }
 
@@ -306,8 +328,8 @@ impl Builder {
     /// deliberate [`seek`](ConsumerHandle::seek) moves as usual, and overrules a stored offset that is still
     /// being loaded.
     ///
-    /// The start refuses what `stores_offsets` refuses, and also manual commits, a member without a group,
-    /// and `handle_partitions`, whose flush waits for its output anyway.
+    /// The start refuses the reordering that `stores_offsets` refuses, and also manual commits, a member
+    /// without a group, and `handle_partitions`, whose flush waits for its output anyway.
     pub fn emits_for_repeats(mut self) -> Self {
         self.declaration = Declaration::EmitsForRepeats;
         self
@@ -429,18 +451,20 @@ impl Builder {
         let life = Life::new(self.config.shutdown_timeout);
         let application = Application::current(&life)?;
         let meter = ActorMeter::default();
-        let (layout, arbiters) = match self.start_threads(&application.system, &life, &meter) {
-            Ok(started) => started,
-            Err(error) => {
-                // stops the threads that have started
-                life.end();
-                return Err(StartError::Thread(error));
-            }
-        };
+        let has_start = self.has_chosen_start();
+        let stores_offsets = self.stores_or_inherits_offsets();
+        let StartedThreads { listener, layout, arbiters } =
+            match self.start_threads(&application.system, &life, &meter) {
+                Ok(started) => started,
+                Err(error) => {
+                    // stops the threads that have started
+                    life.end();
+                    return Err(StartError::Thread(error));
+                }
+            };
         let StreamLayout { streams, handlers, stream_arbiters } = layout;
 
         let commit_after = self.commit_trigger().map(Arc::new);
-        let has_start = self.has_chosen_start();
         let lease = Arc::new(Lease::new());
         let config = Arc::new(self.config);
         let registry = Arc::new(TopicRegistry::default());
@@ -467,7 +491,7 @@ impl Builder {
             streams: Arc::clone(&streams),
             handlers,
             stream_arbiters,
-            listener: self.listener.map(|listener| Arc::new(listener.waiting_for(self.listener_start_limit))),
+            listener: listener.map(|listener| Arc::new(listener.waiting_for(self.listener_start_limit))),
             offsets: self.offsets.clone(),
             commit_after: commit_after.clone(),
             meter: meter.clone(),
@@ -495,11 +519,6 @@ impl Builder {
             sharing: None,
         };
 
-        if let Some(listener) = &parts.listener {
-            let has_manual_commits = !parts.commits_automatically();
-            let late_seeks = parts.offsets.system().inbox();
-            listener.pending.set_member(ListeningMember { has_manual_commits, late_seeks });
-        }
         #[cfg(feature = "share")]
         let parts = parts.with_sharing(&self.subscribed);
 
@@ -528,6 +547,7 @@ impl Builder {
             pulled,
             fed_topics,
             has_start,
+            stores_offsets,
             life,
             config,
             ports: self.ports,
@@ -560,15 +580,10 @@ impl Builder {
         if self.config.exactly_once {
             subscribed::check_transactional(&self.subscribed)?;
         }
-        if self.declaration != Declaration::None {
-            stored_offsets::prepare(self.declaration, &self.subscribed, &mut self.config)?;
-        }
-        if self.declaration == Declaration::EmitsForRepeats {
-            stored_offsets::check_output(&self.subscribed, &self.config, self.commit_after > 0)?;
-        }
         self.check_listener()?;
         self.check_share_group()?;
         selecting::check(&self.config, &self.selection, &self.subscribed)?;
+        self.prepare_stored_offsets()?;
 
         retry_topics::subscribe(&mut self.subscribed, uses_zookeeper)?;
         for set in &mut self.co_partitioned {
@@ -578,6 +593,31 @@ impl Builder {
         FedTopics::prepare(&self.subscribed, &mut self.config)
     }
 
+    fn storing_member(&self) -> StoringMember<'_> {
+        StoringMember {
+            subscriptions: &self.subscribed,
+            config: &self.config,
+            commits_by_count: self.commit_after > 0,
+            has_output: self.output.get().is_some(),
+        }
+    }
+
+    /// Checks the declaration about stored offsets. Start offsets without one imply `stores_offsets`.
+    fn prepare_stored_offsets(&mut self) -> Result<(), String> {
+        let has_offsets = self.closures.returns_offsets || self.has_start_offsets;
+        if self.declaration != Declaration::None || !has_offsets {
+            return self.storing_member().check_declared(self.declaration);
+        }
+
+        self.declaration = Declaration::StoresOffsets;
+        let source = if self.closures.returns_offsets { "on_assigned" } else { "start_offsets" };
+        self.storing_member().check_undeclared(source)
+    }
+
+    fn stores_or_inherits_offsets(&self) -> bool {
+        self.declaration.stores_offsets() || self.parent_stores_offsets
+    }
+
     /// Starts the threads of the rebalance closures, of restores, of the handlers and of the member's own
     /// actors.
     fn start_threads(
@@ -585,25 +625,24 @@ impl Builder {
         system: &System,
         life: &Arc<Life>,
         meter: &ActorMeter,
-    ) -> io::Result<(StreamLayout, Arbiters)> {
-        self.start_closures(system, life)?;
+    ) -> io::Result<StartedThreads> {
+        let listener = self.start_listener(system, life)?;
         #[cfg(feature = "state")]
         durable_state::start_threads(&self.subscribed, |name| self.ports.arbiter_for(name, system, life))?;
         let layout = self.lay_out(system, life, meter)?;
         let arbiters = self.ports.threads.start(life)?;
 
-        Ok((layout, arbiters))
+        Ok(StartedThreads { listener, layout, arbiters })
     }
 
     /// Whether the group's offsets or the application say where partitions start.
     fn has_chosen_start(&self) -> bool {
-        let mut handlers = self.subscribed.iter().filter_map(|subscribed| subscribed.handler.as_ref());
-
         self.config.has_group()
             || self.config.chosen_offset_reset().is_some()
             || !self.selection.offsets.is_empty()
             || self.listener.is_some()
-            || handlers.any(|handler| handler.handling().mode.is_per_partition())
+            || !self.closures.is_empty()
+            || with_partition_actors(&self.subscribed).is_some()
     }
 
     fn check_listener(&self) -> Result<(), String> {
@@ -615,18 +654,31 @@ impl Builder {
         Ok(())
     }
 
-    /// Makes the rebalance closures, if there are any, the member's listener. They get a thread of their own,
-    /// so that they delay neither heartbeats nor handlers.
-    fn start_closures(&mut self, system: &System, life: &Life) -> io::Result<()> {
+    /// The member's listener, if it has an actor or closures for that. Closures get a thread of their own, so
+    /// that they delay neither heartbeats nor handlers.
+    fn start_listener(&mut self, system: &System, life: &Life) -> io::Result<Option<RebalanceListener>> {
+        // Only its first seek shows that a listener supplies offsets.
+        let refusal = match self.declaration {
+            Declaration::None => self.storing_member().check_undeclared("the rebalance listener").err(),
+            _ => None,
+        };
+        let member = ListeningMember {
+            has_manual_commits: !self.config.auto_commit_enable
+                && !self.config.exactly_once
+                && self.commit_after == 0,
+            refusal,
+            chosen: self.offsets.system().inbox(),
+            ended: self.offsets.system().inbox(),
+        };
+
         let closures = std::mem::take(&mut self.closures);
         if closures.is_empty() {
-            return Ok(());
+            return Ok(self.listener.take().map(|actor| RebalanceListener::of_actor(actor, member)));
         }
 
         let arbiter = self.ports.arbiter_for("rebalance closures".to_owned(), system, life)?;
-        let start = || RebalanceListener::of_closures(closures, &arbiter, self.config.drain_timeout);
-        self.listener = Some(self.ports.in_process(start));
-        Ok(())
+        let start = || RebalanceListener::of_closures(closures, member, &arbiter, self.config.drain_timeout);
+        Ok(Some(self.ports.in_process(start)))
     }
 
     /// Refuses what needs the order or the offsets that a share group lacks.
@@ -716,6 +768,12 @@ impl Builder {
         let mut credit = Credit::new(chunks, bytes);
         credit.group = Some(self.config.group_id.as_str()).filter(|group| !group.is_empty()).map(Arc::from);
         credit.declaration = self.declaration;
+        credit.stores_offsets = self.stores_or_inherits_offsets();
+        credit.forbids_emit = match self.declaration {
+            Declaration::StoresOffsets => with_partition_actors(&self.subscribed).is_none(),
+            Declaration::OnlySends => true,
+            Declaration::None | Declaration::OnlyRewinds | Declaration::EmitsForRepeats => false,
+        };
         credit.hazards = Arc::clone(&self.hazards);
 
         credit.has_partition_actors =
@@ -730,6 +788,13 @@ impl Builder {
 
         credit
     }
+}
+
+/// What runs on a new member's threads.
+struct StartedThreads {
+    listener: Option<RebalanceListener>,
+    layout: StreamLayout,
+    arbiters: Arbiters,
 }
 
 /// The streams, with their handler factories and arbiters by stream name.

@@ -36,13 +36,12 @@ impl Builder {
     /// is revoked or lost meanwhile, the call is dropped, and repeated for the others. So the closure must
     /// tolerate being run again.
     ///
-    /// With automatic commits, a start offset is committed before its partition starts, even if it is lower
-    /// than the committed one. `auto.offset.reset` applies to an offset before the log's start, and one
-    /// beyond its end by default stops the partition. The offset also overrules a
-    /// [seek](crate::ConsumerHandle::seek) during the call, with a warning.
+    /// With automatic commits, a start offset is committed, even if it is lower than the committed one.
+    /// `auto.offset.reset` applies to an offset before the log's start, and one beyond its end by default
+    /// stops the partition. A [seek](crate::ConsumerHandle::seek) during the call overrules the offset.
     ///
-    /// **If the offsets are stored ones and the handlers emit**, also call
-    /// [`emits_for_repeats`](Self::emits_for_repeats), or a crash can lose output.
+    /// **A closure that does not return `()` implies [`stores_offsets`](Self::stores_offsets)**, with its
+    /// refusals. If its offsets come from no store, call [`only_rewinds`](Self::only_rewinds).
     ///
     /// The three rebalance closures share a thread, and their futures need not be `Send`. Their calls for one
     /// partition never overlap. They work under tokio and actix, and use the member's
@@ -57,6 +56,8 @@ impl Builder {
         E: Into<HandlerError>, // to name this type, end the closure with `anyhow::Ok(())`
     {
         self.closures.assigned = Some(Closure::new(closure));
+        // The start must know this before any call. A type without a size, such as `()`, holds no offset.
+        self.closures.returns_offsets = size_of::<O>() > 0;
         self
     }
 

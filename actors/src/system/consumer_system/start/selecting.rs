@@ -25,8 +25,12 @@ impl Builder {
     /// `auto.offset.reset` applies to the other partitions, and to an offset before the log's start. One
     /// beyond its end by default stops the partition. If a reset skips records, the member logs a warning and
     /// counts them.
+    ///
+    /// This call implies [`stores_offsets`](Self::stores_offsets), with its refusals, unless you call
+    /// [`only_rewinds`](Self::only_rewinds).
     pub fn start_offsets(mut self, offsets: impl IntoIterator<Item = (TopicPartition, i64)>) -> Self {
         self.selection.offsets.extend(offsets);
+        self.has_start_offsets = true;
         self
     }
 }

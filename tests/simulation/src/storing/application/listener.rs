@@ -36,9 +36,21 @@ impl Handler<BeforeStartingPartitions> for SeekingListener {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, starting: BeforeStartingPartitions, _: &mut Context<Self>) -> Self::Result {
-        panic_sometimes(&self.process);
+        let process = Arc::clone(&self.process);
+        let scene = &process.scene;
 
-        Box::pin(seek_to_stored_offsets(Arc::clone(&self.process), starting))
+        // a panic here closes the mailbox and so ends the member, which one in the future does not
+        let may_exit = scene.journal().has_had_fault;
+        if may_exit && scene.strikes(Feature::PanickingListener, 3, &process.chance) {
+            scene.count("dead listeners");
+            scene.journal().departing.insert(process.name().to_owned());
+            panic!("{INJECTED_PANIC}");
+        }
+
+        Box::pin(async move {
+            panic_sometimes(&process);
+            seek_to_stored_offsets(process, starting).await;
+        })
     }
 }
 
@@ -79,7 +91,7 @@ pub async fn stored_offsets(
     Ok(offsets)
 }
 
-/// Asks the store until it answers, however long the member is willing to wait.
+/// Asks the store until it answers.
 async fn seek_to_stored_offsets(process: Arc<Process>, starting: BeforeStartingPartitions) {
     let scene = &process.scene;
     let asked_at = Instant::now();
@@ -97,7 +109,7 @@ async fn seek_to_stored_offsets(process: Arc<Process>, starting: BeforeStartingP
     for partition in starting.partitions.keys() {
         let offset = positions.get(partition).copied().unwrap_or(0);
 
-        // the seek is refused if the partition has moved on, or has started at its committed offset
+        // the seek is refused if the partition has moved on
         let outcome = starting.seek(partition, offset);
         scene.count(if outcome.is_ok() { "seeks of listeners" } else { "refused seeks" });
         scene.trace.log(format_args!(

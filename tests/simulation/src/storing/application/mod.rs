@@ -99,14 +99,16 @@ fn subscribe(builder: Builder, process: &Arc<Process>) -> Builder {
     }
 }
 
-/// Declares what the manual asks of an application that supplies start offsets and emits.
+/// Declares what the manual asks of an application that stores offsets.
 fn declare(builder: Builder, plan: &Plan) -> Builder {
-    if plan.recipe != Recipe::SeekingListener || !plan.has(Feature::Emits) {
-        builder
-    } else if plan.only_stores_offsets() {
+    let handlers_store_offsets = matches!(plan.recipe, Recipe::OffsetWithResult | Recipe::SeekingListener);
+
+    if handlers_store_offsets && plan.has(Feature::Emits) && plan.commits_automatically() {
+        builder.emits_for_repeats()
+    } else if plan.has(Feature::WaitsForLetters) {
         builder.stores_offsets()
     } else {
-        builder.emits_for_repeats()
+        builder
     }
 }
 
@@ -139,12 +141,6 @@ fn config(scene: &Scene) -> ConsumerConfigBuilder {
     }
     if plan.has(Feature::PullsWithAcks) {
         properties.push(("troupe.pull.max.open.records", pulling::MAX_OPEN_RECORDS));
-    }
-    if plan.has(Feature::WaitsForLetters) {
-        properties.push(("troupe.dead.letters.wait", "true"));
-    }
-    if plan.has(Feature::PassesLetters) {
-        properties.push(("troupe.dead.letters.wait", "false"));
     }
 
     let config = scene.cluster.config(GROUP);

@@ -14,7 +14,7 @@ use troupe_stories::Connection;
 use troupe_ways::Group;
 
 use crate::harness::{
-    Damage, LETTERS, Mistake, OUTPUT, RETRIES, Recipe, Scene, TOPIC, Trigger, Variant, assert_at_least_once,
+    Damage, LETTERS, Mistake, OUTPUT, Recipe, Scene, TOPIC, Trigger, Variant, assert_at_least_once,
     assert_exactly_once, mistake, orders_in, recipe,
 };
 
@@ -23,16 +23,12 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, PartialEq)]
 enum Sink {
     Recipe,
-    NotWaitingForLetters,
     NotIgnoringRepeats,
     TwoTransactions,
-    RetryTopic,
-    Reordering,
     WithOffsetsOfDeletedTopic,
     /// The recipe for a row and an event.
     Emitting,
     EmittingInTransactions,
-    EmittingWithoutDeclaration,
 }
 
 #[derive(Clone, Default)]
@@ -72,7 +68,7 @@ impl Sink {
     }
 
     fn emits(self) -> bool {
-        matches!(self, Self::Emitting | Self::EmittingInTransactions | Self::EmittingWithoutDeclaration)
+        matches!(self, Self::Emitting | Self::EmittingInTransactions)
     }
 
     /// Emits for each record that has a row, whichever delivery has written it.
@@ -93,12 +89,7 @@ impl Sink {
         let records = batch.to_vec();
 
         let store = move |tables: &mut Tables| self.write(tables, &owner, &records);
-        let positions = match database.transact("store", store).await {
-            Ok(written) => written?,
-            // only an unmarked error leads to the retry topic
-            Err(error) if self == Self::RetryTopic && batch[0].topic() == TOPIC => return Err(error.into()),
-            Err(error) => return Err(HandlerError::transient(error)),
-        };
+        let positions = database.transact("store", store).await.map_err(HandlerError::transient)??;
 
         if self == Self::TwoTransactions {
             let advance = database.transact("advance", move |tables| tables.positions.extend(positions));
@@ -116,8 +107,7 @@ impl Sink {
             let origin = record.origin();
             let stored = tables.positions.get(&origin.partition).cloned().unwrap_or_default();
 
-            // a retry topic's partition may have another owner than the original one
-            if record.topic() == TOPIC && stored.owner != owner {
+            if stored.owner != owner {
                 return Err(HandlerError::transient("the database names another owner"));
             }
 
@@ -138,19 +128,10 @@ impl Sink {
         Ok(positions)
     }
 
-    fn subscription(self) -> Subscription {
-        let policy = match self {
-            Self::RetryTopic => FailurePolicy::retry(0).retry_topics([(RETRIES, Duration::from_secs(5))]),
-            _ => FailurePolicy::retry(3),
-        };
-        let policy = policy.transient_timeouts().then(Then::DeadLetter(LETTERS.into()));
+    fn subscription() -> Subscription {
+        let policy = FailurePolicy::retry(3).transient_timeouts().then(Then::DeadLetter(LETTERS.into()));
 
         Subscription::topic(TOPIC).streams(2).timeout(CALL_TIMEOUT).on_failure(policy)
-    }
-
-    fn gather(self) -> Gather {
-        let gather = Gather::records(500).wait(Duration::from_millis(200));
-        if self == Self::Reordering { gather.in_flight(4).allow_reordering() } else { gather }
     }
 }
 
@@ -162,10 +143,6 @@ impl Variant for Sink {
         }
 
         let mut config = scene.config();
-        if self == Self::NotWaitingForLetters {
-            config = config.property("troupe.dead.letters.wait", "false");
-        }
-
         if self == Self::EmittingInTransactions {
             config = config.property("troupe.exactly.once", "true");
         }
@@ -181,17 +158,13 @@ impl Variant for Sink {
                 }
             };
 
-            // the mistakes that these declarations refuse must reach the simulation
-            let builder = match self {
-                Self::Recipe | Self::EmittingWithoutDeclaration => builder.stores_offsets(),
-                Self::Emitting | Self::EmittingInTransactions => builder.emits_for_repeats(),
-                _ => builder,
-            };
+            let gather = Gather::records(500).wait(Duration::from_millis(200));
+            let builder = if self.emits() { builder.emits_for_repeats() } else { builder };
             builder
                 .on_assigned(async move |assigned| {
                     timeout(CALL_TIMEOUT, Self::claim(&claiming, assigned)).await?
                 })
-                .subscription(self.subscription().handle_gathered_async(self.gather(), store))
+                .subscription(Self::subscription().handle_gathered_async(gather, store))
         });
 
         let sent = scene.finish_with_bad_records().await;
@@ -225,34 +198,12 @@ recipe! {
     }
 }
 
-mistake! {
-    /// database.md, "A row and an event": declare `emits_for_repeats`.
-    event_without_declaration,
-    Mistake {
-        wrong: Sink::EmittingWithoutDeclaration.simulation(Group::ZooKeeper),
-        corrected: Sink::Emitting.simulation(Group::ZooKeeper),
-        damage: Damage::Lost,
-        trigger: Trigger::Any,
-        line: "v1 seed=264548409 members=1 inputs=9 kill/after/store/9/1",
-    }
-}
-
 recipe! {
     /// database.md, "Offsets in the transaction": each record is stored once, and only a bad one gets a letter.
     recipe,
     Recipe {
         simulation: |group| Sink::Recipe.simulation(group),
         usual_group: Group::Consumer,
-        groups: Group::has_owners,
-    }
-}
-
-recipe! {
-    /// configuration.md, `troupe.dead.letters.wait`: with `on_assigned`, a partition waits even if that is `false`.
-    not_waiting_for_letters,
-    Recipe {
-        simulation: |group| Sink::NotWaitingForLetters.simulation(group),
-        usual_group: Group::Cooperative,
         groups: Group::has_owners,
     }
 }
@@ -278,31 +229,6 @@ mistake! {
         damage: Damage::Repeated,
         trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=9 kill/after/store/9/1",
-    }
-}
-
-mistake! {
-    /// database.md, "Offsets in the transaction": use no retry topics.
-    retry_topic,
-    Mistake {
-        wrong: Sink::RetryTopic.simulation(Group::Cooperative),
-        corrected: Sink::Recipe.simulation(Group::Cooperative),
-        damage: Damage::Lost,
-        trigger: Trigger::Any,
-        line: "v1 seed=735697374 members=1 inputs=8,14 failed-effect/before/store/8/1",
-    }
-}
-
-mistake! {
-    /// database.md, "Offsets in the transaction": do not use `allow_reordering`.
-    reordering,
-    Mistake {
-        wrong: Sink::Reordering.simulation(Group::Consumer),
-        corrected: Sink::Recipe.simulation(Group::Consumer),
-        damage: Damage::Lost,
-        trigger: Trigger::Any,
-        line: "v1 seed=264548409 members=2 inputs=2,4,11,14,18 kill/before/claim/-/2 \
-            lost-effect-response/after/claim/-/1",
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kafka_troupe::testkit::{Fault, Simulation};
+use kafka_troupe::testkit::Simulation;
 use kafka_troupe::{FailurePolicy, MarkError as _, Record, Subscription, Then};
 use troupe_stories::{Store, number};
 use troupe_ways::Group;
@@ -13,7 +13,6 @@ use crate::harness::{
 };
 
 const DEFAULTS: &str = "";
-const CONTINUES: &str = "troupe.dead.letters.wait=false";
 const TRANSACTIONS: &str = "troupe.exactly.once=true";
 
 /// Whether the application calls `stores_offsets`.
@@ -92,16 +91,13 @@ recipe! {
     }
 }
 
-mistake! {
-    /// failures.md, "Waiting for a dead letter": a stored offset can pass a letter that is not stored.
-    an_offset_that_passes_a_letter,
-    Mistake {
-        // the kill must fall between a record and its letter, which few of all possible stories have
-        wrong: storing(CONTINUES, Offsets::Undeclared, Group::Cooperative).only([Fault::Kill]),
-        corrected: storing(DEFAULTS, Offsets::Declared, Group::Cooperative),
-        damage: Damage::Lost,
-        trigger: Trigger::OneOf(&["refused-writes", "kill", "isolation"]),
-        line: "v1 seed=528272287 members=1 inputs=7-8 kill/after/store/8/1",
+recipe! {
+    /// failures.md, "Waiting for a dead letter": without transactions, later records always wait.
+    undeclared_offsets,
+    Recipe {
+        simulation: |group| storing(DEFAULTS, Offsets::Undeclared, group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use kafka_troupe::testkit::{self, TestCluster, TestRecord, until};
 use kafka_troupe::{
-    ConsumerHandle, FailurePolicy, Gather, HandlerResult, InFlight, Record, RecordId, Subscribed,
+    Builder, ConsumerHandle, FailurePolicy, Gather, HandlerResult, InFlight, Record, RecordId, Subscribed,
     Subscription,
 };
 use tokio::time::sleep;
@@ -71,29 +71,29 @@ fn ids_differ_by_topic_partition_and_offset_and_follow_the_offsets() {
 }
 
 #[test]
-fn stores_offsets_refuses_whatever_lets_a_record_overtake_another() {
+fn stored_offsets_refuse_whatever_lets_a_record_overtake_another() {
     let orders = || Subscription::topic("orders");
     let reordered = Gather::records(5).in_flight(2).allow_reordering();
 
-    for (group, properties, subscribed, complaint) in [
-        (Group::Share, "", ignoring(orders()), "a share group keeps no order"),
-        (Group::Cooperative, "troupe.dead.letters.wait=false", ignoring(orders()), "remove that property"),
-        (Group::ZooKeeper, "", ignoring(with_retry_topic()), "topic orders has retry topics"),
-        (Group::Cooperative, "", ignoring(orders().in_flight(InFlight::by_key(4))), "has in_flight"),
-        (
-            Group::Cooperative,
-            "",
-            orders().handle_gathered_async(reordered, async |_| anyhow::Ok(())),
-            "has Gather::allow_reordering",
-        ),
-    ] {
+    let refuses = |group, declare: fn(Builder) -> Builder, subscribed, complaint| {
         testkit::run(async {
             let cluster = cluster(group);
-            let builder = cluster.builder(cluster.config("g").properties(properties).build().unwrap());
+            let builder = declare(cluster.builder(cluster.config("g").build().unwrap()));
 
-            let error = builder.stores_offsets().subscription(subscribed).start().await.unwrap_err();
+            let error = builder.subscription(subscribed).start().await.unwrap_err();
             assert!(error.to_string().contains(complaint), "{error}");
         });
+    };
+    let loading = |builder: Builder| builder.on_assigned(async |_| anyhow::Ok(Vec::new()));
+
+    refuses(Group::Share, Builder::stores_offsets, ignoring(orders()), "a share group keeps no order");
+    for declare in [Builder::stores_offsets, loading] {
+        let by_key = ignoring(orders().in_flight(InFlight::by_key(4)));
+        let gathered = orders().handle_gathered_async(reordered, async |_| anyhow::Ok(()));
+
+        refuses(Group::ZooKeeper, declare, ignoring(with_retry_topic()), "topic orders has retry topics");
+        refuses(Group::Cooperative, declare, by_key, "has in_flight");
+        refuses(Group::Cooperative, declare, gathered, "has Gather::allow_reordering");
     }
 }
 

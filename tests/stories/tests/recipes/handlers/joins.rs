@@ -61,7 +61,7 @@ impl Variant for Topics {
                 orders: BTreeSet::new(),
                 payments: BTreeSet::new(),
             };
-            let builder = builder.on_assigned(async |assigned| {
+            let builder = builder.only_rewinds().on_assigned(async |assigned| {
                 anyhow::Ok(Vec::from_iter(assigned.partitions.into_keys().map(|partition| (partition, 0))))
             });
             builder.subscription(Subscription::topics([TOPIC, PAYMENTS]).handle(join))

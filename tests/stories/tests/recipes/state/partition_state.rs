@@ -157,8 +157,8 @@ impl Variant for Storing {
     async fn story(self, run: Run, group: Group) {
         let scene = Scene::<Snapshots>::new(run, group);
 
-        let config = scene.config().property("troupe.dead.letters.wait", "true");
-        scene.members(config, move |builder, database| {
+        scene.members(scene.config(), move |builder, database| {
+            let builder = builder.stores_offsets();
             let policy = FailurePolicy::retry(3).then(Then::DeadLetter(LETTERS.into()));
             let load = async move |claim| Counts::load(self, database.clone(), claim).await;
             builder.subscription(Subscription::topic(TOPIC).on_failure(policy).handle_partitions(load))

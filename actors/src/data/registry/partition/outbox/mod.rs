@@ -236,12 +236,6 @@ impl Outbox {
         self.totals_discarded_up_to = None;
     }
 
-    /// Whether a record has been emitted under this claim.
-    #[inline]
-    pub(crate) fn has_output(&self) -> bool {
-        self.output_binding.is_some()
-    }
-
     /// Binds the output to a collector, unless it has one. Returns `false` if it is bound to another
     /// collector.
     #[inline]
@@ -339,7 +333,8 @@ impl Outbox {
     pub(super) fn letter_needs_flush(&self) -> bool {
         let Some(input) = self.letter_waits.barrier() else { return false };
 
-        let may_flush = self.letter_waits.may_force_flush && self.credit.has_partition_actors;
+        // A flush closes windows early, which only the application may choose.
+        let may_flush = self.credit.stores_offsets && self.credit.has_partition_actors;
         let deferred = self.progress.finished()..self.progress.acked();
         let is_behind_deferred = deferred.contains(&input);
         may_flush && self.is_transactional() && is_behind_deferred

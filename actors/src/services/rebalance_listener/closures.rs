@@ -10,9 +10,6 @@
 //! The calls of one partition never overlap: each waits until the earlier ones have ended or are dropped.
 //! Otherwise a slow `on_lost` could discard the state that the next `on_assigned` has just loaded.
 
-mod assigning;
-mod reports;
-
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
@@ -28,13 +25,12 @@ use kafka_troupe_proto::collections::CollectTree;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use super::replies::PendingStarts;
+use super::assigning::{Assignment, ListeningMember};
+use super::reports::Reports;
 use super::{AssignedPartitions, BeforeReleasingPartitions, OwnershipLost, StartOffsets};
 use crate::base::panics::message_of;
 use crate::base::tasks;
 use crate::data::record::HandlerError;
-use assigning::Assignment;
-pub(super) use reports::Reports;
 
 type CallFuture<T> = LocalBoxFuture<'static, Result<T, HandlerError>>;
 
@@ -68,6 +64,8 @@ impl<M: 'static, T: Default + 'static> Closure<M, T> {
 #[derive(Default)]
 pub(crate) struct RebalanceClosures {
     pub(crate) assigned: Option<Closure<AssignedPartitions, StartOffsets>>,
+    /// The result of `assigned` is not `()`.
+    pub(crate) returns_offsets: bool,
     pub(crate) revoked: Option<Closure<BeforeReleasingPartitions, ()>>,
     pub(crate) lost: Option<Closure<OwnershipLost, ()>>,
 }
@@ -86,7 +84,7 @@ pub(super) struct Assign(pub(super) AssignedPartitions);
 /// What a [`ClosureListener`] is started with.
 pub(super) struct ListenerParts {
     pub(super) closures: RebalanceClosures,
-    pub(super) pending: Arc<PendingStarts>,
+    pub(super) member: Arc<ListeningMember>,
     pub(super) reports: Arc<Reports>,
     /// How long `on_lost` may take.
     pub(super) loss_limit: Duration,
@@ -163,8 +161,17 @@ impl ClosureListener {
         }
 
         let earlier_calls = self.earlier_calls(&partitions);
-        let assignment = Assignment::new(Rc::clone(&self.shared), assigned.clone());
-        let task = self.spawn(partitions, assignment.run(earlier_calls));
+        let shared = Rc::clone(&self.shared);
+        let assignment =
+            Assignment::new(Arc::clone(&shared.parts.member), &shared.parts.reports, assigned.clone());
+
+        let task = self.spawn(partitions, async move {
+            earlier_calls.await;
+
+            let closure = shared.parts.closures.assigned.as_ref();
+            let started = assignment.run(async |assigned| Closure::call(closure, assigned).await).await;
+            shared.assigned.borrow_mut().extend(started);
+        });
         task.assignment = Some(assigned);
     }
 
