@@ -238,7 +238,10 @@ impl fmt::Debug for HandlerError {
 
 impl fmt::Display for HandlerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if f.alternate() { f.write_str(&with_causes(&*self.0)) } else { fmt::Display::fmt(&self.0, f) }
+        if f.alternate() {
+            return f.write_str(&with_causes(&*self.0));
+        }
+        ErrorKind::show(&*self.0, || self.kind(), f)
     }
 }
 

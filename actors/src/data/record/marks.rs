@@ -1,5 +1,6 @@
 //! Marks that tell the failure policy whether a retry can succeed.
 
+use std::cell::Cell;
 use std::error::Error;
 use std::fmt;
 
@@ -15,19 +16,52 @@ pub(crate) enum ErrorKind {
     Transient,
 }
 
+thread_local! {
+    /// The mark that this thread has last formatted. See [`ErrorKind::shown_by`].
+    static SHOWN: Cell<Option<ErrorKind>> = const { Cell::new(None) };
+}
+
 impl ErrorKind {
-    /// The outermost mark in an error's chain of causes.
+    /// The outermost mark of an error or in its chain of causes.
     pub(super) fn of(error: &dyn Error) -> Option<Self> {
-        causes(error).find_map(|cause| cause.downcast_ref::<Mark>()?.kind)
+        Self::shown_by(error).or_else(|| causes(error).find_map(|cause| Self::shown_by(cause)))
+    }
+
+    /// The mark of an error, or of one that it has as its message.
+    ///
+    /// `bail!(HandlerError::transient("full"))` and `.context(MarkedError::transient("full"))` keep the
+    /// marked error as a message, and not as a source. Formatting is the only way to it, so a marked error
+    /// leaves its mark in [`SHOWN`] whenever it is formatted.
+    fn shown_by(error: &dyn Error) -> Option<Self> {
+        SHOWN.set(None);
+        let _text = error.to_string();
+        SHOWN.take()
+    }
+
+    /// Formats an error whose mark `kind` finds, and leaves that mark for [`shown_by`](Self::shown_by).
+    pub(super) fn show(
+        error: &dyn Error,
+        kind: impl FnOnce() -> Option<Self>,
+        f: &mut fmt::Formatter<'_>,
+    ) -> fmt::Result {
+        let earlier = SHOWN.take();
+        let result = fmt::Display::fmt(error, f);
+
+        let inner = SHOWN.take();
+        let own = kind().or(inner);
+
+        // If one message lists several errors, a transient one decides, because a retry loses nothing.
+        SHOWN.set(if earlier == Some(Self::Transient) { earlier } else { own.or(earlier) });
+        result
     }
 }
 
 /// An error that is marked as permanent or transient, or that names its record, for handlers that return
 /// `anyhow::Error` or their own error type.
 ///
-/// The failure policy finds the mark anywhere in an error's chain of causes, so the mark survives
-/// `.context(..)`, `#[from]` and [`HandlerError::at`]. It does not survive a conversion to text. If the chain
-/// has several marks, the outermost applies.
+/// The failure policy finds the mark anywhere in an error's chain of causes, also in an error's message, so
+/// the mark survives `.context(..)`, `bail!(error)`, `#[from]` and [`HandlerError::at`]. It does not survive
+/// a conversion to text, as in `bail!("failed: {error}")`. Of several marks, the outermost applies.
 #[derive(Debug)]
 pub struct MarkedError(Mark);
 
@@ -92,7 +126,7 @@ impl Error for MarkedError {
 
 impl fmt::Display for Mark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.error.fmt(f)
+        ErrorKind::show(&*self.error, || self.kind, f)
     }
 }
 
@@ -102,39 +136,46 @@ impl Error for Mark {
     }
 }
 
-/// Marks the error of a `Result` as permanent or transient, in a form that `?` converts to any handler's
-/// error type.
+/// Marks an error, or the error of a `Result`, as permanent or transient. It becomes a [`MarkedError`], which
+/// `?` converts to any handler's error type.
 ///
 /// ```
 /// use kafka_troupe::{MarkError as _, Record};
 /// # async fn insert(_: u64) -> std::io::Result<()> { Ok(()) }
-/// use anyhow::Context as _;
+/// use anyhow::{Context as _, anyhow, bail};
 ///
 /// async fn store(record: Record) -> anyhow::Result<()> {
 ///     let amount = record.text().parse().permanent()?;
+///     if amount == 0 {
+///         bail!(anyhow!("the amount is zero").permanent());
+///     }
 ///     insert(amount).await.transient().context("storing the amount")
 /// }
 /// ```
-pub trait MarkError<T> {
+pub trait MarkError<Marked> {
     /// Marks the error as one that must not be retried, as [`HandlerError::permanent`] does.
-    ///
-    /// # Errors
-    /// Returns the result's own error, with the mark.
-    fn permanent(self) -> Result<T, MarkedError>;
+    fn permanent(self) -> Marked;
 
     /// Marks the error as one that must be retried until it passes, as [`HandlerError::transient`] does.
-    ///
-    /// # Errors
-    /// Returns the result's own error, with the mark.
-    fn transient(self) -> Result<T, MarkedError>;
+    fn transient(self) -> Marked;
 }
 
-impl<T, E: Into<HandlerError>> MarkError<T> for Result<T, E> {
+impl<T, E: Into<HandlerError>> MarkError<Result<T, MarkedError>> for Result<T, E> {
     fn permanent(self) -> Result<T, MarkedError> {
         self.map_err(MarkedError::permanent)
     }
 
     fn transient(self) -> Result<T, MarkedError> {
         self.map_err(MarkedError::transient)
+    }
+}
+
+impl<E: Into<HandlerError>> MarkError<MarkedError> for E {
+    fn permanent(self) -> MarkedError {
+        MarkedError::permanent(self)
+    }
+
+    fn transient(self) -> MarkedError {
+        MarkedError::transient(self)
     }
 }
