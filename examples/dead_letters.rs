@@ -8,12 +8,13 @@ use actix::prelude::*;
 use anyhow::Context as _;
 use kafka_troupe::decoder::Protobuf;
 use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, DeadLetter, FailurePolicy, HandlerResult, Record, Subscription, Then,
+    ConsumerConfig, ConsumerSystem, DeadLetter, FailurePolicy, HandlerError, HandlerResult, Record,
+    Subscription, Then,
 };
 
 fn welcome(address: &str) -> HandlerResult {
     if !address.contains('@') {
-        return Err(format!("invalid address {address}").into());
+        return Err(HandlerError::permanent(format!("invalid address {address}")));
     }
 
     println!("welcome, {address}");
@@ -46,7 +47,7 @@ impl Handler<Record<DeadLetter>> for Repairs {
 
     fn handle(&mut self, record: Record<DeadLetter>, _: &mut Context<Self>) -> HandlerResult {
         let DeadLetter { topic, partition, offset, value, reason, attempts, .. } = record.into_decoded();
-        println!("{topic}-{partition}@{offset}: {reason} ({attempts} attempts)");
+        println!("{topic}-{partition}@{offset}: {reason} (attempts: {attempts})");
 
         let value = value.unwrap_or_default();
         let rejected = String::from_utf8_lossy(&value);

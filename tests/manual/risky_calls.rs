@@ -55,7 +55,6 @@ const RISKY_CALLS: &[RiskyCall] = &[
     RiskyCall::new(CLOSURES, "on_revoked", "flush_and_commit"),
     RiskyCall::new(FAILURE_POLICY, "retry", ".transient()"),
     RiskyCall::new(FAILURE_POLICY, "retry_topics", ".transient()"),
-    RiskyCall::new(FAILURE_POLICY, "then", ".transient()"),
     RiskyCall::new(FLUSHING, "flush_and_commit", "for_buffer"),
     RiskyCall::new(HANDLE, "commit", "Offsets::flush_and_commit"),
     RiskyCall::new(HANDLE, "seek", "KafkaStream::seek"),

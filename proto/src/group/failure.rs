@@ -19,8 +19,8 @@ const DEFAULT_RETRIES: u32 = 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Then {
-    /// Stop the record's partition (the default). The partition stays owned and the record unacknowledged,
-    /// until a resume, a skip, a seek or the next claim. The stream's other partitions continue.
+    /// Stop the record's partition. The partition stays owned and the record unacknowledged, until a resume,
+    /// a skip, a seek or the next claim. The stream's other partitions continue.
     #[default]
     StopPartition,
     /// Stop all partitions of the record's stream, including those assigned later.
@@ -94,10 +94,9 @@ pub enum Remedy {
 
 /// How a failed record is retried, and what happens when the retries run out.
 ///
-/// The default retries 10 times, with a delay that doubles from 100 ms up to 10 s, and then stops the
-/// partition **until an operator acts**. No record is skipped unless the policy says so. A subscription on
-/// which no policy is set has `FailurePolicy::default().keep_retrying()`, and so
-/// [recovers](Self::keep_retrying) from a longer outage.
+/// The default retries 10 times, with a delay that doubles from 100 ms up to 10 s. Unless
+/// [`then`](Self::then) is set, the partition is then reported as stopped, and the record is retried every
+/// 10 s, so that it recovers from a longer outage. No record is skipped unless the policy says so.
 ///
 /// A handler can mark an error as permanent, which is not retried, or as transient, which is retried without
 /// a limit.
@@ -113,9 +112,10 @@ pub struct FailurePolicy {
     first: Duration,
     /// The longest delay between retries.
     most: Duration,
-    /// The action after the last retry or a permanent error.
-    then: Then,
+    /// The action after the last retry or a permanent error; `None` means a stop that keeps retrying.
+    then: Option<Then>,
     keeps_retrying: bool,
+    gives_up_at_once: bool,
     /// The action for a decode error; `None` means that of `then`.
     undecodable: Option<Then>,
     /// The action for a record whose output is rejected.
@@ -147,8 +147,9 @@ impl FailurePolicy {
             retries: Some(times),
             first: DEFAULT_FIRST_DELAY,
             most: DEFAULT_LONGEST_DELAY,
-            then: Then::default(),
+            then: None,
             keeps_retrying: false,
+            gives_up_at_once: false,
             undecodable: None,
             rejected: Then::StopPartition,
             discards_rejected_totals: false,
@@ -174,20 +175,33 @@ impl FailurePolicy {
         self
     }
 
-    /// Sets the action after the last retry or a permanent error. If it skips or dead-letters, mark the
-    /// errors of an outage with `.transient()` of the trait `MarkError`. Otherwise an outage that outlasts
-    /// the retries gives up good records.
+    /// Sets the action after the last retry or a permanent error. Without this call, the partition is stopped
+    /// as by `.then(Then::StopPartition).keep_retrying()`.
     ///
-    /// The default stops the partition. For calls that hang, see
-    /// [`transient_timeouts`](Self::transient_timeouts).
+    /// Skipping and dead-lettering slow down while nothing succeeds, because an unmarked error, a timeout or
+    /// a panic may come from an outage. Once the policy has given up such a record, it *holds* the next ones,
+    /// and retries them further. It gives up one after 1 s, the next after 2 s more, then 4 s, and so on, so
+    /// an outage of an hour costs each member's subscription about 12 records. Each successful call frees one
+    /// held record, which gets its retries anew and is then given up.
+    ///
+    /// To lose none, mark the errors of an outage with `.transient()` of the trait `MarkError`. To give up a
+    /// run of bad records quickly, mark theirs with `.permanent()`.
     pub fn then(mut self, then: Then) -> Self {
-        self.then = then;
+        self.then = Some(then);
+        self
+    }
+
+    /// Skips or dead-letters each record as soon as its retries are used up, and [holds](Self::then) none.
+    /// **An outage with an unmarked error then gives up the whole backlog.** Set this only if long runs of
+    /// records fail for a cause that you cannot mark with `.permanent()`, such as a panic.
+    pub fn give_up_at_once(mut self) -> Self {
+        self.gives_up_at_once = true;
         self
     }
 
     /// Retries a record every 10 s after its last retry has led to [`Then::StopPartition`], so that the
     /// partition recovers when the cause is gone. The partition is reported as stopped meanwhile. Permanent
-    /// errors and decode errors are not retried.
+    /// errors and decode errors are not retried. A policy without [`then`](Self::then) does so anyway.
     pub fn keep_retrying(mut self) -> Self {
         self.keeps_retrying = true;
         self
@@ -298,7 +312,7 @@ impl FailurePolicy {
     /// Decides on a record that cannot be decoded, which is never retried.
     #[doc(hidden)]
     pub fn decide_undecodable(&self) -> Decision {
-        self.undecodable.as_ref().unwrap_or(&self.then).into()
+        self.undecodable.as_ref().map_or_else(|| self.give_up(), Decision::from)
     }
 
     /// Decides on a record whose handler has failed `failures` times in a row.
@@ -313,7 +327,7 @@ impl FailurePolicy {
     /// Decides on a record that has no retry left, or whose error is permanent.
     #[doc(hidden)]
     pub fn give_up(&self) -> Decision {
-        (&self.then).into()
+        self.then.as_ref().map_or(Decision::StopPartition, Decision::from)
     }
 
     /// The delay after `failures` consecutive failures to handle a record.
@@ -326,7 +340,7 @@ impl FailurePolicy {
     /// The policy's dead-letter topics, possibly with duplicates.
     #[doc(hidden)]
     pub fn dead_letter_topics(&self) -> impl Iterator<Item = &Arc<str>> {
-        let actions = [Some(&self.then), self.undecodable.as_ref(), Some(&self.rejected)];
+        let actions = [self.then.as_ref(), self.undecodable.as_ref(), Some(&self.rejected)];
         actions.into_iter().flatten().filter_map(|then| match then {
             Then::DeadLetter(topic) => Some(topic),
             _ => None,
@@ -376,7 +390,11 @@ impl FailurePolicy {
     }
 
     pub fn keeps_retrying(&self) -> bool {
-        self.keeps_retrying
+        self.keeps_retrying || self.then.is_none()
+    }
+
+    pub fn gives_up_at_once(&self) -> bool {
+        self.gives_up_at_once
     }
 
     pub fn allows_reordering(&self) -> bool {

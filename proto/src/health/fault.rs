@@ -64,9 +64,9 @@ impl Section {
             UnreadableBatch | RecordFailed | StreamStopped | ActorEnded | StateUnusable => Self::Halted,
             HandlerNotStarted => Self::Streams,
             HandlerStuck => Self::Stuck,
-            FactoryStuck | FlushStuck | PartitionActorFailed | RecordRetried | DecoderWaiting
-            | Unacknowledged | OutputUnstored | OutputRejected | TotalRejected | NoProgress
-            | StateRestoring | TimerFailed | FormerGroup => Self::Retried,
+            FactoryStuck | FlushStuck | PartitionActorFailed | RecordRetried | RecordHeld
+            | DecoderWaiting | Unacknowledged | OutputUnstored | OutputRejected | TotalRejected
+            | NoProgress | StateRestoring | TimerFailed | FormerGroup => Self::Retried,
             ChangelogLost => Self::Changelog,
             SourceStalled => Self::Sources,
             LetterUnstored | LetterRejected => Self::Letters,
@@ -82,6 +82,15 @@ impl Section {
 const OWN_RESULT: &str = "if this is the result of one record, write it with output.emit(&record, ..), so \
                           that rejected_output applies";
 
+/// Tells an operator how to end the wait of a held record.
+fn held_advice(topic: &str, partition: i32, offset: i64) -> String {
+    format!(
+        "the record is held, because no call has succeeded since another was given up; after an outage it \
+         continues by itself; if the records are bad, use Give up held records in the dashboard, or call \
+         give_up_held({topic:?}, {partition}, {offset})"
+    )
+}
+
 impl Fault {
     /// What an operator can do about this kind of fault. `None` if that depends on the
     /// [`cause`](Self::cause), which then names the remedy if one is known.
@@ -94,12 +103,13 @@ impl Fault {
         };
 
         if self.holds_lock && self.is_failing {
-            let skip = advice_at(skip_advice)?;
-            return Some(format!("its lock can block the partition for the whole group; {skip}"));
+            let remedy = advice_at(if self.kind == RecordHeld { held_advice } else { skip_advice })?;
+            return Some(format!("its lock can block the partition for the whole group; {remedy}"));
         }
 
         let advice = match self.kind {
             RecordFailed | RecordRetried | OutputRejected | LetterRejected => return advice_at(skip_advice),
+            RecordHeld => return advice_at(held_advice),
             TotalRejected => return Some(format!("{OWN_RESULT}; otherwise {}", advice_at(discard_advice)?)),
             StreamStopped => "to continue, resume the partition",
             HandlerStuck | FlushStuck => "find what the call waits for, or set a timeout on the subscription",
@@ -116,7 +126,7 @@ impl Fault {
 
         let is_advised = matches!(
             self.kind,
-            RecordFailed | StreamStopped | OutputRejected | TotalRejected | LetterRejected
+            RecordFailed | RecordHeld | StreamStopped | OutputRejected | TotalRejected | LetterRejected
         );
         if is_advised || (self.holds_lock && self.is_failing) { self.advice() } else { None }
     }

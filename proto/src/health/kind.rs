@@ -76,6 +76,9 @@ fault_kinds! {
     PartitionActorFailed = "partition_actor_failed",
     /// A record keeps failing, and is still retried.
     RecordRetried = "record_retried",
+    /// A record has no retry left, and is still retried because no call has succeeded since the failure
+    /// policy gave up another. That is an outage, or a run of bad records.
+    RecordHeld = "record_held",
     /// A record waits for its decoder, for example during an outage of the schema registry.
     DecoderWaiting = "decoder_waiting",
     /// The application has pulled a record, and has not acknowledged it.

@@ -29,6 +29,7 @@ pub(super) enum Operation {
     Retry,
     Skip,
     DeadLetter,
+    GiveUpHeld,
     DiscardOutput,
     SkipTimer,
     Pause,
@@ -36,12 +37,13 @@ pub(super) enum Operation {
 }
 
 /// Each operation with the name of its route below `actions`.
-pub(super) const OPERATIONS: [(&str, Operation); 9] = [
+pub(super) const OPERATIONS: [(&str, Operation); 10] = [
     ("check", Operation::Check),
     ("record", Operation::Preview),
     ("retry", Operation::Retry),
     ("skip", Operation::Skip),
     ("dead-letter", Operation::DeadLetter),
+    ("give-up-held", Operation::GiveUpHeld),
     ("discard-output", Operation::DiscardOutput),
     ("skip-timer", Operation::SkipTimer),
     ("pause", Operation::Pause),
@@ -153,6 +155,7 @@ impl Operation {
                 Action::Skip(offset, query.next.unwrap_or(offset + 1))
             }
             Self::DeadLetter => Action::DeadLetter(query.required_offset()?),
+            Self::GiveUpHeld => Action::GiveUpHeld(query.required_offset()?),
             Self::DiscardOutput => Action::DiscardOutput(query.required_offset()?),
             Self::SkipTimer => Action::SkipTimer(query.required_timer()?),
             Self::Pause => Action::Pause,

@@ -19,11 +19,23 @@ const MAX_HEADERS: usize = 32;
 /// The response of `actions/record`.
 pub(super) fn describe(blocking: BlockingRecord) -> Value {
     let BlockingRecord {
-        why, attempts, next, is_stopped, is_total, timer, dead_letter_topic, record, ..
+        why,
+        attempts,
+        next,
+        is_stopped,
+        is_held,
+        is_total,
+        timer,
+        dead_letter_topic,
+        record,
+        ..
     } = blocking;
 
     let why = shortened(&why, ERROR_BYTES);
     let mut body = json!({ "why": why, "attempts": attempts, "next": next, "stopped": is_stopped });
+    if is_held {
+        body["held"] = true.into();
+    }
     if is_total {
         body["total"] = true.into();
     }

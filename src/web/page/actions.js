@@ -14,6 +14,7 @@ import { route } from './live.js';
  * @property {number} attempts
  * @property {number} next
  * @property {boolean} stopped
+ * @property {boolean} [held] The record has no retry left, and the failure policy waits before it gives it up.
  * @property {boolean} [total] A rejected total holds up the partition, and no single record.
  * @property {number} [timer] The timer with this number fails, and no record.
  * @property {Preview} [key]
@@ -247,7 +248,7 @@ function facts(held) {
  * @param {Query} query
  * @param {string} place
  */
-function buttons({ next, stopped, total, timer, dead_letter_topic: topic }, query, place) {
+function buttons({ next, stopped, held, total, timer, dead_letter_topic: topic }, query, place) {
   if (timer !== undefined) {
     const question = `Skip the failing timer of ${place}? It will be deleted without another call.`;
     const skip = button('Skip timer', 'skip-timer', { ...query, timer }, `The failing timer of ${place} is skipped.`, { question });
@@ -261,8 +262,10 @@ function buttons({ next, stopped, total, timer, dead_letter_topic: topic }, quer
   }
 
   const records = next - Number(query.offset) > 1 ? `the whole batch, up to offset ${next - 1},` : 'the record';
+  const question = `Is ${place} a bad record, and no outage? Until a call succeeds, every failing record of its subscription will be given up.`;
   return el('div', { class: 'buttons' },
     stopped ? retryButton(query, place) : null,
+    held ? button('Give up held records', 'give-up-held', query, `${place} is given up after its next attempt.`, { question }) : null,
     topic ? button(`Dead-letter to ${topic}`, 'dead-letter', query, `${place} is dead-lettered to ${topic}.`) : null,
     button('Skip', 'skip', { ...query, next }, `${place} is skipped.`, { question: `Skip ${records} of ${place}? The group will never handle it.` }));
 }

@@ -50,8 +50,8 @@ pub(super) fn state_of(fault: &Fault) -> Option<State> {
         UnreadableBatch => State::Unreadable,
         FetchFailed | FetchStalled | BatchTooLarge | FormerGroup => State::Waiting,
         HandlerStuck | FactoryStuck | FlushStuck => State::Stuck,
-        RecordRetried | PartitionActorFailed | TimerFailed if fault.is_failing() => State::Stuck,
-        RecordRetried | PartitionActorFailed | TimerFailed => State::Retrying,
+        RecordRetried | RecordHeld | PartitionActorFailed | TimerFailed if fault.is_failing() => State::Stuck,
+        RecordRetried | RecordHeld | PartitionActorFailed | TimerFailed => State::Retrying,
         OutputUnstored | OutputRejected | TotalRejected if fault.is_failing() => State::Blocked,
         OutputUnstored | OutputRejected | TotalRejected => State::Retrying,
         // A dead letter whose first attempt is under way has no cause yet, and does not count as blocking.

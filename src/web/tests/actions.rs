@@ -3,7 +3,7 @@
 use super::*;
 use crate::producer::Outgoing;
 use crate::testkit::{TestCluster, TestRecord};
-use crate::{ConsumerHandle, FailurePolicy, Record, Subscription};
+use crate::{ConsumerHandle, FailurePolicy, Record, Subscription, Then, TopicPartition};
 
 pub(super) const ACT: (&str, &str) = ("authorization", "Bearer act");
 const PLACE: &str = "topic=orders&partition=0";
@@ -11,7 +11,7 @@ const PLACE: &str = "topic=orders&partition=0";
 /// Starts a member of `group` that stops at each record.
 pub(super) async fn stopping(cluster: &TestCluster, group: &str) -> ConsumerHandle {
     let config = cluster.config(group).property("heartbeat.interval.ms", "100").build().unwrap();
-    let orders = Subscription::topic("orders").on_failure(FailurePolicy::retry(0));
+    let orders = Subscription::topic("orders").on_failure(FailurePolicy::retry(0).then(Then::StopPartition));
     let fail = async |_: Record| Err("no such <b>customer</b>");
     cluster.builder(config).subscription(orders.handle_async(fail)).start().await.unwrap()
 }
@@ -33,6 +33,32 @@ pub(super) async fn send(
     let response = test::call_service(&app!(server, "/t", dashboard), request.to_request()).await;
     assert!(!header(&response, "www-authenticate").contains("Basic") || !path.starts_with("actions"));
     (response.status().as_u16(), serde_json::from_slice(&test::read_body(response).await).unwrap_or_default())
+}
+
+async fn an_operator_gives_up_the_held_records(server: Server) {
+    let cluster = TestCluster::without_zookeeper(1).topic("orders", 1);
+    cluster.brokers().append(&TopicPartition::new("orders", 0), &["bad"; 20]);
+    let config = cluster.config("g").property("heartbeat.interval.ms", "100").build().unwrap();
+    let policy = FailurePolicy::retry(0).backoff(Duration::ZERO, Duration::ZERO).then(Then::Skip);
+    let orders = Subscription::topic("orders").on_failure(policy).handle_async(async |_| Err("invalid"));
+    let member = cluster.builder(config).subscription(orders).start().await.unwrap();
+
+    let dashboard = Dashboard::new([member.clone()]).with_actions("act").unwrap();
+    let request = async |route: &str, offset: u64| {
+        send(server, &dashboard, &format!("{route}?{PLACE}&offset={offset}"), &[ACT]).await
+    };
+    let skipped = async || member.status().await.unwrap().streams[0].skipped;
+
+    let is_lifted = async || {
+        let offset = skipped().await;
+        let is_held = request("GET actions/record", offset).await.1["held"] == true;
+        is_held && request("POST actions/give-up-held", offset).await.0 == 200
+    };
+    troupe_cluster::until_async("the rule is lifted", is_lifted).await;
+    troupe_cluster::until_async("all are skipped", async || skipped().await == 20).await;
+
+    assert_eq!(request("POST actions/give-up-held", 19).await.0, 409);
+    member.shutdown().await;
 }
 
 async fn only_the_action_token_from_the_same_origin_acts_or_sees_a_record(server: Server) {
@@ -176,6 +202,7 @@ async fn a_rejected_total_can_be_discarded_and_not_skipped(server: Server) {
 
 on_both_servers!(
     a_rejected_total_can_be_discarded_and_not_skipped,
+    an_operator_gives_up_the_held_records,
     only_the_action_token_from_the_same_origin_acts_or_sees_a_record,
     a_preview_is_bounded_text_and_each_refusal_says_what_to_do,
 );

@@ -97,9 +97,8 @@ fn a_written_dead_letter_does_not_hide_one_pending_for_another_topic() {
         cluster.create_topic("payments", 1);
         let script = Script::on("bad", Action::Fail);
         let subscribed = |topic: &str, dead: &str| {
-            let subscription =
-                Subscription::topic(topic).on_failure(retry(0).then(Then::DeadLetter(dead.into())));
-            subscription.handle(script.factory())
+            let policy = retry(0).then(Then::DeadLetter(dead.into())).give_up_at_once();
+            Subscription::topic(topic).on_failure(policy).handle(script.factory())
         };
         let builder = builder(cluster, "a", &[])
             .subscription(subscribed("orders", DEAD))
@@ -204,7 +203,9 @@ fn a_batch_error_at_one_record_dead_letters_only_that_record() {
                 Ok(())
             })
         });
-        let handle = start(cluster, &[], topic().on_failure(policy(0)).handle_batches(10, make)).await;
+        let handle =
+            start(cluster, &[], topic().on_failure(policy(0).give_up_at_once()).handle_batches(10, make))
+                .await;
         assert_eq!(seen.take(5).await, ["0", "x", "2", "y", "4"]);
         group(cluster).until_handled("orders").await;
         let offsets: Vec<_> = letters(cluster).iter().map(|letter| letter.offset).collect();

@@ -9,7 +9,7 @@ use crate::harness::*;
 use crate::state::counter::Store;
 
 fn lettering() -> FailurePolicy {
-    retry(0).then(to_letters())
+    retry(0).then(to_letters()).give_up_at_once()
 }
 
 fn to_letters() -> Then {
@@ -33,7 +33,7 @@ fn assert_stops_at_the_limit(way: Way, subscribe: &dyn Fn(Subscription) -> Subsc
             // three scattered records stay below the limit
             let values = (0..100).map(|n| if n >= 60 || n % 20 == 0 { "bad" } else { "good" });
             produce_batch(cluster, &Vec::from_iter(values));
-            let topic = topic().on_failure(retry(0).then(then).give_up_at_most(3, 20));
+            let topic = topic().on_failure(retry(0).then(then).give_up_at_once().give_up_at_most(3, 20));
             let member = start(cluster, &[("troupe.exactly.once", once)], subscribe(topic)).await;
             for (offset, given_up) in [(63, 6), (66, 9), (69, 12)] {
                 sleep(secs(10)).await;

@@ -3,6 +3,7 @@
 mod blame;
 mod copied_letters;
 mod dead_letters;
+mod doubt;
 mod letter_writer;
 mod limits;
 mod outages;

@@ -1,6 +1,6 @@
 //! Permanent and transient errors, timeouts, and the recovery of a subscription without a policy.
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow, bail};
 use kafka_troupe::MarkError as _;
 use kafka_troupe::error::MarkedError;
 
@@ -46,6 +46,50 @@ fn a_mark_survives_wrapping_and_keeps_the_named_record() {
             assert_eq!(last.why, format!("orders-0 at offset 1: {why}"));
             assert_eq!(shut_down(cluster, &handle).await, Some(3));
         });
+    }
+}
+
+/// Holds a marked error without naming it as its source.
+#[derive(Debug, thiserror::Error)]
+#[error("storing: {0}")]
+struct Quoting(HandlerError);
+
+#[test]
+fn each_natural_way_to_write_a_marked_error_keeps_its_mark() {
+    type Fail = fn() -> anyhow::Result<()>;
+    let transient: [Fail; 11] = [
+        || bail!(HandlerError::transient("full")),
+        || Err(anyhow!(HandlerError::transient("full"))),
+        || Err(anyhow!(HandlerError::transient("full"))).context("storing"),
+        || Err(anyhow!(HandlerError::from(anyhow!(MarkedError::transient("full")).context("storing")))),
+        || Err(anyhow::Error::msg(MarkedError::transient("full"))),
+        || None.context(HandlerError::transient("full")),
+        || Err(std::fmt::Error).context(MarkedError::transient("full")),
+        || Err(Quoting(HandlerError::transient("full")))?,
+        || Err(anyhow!("full").transient())?,
+        || bail!("full".transient()),
+        || bail!(HandlerError::transient(HandlerError::permanent("full"))),
+    ];
+    let permanent: [Fail; 3] = [
+        || bail!(HandlerError::permanent("bad")),
+        || Err(anyhow!("bad").permanent().into()),
+        || bail!(HandlerError::permanent(anyhow!(HandlerError::transient("bad")))),
+    ];
+    let unmarked: [Fail; 1] = [|| bail!("{}", HandlerError::permanent("bad"))];
+
+    for (fails, skipped_after) in [(&transient[..], None), (&permanent, Some(1)), (&unmarked, Some(3))] {
+        for (index, &fail) in fails.iter().enumerate() {
+            run(async |cluster| {
+                produce(cluster, &["a"]);
+                let subscribed =
+                    topic().on_failure(retry(2).then(Then::Skip)).handle_async(async move |_| fail());
+                let member = start(cluster, &[], subscribed).await;
+                sleep(secs(5)).await;
+
+                let skipped = status(&member).await.streams.remove(0).last_skipped;
+                assert_eq!(skipped.map(|record| record.attempts), skipped_after, "error {index}");
+            });
+        }
     }
 }
 
@@ -222,7 +266,7 @@ fn without_a_policy_resume_and_seek_act_at_once() {
 }
 
 #[test]
-fn a_set_policy_a_permanent_error_and_a_decode_error_leave_the_partition_stopped() {
+fn an_explicit_stop_a_permanent_error_and_a_decode_error_leave_the_partition_stopped() {
     run(async |cluster| {
         produce(cluster, &["bad"]);
         let (calls, sink) = Recorder::pair();
@@ -233,9 +277,10 @@ fn a_set_policy_a_permanent_error_and_a_decode_error_leave_the_partition_stopped
                 Err::<(), _>(error("bad"))
             }
         };
+        let stopping = FailurePolicy::default().then(Then::StopPartition);
         let json = kafka_troupe::decoder::Json::<u32>::new();
         for (subscribed, attempts, called) in [
-            (topic().on_failure(FailurePolicy::default()).handle_async(fail(HandlerError::from)), 11, 11),
+            (topic().on_failure(stopping).handle_async(fail(HandlerError::from)), 11, 11),
             (topic().handle_async(fail(HandlerError::permanent)), 1, 1),
             (topic().decoder(json).handle_async(async |_| anyhow::Ok(())), 1, 0),
         ] {
@@ -248,12 +293,15 @@ fn a_set_policy_a_permanent_error_and_a_decode_error_leave_the_partition_stopped
 }
 
 #[test]
-fn only_a_policy_that_keeps_retrying_recovers_from_an_outage_that_outlasts_its_retries() {
-    let keeping = FailurePolicy::default().keep_retrying();
-    let staged = keeping.clone().retry_topics([("retries", secs(1))]);
-    for (policy, handled) in
-        [(FailurePolicy::default(), &[][..]), (keeping, &["orders"]), (staged, &["retries"])]
-    {
+fn a_policy_recovers_from_an_outage_that_outlasts_its_retries_unless_it_says_to_stop() {
+    let stopping = FailurePolicy::default().then(Then::StopPartition);
+    for (policy, handled) in [
+        (FailurePolicy::default(), &["orders"][..]),
+        (FailurePolicy::retry(1).undecodable(Then::Skip), &["orders"]),
+        (FailurePolicy::default().retry_topics([("retries", secs(1))]), &["retries"]),
+        (stopping.clone().keep_retrying(), &["orders"]),
+        (stopping, &[]),
+    ] {
         run(async |cluster| {
             cluster.create_topic("retries", 1);
             produce(cluster, &["x"]);

@@ -132,7 +132,7 @@ fn two_running_groups_that_share_a_retry_topic_each_handle_their_own_retries() {
         let mut members = Vec::new();
         for group in ["billing", "shipping"] {
             let script = Script::always(Action::Fail);
-            let policy = retry(0).retry_topics([(RETRIES, secs(2))]).then(Then::Skip);
+            let policy = retry(0).retry_topics([(RETRIES, secs(2))]).then(Then::Skip).give_up_at_once();
             let subscription = topic().on_failure(policy).handle(script.factory());
             members.push((start(cluster, &[("group.id", group)], subscription).await, script));
         }

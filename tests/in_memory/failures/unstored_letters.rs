@@ -4,7 +4,7 @@ use crate::harness::*;
 use crate::producing::{copy, copying, output, run_pipeline, start_with};
 
 pub fn lettering() -> Subscription {
-    topic().on_failure(retry(0).then(Then::DeadLetter(DEAD.into())))
+    topic().on_failure(retry(0).then(Then::DeadLetter(DEAD.into())).give_up_at_once())
 }
 
 /// The original offsets of the letters in a topic.

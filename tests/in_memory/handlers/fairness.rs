@@ -164,7 +164,8 @@ fn the_records_that_waited_for_a_slow_call_take_turns_with_other_partitions() {
 /// Every record of the first `failing` partitions fails, and the next partition gets records later.
 fn check_that_failures_delay_no_other(failing: i32, properties: &[(&str, &str)]) {
     let retries = FailurePolicy::retry(1_000).backoff(secs(5), secs(5));
-    for (policy, letters) in [(retries, false), (retry(0).then(Then::DeadLetter("dead".into())), true)] {
+    let lettering = retry(0).then(Then::DeadLetter("dead".into())).give_up_at_once();
+    for (policy, letters) in [(retries, false), (lettering, true)] {
         for way in handler_ways() {
             let cluster = || prepared_for(way, group_for(way).cluster(1), failing as usize + 1);
             run_timed_on(cluster, async |cluster| {

@@ -24,7 +24,7 @@ fn errors_panics_and_timeouts_on_another_runtime_fall_under_the_policy() {
                 if value == "error" { Err("bad") } else { Ok(()) }
             }
         });
-        let topic = topic().timeout(secs(1)).on_failure(retry(1).then(Then::Skip));
+        let topic = topic().timeout(secs(1)).on_failure(retry(1).then(Then::Skip).give_up_at_once());
         let handle = start(cluster, &[], topic.handle_batches_async(1, handler)).await;
         assert_eq!(seen.settled().await, ["error", "error", "panic", "panic", "hang", "hang", "good"]);
         let stream = status(&handle).await.streams.remove(0);
@@ -183,8 +183,8 @@ fn a_call_that_has_timed_out_leaves_no_task() {
     run(async |cluster| {
         let handler = on_runtime(Handle::current(), |_: Record| std::future::pending::<HandlerResult>());
         let window = topic().in_flight(InFlight::window(50)).timeout(secs(1));
-        let member =
-            start(cluster, &[], window.on_failure(retry(0).then(Then::Skip)).handle_async(handler)).await;
+        let skipping = retry(0).then(Then::Skip).give_up_at_once();
+        let member = start(cluster, &[], window.on_failure(skipping).handle_async(handler)).await;
         sleep(secs(5)).await;
         let tasks_before = Handle::current().metrics().num_alive_tasks();
 

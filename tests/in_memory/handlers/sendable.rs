@@ -73,6 +73,7 @@ mod calls {
             member.skip("orders", 0, 1);
             member.discard_output("orders", 0, 1);
             member.skip_timer("orders", 0, 1);
+            member.give_up_held("orders", 0, 1);
             member.pause([orders(0)]);
             member.resume([orders(0)]);
             member.pause_topic("orders");

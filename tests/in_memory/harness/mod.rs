@@ -144,9 +144,9 @@ pub fn topic() -> Subscription {
     Subscription::topic("orders")
 }
 
-/// A policy with short backoffs.
+/// A policy with short backoffs, after which the partition stays stopped.
 pub fn retry(times: u32) -> FailurePolicy {
-    FailurePolicy::retry(times).backoff(millis(100), secs(1))
+    FailurePolicy::retry(times).backoff(millis(100), secs(1)).then(Then::StopPartition)
 }
 
 pub async fn start(

@@ -27,8 +27,8 @@ fn calls_errors_and_retries_are_counted_through_restarts_and_rebalances() {
             let script = Script::on("slow", Action::Sleep(millis(70)));
             script.set("bad", Action::Fail);
             script.set("fatal", Action::PanicInFuture);
-            let subscribed =
-                topic().in_flight(limit).on_failure(retry(2).then(Then::Skip)).handle(script.factory());
+            let skipping = retry(2).then(Then::Skip).give_up_at_once();
+            let subscribed = topic().in_flight(limit).on_failure(skipping).handle(script.factory());
             let handle = start(cluster, &[], subscribed).await;
             for value in ["fast", "slow", "bad", "fatal"] {
                 produce(cluster, &[value]);

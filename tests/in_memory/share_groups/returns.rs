@@ -136,7 +136,8 @@ fn a_large_batch_of_slow_jobs_that_a_fetch_has_taken_whole_is_returned() {
 fn a_returned_job_has_all_its_retries() {
     run(async |cluster| {
         let script = Script::on("next", Action::Block);
-        after_quick_run(cluster, &[], topic().on_failure(to_dead(2)).handle(script.factory())).await;
+        let policy = to_dead(2).give_up_at_once();
+        after_quick_run(cluster, &[], topic().on_failure(policy).handle(script.factory())).await;
         sleep(secs(5)).await;
 
         script.set("next", Action::Fail);

@@ -28,7 +28,7 @@ fn the_lock_outlasts_any_outage_of_the_output_or_the_letters() {
             run(async |cluster| {
                 cluster.brokers().refuse_produce(topic, Some(error));
                 produce_batch(cluster, &[value; 10]);
-                let (handle, _, seen) = copying(cluster, to_dead(0)).await;
+                let (handle, _, seen) = copying(cluster, to_dead(0).give_up_at_once()).await;
                 sleep(secs(150)).await;
                 assert_mentions(&faults(&handle).await, &["has waited at offset", topic]);
                 let kind = if topic == DEAD { FaultKind::LetterUnstored } else { FaultKind::OutputUnstored };

@@ -26,7 +26,7 @@ async fn give_up_all(cluster: &Cluster, topic: &str, letters: &str) -> ConsumerH
         false => config,
     };
 
-    let policy = FailurePolicy::retry(1).then(Then::DeadLetter(letters.into()));
+    let policy = FailurePolicy::retry(1).then(Then::DeadLetter(letters.into())).give_up_at_once();
     let subscription = Subscription::topic(topic).on_failure(policy).handle_async(async |record| {
         HandlerResult::Err(format!("cannot handle number {}", record.offset()).into())
     });

@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex};
 
 use fantoccini::Locator;
 use kafka_troupe::web::{Dashboard, router};
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, FailurePolicy, Record, Subscription};
+use kafka_troupe::{
+    ConsumerConfig, ConsumerHandle, ConsumerSystem, FailurePolicy, Record, Subscription, Then,
+};
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, debian_program, until_async};
 
 use crate::dashboard::browser::Browser;
@@ -72,7 +74,9 @@ impl Service {
             let is_bad = record.text() == MARKUP && !(record.offset() == BAD[0] && repaired.load(SeqCst));
             if is_bad { Err("the total of <b>this order</b> is negative") } else { Ok(()) }
         };
-        let orders = Subscription::topic(name).on_failure(FailurePolicy::retry(2)).handle_async(bill);
+        let orders = Subscription::topic(name)
+            .on_failure(FailurePolicy::retry(2).then(Then::StopPartition))
+            .handle_async(bill);
         let member =
             ConsumerSystem::builder(config.build().unwrap()).subscription(orders).start().await.unwrap();
         Self { name, cluster, member, is_repaired, log }

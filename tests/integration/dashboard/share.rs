@@ -3,7 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use kafka_troupe::web::Dashboard;
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, FailurePolicy, Record, Subscription};
+use kafka_troupe::{
+    ConsumerConfig, ConsumerHandle, ConsumerSystem, FailurePolicy, Record, Subscription, Then,
+};
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord};
 
 use crate::dashboard::actions::{click, unlock};
@@ -17,13 +19,12 @@ static IS_REPAIRED: AtomicBool = AtomicBool::new(false);
 async fn member(cluster: &Cluster) -> ConsumerHandle {
     let config = ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap().as_str()).group_id(NAME);
     let config = config.property("troupe.coordination", "share").build().unwrap();
-    let jobs =
-        Subscription::topic(NAME).on_failure(FailurePolicy::retry(0)).handle_async(async |job: Record| {
-            match &*job.text() {
-                "good" => Ok(()),
-                "repairable" if IS_REPAIRED.load(SeqCst) => Ok(()),
-                _ => Err("the job is invalid"),
-            }
+    let jobs = Subscription::topic(NAME)
+        .on_failure(FailurePolicy::retry(0).then(Then::StopPartition))
+        .handle_async(async |job: Record| match &*job.text() {
+            "good" => Ok(()),
+            "repairable" if IS_REPAIRED.load(SeqCst) => Ok(()),
+            _ => Err("the job is invalid"),
         });
     ConsumerSystem::builder(config).subscription(jobs).start().await.unwrap()
 }

@@ -116,7 +116,7 @@ fn dead_letters_are_stored_repaired_and_handled() {
         let welcomed: BTreeSet<_> = lines.iter().filter_map(|line| line.strip_prefix("welcome, ")).collect();
         if welcomed.len() == 20 { Ok(()) } else { Err(lines.join("\n")) }
     });
-    let rejected = example.lines().into_iter().filter(|line| line.ends_with("(3 attempts)"));
+    let rejected = example.lines().into_iter().filter(|line| line.ends_with("(attempts: 1)"));
     assert_eq!(rejected.collect::<BTreeSet<_>>().len(), 5, "{:?}", example.lines());
     assert!(!example.lines().concat().contains(COMPACTED));
     example.terminate();

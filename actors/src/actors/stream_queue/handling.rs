@@ -12,6 +12,7 @@ use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 use kafka_troupe_proto::{Origin, TopicPartition};
 
 use super::errors::cause::TimedOut;
+use super::failure::doubt::Doubt;
 use super::mode::Mode;
 use super::shared_actor::SharedActor;
 use super::shared_actor::blame::OtherCauses;
@@ -26,9 +27,8 @@ use crate::data::registry::{GiveUpCounts, GiveUpLimit, OwnedPartition};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Handling {
     pub(crate) on_failure: FailurePolicy,
-    /// The application has set `on_failure`. Otherwise a record is still retried after its partition is
-    /// reported as stopped.
-    pub(crate) has_policy: bool,
+    /// Slows down `on_failure` while no call succeeds.
+    pub(crate) doubt: Arc<Doubt>,
     /// The number of the retry topic that the stream reads, or 0 for the subscribed topic.
     pub(crate) stage: usize,
     /// The subscription's filter, unless it names its topics.

@@ -132,7 +132,7 @@ pub(crate) use {
     errors::{advice::Advice, cause::Cause},
     failure::{
         lost_actor::why_stopped,
-        policy::{Marks, PARTITION_STOPPED},
+        policy::{Marks, PARTITION_STOPPED, RetryReport},
     },
 };
 

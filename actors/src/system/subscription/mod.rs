@@ -152,19 +152,15 @@ impl<D: Decoder> Subscription<D> {
 
     /// Sets the policy for records that fail to be handled or decoded.
     ///
-    /// Without a policy, a failed record is retried 10 times. Its partition is then reported as stopped, and
-    /// the record is retried every 10 s until it succeeds. A policy that is set here, even
-    /// [`FailurePolicy::default`], makes no further attempt after it has stopped a partition, unless it has
-    /// [`FailurePolicy::keep_retrying`].
+    /// [By default](FailurePolicy::default), a failed record is retried 10 times. Its partition is then
+    /// reported as stopped, and the record is retried every 10 s until it succeeds.
     pub fn on_failure(mut self, policy: FailurePolicy) -> Self {
         self.handling.on_failure = policy;
-        self.handling.has_policy = true;
         self
     }
 
-    /// Limits the time of one call of the handler (default: no limit). If an outage can make calls hang, also
-    /// set [`FailurePolicy::transient_timeouts`]. Otherwise each timeout uses up a retry, and the policy can
-    /// skip or dead-letter good records.
+    /// Limits the time of one call of the handler (default: no limit). A timeout counts as an unmarked
+    /// error, or with [`FailurePolicy::transient_timeouts`] as a transient one.
     ///
     /// When the time is up, the call's future is dropped. A call that blocks its thread is not interrupted.
     ///
@@ -230,7 +226,8 @@ impl<D: Decoder> Subscription<D> {
     /// [`pull_with_replies`](Self::pull_with_replies) applies a policy.
     pub fn pull(self) -> Subscribed {
         let Self { topics, streams, decoder, handling, in_flight, .. } = self;
-        if handling.has_policy || handling.timeout.is_some() || !in_flight.is_one() {
+        let has_policy = handling.on_failure != FailurePolicy::default();
+        if has_policy || handling.timeout.is_some() || !in_flight.is_one() {
             tracing::warn!(
                 %topics,
                 "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use \

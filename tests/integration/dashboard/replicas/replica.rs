@@ -8,7 +8,9 @@ use std::env::var;
 use kafka_troupe::config::{Store, TlsConfig};
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::web::{Dashboard, Peers, router};
-use kafka_troupe::{ConsumerConfig, ConsumerSystem, FailurePolicy, HandlerResult, Record, Subscription};
+use kafka_troupe::{
+    ConsumerConfig, ConsumerSystem, FailurePolicy, HandlerResult, Record, Subscription, Then,
+};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
@@ -29,7 +31,9 @@ async fn main() -> anyhow::Result<()> {
         Ok(())
     };
 
-    let orders = Subscription::topic(&topic).on_failure(FailurePolicy::retry(0)).handle_async(handle);
+    let orders = Subscription::topic(&topic)
+        .on_failure(FailurePolicy::retry(0).then(Then::StopPartition))
+        .handle_async(handle);
     let member = builder.subscription(orders).spawn().await?;
 
     let mut dashboard = Dashboard::new([member.clone()]).with_token("reader")?.with_actions("s3cret")?;

@@ -20,6 +20,7 @@ fn each_reads_the_letters_of_the_other(cluster: &Cluster) {
     let mut spring = cluster.spring(&[&cluster.bootstrap(), "spring"]).unwrap();
     let policy = FailurePolicy::retry(0).retry_topics([("spring-soon", Duration::from_millis(1))]);
     let policy = policy.then(Then::DeadLetter("spring-troupe".into())).letters(LetterFormat::Spring);
+    let policy = policy.give_up_at_once();
     let failing = group.handler("m1", |_| Err("no stock".into()));
     let builder = group
         .builder("m1", &[])

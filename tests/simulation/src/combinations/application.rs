@@ -247,6 +247,9 @@ impl Application {
         if self.scene.has(KeepRetrying) {
             policy = policy.keep_retrying();
         }
+        if self.scene.has(GivesUpAtOnce) {
+            policy = policy.give_up_at_once();
+        }
         if self.scene.has(TransientTimeouts) {
             policy = policy.transient_timeouts();
         }

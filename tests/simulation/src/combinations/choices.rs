@@ -87,6 +87,8 @@ pub enum Choice {
     FedBy,
     /// The subscription delays its records.
     Delay,
+    /// The policy holds no record while calls fail.
+    GivesUpAtOnce,
 
     SlowCalls,
     HungCalls,
@@ -149,7 +151,7 @@ const OF_READERS: &[Choice] = &[NoGroup, Job, Lookups];
 /// Features that are drawn after those of readers, likewise.
 const OF_SUBSCRIPTIONS: &[Choice] = &[KeepRetrying, Replies, CoPartitioned];
 /// Choices that come from a hash of the seed and their name. Add new ones here.
-const BY_NAME: &[Choice] = &[PullsWithAcks, TransientTimeouts, RebalanceClosures, ByPartition];
+const BY_NAME: &[Choice] = &[PullsWithAcks, TransientTimeouts, RebalanceClosures, ByPartition, GivesUpAtOnce];
 /// The name by which a seed with a stream's actor chooses `attach_to`, which delivers one record at a time.
 pub const ATTACHED_ACTOR: &str = "AttachedActor";
 
@@ -186,7 +188,7 @@ impl Choice {
             | (NoGroup, HandOvers)
             | (Seeks, Actions)
             | (NoPolicy, TransientTimeouts)
-            | (Pull | NoPolicy | StopPartition | StopStream, Limit)
+            | (Pull | NoPolicy | StopPartition | StopStream, Limit | GivesUpAtOnce)
             | (StreamActor | Batches | GatheredBatches | PartitionActor | Pull | Timeouts, Replies)
             | (Replies, PanickingCalls)
             | (Batches | GatheredBatches | Window | ByKey | PartitionActor | Pull, ByPartition)

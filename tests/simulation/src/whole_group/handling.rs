@@ -20,7 +20,7 @@ const POLL: Duration = Duration::from_secs(2);
 pub enum OnFailure {
     /// No policy is set, so stopped partitions recover without an operator.
     Unset,
-    /// The default policy, set explicitly.
+    /// The default retries, and then a stop.
     Retries,
     Skips,
     /// Stops the partition without a retry.
@@ -43,9 +43,9 @@ impl OnFailure {
     pub fn policy(self) -> Option<FailurePolicy> {
         Some(match self {
             Self::Unset => return None,
-            Self::Retries => FailurePolicy::default(),
+            Self::Retries => FailurePolicy::default().then(Then::StopPartition),
             Self::Skips => FailurePolicy::retry(0).then(Then::Skip),
-            Self::Stops => FailurePolicy::retry(0),
+            Self::Stops => FailurePolicy::retry(0).then(Then::StopPartition),
             Self::DeadLetters => FailurePolicy::retry(0).then(Then::DeadLetter(letters::TOPIC.into())),
         })
     }

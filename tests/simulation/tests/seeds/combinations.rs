@@ -64,7 +64,7 @@ fn fixed_combinations_pass_and_meet_every_way_group_and_supported_pair() {
     ];
     let with_waits = [
         50396, 51683, 56629, 58003, 60423, 61149, 61422, 61913, 61924, 61971, 62726, 63175, 63374, 63495,
-        63505,
+        63505, 70016, 70042,
     ];
 
     let high = with_all_choices.into_iter().chain(with_shared_actor).chain(with_waits);

@@ -26,7 +26,7 @@ use crate::actors::share::backlog::Backlog;
 use crate::actors::share::job::{Job, JobState, Work};
 use crate::actors::share::{Phase, StalledRecord, Stop};
 use crate::actors::stream_queue::{
-    Advice, Cause, Ending, INTERRUPTED, PARTITION_STOPPED, PassedOver, Postponed,
+    Advice, Cause, Ending, INTERRUPTED, PARTITION_STOPPED, PassedOver, Postponed, RetryReport,
 };
 use crate::base::clock;
 use crate::base::failure_log::log_failure;
@@ -175,13 +175,17 @@ impl FollowUp {
         handling.meter.failed(Cause::of(error), is_retried);
 
         match decided.decision {
-            Decision::RetryAfter(delay) if decided.reports_stop => self.stop(Stop::Reported, delay),
+            Decision::RetryAfter(delay) if decided.report == RetryReport::Stopped => {
+                self.stop(Stop::Reported, delay)
+            }
             Decision::RetryAfter(delay) => {
-                let message = "the record could not be handled; retrying";
+                let message = decided.report.log_message();
                 log_failure!(handling.log, warn, message, &self.why, failure = %self.failure(), ?delay);
 
                 let stalled = self.as_stalled(self.why.clone(), self.attempts());
-                self.report_stalled(StalledRecord { has_retry_limit, ..stalled });
+                let is_held = decided.report == RetryReport::Held;
+                let kind = if is_held { FaultKind::RecordHeld } else { FaultKind::RecordRetried };
+                self.report_stalled(StalledRecord { kind, has_retry_limit, ..stalled });
                 Step::Wait(delay)
             }
             Decision::Skip => self.give_up(None),

@@ -131,6 +131,9 @@ impl JobBuffer {
         let Some(job) = slot else { return };
         let output = job.locked().end_call(job.record.offset());
 
+        if result.is_ok() {
+            self.handler.stream.handling.doubt.call_succeeded();
+        }
         if result.is_ok() && output.is_empty() {
             self.finish(job, Ack::Accept);
             *slot = None;

@@ -7,6 +7,7 @@ use actix::System;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::Decision;
 
+use super::doubt::{Ruling, Standing};
 use super::letters::Destination;
 use super::lost_actor::ActorEnded;
 use crate::actors::stream_queue::errors::cause::Cause;
@@ -19,9 +20,12 @@ use crate::services::dead_letters::DeadLetters;
 /// The log message of a stopped partition.
 pub(crate) const PARTITION_STOPPED: &str = "the partition is stopped";
 
-/// The time between attempts at a record that has stopped its partition, without a policy or with
-/// `keep_retrying`.
+/// The time between attempts at a record that has stopped its partition, if the policy keeps retrying.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The least time between attempts at a held record. A policy without a backoff would otherwise call a failed
+/// database without pause, for as long as the outage lasts.
+const SHORTEST_HOLD: Duration = Duration::from_millis(100);
 
 /// The time between attempts while the actix system is stopping.
 const SYSTEM_STOPPED_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,6 +43,7 @@ pub(crate) struct Marks {
     is_permanent: bool,
     /// The last error that the handler returned, if it was transient or the record's own decode error.
     last: Option<MarkedAttempt>,
+    standing: Standing,
 }
 
 /// The number of an attempt whose error takes precedence over the number of retries.
@@ -51,14 +56,33 @@ enum MarkedAttempt {
 /// What follows a record's last attempt.
 pub(crate) struct MarkedDecision {
     pub(crate) decision: Decision,
-    /// The partition must be reported as stopped, although the record is retried.
-    pub(crate) reports_stop: bool,
+    pub(crate) report: RetryReport,
+}
+
+/// How the status shows a record that is retried.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RetryReport {
+    Retried,
+    /// The policy would have given it up, but is in [doubt](super::doubt).
+    Held,
+    /// Its partition is shown as stopped.
+    Stopped,
+}
+
+impl RetryReport {
+    /// The warning about a failed attempt.
+    pub(crate) fn log_message(self) -> &'static str {
+        match self {
+            Self::Retried | Self::Stopped => "the record could not be handled; retrying",
+            Self::Held => "the record has no retry left, but this may be an outage; holding it",
+        }
+    }
 }
 
 impl MarkedDecision {
-    /// A decision that reports no stop.
+    /// A decision that needs no special report.
     fn plain(decision: Decision) -> Self {
-        Self { decision, reports_stop: false }
+        Self { decision, report: RetryReport::Retried }
     }
 }
 
@@ -186,7 +210,7 @@ impl Executor {
         marks.excuse(problems.attempts_before_resume(failure.offset, earlier_attempts));
 
         let partition = &failure.partition.topic_partition;
-        let MarkedDecision { decision, reports_stop } =
+        let MarkedDecision { decision, report } =
             marks.decide(&self.handling, partition, failure.offset, failure.attempts, error);
 
         let is_retried = matches!(decision, Decision::RetryAfter(_));
@@ -202,7 +226,9 @@ impl Executor {
 
         // Between attempts the record is neither stuck nor halted, so nothing else shows it in the status.
         problems.set_retry(failure.offset, failure.attempts, &failure.why);
+        problems.set_held(failure.offset, report == RetryReport::Held);
 
+        let reports_stop = report == RetryReport::Stopped;
         if reports_stop && failure.partition.reported_stop().is_none() {
             let advice = failure.advice(&self.handling.group);
             log_failure!(
@@ -215,7 +241,7 @@ impl Executor {
                 %advice
             );
         } else {
-            let message = "the record could not be handled; retrying";
+            let message = report.log_message();
             log_failure!(self.handling.log, warn, message, &failure.why, %failure, ?delay);
         }
 
@@ -259,16 +285,15 @@ impl Marks {
         self.last = Some(MarkedAttempt::Transient(attempt));
     }
 
-    /// Whether [`decide`](Self::decide) would retry the record, whose last error is already added.
-    pub(crate) fn would_retry(
-        mut self,
-        handling: &Handling,
-        partition: &TopicPartition,
-        offset: i64,
-        attempts: u32,
-    ) -> bool {
-        let decided = self.decide(handling, partition, offset, attempts, None);
-        matches!(decided.decision, Decision::RetryAfter(_))
+    /// Whether [`decide`](Self::decide) is expected to retry the record, whose last error is already added.
+    pub(crate) fn would_retry(&self, handling: &Handling, attempts: u32) -> bool {
+        let decision = match self.decide_by_mark(handling, attempts) {
+            Some(decision) => decision,
+            None if handling.doubt.is_open() && self.is_at_last_resort(handling, attempts) => return true,
+            None => decide_by_count(handling, self.counted(attempts)).decision,
+        };
+
+        matches!(decision, Decision::RetryAfter(_))
     }
 
     /// Decides on a record's last attempt, after adding its error.
@@ -295,20 +320,59 @@ impl Marks {
             return MarkedDecision::plain(Decision::StopStream);
         }
 
+        if let Some(decision) = self.decide_by_mark(handling, attempts) {
+            return MarkedDecision::plain(decision);
+        }
+
+        if self.is_at_last_resort(handling, attempts) {
+            match handling.doubt.rule(partition, offset, &mut self.standing) {
+                Ruling::GiveUp => {}
+                Ruling::RetryAnew => self.excuse(attempts),
+                Ruling::Hold => {
+                    let delay = handling.on_failure.pause_after(attempts).max(SHORTEST_HOLD);
+                    return MarkedDecision {
+                        decision: Decision::RetryAfter(delay),
+                        report: RetryReport::Held,
+                    };
+                }
+            }
+        }
+
+        decide_by_count(handling, self.counted(attempts))
+    }
+
+    /// Decides on the last of the `attempts`, if its error has a mark or is the record's decode error.
+    fn decide_by_mark(&self, handling: &Handling, attempts: u32) -> Option<Decision> {
+        let policy = &handling.on_failure;
+
         // A mark applies only to its own attempt. If attempt 2 was transient and attempt 3 has ended the
         // handler, the number of retries decides.
-        let policy = &handling.on_failure;
-        let counted = attempts.saturating_sub(self.excused);
         match self.last {
             Some(MarkedAttempt::Transient(attempt)) if attempt == attempts => {
-                MarkedDecision::plain(Decision::RetryAfter(policy.pause_after(attempts)))
+                Some(Decision::RetryAfter(policy.pause_after(attempts)))
             }
             Some(MarkedAttempt::Undecodable(attempt)) if attempt == attempts => {
-                MarkedDecision::plain(policy.decide_undecodable())
+                Some(policy.decide_undecodable())
             }
-            _ if self.is_permanent => MarkedDecision::plain(policy.give_up()),
-            _ => decide_by_count(handling, counted),
+            _ => self.is_permanent.then(|| policy.give_up()),
         }
+    }
+
+    /// How many of the `attempts` have used up a retry.
+    fn counted(&self, attempts: u32) -> u32 {
+        attempts.saturating_sub(self.excused)
+    }
+
+    /// Whether a record without a mark would now be skipped or dead-lettered, by a policy that heeds the
+    /// doubt. A retry topic and a stop give nothing up.
+    fn is_at_last_resort(&self, handling: &Handling, attempts: u32) -> bool {
+        let policy = &handling.on_failure;
+        let decision = policy.decide_failed(self.counted(attempts));
+        let has_retry_topic = handling.stage < policy.stages().len();
+
+        matches!(decision, Decision::Skip | Decision::DeadLetter(_))
+            && !has_retry_topic
+            && !policy.gives_up_at_once()
     }
 
     /// Whether the policy would give up on the record in the end, if each attempt failed like the last of its
@@ -319,8 +383,9 @@ impl Marks {
             matches!(self.last, Some(MarkedAttempt::Transient(attempt)) if attempt == attempts);
         let final_decision = handling.on_failure.decide_failed(u32::MAX);
         let retries_forever = matches!(final_decision, Decision::RetryAfter(_));
+        let is_held = matches!(self.standing, Standing::Held { .. });
 
-        !is_transient && !retries_forever
+        !is_transient && !retries_forever && !is_held
     }
 }
 
@@ -337,8 +402,9 @@ fn decide_by_count(handling: &Handling, counted_attempts: u32) -> MarkedDecision
         return MarkedDecision::plain(Decision::DeadLetter(Arc::clone(retry_topic)));
     }
 
-    if matches!(decision, Decision::StopPartition) && (!handling.has_policy || policy.keeps_retrying()) {
-        return MarkedDecision { decision: Decision::RetryAfter(RECOVERY_INTERVAL), reports_stop: true };
+    if matches!(decision, Decision::StopPartition) && policy.keeps_retrying() {
+        let decision = Decision::RetryAfter(RECOVERY_INTERVAL);
+        return MarkedDecision { decision, report: RetryReport::Stopped };
     }
 
     MarkedDecision::plain(decision)

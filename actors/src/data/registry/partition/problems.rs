@@ -82,6 +82,8 @@ pub(crate) struct Retried {
     pub(crate) began: Instant,
     /// The handler's last error.
     pub(crate) why: String,
+    /// The record has no retry left, and is not given up yet because its failures may be those of an outage.
+    pub(crate) is_held: bool,
     /// The application has resumed the partition since the last attempt.
     is_resumed: bool,
     /// Since when the status shows the partition as stopped at this record, although the record is still
@@ -119,6 +121,7 @@ impl Retried {
             since: clock::now(),
             began: Instant::now(),
             why,
+            is_held: false,
             is_resumed: false,
             stopped: None,
         }
@@ -278,6 +281,13 @@ impl Problems {
             None => Retried { attempts, ..Retried::first(offset, why) },
         };
         retries.insert(offset, retry);
+    }
+
+    /// Sets [`Retried::is_held`] of a record that is retried.
+    pub(crate) fn set_held(&self, offset: i64, is_held: bool) {
+        if let Some(retried) = lock(&self.details().retries).get_mut(&offset) {
+            retried.is_held = is_held;
+        }
     }
 
     /// Reports the partition as stopped for as long as this record is retried.

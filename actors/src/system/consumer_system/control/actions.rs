@@ -28,6 +28,9 @@ pub enum Action {
     Skip(i64, i64),
     /// Writes the record at this offset to the dead-letter topic, and gives it up.
     DeadLetter(i64),
+    /// Lets the failure policy give up the record that it holds at this offset, and each further one until a
+    /// call succeeds.
+    GiveUpHeld(i64),
     /// Pauses the partition.
     Pause,
     /// Ends the partition's pause, or its stop for its durable state, but not a stop at a record.
@@ -45,6 +48,7 @@ impl Action {
             Self::Retry(_) => "retry",
             Self::Skip(..) => "skip",
             Self::DeadLetter(_) => "dead-letter",
+            Self::GiveUpHeld(_) => "give-up-held",
             Self::DiscardOutput(_) => "discard-output",
             Self::SkipTimer(_) => "skip-timer",
             Self::Pause => "pause",
@@ -58,6 +62,7 @@ impl Action {
             Self::Retry(offset)
             | Self::Skip(offset, _)
             | Self::DeadLetter(offset)
+            | Self::GiveUpHeld(offset)
             | Self::DiscardOutput(offset) => Some(offset),
             Self::SkipTimer(_) | Self::Pause | Self::Resume => None,
         }
@@ -91,6 +96,8 @@ pub struct BlockingRecord {
     pub next: i64,
     /// Whether [`Action::Retry`] applies.
     pub is_stopped: bool,
+    /// Whether [`Action::GiveUpHeld`] applies.
+    pub is_held: bool,
     /// A rejected total holds up the partition instead of a record, so only [`Action::DiscardOutput`]
     /// applies.
     pub is_total: bool,
@@ -185,6 +192,7 @@ impl Handler<Inspect> for ConsumerSystem {
                 attempts,
                 next: offsets.end,
                 is_stopped: is_stopped_at(&claim, offset),
+                is_held: is_held_at(&claim, offset),
                 is_total: false,
                 timer: None,
                 dead_letter_topic: parts.operator_letter_topic(&claim),
@@ -266,6 +274,7 @@ impl ConsumerSystem {
     fn continue_after(&mut self, claim: &OwnedPartition, action: Action) {
         let is_stopped_with_stream = |other: &OwnedPartition| {
             action.offset().is_some()
+                && !matches!(action, Action::GiveUpHeld(_))
                 && Arc::ptr_eq(&other.credit, &claim.credit)
                 && other.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.offset.is_none())
                 && !other.is_stopped_for_state()
@@ -337,6 +346,11 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
             give_up(&parts, claim, input, GiveUpKind::ManualSkip).await
         }
         Action::DeadLetter(offset) => dead_letter(&parts, claim, offset).await,
+        Action::GiveUpHeld(offset) => {
+            let handling = parts.handling_of(&claim).filter(|_| is_held_at(&claim, offset));
+            handling.ok_or_else(|| not_held(offset))?.doubt.lift();
+            Ok(())
+        }
         Action::DiscardOutput(offset) => {
             let is_discarded = claim.positions.with(|outbox| outbox.discard_totals(offset));
             if is_discarded { Ok(()) } else { Err(no_total(offset)) }
@@ -444,6 +458,10 @@ pub(crate) fn not_blocking(offset: i64) -> ActionError {
     ActionError::Refused(format!("the record at offset {offset} does not hold up the partition"))
 }
 
+pub(crate) fn not_held(offset: i64) -> ActionError {
+    ActionError::Refused(format!("the failure policy holds no record at offset {offset}"))
+}
+
 pub(crate) fn no_total(offset: i64) -> ActionError {
     ActionError::Refused(format!("no rejected total holds up the partition at offset {offset}"))
 }
@@ -460,6 +478,7 @@ fn rejected_total_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingReco
         attempts: total.attempts,
         next: offset + 1,
         is_stopped: false,
+        is_held: false,
         is_total: true,
         timer: None,
         dead_letter_topic: None,
@@ -476,6 +495,7 @@ fn failing_timer_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingRecor
         attempts: timer.report.attempts,
         next: offset + 1,
         is_stopped: false,
+        is_held: false,
         is_total: false,
         timer: Some(timer.number),
         dead_letter_topic: None,
@@ -530,6 +550,10 @@ fn is_stopped_at(claim: &OwnedPartition, offset: i64) -> bool {
     }
 
     is_limited && claim.rejection().is_some_and(|rejection| rejection.input.offsets.start == offset)
+}
+
+fn is_held_at(claim: &OwnedPartition, offset: i64) -> bool {
+    claim.retried().is_some_and(|retried| retried.offset == offset && retried.is_held)
 }
 
 impl Parts {

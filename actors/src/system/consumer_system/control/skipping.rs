@@ -7,6 +7,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 use tokio::time::timeout;
 
+use super::actions::{Action, ActionError};
 use crate::data::record::{ReadOptions, Record};
 use crate::data::registry::OwnedPartition;
 use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
@@ -62,6 +63,15 @@ pub enum SkipError {
     /// The system has shut down.
     #[error("skip {0}: the consumer system has shut down")]
     NotRunning(TopicPartition),
+    /// The failure policy does not hold the record.
+    #[error("skip {partition}: no record is held at offset {offset}; pass the offset that health names now")]
+    #[non_exhaustive]
+    NotHeld {
+        /// The record's partition.
+        partition: TopicPartition,
+        /// The requested offset.
+        offset: i64,
+    },
     /// No durable timer with this number is failing.
     #[error("skip {partition}: timer {timer} is not failing; pass the number that health names now")]
     #[non_exhaustive]
@@ -103,6 +113,30 @@ impl ConsumerHandle {
         let skip = Skip { partition: partition.clone(), offset };
 
         self.system.send(skip).await.unwrap_or(Err(SkipError::NotRunning(partition)))
+    }
+
+    /// Says that the record which the failure policy holds at `offset` fails by its own fault, and not by an
+    /// outage. The policy skips or dead-letters it after its next attempt. **Until a call succeeds, it also
+    /// gives up every other record of the subscription as soon as its retries are used up**, so an outage
+    /// would empty the backlog. [`FailurePolicy::then`](kafka_troupe_proto::group::FailurePolicy::then) says
+    /// when a record is held.
+    ///
+    /// Only this member knows of the decision.
+    ///
+    /// # Errors
+    /// [`SkipError::NotOwned`], [`SkipError::NotHeld`] and [`SkipError::NotRunning`].
+    pub async fn give_up_held(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SkipError> {
+        let partition = TopicPartition::new(topic, partition);
+        let Some(owner) = self.local_owner(&partition).await else {
+            return Err(SkipError::NotOwned(partition));
+        };
+
+        let outcome = owner.act(partition.clone(), Action::GiveUpHeld(offset)).await;
+        outcome.map_err(|error| match error {
+            ActionError::NotOwned => SkipError::NotOwned(partition),
+            ActionError::Refused(_) => SkipError::NotHeld { partition, offset },
+            ActionError::Failed(_) => SkipError::NotRunning(partition),
+        })
     }
 
     /// Gives up the durable timer that keeps failing, by the number that health names. The timer is deleted

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::ACTOR_ENDED;
+use kafka_troupe_proto::health::{ACTOR_ENDED, FaultKind};
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 
 use super::{Share, Sharing};
@@ -14,7 +14,8 @@ use crate::base::clock;
 use crate::data::record::Record;
 use crate::system::consumer_system::SkipError;
 use crate::system::consumer_system::actions::{
-    Action, ActionError, BlockingRecord, no_letter_topic, no_timer, no_total, not_blocking, wrong_next,
+    Action, ActionError, BlockingRecord, no_letter_topic, no_timer, no_total, not_blocking, not_held,
+    wrong_next,
 };
 
 impl Sharing {
@@ -171,6 +172,7 @@ impl Share {
             next: stalled.next(),
             record: record_of(&stalled),
             is_stopped: stalled.stop.is_some(),
+            is_held: stalled.kind == FaultKind::RecordHeld,
             attempts: stalled.attempts,
             why: stalled.why,
             is_total: false,
@@ -207,6 +209,12 @@ impl Share {
                 let written = self.streams[0].write_letter(&topic, &record, passed_over(&stalled)).await;
                 written.map_err(|error| ActionError::Failed(error.to_string()))?;
                 self.give_up(&stalled, Ack::Accept);
+            }
+            Action::GiveUpHeld(offset) => {
+                if self.stalled_at(key, offset)?.kind != FaultKind::RecordHeld {
+                    return Err(not_held(offset));
+                }
+                self.streams[0].handling.doubt.lift();
             }
             Action::SkipTimer(number) => return Err(no_timer(number)),
             Action::DiscardOutput(offset) => return Err(no_total(offset)),

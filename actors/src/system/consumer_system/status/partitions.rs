@@ -118,8 +118,13 @@ fn first_wait(parts: &Parts, monitor: &Monitor, claim: &OwnedPartition, taken_ms
     let is_stuck = |wait: &Retried| !limit.is_zero() && wait.began.elapsed() >= limit;
     let of_handler = match claim.retried() {
         Some(wait) => {
-            let is_of_actor = claim.actor_failure().is_some();
-            let kind = if is_of_actor { FaultKind::PartitionActorFailed } else { FaultKind::RecordRetried };
+            let kind = if claim.actor_failure().is_some() {
+                FaultKind::PartitionActorFailed
+            } else if wait.is_held {
+                FaultKind::RecordHeld
+            } else {
+                FaultKind::RecordRetried
+            };
             let is_overdue = is_stuck(&wait);
             Some(fault(kind, wait).failing_if(is_overdue))
         }

@@ -92,8 +92,8 @@ fn only_the_bad_record_is_skipped_and_an_outage_loses_nothing() {
                 () if batch.iter().any(|it| it.offset() == 17) => Err("a row is invalid".into()),
                 () => Ok(()),
             });
-            let subscribed =
-                topic().on_failure(retry(1).then(Then::Skip)).handle_gathered_async(gather, handler);
+            let policy = retry(1).then(Then::Skip).give_up_at_once();
+            let subscribed = topic().on_failure(policy).handle_gathered_async(gather, handler);
             let member = start(cluster, &[], subscribed).await;
             group(cluster).until_handled("orders").await;
             for partition in 0..3 {

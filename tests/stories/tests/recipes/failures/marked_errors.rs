@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kafka_troupe::testkit::Simulation;
+use kafka_troupe::testkit::{Fault, Simulation};
 use kafka_troupe::{FailurePolicy, MarkError as _, Subscription, Then};
-use troupe_stories::{Store, number};
+use troupe_stories::{Store, number, orders};
 use troupe_ways::Group;
 
 use crate::harness::{
     Damage, Mistake, Recipe, Trigger, assert_at_least_once, bad_numbers, good_numbers, letters_in, mistake,
-    recipe, some_orders, validate,
+    numbers, recipe, some_orders, validate,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -92,5 +92,58 @@ mistake! {
         damage: Damage::Lost,
         trigger: Trigger::OneOf(&["hung-effects"]),
         line: "v1 seed=283221139 members=1 inputs=14 hung-effects/before/insert/14/1/30000",
+    }
+}
+
+/// More than an outage of an hour costs.
+const MOST_GIVEN_UP: usize = 13;
+
+/// A restart or a new owner would begin anew, so the stories have one member and no fault but the outage.
+fn without_marks(policy: FailurePolicy, group: Group) -> Simulation {
+    let simulation = Simulation::new(async move |run| {
+        let cluster = run.cluster(group.cluster(3).topic("orders", 4));
+        let rows = Store::<BTreeSet<u64>>::default();
+
+        let (shared, policy) = (rows.clone(), policy.clone().then(Then::Skip));
+        run.members(1, cluster.config("billing"), move |builder, process| {
+            let database = shared.through(process);
+            let orders =
+                Subscription::topic("orders").timeout(Duration::from_secs(2)).on_failure(policy.clone());
+
+            builder.subscription(orders.handle_async(async move |record| {
+                let order = number(&record.text());
+                database.transact("insert", move |rows| rows.insert(order)).await.map(drop)
+            }))
+        });
+
+        let mut skipped = numbers(&run.inputs("orders", orders(40)));
+        run.finish().await;
+
+        skipped.retain(|order| !rows.tables().contains(order));
+        assert!(skipped.len() <= MOST_GIVEN_UP, "{}: {skipped:?}", Damage::Lost.heading());
+    });
+
+    simulation.only([Fault::EffectOutage, Fault::HungEffects])
+}
+
+recipe! {
+    /// failures.md, "An outage that is not marked": giving up slows down, so the backlog survives.
+    an_outage_without_marks_costs_few_records,
+    Recipe {
+        simulation: |group| without_marks(FailurePolicy::retry(3), group),
+        usual_group: Group::Cooperative,
+        groups: |_| true,
+    }
+}
+
+mistake! {
+    /// failures.md, "An outage that is not marked": `give_up_at_once()` turns the rule off.
+    giving_up_at_once,
+    Mistake {
+        wrong: without_marks(FailurePolicy::retry(3).give_up_at_once(), Group::Cooperative),
+        corrected: without_marks(FailurePolicy::retry(3), Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::OneOf(&["effect-outage"]),
+        line: "v1 seed=1 members=1 inputs=1-40 effect-outage/before/insert/1/1/60000",
     }
 }

@@ -341,6 +341,7 @@ impl ConcurrentDriver {
         }
 
         claim.positions.succeed(offset..offset + 1);
+        self.intake.handling.doubt.call_succeeded();
         if taken.attempts.failures > 0 {
             // If the retry of record 7 succeeds while 5 is in flight, the acknowledged position does not pass
             // 7 yet. The status would go on reporting the retry.

@@ -269,6 +269,7 @@ impl Batches {
         if !has_succeeded {
             return;
         }
+        self.intake.handling.doubt.call_succeeded();
 
         // The runs finish in reverse. With runs of 0 to 4 and 5 to 9, the position then moves from 0 to 10 in
         // one step, and no transaction can end at 5.

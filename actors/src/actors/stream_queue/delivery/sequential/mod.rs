@@ -186,10 +186,17 @@ impl Driver {
     /// Acknowledges the delivery if it has succeeded, and otherwise applies the failure policy.
     #[inline(always)]
     fn answered(&mut self, result: HandlerResult) -> NextRead {
-        match self.unit {
+        let next_read = match self.unit {
             Unit::Record => self.record_answered(result),
             Unit::Batch => self.batch_answered(result),
+        };
+
+        // The fast path reports no success, so it is not taken during a doubt.
+        if next_read == NextRead::FastPath && self.handling.doubt.is_open() {
+            self.handling.doubt.call_succeeded();
+            return NextRead::Checked;
         }
+        next_read
     }
 
     #[inline(always)]

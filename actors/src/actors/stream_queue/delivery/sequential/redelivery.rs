@@ -128,7 +128,7 @@ impl Driver {
         );
 
         // The successor counts neither the error nor its retry.
-        let would_retry = failed.marks.would_retry(&self.handling, partition, failed.offset, failed.failures);
+        let would_retry = failed.marks.would_retry(&self.handling, failed.failures);
         self.handling.meter.failed(Cause::Error(error), would_retry);
 
         self.resume_at(failed.offset);
