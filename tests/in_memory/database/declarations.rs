@@ -91,7 +91,8 @@ fn the_seek_of_a_listener_meets_the_same_rules_and_stops_its_partition() {
             let output = emits.then(|| builder.output());
             let subscribed = handling(if emits { topic() } else { by_key() }, &seen, output);
             let member = builder.subscription(subscribed).start().await.unwrap();
-            fault_with(&member, advice).await;
+            let reasons = fault_with(&member, advice).await;
+            assert!(reasons.contains("listener of orders-0") && !reasons.contains("resume"), "{reasons}");
 
             member.resume([orders(0)]).await.unwrap();
             sleep(secs(10)).await;

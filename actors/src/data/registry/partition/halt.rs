@@ -55,6 +55,8 @@ pub(crate) enum HaltCause {
     ActorEnded,
     /// The partition's durable state cannot be used.
     StateUnusable,
+    /// The member's settings do not allow the listener's start offset. No resume helps.
+    StartRefused,
     /// A record has failed, or the halt has another [`HaltReason`].
     Other,
 }

@@ -8,7 +8,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 
-use super::{Halt, HaltReason, NO_OFFSET, OwnedPartition};
+use super::{Halt, HaltCause, HaltReason, NO_OFFSET, OwnedPartition};
 use crate::data::hazards::Hazard;
 use crate::data::registry::Recalled;
 use crate::data::start_offset::{self, Declaration, Facts, LogChange, Source, Start, WhyIgnored};
@@ -37,7 +37,7 @@ pub(crate) struct ClaimStart {
 impl ClaimStart {
     /// Keeps the partition from ever starting, and shows it as stopped.
     pub(crate) fn refuse(&self, why: &str) {
-        self.refusal.get_or_init(|| Halt::now(why));
+        self.refusal.get_or_init(|| Halt { cause: HaltCause::StartRefused, ..Halt::now(why) });
     }
 
     pub(crate) fn note_supplied_offset(&self) {

@@ -81,7 +81,11 @@ fn add_halts(status: &mut Status, claim: &OwnedPartition) {
         };
 
         if let Some(kind) = kind {
-            status.faults.push(snapshot::halted(kind, &halted, status.snapshot.taken_ms));
+            let mut fault = snapshot::halted(kind, &halted, status.snapshot.taken_ms);
+            if kind == FaultKind::Listener {
+                fault = fault.naming(format!("of {}", claim.topic_partition));
+            }
+            status.faults.push(fault);
         }
         status.snapshot.halted.push(halted);
     }
@@ -93,6 +97,7 @@ fn kind_of_halt(reason: HaltReason, halt: &Halt) -> Option<FaultKind> {
         HaltReason::Unreadable => Some(FaultKind::UnreadableBatch),
         HaltReason::Failed if halt.cause == HaltCause::ActorEnded => Some(FaultKind::ActorEnded),
         HaltReason::Failed if halt.cause == HaltCause::StateUnusable => Some(FaultKind::StateUnusable),
+        HaltReason::Failed if halt.cause == HaltCause::StartRefused => Some(FaultKind::Listener),
         HaltReason::Failed if halt.attempts == 0 => Some(FaultKind::StreamStopped),
         HaltReason::Failed => Some(FaultKind::RecordFailed),
         HaltReason::Paused | HaltReason::TopicPaused | HaltReason::Starting => None,
