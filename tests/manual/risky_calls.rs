@@ -61,7 +61,6 @@ const RISKY_CALLS: &[RiskyCall] = &[
     RiskyCall::new(IN_FLIGHT, "window", "by_key"),
     RiskyCall::new(OFFSETS, "commit", "flush_and_commit"),
     RiskyCall::new(OFFSETS, "commit_offsets", "commit"),
-    RiskyCall::new(OFFSETS, "commit_record", "commit"),
     RiskyCall::new(PRODUCER, "enqueue", "Output::emit"),
     RiskyCall::new(PRODUCER, "try_enqueue", "Output::emit"),
     RiskyCall::new(SEEKING, "seek_exactly", "KafkaStream::seek"),

@@ -59,7 +59,8 @@ fault_kinds! {
     UnreadableBatch = "unreadable_batch",
     /// The partition is stopped at a record that has failed.
     RecordFailed = "record_failed",
-    /// The partition is stopped because a record of another partition has stopped their stream.
+    /// The partition is stopped because a record of another partition has stopped their stream, or
+    /// because its actor has emitted a total while no record was deferred.
     StreamStopped = "stream_stopped",
     /// The application's actor that handles a partition or a stream has ended, and needs a replacement. No
     /// record is at fault.

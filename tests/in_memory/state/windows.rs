@@ -160,3 +160,20 @@ fn a_forced_flush_that_is_kept_open_fails_and_loses_nothing() {
         assert_progress(cluster, "[a]", 1);
     });
 }
+
+#[test]
+fn a_total_without_a_deferred_record_is_written_and_stops_the_partition_until_a_resume() {
+    in_both_modes(async |cluster, mode| {
+        let member = windows(cluster, mode, true).await;
+        assert_mentions(&fault_with(&member, "orders-0 is stopped").await, &["defer", "Output::send"]);
+
+        produce(cluster, &["a"]);
+        sleep(secs(5)).await;
+        assert_progress(cluster, "[]", 0);
+
+        member.resume([orders(0)]).await.unwrap();
+        group(cluster).until_committed("orders").await;
+        assert_progress(cluster, "[][a]", 1);
+        assert_eq!(member.health().await, Health::Healthy);
+    });
+}

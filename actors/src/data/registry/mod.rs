@@ -21,6 +21,7 @@ mod puller;
 mod unit_limit;
 
 use std::num::NonZeroU32;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use dashmap::DashMap;
@@ -44,9 +45,9 @@ pub(crate) use history::{Recalled, Resume};
 pub(crate) use partition::state::{AwaitedSource, CommittedTimers, FailingTimer, NextTimer};
 pub(crate) use partition::state::{LONGEST_STANDSTILL, StateReport, describe_lost_changelog};
 pub(crate) use partition::{
-    ActorStep, Binding, BlockingInput, ClaimStart, DecoderWait, Delayed, DeliveryGate, DueWait, GiveUpCounts,
-    GiveUpLimit, HaltCause, LetterNote, Outbox, OutputReport, ReadEpoch, Rejection, Retried, TakenOutput,
-    Unanswered,
+    ActorStep, Binding, BlockingInput, CallId, ClaimStart, DecoderWait, Delayed, DeliveryGate, DueWait,
+    GiveUpCounts, GiveUpLimit, HaltCause, LetterNote, Outbox, OutputReport, ReadEpoch, Rejection, Retried,
+    TakenOutput, Unanswered,
 };
 pub(crate) use partition::{Gate, NO_EPOCH, NO_VERSION, Round};
 pub use partition::{Halt, HaltReason, Joint, NO_OFFSET, OwnedPartition};
@@ -85,6 +86,8 @@ pub struct TopicRegistry {
     pub(crate) partition_counts: DashMap<Arc<str>, u32>,
     /// With `troupe.exactly.once`, identifies the writer whose transactions all claims take part in.
     pub(crate) transactional_writer: OnceLock<u32>,
+    /// See [`end_commits`](Self::end_commits). The lock of `paused` guards it.
+    has_ended_commits: AtomicBool,
 }
 
 impl Default for TopicRegistry {
@@ -102,6 +105,7 @@ impl Default for TopicRegistry {
             forgotten_deliveries: Mutex::default(),
             partition_counts: DashMap::new(),
             transactional_writer: OnceLock::new(),
+            has_ended_commits: AtomicBool::new(false),
         }
     }
 }
@@ -124,6 +128,7 @@ impl TopicRegistry {
         // the claim.
         let mut paused = self.paused.lock();
         paused.apply(&claim);
+        self.apply_end_of_commits(&claim);
 
         let earlier = self.partitions.insert(claim.topic_partition.clone(), claim);
         if let Some(earlier) = earlier {
@@ -146,8 +151,26 @@ impl TopicRegistry {
         claim.retire();
 
         renewed.catch_up_with(claim);
+        self.apply_end_of_commits(&renewed);
         *current = renewed;
         true
+    }
+
+    /// Keeps all claims of the member from committing, also those that it gets later.
+    pub(crate) fn end_commits(&self) {
+        // Without this lock, a claim could enter after the others were visited, and miss the flag too.
+        let _entering = self.paused.lock();
+        self.has_ended_commits.store(true, Relaxed);
+
+        for claim in self.committable() {
+            claim.commits.supersede();
+        }
+    }
+
+    fn apply_end_of_commits(&self, claim: &OwnedPartition) {
+        if self.has_ended_commits.load(Relaxed) {
+            claim.commits.supersede();
+        }
     }
 
     /// The current claim of a partition.

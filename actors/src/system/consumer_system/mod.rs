@@ -95,7 +95,6 @@ use crate::base::mailbox::{Address, metered};
 use crate::base::supervise::{ChildExited, RestartBudget, Slot};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::{Cluster, ClusterClient};
-use crate::data::hazards::Hazards;
 use crate::data::lease::Lease;
 use crate::data::membership::Membership;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
@@ -186,7 +185,6 @@ pub(crate) struct Parts {
     security_check: Arc<OnceLock<Result<(), String>>>,
     /// What the subscriptions need of the brokers. The first join fails if they lack it.
     requirements: Arc<Requirements>,
-    hazards: Arc<Hazards>,
     /// A shutdown has begun.
     stopping: AtomicBool,
 }

@@ -1,7 +1,9 @@
 //! Explicit commits by handlers and other tasks, and commits by record count.
 
 mod counted;
+mod flushed;
 mod outcomes;
+mod overtaking;
 mod waiting;
 
 use kafka_troupe::Offsets;

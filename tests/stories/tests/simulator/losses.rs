@@ -9,6 +9,7 @@ use kafka_troupe::producer::{Outgoing, Producer};
 use kafka_troupe::testkit::{Cause, EffectError, Run, Simulation, TestCluster};
 use kafka_troupe::{
     Builder, FailurePolicy, HandlerResult, InFlight, MarkError as _, Offsets, Record, Subscription, Then,
+    TopicPartition,
 };
 use tokio::time::sleep;
 use troupe_stories::{Connection, Store, exposes, number, orders};
@@ -33,7 +34,7 @@ pub enum Mistake {
     UnmarkedTimeouts,
     /// After an error, the handler writes to a table of failures, and ignores the error of that.
     IgnoredFallback,
-    /// The handler commits its own record while an earlier one is in flight.
+    /// The handler commits the offset after its own record while an earlier one is in flight.
     CommitOfLaterRecord,
     /// A loop acknowledges each record before it awaits the write.
     EarlyAck,
@@ -158,7 +159,8 @@ impl Application {
             Mistake::CommitOfLaterRecord => {
                 insert(database, order).await.transient()?;
                 if self.version == Version::Wrong {
-                    self.offsets.commit_record(&record).await.transient()?;
+                    let next = (TopicPartition::new(record.topic(), record.partition()), record.offset() + 1);
+                    self.offsets.commit_offsets([next]).await.transient()?.all().transient()?;
                 }
                 Ok(())
             }

@@ -6,6 +6,7 @@
 //! | [`DeliveryGate`] | whether records may be delivered | rebalance coordinator, stream, pauses |
 //! | [`Positions`] | the fetched, delivered and acknowledged offsets, and the [`Outbox`] with the rule for commits | stream, writer |
 //! | [`Overtakers`] | the records that have finished before an earlier one | stream |
+//! | [`Declared`] | the running records that their calls have committed | handlers, stream |
 //! | [`LogState`] | the log's topic id, end offset and leader epochs | rebalance coordinator, fetchers |
 //! | [`Commits`] | the committed offsets, and commits with an unknown outcome | offset committer |
 //! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
@@ -13,12 +14,13 @@
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
 //! | [`ClaimStart`] | what follows from the application's start offset | whoever applies that offset, fetchers |
 //!
-//! No part refers to another. The methods in this file, `blocking_inputs.rs`, `redelivering.rs`,
-//! `starting.rs`, `state.rs` and `transacting.rs` span several parts.
+//! No part refers to another. The methods in this file, `blocking_inputs.rs`, `declared.rs`,
+//! `redelivering.rs`, `starting.rs`, `state.rs` and `transacting.rs` span several parts.
 
 mod actor;
 mod blocking_inputs;
 mod commits;
+mod declared;
 mod delayed;
 mod evidence;
 mod gate;
@@ -46,7 +48,7 @@ mod sync {
 }
 
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use kafka_troupe_proto::TopicPartition;
@@ -61,6 +63,8 @@ use tokio::time::Instant;
 pub(crate) use actor::{ActorStep, PartitionActor};
 pub(crate) use blocking_inputs::{BlockingInput, NamedInputs, Rejection};
 pub(crate) use commits::{Commits, Unanswered};
+pub(crate) use declared::CallId;
+use declared::Declared;
 pub(crate) use delayed::{Delayed, DueWait};
 pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
@@ -114,6 +118,8 @@ pub struct OwnedPartition {
     /// How far the partition is fetched, delivered and acknowledged.
     pub positions: Positions,
     overtakers: Overtakers,
+    /// `None` until it is needed.
+    declared: Mutex<Option<Box<Declared>>>,
     /// What fetches have shown of the log.
     pub log: LogState,
     /// The stored offsets.
@@ -170,6 +176,7 @@ impl OwnedPartition {
             gate: DeliveryGate::new(lease, claim.epoch),
             positions: Positions::new(outbox),
             overtakers: Overtakers::default(),
+            declared: Mutex::default(),
             log: LogState::new(claim.appeared, ReadEpoch::at(offset)),
             commits: Commits::new(&claim.position),
             evidence: CommitEvidence::default(),
@@ -279,6 +286,7 @@ impl OwnedPartition {
             queue: QueueLoad::default(),
             positions,
             overtakers: Overtakers::default(),
+            declared: Mutex::default(),
             log: self.log.renewed(),
             gate: self.gate.renewed(),
             commits,
@@ -377,7 +385,7 @@ impl OwnedPartition {
         self.commits.forget_above(offset);
         self.gate.next_round();
         self.positions.reset(offset, keeps_failures);
-        self.overtakers.clear();
+        self.forget_overtakers();
         self.actor.set_must_finish(false);
         if self.is_transactional() {
             self.commits.set_rewind_position(offset);
@@ -414,7 +422,7 @@ impl OwnedPartition {
     pub(crate) fn restart_delivery(&self) -> bool {
         self.gate.reopen(|| {
             self.remember_successes();
-            self.overtakers.clear();
+            self.forget_overtakers();
             self.positions.rewind();
         })
     }

@@ -39,6 +39,15 @@ impl Overtakers {
         lock(&self.ranges).iter().any(|range| range.contains(&offset))
     }
 
+    /// The first offset at or after `offset` that is not among these.
+    pub(super) fn first_missing_from(&self, offset: i64) -> i64 {
+        let mut ranges = lock(&self.ranges);
+
+        let nothing_acked = i64::MIN;
+        compact(&mut ranges, nothing_acked);
+        ranges.iter().find(|range| range.contains(&offset)).map_or(offset, |range| range.end)
+    }
+
     /// Forgets all offsets, because their records are delivered again.
     pub(super) fn clear(&self) {
         lock(&self.ranges).clear();

@@ -12,10 +12,14 @@ use kafka_troupe_proto::progress::{Attempt, Caller, Progress, Refusal};
 use kafka_troupe_proto::{Outgoing, OutputProblem};
 
 use super::{Buffer, Collector, OutputError, Written, trace_context};
-use crate::data::hazards::Hazard;
 use crate::data::record::Record;
-use crate::data::registry::{NO_OFFSET, OwnedPartition};
+use crate::data::registry::{Halt, HaltReason, NO_OFFSET, OwnedPartition};
 use crate::data::traces::SendSpan;
+
+/// Why a partition stops whose actor has emitted a record that no input would produce again.
+const OUTPUT_WITHOUT_INPUT: &str = "PartitionClaim::emit was called while no record was deferred, so a crash \
+                                    would lose such output; defer each input until its total is emitted, or \
+                                    use Output::send";
 
 /// Writes records with a member's brokers and security settings. Get it from
 /// [`Builder::output`](crate::consumer_system::Builder::output); clones are cheap and share one producer.
@@ -166,17 +170,20 @@ impl Output {
             return Err(error(OutputProblem::Invalid { why }));
         };
 
+        let caller = claim.actor.caller();
+        let mut has_inputs = false;
         let staged = self.stage(claim, NO_OFFSET, &span, |progress| {
-            let caller = claim.actor.caller();
-            let has_inputs = progress.is_deferring() || progress.acked() < claim.positions.delivered();
-            if caller == Caller::Other && !has_inputs && !claim.has_state() {
-                claim.report(Hazard::OutputWithoutInput);
-            }
-
+            has_inputs = progress.is_deferring() || progress.acked() < claim.positions.delivered();
             progress.emit_unbound(caller, |out| span.encode(&record, out));
             Ok(())
         });
-        staged.map_err(error)
+        staged.map_err(error)?;
+
+        // The record is still written, because its inputs may be committed already.
+        if caller == Caller::Other && !has_inputs && !claim.has_state() {
+            stop_for_output_without_input(claim);
+        }
+        Ok(())
     }
 
     /// Binds a claim with durable state to this writer, its member's own, and lets `seal` release its work.
@@ -294,6 +301,19 @@ impl Output {
             delivery.cancelling().await
         }
     }
+}
+
+fn stop_for_output_without_input(claim: &OwnedPartition) {
+    if claim.gate.is_halted_as(HaltReason::Failed) {
+        return;
+    }
+
+    tracing::error!(
+        partition = %claim.topic_partition,
+        why = OUTPUT_WITHOUT_INPUT,
+        "the partition is stopped"
+    );
+    claim.gate.halt(HaltReason::Failed, Halt::now(OUTPUT_WITHOUT_INPUT));
 }
 
 impl Output {

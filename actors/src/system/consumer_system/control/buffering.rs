@@ -56,12 +56,22 @@ impl Drop for Owner {
 impl Offsets {
     /// Returns the handle for a new buffer of acknowledged records. Call this once for each buffer, such as
     /// in the factory of a stream's actor.
+    ///
+    /// If this is called before the start, that fails in a share group, and in any group with automatic
+    /// commits, `commit_after` or transactions.
     pub fn for_buffer(&self) -> BufferOffsets {
+        self.has_buffer.store(true, SeqCst);
+
         let buffer = self.buffers.add();
         BufferOffsets {
             offsets: self.clone(),
             owner: Arc::new(Owner { buffer, turns: FlushTurns::default() }),
         }
+    }
+
+    /// Whether [`for_buffer`](Self::for_buffer) has been called for this member.
+    pub(crate) fn has_buffer(&self) -> bool {
+        self.has_buffer.load(SeqCst)
     }
 }
 
@@ -99,11 +109,12 @@ impl BufferOffsets {
             let unflushed = &owner.buffer.unflushed;
 
             lock(unflushed).begin_flush();
-            let mut marks = offsets.mark_positions().await?;
+            let marks = offsets.mark_positions().await?;
 
             flush().await.map_err(Into::into)?;
             lock(unflushed).flushed();
 
+            let mut marks = marks?;
             for mark in &mut marks {
                 if let Some(redeliver) = offsets.buffers.limit(mark) {
                     offsets.system().do_send(redeliver);

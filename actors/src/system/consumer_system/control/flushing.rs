@@ -4,13 +4,36 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use actix::prelude::*;
+use kafka_troupe_proto::config::ConsumerConfig;
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::actors::offset_committer::{CommitError, CommitOutcome, Mark, Marks, ToCommit};
 use crate::base::supervise::Slot;
-use crate::data::hazards::Hazard;
 use crate::data::record::HandlerError;
-use crate::system::consumer_system::{ConsumerSystem, Offsets};
+use crate::system::consumer_system::{ConsumerSystem, Offsets, Shutdown};
+
+/// Why `flush_and_commit` cannot protect a buffer under these settings. `None` if it can.
+///
+/// A buffer holds the records 100 to 149. A commit that does not wait for its flush stores offset 150, and a
+/// crash then loses all fifty.
+pub(crate) fn flush_refusal(config: &ConsumerConfig, has_commit_after: bool) -> Option<&'static str> {
+    if !config.has_group() {
+        None
+    } else if config.exactly_once {
+        Some(
+            "flush_and_commit protects no buffer with troupe.exactly.once, because transactions commit each \
+             acknowledged record; store a batch in one call of handle_gathered, or defer its records in \
+             handle_partitions",
+        )
+    } else if config.auto_commit_enable || has_commit_after {
+        Some(
+            "flush_and_commit protects no buffer while commits are automatic; set enable.auto.commit=false \
+             and remove commit_after, or store a batch in one call of handle_gathered",
+        )
+    } else {
+        None
+    }
+}
 
 /// Lets one flush of a buffer run at a time.
 ///
@@ -39,7 +62,8 @@ impl Offsets {
     /// `flush` must store the whole buffer, and must keep there what it could not store. A partition that has
     /// moved, or was sought or reset, during the flush is not committed.
     ///
-    /// Automatic commits and `troupe.exactly.once` do not wait for any flush, so the member warns of them.
+    /// Automatic commits, `commit_after` and transactions would not wait for a flush. In a group with one of
+    /// them, this call stores the buffer and fails, and the member then ends without a further commit.
     ///
     /// The calls of a member and of its added members take turns. So `flush` must not wait for another
     /// caller. In an actor, run a call with `actix::spawn` and not with `ctx.spawn`, or a later `ctx.wait`
@@ -79,10 +103,11 @@ impl Offsets {
 
         let marks = self.mark_positions().await?;
         flush().await.map_err(Into::into)?;
-        Ok(self.commit_marks(marks).await?)
+        Ok(self.commit_marks(marks?).await?)
     }
 
-    pub(super) async fn mark_positions(&self) -> Result<Vec<Mark>, CommitError> {
+    /// Begins a flush. Keep the inner result until the buffer is stored, because a refusal ends the member.
+    pub(super) async fn mark_positions(&self) -> Result<Result<Vec<Mark>, RefusedFlush>, CommitError> {
         self.system().send(MarkPositions).await.map_err(|_| CommitError::NotRunning)
     }
 
@@ -93,13 +118,33 @@ impl Offsets {
 
     /// Returns the handle for a member that is added to this one.
     pub(crate) fn for_added_member(&self) -> Self {
-        Self { system: Slot::default(), ..self.clone() }
+        Self { system: Slot::default(), has_buffer: Arc::default(), ..self.clone() }
+    }
+}
+
+/// A flush of a member that commits automatically. Its drop shuts the member down, so that also happens if
+/// the flush fails, panics or is cancelled.
+pub(super) struct RefusedFlush {
+    why: &'static str,
+    system: Slot<ConsumerSystem>,
+}
+
+impl From<RefusedFlush> for HandlerError {
+    fn from(refused: RefusedFlush) -> Self {
+        // A handler may return this error, and its record is not at fault.
+        Self::transient(refused.why)
+    }
+}
+
+impl Drop for RefusedFlush {
+    fn drop(&mut self) {
+        self.system.do_send(Shutdown { within: None, why: "flush_and_commit is refused" });
     }
 }
 
 /// Asks for the offset that each claim of the member and of its added members could commit now.
 #[derive(Message)]
-#[rtype(result = "Vec<Mark>")]
+#[rtype(result = "Result<Vec<Mark>, RefusedFlush>")]
 struct MarkPositions;
 
 impl Handler<MarkPositions> for ConsumerSystem {
@@ -107,10 +152,14 @@ impl Handler<MarkPositions> for ConsumerSystem {
 
     fn handle(&mut self, _: MarkPositions, _: &mut Self::Context) -> Self::Result {
         let parts = &self.parts;
-        if parts.config.exactly_once {
-            parts.hazards.report(Hazard::FlushWithTransactions, None);
-        } else if parts.commits_automatically() && parts.config.has_group() {
-            parts.hazards.report(Hazard::FlushWithAutomaticCommits, None);
+
+        if let Some(why) = flush_refusal(&parts.config, parts.commit_after.is_some()) {
+            tracing::error!(why, "the member commits nothing more, and ends after this flush");
+
+            // Handlers continue to fill the buffer until the shutdown, and no flush may follow.
+            parts.registry.end_commits();
+            self.stop_guard.life().set_fault(why.to_owned());
+            return MessageResult(Err(RefusedFlush { why, system: parts.offsets.system() }));
         }
 
         let mut claims = parts.registry.committable();
@@ -118,6 +167,6 @@ impl Handler<MarkPositions> for ConsumerSystem {
             claims.extend(member.registry.committable());
         }
 
-        MessageResult(claims.into_iter().map(Mark::of).collect())
+        MessageResult(Ok(claims.into_iter().map(Mark::of).collect()))
     }
 }

@@ -6,7 +6,7 @@ pub(super) mod added;
 pub(super) mod asking;
 pub(super) mod buffering;
 pub(super) mod discarding;
-mod flushing;
+pub(super) mod flushing;
 pub(super) mod group;
 pub(super) mod handle;
 pub(super) mod key_sampling;

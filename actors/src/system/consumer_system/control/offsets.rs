@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -22,7 +23,6 @@ use crate::actors::stream_queue::CommitDue;
 use crate::base::mailbox::Address;
 use crate::base::supervise::Slot;
 use crate::base::tasks;
-use crate::data::hazards::Hazard;
 use crate::data::record::Record;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 use crate::system::consumer_system::{Commit, ConsumerHandle, ConsumerSystem};
@@ -47,6 +47,7 @@ pub struct Offsets {
     pub(super) system: Slot<ConsumerSystem>,
     pub(super) flush_turns: FlushTurns,
     pub(super) buffers: Buffers,
+    pub(super) has_buffer: Arc<AtomicBool>,
 }
 
 impl Offsets {
@@ -97,9 +98,11 @@ impl Offsets {
         self.commit_these(ToCommit::Offsets(offsets.into_iter().collect_tree()))
     }
 
-    /// Commits the record's offset + 1, which covers the record and all earlier ones in its partition. If
-    /// several of them can be in flight, use [`commit`](Self::commit), which passes no record that is still
-    /// running.
+    /// Commits the record's offset + 1, which covers the record and all earlier ones in its partition.
+    ///
+    /// If calls can overtake each other, as with `InFlight::by_key`, the commit stops at the first record of
+    /// another call that has neither finished nor committed. While 5 is running, the call for 7 commits offset
+    /// 5. The call for 5 then commits 8, if 6 is done too.
     ///
     /// Succeeds without a write if a higher offset is already committed. A handler may commit its current
     /// record; if the handler then fails, the record is still retried, but it is not redelivered after a
@@ -112,18 +115,17 @@ impl Offsets {
         &self,
         record: &Record<impl Sized>,
     ) -> BoxFuture<'static, Result<CommittedOffset, CommitError>> {
-        if let Some((claim, _)) = record.source()
-            && claim.credit.has_overtaking_calls
-            && claim.positions.acked() < record.offset()
-        {
-            claim.report(Hazard::CommitPastRunningCall);
-        }
-
+        let offsets = self.clone();
         let partition = TopicPartition::new(record.topic(), record.partition());
-        let committing = self.commit_offsets([(partition.clone(), record.offset() + 1)]);
+        let offset = record.offset();
+        let overtaking = record.claim().filter(|claim| claim.credit.has_overtaking_calls).cloned();
 
         Box::pin(async move {
-            let outcomes = committing.await?;
+            let next = match overtaking {
+                Some(claim) => claim.declare_record(offset),
+                None => offset + 1,
+            };
+            let outcomes = offsets.commit_offsets([(partition.clone(), next)]).await?;
 
             match outcomes.of(&partition.topic, partition.partition) {
                 Some(Err(CommitError::Backwards { stored, .. })) => {

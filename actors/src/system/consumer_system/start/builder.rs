@@ -44,6 +44,7 @@ use crate::services::rebalance_listener::{
 };
 use crate::services::writer::Output;
 use crate::system::consumer_system::children::STREAM;
+use crate::system::consumer_system::control::flushing::flush_refusal;
 use crate::system::consumer_system::life::{Life, RuntimeGuard, StopGuard};
 #[cfg(feature = "share")]
 use crate::system::consumer_system::sharing;
@@ -513,7 +514,6 @@ impl Builder {
             connect,
             security_check: Arc::default(),
             requirements: Arc::new(Requirements::new(subscribed::need_for_headers(&self.subscribed))),
-            hazards: self.hazards,
             stopping: false.into(),
             #[cfg(feature = "share")]
             sharing: None,
@@ -582,6 +582,11 @@ impl Builder {
         }
         self.check_listener()?;
         self.check_share_group()?;
+        if self.offsets.has_buffer()
+            && let Some(why) = flush_refusal(&self.config, self.commit_after > 0)
+        {
+            return Err(why.to_owned());
+        }
         selecting::check(&self.config, &self.selection, &self.subscribed)?;
         self.prepare_stored_offsets()?;
 
@@ -698,6 +703,12 @@ impl Builder {
         }
         if !self.co_partitioned.is_empty() {
             return refuse("a share group gives the records of a key to any member; remove co_partitioned");
+        }
+        if self.offsets.has_buffer() {
+            return refuse(
+                "a share group accepts a record when its handler succeeds, so no flush protects a buffer; \
+                 remove for_buffer and store each record in its call",
+            );
         }
         if self.commit_after > 0 || !self.config.auto_commit_enable {
             return refuse(

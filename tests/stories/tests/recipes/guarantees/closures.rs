@@ -19,6 +19,7 @@ enum Closure {
     ByKey,
     Window,
     CommitAfterWrite,
+    CommitAfterWriteByKey,
     CommitBeforeWrite,
 }
 
@@ -34,7 +35,7 @@ impl Closure {
             Self::AppendWithCommitAfterEach | Self::AppendUnlessFenced => {
                 database.transact("insert", move |table| table.append(row)).await?;
             }
-            Self::CommitAfterWrite => {
+            Self::CommitAfterWrite | Self::CommitAfterWriteByKey => {
                 insert(database, vec![row]).await?;
                 offsets.commit_record(&record).await?;
             }
@@ -52,7 +53,7 @@ impl Closure {
 
         match self {
             Self::ByPartition => orders.in_flight(InFlight::by_partition(16)),
-            Self::ByKey => orders.streams(2).in_flight(InFlight::by_key(16)),
+            Self::ByKey | Self::CommitAfterWriteByKey => orders.streams(2).in_flight(InFlight::by_key(16)),
             Self::Window => orders.streams(2).in_flight(InFlight::window(16)),
             _ => orders,
         }
@@ -64,7 +65,7 @@ impl Variant for Closure {
         let scene = Scene::<Rows>::new(run, group);
 
         let mut config = scene.config();
-        if matches!(self, Self::CommitAfterWrite | Self::CommitBeforeWrite) {
+        if matches!(self, Self::CommitAfterWrite | Self::CommitAfterWriteByKey | Self::CommitBeforeWrite) {
             config = config.property("auto.commit.enable", "false");
         }
 
@@ -120,6 +121,16 @@ recipe! {
     commit_after_write,
     Recipe {
         simulation: |group| Closure::CommitAfterWrite.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
+}
+
+recipe! {
+    /// guarantees.md, "Committing": `commit_record` passes no record of another call that is still running.
+    commit_after_write_by_key,
+    Recipe {
+        simulation: |group| Closure::CommitAfterWriteByKey.simulation(group),
         usual_group: Group::Cooperative,
         groups: Group::has_owners,
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::producer::{Outgoing, Output};
+use kafka_troupe::testkit::{Cause, Simulation};
 use kafka_troupe::{
     FailurePolicy, Flush, HandlerResult, PartitionClaim, Receipt, Record, Subscribed, Subscription,
 };
@@ -59,6 +60,15 @@ impl Windows {
     }
 }
 
+/// Asserts that a story without faults stalls, because a total without a deferred record has stopped its
+/// partition.
+pub fn assert_stops_its_partition(simulation: Simulation) {
+    let failure = simulation.only([]).try_check().unwrap_err();
+
+    assert_eq!(failure.cause(), Cause::Stall, "{failure}");
+    assert!(failure.to_string().contains("defer each input until its total is emitted"), "{failure}");
+}
+
 struct Window {
     settings: Windows,
     claim: PartitionClaim,
@@ -79,7 +89,10 @@ impl Window {
         }
 
         let total = Outgoing::to(self.settings.output_topic).value(total_of(self.orders.iter().copied()));
-        if self.settings.closing == Closing::CloseWindow
+        if self.settings.variant == Variant::IgnoresFlushes && self.last.is_none() {
+            // `emit` would stop the partition, which would hide the loss of the flushed records
+            actix::spawn(self.output.send(total));
+        } else if self.settings.closing == Closing::CloseWindow
             && let Some(receipt) = self.last.clone()
         {
             self.claim.close_window(&self.output, [total], receipt)?;
@@ -134,6 +147,8 @@ impl Handler<Flush> for Window {
 
         if self.settings.variant != Variant::IgnoresFlushes {
             flush.keep_open();
+        } else {
+            self.last = None;
         }
         Ok(())
     }

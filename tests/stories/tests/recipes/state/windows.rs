@@ -6,7 +6,7 @@ use kafka_troupe::Subscription;
 use kafka_troupe::testkit::Simulation;
 use troupe_ways::Group;
 
-use super::window_actor::{Closing, Variant, Windows};
+use super::window_actor::{Closing, Variant, Windows, assert_stops_its_partition};
 use crate::harness::{
     Damage, Mistake, Recipe, Trigger, add_refused_writes, add_rejected_records, assert_at_least_once,
     assert_exactly_once, mistake, numbers, orders_in, recipe, some_orders,
@@ -100,28 +100,16 @@ recipe! {
     }
 }
 
-mistake! {
-    /// state.md, "Windows": defer each input. By exactly-once.md, no input repeats the output of `claim.emit` otherwise.
-    inputs_that_are_not_deferred,
-    Mistake {
-        wrong: short_windows(Variant::DefersNothing),
-        corrected: short_windows(Variant::AsAdvised),
-        damage: Damage::Lost,
-        trigger: Trigger::OneOf(WINDOW_LOSSES),
-        line: "v1 seed=264548409 members=1 inputs=8 kill/at/1908/4632",
-    }
+/// state.md, "Windows": defer each input.
+#[test]
+fn inputs_that_are_not_deferred_stop_their_partition() {
+    assert_stops_its_partition(short_windows(Variant::DefersNothing));
 }
 
-mistake! {
-    /// state.md, "Windows": emit the total, and only then acknowledge the last receipt.
-    a_receipt_before_its_total,
-    Mistake {
-        wrong: short_windows(Variant::AcknowledgesBeforeEmitting),
-        corrected: short_windows(Variant::AsAdvised),
-        damage: Damage::Lost,
-        trigger: Trigger::OneOf(WINDOW_LOSSES),
-        line: "v1 seed=595926195 members=1 inputs=16 own:rejected-records/at/2944/3482",
-    }
+/// state.md, "Windows": emit the total, and only then acknowledge the last receipt.
+#[test]
+fn a_receipt_before_its_total_stops_its_partition() {
+    assert_stops_its_partition(short_windows(Variant::AcknowledgesBeforeEmitting));
 }
 
 mistake! {

@@ -6,7 +6,7 @@ use kafka_troupe::Subscription;
 use kafka_troupe::testkit::Simulation;
 use troupe_ways::Group;
 
-use super::window_actor::{Closing, Variant, Windows};
+use super::window_actor::{Closing, Variant, Windows, assert_stops_its_partition};
 use crate::harness::{
     Damage, Mistake, OUTPUT, Recipe, Scene, TOPIC, Trigger, assert_at_least_once, mistake, orders_in, recipe,
 };
@@ -65,16 +65,11 @@ recipe! {
     }
 }
 
-mistake! {
-    /// state.md, "Windows": defer each input.
-    not_deferring,
-    Mistake {
-        wrong: short_windows(Variant::DefersNothing, Group::Cooperative),
-        corrected: short_windows(Variant::AsAdvised, Group::Cooperative),
-        damage: Damage::Lost,
-        trigger: Trigger::Any,
-        line: "v1 seed=264548409 members=1 inputs=7 kill/at/9705/8895",
-    }
+/// state.md, "Windows": defer each input.
+#[test]
+fn inputs_that_are_not_deferred_stop_their_partition() {
+    let length = Duration::from_secs(2);
+    assert_stops_its_partition(windows(Variant::DefersNothing, length, None, Group::Cooperative));
 }
 
 mistake! {

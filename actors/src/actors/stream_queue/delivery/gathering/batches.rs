@@ -29,7 +29,7 @@ use crate::actors::stream_queue::shared_actor::suspects::CalledRecord;
 use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
 use crate::base::failure_log::log_failure;
 use crate::data::record::{ErrorKind, HandlerError, HandlerResult};
-use crate::data::registry::Gate;
+use crate::data::registry::{CallId, Gate};
 
 /// A longer wait could overflow the clock.
 const LONGEST_WAIT: Duration = Duration::from_secs(365 * 86_400);
@@ -150,6 +150,12 @@ impl Batches {
         if self.blocks_partitions() {
             self.backlog.block(&batch, BlockedBy::Batch);
         }
+        if self.limits.allows_reordering() {
+            let call = CallId::unique();
+            for QueuedRun { run, .. } in &batch {
+                run.claim.enter_batch(call, run.range());
+            }
+        }
         batch
     }
 
@@ -258,6 +264,7 @@ impl Batches {
         // 9, so it must hold commits back before they can pass record 0.
         for QueuedRun { run, .. } in &mut *runs {
             self.intake.claims.answered(run.extent());
+            run.claim.leave_batch(run.range());
             if has_succeeded {
                 run.claim.positions.succeed(run.range());
             } else {

@@ -173,6 +173,16 @@ impl TrackedClaim {
         }
     }
 
+    /// Notes that no record precedes `next`, apart from those that are taken. Behind an unfinished record,
+    /// such offsets count as finished, or `commit_record` would stop at each marker of a transaction.
+    #[inline(always)]
+    fn note_gap_before(&self, next: i64) {
+        let reached = self.tracker.reached();
+        if reached < next && self.tracker.acked() < reached && self.claim.credit.has_overtaking_calls {
+            self.claim.overtook(reached..next);
+        }
+    }
+
     /// Moves the acknowledged position past the prefix of finished records.
     #[inline]
     fn acknowledge(&self) {
@@ -277,6 +287,7 @@ impl Claims {
     pub(crate) fn take(&mut self, extent: Extent, next: i64, on_drain: OnDrain) -> bool {
         let Some(tracked) = self.current(extent.origin) else { return false };
 
+        tracked.note_gap_before(extent.first);
         let is_next = tracked.tracker.take_run(extent.first..next, extent.records);
         if is_next {
             tracked.taken += extent.records as usize;
@@ -299,6 +310,7 @@ impl Claims {
     /// Notes that no more records are to be taken before `next`.
     pub(super) fn skip_to(&mut self, origin: Origin, next: i64) {
         if let Some(tracked) = self.current(origin) {
+            tracked.note_gap_before(next);
             tracked.tracker.pass(next);
             tracked.claim.positions.advance_delivered(next);
             tracked.acknowledge();

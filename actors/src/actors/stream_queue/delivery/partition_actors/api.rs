@@ -112,8 +112,11 @@ impl PartitionClaim {
     /// last of those records.
     ///
     /// No commit passes the deferred records until `record` is stored. With `troupe.exactly.once`, it is
-    /// committed together with the next receipt or flush. If nothing is deferred or being handled, no input
-    /// would produce the record again, so a crash or an aborted transaction can lose it.
+    /// committed together with the next receipt or flush.
+    ///
+    /// If nothing is deferred or being handled, no input would produce the record again after a crash.
+    /// Without durable state, the record is then written, and the partition stops until a resume. So write
+    /// the total of an empty window with [`Output::send`].
     ///
     /// If the topic rejects `record`, the partition waits, and no input is skipped or dead-lettered for it.
     /// See [`ConsumerHandle::discard_output`](crate::ConsumerHandle::discard_output).
