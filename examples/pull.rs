@@ -1,5 +1,5 @@
-//! Reads the topic `numbers` as a `futures::Stream` and sums the first 100 values. A record is acknowledged when the
-//! next one is requested.
+//! Reads the topic `numbers` as a `futures::Stream` and sums the first 100 values. A record is acknowledged
+//! by the first pull after its drop.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example pull`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
 //! Dependencies: kafka-troupe, actix, anyhow, futures-util, tracing-subscriber.

@@ -7,7 +7,7 @@ use std::path::Path;
 const ORDER: &str = "
     base::platform base::sync base::clock base::random base::deadline base::process base::tasks base::retry base::shared_request
     base::pacing base::panics base::occupancy base::actor_meter base::mailbox base::supervise base::failure_log
-    data::hazards data::start_offset
+    data::start_offset
     data::lease data::membership data::traces data::registry data::record data::observed data::decisions
     data::share_status data::throttling
     clients::routes clients::tls clients::http clients::sasl clients::broker_connection clients::brokers clients::zookeeper

@@ -2,7 +2,6 @@
 //! This layer does no I/O.
 
 pub(crate) mod decisions;
-pub(crate) mod hazards;
 pub mod lease;
 pub(crate) mod membership;
 #[cfg_attr(not(feature = "testkit"), expect(dead_code, reason = "only the testkit reads a delivery"))]

@@ -20,7 +20,7 @@ pub fn record_at(partition: TopicPartition, offset: i64, record: &NewRecord<'_>)
     let batch = batches.next_batch(&mut Decompressor::default()).expect(READABLE).expect(READABLE);
     let raw = batch.records().next().expect(READABLE).expect(READABLE);
 
-    Record::new(Arc::new(SharedBatch { batch, from: ReadFrom::Partition(Arc::new(partition)) }), raw)
+    Record::new(SharedBatch::new(batch, ReadFrom::Partition(Arc::new(partition))), raw)
 }
 
 /// Collects records into a [`Gathered`] batch, so that a test can call its handler directly.

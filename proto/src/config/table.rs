@@ -280,14 +280,13 @@ declare! {
         }
         auto_offset_store: bool {
             "enable.auto.offset.store", "true or false", default "true";
-            "Whether a pull acknowledges the record before it. With `false`, pulled records stay open until \
-             `ack()` or their `AckToken` acknowledges them, but a loop that has not used either falls back \
-             to `true` at `troupe.pull.max.open.records`. `pull_with_acks` never does."
+            "Whether a pull acknowledges the earlier records that the program has dropped. `false` makes \
+             `pull` the same as `pull_with_acks`."
         }
         pull_max_open_records: u32 {
             "troupe.pull.max.open.records", "count", default "10000", check checks::at_least::<1>;
-            "How many open records a pulled stream may have before the next pull waits. Keep it at or above \
-             the number that your loop collects."
+            "How many open records a stream of `pull_with_acks` may have before the next pull waits. Keep it \
+             at or above the number that your loop collects."
         }
         share_max_records: Option<u32>, set by u32 {
             "troupe.share.max.records", "count", default "adapts to the handler" => None,

@@ -82,7 +82,7 @@ fault_kinds! {
     RecordHeld = "record_held",
     /// A record waits for its decoder, for example during an outage of the schema registry.
     DecoderWaiting = "decoder_waiting",
-    /// The application has pulled a record, and has not acknowledged it.
+    /// The application has pulled a record, and still holds it or has not acknowledged it.
     Unacknowledged = "unacknowledged",
     /// A record's output is not stored, for a cause in the output topic or the brokers.
     OutputUnstored = "output_unstored",

@@ -12,7 +12,7 @@
 //! - An *input* is a consumed record, identified by its offset. *Output* is what a handler emits to other
 //!   topics.
 //! - A partition's actor may *defer* a handled record until a *receipt* or a flush acknowledges it. A pulled
-//!   record is *open* until the application acknowledges it.
+//!   record is *open* until the application acknowledges it, or while it holds it beyond its next pull.
 //! - An *attempt* is one call with a record. What it emits, defers and acknowledges counts only if it
 //!   succeeds, because its retry will do the same again.
 //! - Output is *staged* until it may be written, and then *released*. Without transactions that is when its

@@ -3,7 +3,6 @@
 mod buffers;
 mod declarations;
 mod output;
-mod warnings;
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -50,13 +50,14 @@ fn a_blocking_loop_that_ends_leaves_its_unfinished_record() {
 fn a_clone_of_a_record_shares_its_bytes_and_outlives_the_member() {
     follow(&[], async |cluster| {
         let (store, (member, mut stream)) = (backlog(cluster), pull(cluster, &[]).await);
+        work(&next_record(&mut stream).await, &store).await;
         let record = next_record(&mut stream).await;
         let kept = record.clone();
         assert!(std::ptr::eq(kept.value().unwrap(), record.value().unwrap()));
         next(&mut stream).await;
         drop((record, stream));
-        assert_eq!(shut_down(cluster, &member).await, Some(1));
-        work(&kept, &store).await;
+        assert_eq!(shut_down(cluster, &member).await, Some(1), "the clone holds back the commit");
+        assert_eq!(kept.text(), cluster.records("orders")[1].text());
         assert_successor_completes(cluster, &store).await;
     });
 }

@@ -90,7 +90,7 @@ pub enum SeekError {
     /// The seek of a stream would have passed pulled records that are not acknowledged. They are redelivered.
     #[error(
         "seek {partition}: the pulled records from offset {offset} are not acknowledged; acknowledge them \
-         with their tokens first, or seek to {offset}"
+         first, or seek to {offset}"
     )]
     #[non_exhaustive]
     NotAcknowledged {

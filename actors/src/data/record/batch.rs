@@ -124,6 +124,11 @@ impl<T: 'static> RecordBatch<T> {
         Ok(self)
     }
 
+    /// The producer batches to which the records refer.
+    pub(crate) fn shared_batches(&self) -> impl Iterator<Item = &Arc<SharedBatch>> {
+        self.contents.segments.iter().map(|segment| &segment.batch)
+    }
+
     /// The claim under which the batch was read.
     pub(crate) fn claim(&self) -> &Arc<OwnedPartition> {
         &self.claim

@@ -150,7 +150,7 @@ impl Locked {
 
         let calls = Mutex::new(Calls { has_ended: [false; SPAN], staged: Vec::new() });
         let locked = Box::new(Self { lock: Arc::clone(lock), calls });
-        Arc::new(SharedBatch { batch, from: ReadFrom::Lock(locked) })
+        SharedBatch::new(batch, ReadFrom::Lock(locked))
     }
 
     /// Keeps output until the call with the record at `offset` ends. Returns `false` if that call has ended.

@@ -13,7 +13,7 @@ mod marks;
 mod read_options;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 pub use kafka_troupe_proto::kafka::records::{Header, TimestampType};
@@ -22,7 +22,7 @@ use kafka_troupe_proto::progress::Attempt;
 use kafka_troupe_proto::{Origin, TopicPartition, letters};
 
 use crate::data::record::decoder::{DecodeError, Decoder, Protobuf};
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{Hold, OwnedPartition};
 use crate::data::traces::Consumed;
 pub use gathered::Gathered;
 pub(crate) use handler_result::Detached;
@@ -34,7 +34,8 @@ pub use read_options::ReadOptions;
 pub(crate) use read_options::why_unreadable;
 
 /// A Kafka record. It shares memory with the other records of its batch, so cloning copies no record bytes,
-/// but every clone can keep the whole fetch response in memory.
+/// but every clone can keep the whole fetch response in memory. A [pulled](crate::KafkaStream) record or its
+/// clone also holds back automatic commits.
 ///
 /// `T` is the output of the subscription's [`Decoder`](decoder::Decoder); see [`decoded`](Self::decoded). The
 /// raw bytes remain available.
@@ -49,9 +50,16 @@ pub struct Record<T = ()> {
 pub(crate) struct SharedBatch {
     pub(crate) batch: RecordBatch,
     pub(crate) from: ReadFrom,
+    /// Set if the program has kept a pulled record of this batch beyond its next pull.
+    pub(crate) hold: OnceLock<Arc<Hold>>,
 }
 
 impl SharedBatch {
+    #[inline]
+    pub(crate) fn new(batch: RecordBatch, from: ReadFrom) -> Arc<Self> {
+        Arc::new(Self { batch, from, hold: OnceLock::new() })
+    }
+
     /// Copies the bytes of consecutive records for a new attempt, and makes the records refer to the copy.
     pub(crate) fn copied(
         batch: &RecordBatch,
@@ -62,7 +70,7 @@ impl SharedBatch {
         let bytes = RawRecord::cut_all(records, &batch.payload);
         batch.payload = Bytes::copy_from_slice(bytes);
 
-        Arc::new(Self { batch, from: ReadFrom::from(Arc::clone(claim)) })
+        Self::new(batch, ReadFrom::from(Arc::clone(claim)))
     }
 }
 

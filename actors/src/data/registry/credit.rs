@@ -12,7 +12,6 @@ use super::unit_limit::UnitLimit;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Outlet;
 use crate::base::sync::lock;
-use crate::data::hazards::Hazards;
 use crate::data::start_offset::Declaration;
 
 /// The share of a partition that does not compete with others for its stream's bytes.
@@ -64,8 +63,6 @@ pub struct Credit {
     pub(crate) stores_offsets: bool,
     /// A stored offset could pass any output that the stream's handler emits.
     pub(crate) forbids_emit: bool,
-    /// The warnings that the member has given, which all its streams share.
-    pub(crate) hazards: Arc<Hazards>,
     /// The changelog of those actors, if they have durable state.
     pub(crate) changelog: Option<Arc<str>>,
     /// How old a record must be before the stream delivers it.
@@ -112,7 +109,6 @@ impl Credit {
             declaration: Declaration::None,
             stores_offsets: false,
             forbids_emit: false,
-            hazards: Arc::default(),
             changelog: None,
             delay: None,
             failure_policy: FailurePolicy::default(),

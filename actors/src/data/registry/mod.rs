@@ -15,6 +15,7 @@ mod claim;
 mod credit;
 mod forgetting;
 mod history;
+mod holding;
 mod partition;
 mod pausing;
 mod puller;
@@ -41,6 +42,7 @@ use credit::Usage;
 pub(crate) use forgetting::RememberedTopics;
 use history::History;
 pub(crate) use history::{Recalled, Resume};
+pub(crate) use holding::{Hold, Holds};
 #[cfg(feature = "state")]
 pub(crate) use partition::state::{AwaitedSource, CommittedTimers, FailingTimer, NextTimer};
 pub(crate) use partition::state::{LONGEST_STANDSTILL, StateReport, describe_lost_changelog};
@@ -54,7 +56,7 @@ pub use partition::{Halt, HaltReason, Joint, NO_OFFSET, OwnedPartition};
 use partition::{NamedInputs, SkippedByReset};
 pub(crate) use pausing::BY_OPERATOR;
 use pausing::Pauses;
-pub(crate) use puller::{AckStyle, Puller};
+pub(crate) use puller::Puller;
 
 /// The number of shards of the maps that periodic checks scan. A scan locks each shard, even an empty one,
 /// and dashmap's default is four shards for each core. These maps change only when a claim begins or ends, so

@@ -35,7 +35,6 @@ pub(crate) struct ListenerEnded(pub(crate) String);
 
 /// What the listener's calls need to know of their member.
 pub(crate) struct ListeningMember {
-    pub(crate) has_manual_commits: bool,
     /// Why the member's settings allow no start offset, if they do not.
     pub(crate) refusal: Option<String>,
     pub(crate) chosen: Inbox<StartChosen>,

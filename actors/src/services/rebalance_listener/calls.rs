@@ -24,7 +24,6 @@ use super::{
 };
 use crate::base::sync::lock;
 use crate::base::tasks;
-use crate::data::hazards::Hazard;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
 /// The capacity with which an actix mailbox has no limit.
@@ -446,12 +445,6 @@ impl ReleaseCall {
         }
 
         let failure = lock(&flush).failure.take();
-        if (failure.is_some() || !has_replied)
-            && !listener.member.has_manual_commits
-            && let Some(claim) = stopped.first().filter(|claim| claim.credit.group.is_some())
-        {
-            claim.report(Hazard::UnflushedRelease);
-        }
 
         if why == ReleaseReason::Shutdown
             && !has_replied

@@ -74,12 +74,7 @@ fn call(listener: &Arc<RebalanceListener>, number: u64, partitions: &[i32]) -> R
 fn listener() -> (Arc<RebalanceListener>, Noted) {
     let notes = Noted::default();
     let addr = Notes(Arc::clone(&notes)).start();
-    let member = ListeningMember {
-        has_manual_commits: false,
-        refusal: None,
-        chosen: Arc::new(drop),
-        ended: Arc::new(drop),
-    };
+    let member = ListeningMember { refusal: None, chosen: Arc::new(drop), ended: Arc::new(drop) };
     (Arc::new(RebalanceListener::of_actor(ListenerMailboxes::of_actor(&addr), member)), notes)
 }
 

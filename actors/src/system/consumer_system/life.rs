@@ -29,9 +29,9 @@ pub struct ShutdownOutcome {
     /// One line for each step that did not finish in time, with its partition and offset if any. Each is also
     /// logged. If the member failed to start or was refused by its group, the first line says why.
     pub cut_off: Vec<String>,
-    /// For each partition, how many pulled records the application had not acknowledged. The next owner
-    /// receives them again. A loop may leave records open on purpose, so these do not make the shutdown
-    /// [incomplete](Self::is_complete).
+    /// For each partition, how many pulled records the application still held or had not acknowledged. The
+    /// next owner receives them again. A loop may leave records open on purpose, so these do not make the
+    /// shutdown [incomplete](Self::is_complete).
     pub open_records: BTreeMap<TopicPartition, u64>,
     /// Why the member has ended by itself, if every step of its shutdown could still finish.
     pub(super) fault: Option<String>,

@@ -216,9 +216,9 @@ impl<D: Decoder> Subscription<D> {
         self
     }
 
-    /// Lets the application pull the records, and acknowledges each one at the next pull. If the loop buffers
-    /// records or passes them to tasks, use [`pull_with_acks`](Self::pull_with_acks), or a crash can lose
-    /// them.
+    /// Lets the application pull the records, and acknowledges each one at the first pull after its drop. If
+    /// the loop buffers copies of the data, or passes those to tasks, use
+    /// [`pull_with_acks`](Self::pull_with_acks), or a crash can lose them.
     ///
     /// The records come as bytes from [`ConsumerHandle::streams`](crate::ConsumerHandle::streams), or decoded
     /// from [`ConsumerHandle::decoded_streams`](crate::ConsumerHandle::decoded_streams). The failure policy,
@@ -247,17 +247,12 @@ impl<D: Decoder> Subscription<D> {
     }
 
     /// Like [`pull`](Self::pull), but only [`KafkaStream::ack`](crate::KafkaStream::ack) or a record's
-    /// [token](Record::ack_token) acknowledges it. Commits stop at the first record that is not acknowledged,
-    /// whatever `enable.auto.offset.store` says.
+    /// [token](Record::ack_token) acknowledges it. Commits stop at the first record that is not acknowledged.
+    /// `pull` with `enable.auto.offset.store=false` is the same.
     ///
     /// A pull waits while `troupe.pull.max.open.records` are unacknowledged, so keep that property at or
     /// above the number of records that the loop collects. An offset reset waits until its partition has no
     /// open records, so a loop that acknowledges only every 500 records must also acknowledge on a timer.
-    ///
-    /// [`pull`](Self::pull) with `enable.auto.offset.store=false` is no substitute. Until its loop has called
-    /// `ack` or taken a token, the member's seeks and offset resets acknowledge the open records. So do its
-    /// pulls at `troupe.pull.max.open.records`, or with exactly once at `troupe.output.max.bytes`. The member
-    /// warns of such a loop after 10 s or 1,000 open records, and at the shutdown.
     pub fn pull_with_acks(self) -> Subscribed {
         Subscribed { needs_acks: true, ..self.pull() }
     }

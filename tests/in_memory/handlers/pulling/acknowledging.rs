@@ -86,32 +86,16 @@ fn a_dropped_token_is_reported_and_a_token_from_before_a_skip_acknowledges_nothi
 }
 
 #[test]
-fn a_program_that_never_acknowledges_is_warned_and_keeps_working() {
+fn neither_the_limit_nor_a_seek_acknowledges_for_a_loop_that_has_not_acknowledged_yet() {
     run_in(Group::Cooperative, async |cluster| {
-        let (log, _guard) = Log::begin();
-        produce(cluster, &["x"]);
+        produce_batch(cluster, &["x"; 50]);
         let (member, mut stream) = pull(cluster, &[EXPLICIT, OFTEN, TWENTY]).await;
-        next(&mut stream).await;
+        take(&mut stream, 20).await;
         assert!(timeout(secs(40), stream.next()).await.is_err());
-        let warnings = log.lines().filter(|it| it.contains("call ack(), or remove")).count();
-        assert_eq!((warnings, member.health().await), (1, Health::Healthy));
-        produce_batch(cluster, &["x"; 99]);
-        take(&mut stream, 69).await;
-        assert_eq!(committed_soon(cluster).await, 69);
-        stream.ack();
-        take(&mut stream, 10).await;
-        assert_eq!(committed_soon(cluster).await, 70);
-    });
-}
+        assert_mentions(&faults(&member).await, &["offset 0", TWENTY.0]);
 
-#[test]
-fn a_program_that_never_acknowledges_does_not_block_an_offset_reset() {
-    run(async |cluster| {
-        let (_member, mut stream) = pull(cluster, &[EXPLICIT]).await;
-        assert_delivered(cluster, &mut stream, "first").await;
-        produce(cluster, &["lost", "third"]);
-        cluster.brokers().delete_before(&orders(0), 2);
-        assert_eq!(next(&mut stream).await, "third");
+        member.seek("orders", 0, 0).await.unwrap();
+        assert_eq!((next_record(&mut stream).await.offset(), committed_soon(cluster).await), (0, 0));
     });
 }
 
@@ -155,6 +139,9 @@ fn a_record_that_a_pull_acknowledges_has_no_token() {
     run(async |cluster| {
         produce(cluster, &["x"]);
         let (_member, mut stream) = pull(cluster, &[]).await;
-        assert_mentions(&next_record(&mut stream).await.ack_token().unwrap_err().to_string(), &[EXPLICIT.0]);
+        assert_mentions(
+            &next_record(&mut stream).await.ack_token().unwrap_err().to_string(),
+            &["pull_with_acks"],
+        );
     });
 }

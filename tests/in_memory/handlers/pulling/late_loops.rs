@@ -50,10 +50,9 @@ fn an_offset_reset_acknowledges_nothing_for_a_loop_with_acks() {
 }
 
 #[test]
-fn a_shutdown_reports_the_records_of_a_loop_that_has_never_acknowledged() {
+fn a_shutdown_reports_the_open_records() {
     for acknowledges in [false, true] {
         run(async |cluster| {
-            let (log, _guard) = Log::begin();
             produce_batch(cluster, &["x"; 500]);
             let (member, mut stream) = pull(cluster, &[NO_STORE]).await;
             take(&mut stream, 100).await;
@@ -66,10 +65,6 @@ fn a_shutdown_reports_the_records_of_a_loop_that_has_never_acknowledged() {
             let outcome = member.shutdown().await;
             let open = if acknowledges { 400 } else { 500 };
             assert_eq!(outcome.open_records, BTreeMap::from([(orders(0), open)]));
-
-            let warnings = log.warnings();
-            assert_eq!(warnings.len(), usize::from(!acknowledges), "{warnings:?}");
-            warnings.iter().for_each(|warning| assert_mentions(warning, &["open=500", NO_STORE.0]));
         });
     }
 }

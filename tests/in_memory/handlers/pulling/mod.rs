@@ -1,6 +1,7 @@
 //! Pulled streams, whose futures may be cancelled at any moment.
 
 mod acknowledging;
+mod holding;
 mod late_loops;
 mod replying;
 mod seeking;

@@ -45,6 +45,8 @@ pub enum Commits {
 pub enum Feature {
     /// A loop pulls the records and acknowledges them itself. It has no failure policy, so no input is bad.
     PullsWithAcks,
+    /// That loop subscribes with `pull` instead, and holds its records until they are stored.
+    HoldsRecords,
     Transactions,
     /// `auto.offset.reset=latest`, which the application overrules with the offset from its store.
     ResetToLatest,
@@ -150,6 +152,7 @@ const LATER_FEATURES: &[(Feature, u64)] = &[
     (Feature::RefusalsAtShutdown, 2),
     (Feature::Recreation, 3),
     (Feature::StaleBroker, 2),
+    (Feature::HoldsRecords, 2),
 ];
 
 #[derive(Debug)]
@@ -184,7 +187,10 @@ impl Plan {
             Way::Closure if recipe.ways().len() > 1 && chooses(seed, "ByPartition", 2) => Way::ByPartition,
             way => way,
         };
-        let commits = picks(seed, "Commits", recipe.commits(way));
+        let mut commits = picks(seed, "Commits", recipe.commits());
+        if way == Way::ByKey && seed < FIRST_FULL_SEED {
+            commits = Commits::Automatic;
+        }
 
         let mut plan = Self { seed, recipe, way, group, commits, features: BTreeSet::new() };
         let later_features = if plan.is_full() { LATER_FEATURES } else { &[] };
@@ -236,6 +242,7 @@ impl Plan {
         let has_actor = matches!(recipe, Recipe::Snapshots | Recipe::Windows);
         match feature {
             PullsWithAcks => recipe == Recipe::UniqueKey && self.commits == Commits::Automatic,
+            HoldsRecords => self.has(PullsWithAcks),
             StopsAtBadRecords | Timeouts | RetryTopic if self.has(PullsWithAcks) => false,
             Transactions => self.group != Group::ZooKeeper && recipe != Recipe::Buffer,
             ResetToLatest => matches!(recipe, Recipe::SeekingListener | Recipe::Snapshots),
@@ -332,12 +339,10 @@ impl Recipe {
         }
     }
 
-    fn commits(self, way: Way) -> &'static [Commits] {
+    fn commits(self) -> &'static [Commits] {
         use Commits::*;
 
         match self {
-            // the commit of one record would pass the unfinished records of other keys
-            _ if way == Way::ByKey => &[Automatic],
             Self::UniqueKey | Self::OffsetWithResult => &[Automatic, AfterEachWrite],
             Self::SeekingListener => &[Automatic, AfterEachWrite, Never],
             Self::Buffer => &[AfterEachWrite],

@@ -63,6 +63,18 @@ fn fixed_seeds_of_stores_pass_and_cover_every_recipe_and_fault() {
     assert_occurred(&counts, &events);
 }
 
+#[test]
+fn no_commit_passes_a_record_that_a_loop_holds() {
+    let reports = [119, 286, 348, 585].map(|seed| check(STORE_SEEDS + FULL_SEEDS + seed));
+    assert_occurred(&sum(reports), &["held records", "kills", "hand-overs", "runs with transactions"]);
+}
+
+#[test]
+fn the_commit_of_a_record_passes_no_running_call_of_another_key() {
+    let reports = [220, 607].map(|seed| check(STORE_SEEDS + FULL_SEEDS + seed));
+    assert_occurred(&sum(reports), &["commits of a record", "kills", "runs with transactions"]);
+}
+
 /// Runs a seed's application through a story, which must still meet the events for which it was chosen.
 #[track_caller]
 fn check_story(seed: u64, story: Story<'_>, events: &[&str]) {

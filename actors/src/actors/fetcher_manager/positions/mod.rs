@@ -238,8 +238,8 @@ fn refusal(
     if let Some(why) = why_unhandled {
         let only_validates = query.in_doubt.doubt == Doubt::NewLeader;
         if !only_validates {
-            // The application is asked to finish its deferred or open records, which the reset waits for.
-            claim.require_finish();
+            // The application is asked to finish its deferred records, which the reset waits for.
+            claim.prepare_reset();
             return retry(why);
         }
         // Validation waits only for chunks in transit, which still advance the position.
@@ -503,7 +503,7 @@ fn truncated(
     let why = format!("the log was truncated at {end} by an unclean leader election, below position {old}");
 
     if let Some(not_now) = unhandled(claim) {
-        claim.require_finish();
+        claim.prepare_reset();
         return Err(ResolveError::retry(format!("{why}: {not_now}")));
     }
     if rule.reset == OffsetReset::None {

@@ -151,7 +151,7 @@ impl OwnedPartition {
     /// Notes that these offsets have finished before an earlier record.
     #[inline(never)]
     pub(crate) fn overtook(&self, offsets: Range<i64>) {
-        self.overtakers.add(offsets, self.positions.acked());
+        self.overtakers.get_or_init(Box::default).add(offsets, self.positions.acked());
     }
 
     /// Remembers which of the named records have succeeded, before the partition is rewound.
@@ -256,7 +256,7 @@ impl OwnedPartition {
 
     fn is_unacknowledged(&self, offsets: &Range<i64>) -> bool {
         // This is asked first, because an offset may leave the overtakers once it is acknowledged.
-        if self.overtakers.contains(offsets.start) {
+        if self.overtakers.get().is_some_and(|overtakers| overtakers.contains(offsets.start)) {
             return false;
         }
 

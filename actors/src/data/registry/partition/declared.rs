@@ -72,7 +72,8 @@ impl OwnedPartition {
 
     /// Declares the record at `offset`, and returns the offset to commit.
     pub(crate) fn declare_record(&self, offset: i64) -> i64 {
-        // The record is from before a reset or a rewind. Its offset must not stand for one that is yet to come.
+        // The record is from before a reset or a rewind. Its offset must not stand for one that is yet to
+        // come.
         if offset >= self.positions.delivered() {
             return offset + 1;
         }
@@ -82,8 +83,9 @@ impl OwnedPartition {
         let mut position = self.positions.acked();
         declared.add(offset, position);
 
+        let overtakers = self.overtakers.get_or_init(Box::default);
         loop {
-            let after_finished = self.overtakers.first_missing_from(position);
+            let after_finished = overtakers.first_missing_from(position);
             let after_declared = declared.records.first_missing_from(after_finished);
             if after_declared == position {
                 return position.min(declared.end);
@@ -94,7 +96,9 @@ impl OwnedPartition {
 
     /// Forgets which records have finished early or are declared, because they are delivered again.
     pub(super) fn forget_overtakers(&self) {
-        self.overtakers.clear();
+        if let Some(overtakers) = self.overtakers.get() {
+            overtakers.clear();
+        }
         *lock(&self.declared) = None;
     }
 }

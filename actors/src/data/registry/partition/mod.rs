@@ -117,8 +117,8 @@ pub struct OwnedPartition {
     pub gate: DeliveryGate,
     /// How far the partition is fetched, delivered and acknowledged.
     pub positions: Positions,
-    overtakers: Overtakers,
-    /// `None` until it is needed.
+    // Few claims need these two.
+    overtakers: OnceLock<Box<Overtakers>>,
     declared: Mutex<Option<Box<Declared>>>,
     /// What fetches have shown of the log.
     pub log: LogState,
@@ -175,7 +175,7 @@ impl OwnedPartition {
             queue: QueueLoad::default(),
             gate: DeliveryGate::new(lease, claim.epoch),
             positions: Positions::new(outbox),
-            overtakers: Overtakers::default(),
+            overtakers: OnceLock::new(),
             declared: Mutex::default(),
             log: LogState::new(claim.appeared, ReadEpoch::at(offset)),
             commits: Commits::new(&claim.position),
@@ -285,7 +285,7 @@ impl OwnedPartition {
             credit: Arc::clone(&self.credit),
             queue: QueueLoad::default(),
             positions,
-            overtakers: Overtakers::default(),
+            overtakers: OnceLock::new(),
             declared: Mutex::default(),
             log: self.log.renewed(),
             gate: self.gate.renewed(),
@@ -542,11 +542,17 @@ impl OwnedPartition {
         }
     }
 
-    /// Asks the application to finish its deferred or open records, because a seek or an offset reset waits
-    /// for them.
+    /// Asks the partition's actor to finish its deferred records, because a seek or an offset reset waits for
+    /// them.
     pub(crate) fn require_finish(&self) {
         self.actor.set_must_finish(true);
-        self.presume_acknowledged();
+    }
+
+    /// Like [`require_finish`](Self::require_finish), for an offset reset. That does not wait for held
+    /// records, whose offsets it makes void.
+    pub(crate) fn prepare_reset(&self) {
+        self.require_finish();
+        self.finish_held_before(i64::MAX);
     }
 
     /// Why the next flush must finish the deferred records, if it must.

@@ -170,11 +170,11 @@ impl Positions {
     }
 
     /// Reads one of the machine's positions. While the outbox is blank, each of them is the acknowledged one.
-    fn position(&self, of: impl FnOnce(&Progress) -> i64) -> i64 {
+    fn position(&self, of: impl FnOnce(&Outbox) -> i64) -> i64 {
         let guard = lock(&self.outbox);
         match guard.blank_at() {
             Some(position) => position.max(self.acked()),
-            None => self.with_locked(guard, |outbox| of(&outbox.progress)),
+            None => self.with_locked(guard, |outbox| of(outbox)),
         }
     }
 
@@ -311,22 +311,23 @@ impl Positions {
         self.acked.load(Acquire)
     }
 
-    /// Like [`acked`](Self::acked), but a pulled record counts only once the application has acknowledged it.
+    /// Like [`acked`](Self::acked), but a record of `pull_with_acks` counts only once the application has
+    /// acknowledged it.
     pub(crate) fn handled(&self) -> i64 {
-        self.position(|progress| match progress.open_records().first() {
-            Some(first_open) => *first_open,
-            None => progress.acked(),
+        self.position(|outbox| match outbox.progress.open_records().first() {
+            Some(first_open) if !outbox.has_held_records() => *first_open,
+            _ => outbox.progress.acked(),
         })
     }
 
     /// See [`Progress::finished`].
     pub(crate) fn finished(&self) -> i64 {
-        self.position(Progress::finished)
+        self.position(|outbox| outbox.progress.finished())
     }
 
     /// See [`Progress::settled`].
     pub(crate) fn settled(&self) -> i64 {
-        self.position(Progress::settled)
+        self.position(|outbox| outbox.progress.settled())
     }
 
     /// The position that no commit may pass, if any released output is not stored.

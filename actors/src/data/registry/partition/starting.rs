@@ -9,7 +9,6 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 
 use super::{Halt, HaltCause, HaltReason, NO_OFFSET, OwnedPartition};
-use crate::data::hazards::Hazard;
 use crate::data::registry::Recalled;
 use crate::data::start_offset::{self, Declaration, Facts, LogChange, Source, Start, WhyIgnored};
 
@@ -179,10 +178,5 @@ impl OwnedPartition {
     pub(crate) fn may_be_of_old_log(&self, offset: i64) -> bool {
         let position = Some(self.positions.finished().max(0));
         self.log_change().is_some_and(|change| start_offset::would_skip_after(change, offset, position))
-    }
-
-    /// Warns once for the member that the application uses this partition in a way that can lose records.
-    pub(crate) fn report(&self, hazard: Hazard) {
-        self.credit.hazards.report(hazard, Some(&self.topic_partition));
     }
 }

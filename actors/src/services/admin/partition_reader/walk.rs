@@ -83,6 +83,6 @@ impl Walk {
         // The cursor of a control batch yields no records.
         let cursor = batch.records();
         let from = ReadFrom::Partition(Arc::clone(&self.partition));
-        Some((Arc::new(SharedBatch { batch, from }), cursor))
+        Some((SharedBatch::new(batch, from), cursor))
     }
 }

@@ -21,6 +21,7 @@ use crate::base::clock;
 use crate::base::sync::lock;
 use crate::base::tasks::with_runtime;
 use crate::data::record::{HandlerError, HandlerResult};
+use crate::system::consumer_system::control::offsets::CommitAutomatically;
 use crate::system::consumer_system::{ConsumerHandle, ShutdownOutcome};
 
 /// The interval between the commits of a member that has finished its partitions, and between its reads of
@@ -68,7 +69,8 @@ impl ConsumerHandle {
 /// ```
 ///
 /// - A pulled stream ends with the job. With `pull_with_acks`, the job first waits until the loop has
-///   acknowledged its last records.
+///   acknowledged its last records. With `pull`, the records that the program still holds are left to the
+///   next run.
 /// - Deferred records are flushed at the shutdown. Windows that stay open are left to the next run.
 /// - With durable state, each member commits the timers and expiries of its partitions that could fire at its
 ///   start, and waits until a dead member has lost its partitions. If the group has static members, that
@@ -146,7 +148,7 @@ impl Job {
         if !members.iter().all(|member| member.has_start) {
             return Err(CatchUpError::NoStart);
         }
-        if self.commit.is_none() && !members.iter().all(commits_by_itself) {
+        if self.commit.is_none() && !members.iter().all(ConsumerHandle::commits_automatically) {
             return Err(CatchUpError::ManualCommits);
         }
 
@@ -228,15 +230,11 @@ fn needs_operator(error: &CatchUpError) -> bool {
     matches!(error, CatchUpError::Stopped { .. } | CatchUpError::Missing(_) | CatchUpError::Blocked { .. })
 }
 
-fn commits_by_itself(member: &ConsumerHandle) -> bool {
-    member.config.auto_commit_enable || member.config.exactly_once || member.commit_after.is_some()
-}
-
 /// Whether the commits of a member's own partitions have reached their goals, once the records are handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OwnOffsets {
     Committed,
-    /// A commit cannot reach the goal, because records are deferred or the log ends in a gap.
+    /// A commit cannot reach the goal, because records are deferred or held, or the log ends in a gap.
     ShortOfGoal,
 }
 
@@ -416,7 +414,7 @@ impl<'a> MemberJob<'a> {
         }
 
         // the committer reports a failure, and the loop in `finish` repeats the commit
-        let _ = self.member.commit().await;
+        let _ = self.member.system.send(CommitAutomatically).await;
         Ok(())
     }
 

@@ -523,7 +523,8 @@ fn blocking_input_at(claim: &OwnedPartition, offset: i64) -> Result<BlockingInpu
         return Err(ActionError::Refused(discard_advice(topic, *partition, total.offset)));
     }
 
-    let is_first = claim.positions.handled() == offset;
+    let is_first_held = claim.first_held().is_some_and(|held| held.offset == offset);
+    let is_first = is_first_held || claim.positions.handled() == offset;
     let input = match reported {
         None if is_first => claim.unacknowledged(offset),
         reported => reported,

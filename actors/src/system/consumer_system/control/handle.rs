@@ -22,7 +22,7 @@ use crate::base::mailbox::Address;
 use crate::base::tasks::with_runtime;
 use crate::data::record::ReadOptions;
 use crate::data::record::decoder::Decoder;
-use crate::data::registry::{AckStyle, Puller, TopicRegistry};
+use crate::data::registry::{Puller, TopicRegistry};
 use crate::system::consumer_system::life::Life;
 use crate::system::consumer_system::start::ports::Ports;
 use crate::system::consumer_system::status::collecting::describe_actors;
@@ -181,15 +181,21 @@ impl ConsumerHandle {
             .collect()
     }
 
-    /// The application's end of a pulled stream. It tracks open records unless each pull acknowledges the
-    /// previous record.
+    /// Whether a timer, a transaction or `commit_after` commits offsets without the application's request.
+    pub(crate) fn commits_automatically(&self) -> bool {
+        self.config.auto_commit_enable || self.config.exactly_once || self.commit_after.is_some()
+    }
+
+    /// The application's end of a pulled stream.
     fn open_stream(&self, stream: &StreamHandle, options: ReadOptions, needs_acks: bool) -> KafkaStream {
         let ack_counter = Tally::new(self.commit_after.clone());
         let pulled =
             KafkaStream::new(stream.queue.clone(), options, ack_counter, self.config.consumer_timeout)
                 .seeking_through(self.offsets.system().inbox());
         if self.config.auto_offset_store && !needs_acks {
-            return pulled;
+            // Without a group, no commit outlasts the process.
+            let may_lose_records = self.config.has_group() && self.commits_automatically();
+            return if may_lose_records { pulled.with_holding() } else { pulled };
         }
 
         let commit_after = self.commit_after.clone();
@@ -199,10 +205,7 @@ impl ConsumerHandle {
             }
         });
         let max_open_records = self.config.pull_max_open_records as usize;
-        let puller = Puller::new(stream.name.clone(), max_open_records, count_acknowledged);
-        if needs_acks {
-            puller.note_ack_style(AckStyle::Acks);
-        }
+        let puller = Puller::new(max_open_records, count_acknowledged);
 
         pulled.with_open_records(OpenRecords::new(Arc::clone(&stream.credit), puller))
     }

@@ -101,8 +101,8 @@ impl Offsets {
     /// Commits the record's offset + 1, which covers the record and all earlier ones in its partition.
     ///
     /// If calls can overtake each other, as with `InFlight::by_key`, the commit stops at the first record of
-    /// another call that has neither finished nor committed. While 5 is running, the call for 7 commits offset
-    /// 5. The call for 5 then commits 8, if 6 is done too.
+    /// another call that has neither finished nor committed. While 5 is running, the call for 7 commits
+    /// offset 5. The call for 5 then commits 8, if 6 is done too.
     ///
     /// Succeeds without a write if a higher offset is already committed. A handler may commit its current
     /// record; if the handler then fails, the record is still retried, but it is not redelivered after a
@@ -160,6 +160,13 @@ impl Handler<Commit> for ConsumerSystem {
         let registry = Arc::clone(&self.parts.registry);
         let added = self.added_members.clone();
 
+        // The application's own commit says that it is done with the pulled records that it still holds.
+        if what == ToCommit::Acknowledged {
+            for claim in registry.committable() {
+                claim.finish_held_before(i64::MAX);
+            }
+        }
+
         Box::pin(async move {
             let own = commit_by(&committer, &what, "asked for");
             let others = tasks::join_all(added.iter().map(|member| commit_by_added(member, &what)));
@@ -177,6 +184,21 @@ impl Handler<Commit> for ConsumerSystem {
             });
             Ok(outcomes.reduce(|all, outcome| merged(&all, &outcome)).unwrap_or_default())
         })
+    }
+}
+
+/// Makes the member's next automatic commit now, and replies when that has ended. Unlike [`Commit`], it
+/// passes no pulled record that the program still holds.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct CommitAutomatically;
+
+impl Handler<CommitAutomatically> for ConsumerSystem {
+    type Result = ResponseFuture<()>;
+
+    fn handle(&mut self, _: CommitAutomatically, _: &mut Self::Context) -> Self::Result {
+        let committer = self.parts.committer.clone();
+        Box::pin(async move { drop(commit_by(&committer, &ToCommit::Acknowledged, "a job").await) })
     }
 }
 

@@ -276,29 +276,13 @@ fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life)
     }
 }
 
-/// Adds the pulled records that are not acknowledged to the outcome. Warns if their loop has never
-/// acknowledged one.
+/// Adds the pulled records that are not acknowledged to the outcome.
 fn report_open_records(claims: &[Arc<OwnedPartition>], life: &Life) {
-    let mut never_acknowledged = 0;
-
     for claim in claims {
         let open = claim.positions.progress(|progress| progress.open_records().len()) as u64;
-        if open == 0 {
-            continue;
+        if open > 0 {
+            life.add_open_records(claim.topic_partition.clone(), open);
         }
-
-        life.add_open_records(claim.topic_partition.clone(), open);
-        if claim.credit.puller.get().is_some_and(|puller| !puller.acknowledges()) {
-            never_acknowledged += open;
-        }
-    }
-
-    if never_acknowledged > 0 {
-        tracing::warn!(
-            open = never_acknowledged,
-            "pulled records were not acknowledged, and will be delivered again; with \
-             enable.auto.offset.store=false, the loop must call ack()"
-        );
     }
 }
 

@@ -207,12 +207,6 @@ impl Stalls {
     }
 
     fn check(&mut self, parts: &Parts, ctx: &mut Ctx) {
-        for stream in parts.streams.all() {
-            if let Some(puller) = stream.credit.puller.get() {
-                puller.warn_if_silent(stream.credit.open_records());
-            }
-        }
-
         let limit = stall_limit(parts);
         self.waiting.retain(|_, waiting| {
             let continues = waiting.continues();

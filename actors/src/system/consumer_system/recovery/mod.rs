@@ -182,14 +182,35 @@ impl<'a> Recovery<'a> {
                     None if is_seek => self.claim.drained_for_seek(limit).await,
                     None => self.claim.drained_with_output(limit).await,
                 };
-                self.claim.gate.close();
 
                 // a call may have failed during the drain
                 self.turn_seek_into_skip();
+                self.pass_held_records().await;
+                self.claim.gate.close();
+
                 if !has_finished {
                     self.note_late_handler();
                 }
             }
+        }
+    }
+
+    /// Finishes the pulled records before a seek's target that the program still holds, because the seek
+    /// commits that target. Their output must be stored first.
+    ///
+    /// A loop that holds 5 and 6 and retries 7 has not asked to pass anything. Its records stay open, so that
+    /// seek fails, and all three are delivered again.
+    async fn pass_held_records(&self) {
+        let (Reason::Seek(target) | Reason::SeekOrSkip(target) | Reason::Start(target)) = self.reason else {
+            return;
+        };
+        if self.held_from() == Some(target) {
+            return;
+        }
+
+        let passed = self.claim.finish_held_before(target);
+        if passed > 0 {
+            self.claim.output_flushed(self.parts.config.drain_timeout).await;
         }
     }
 

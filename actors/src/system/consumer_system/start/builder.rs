@@ -33,7 +33,6 @@ use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::ClusterClient;
 use crate::clients::zookeeper::{ZkError, port::ZkConnector};
-use crate::data::hazards::Hazards;
 use crate::data::lease::Lease;
 use crate::data::registry::{Credit, TopicRegistry};
 use crate::data::start_offset::Declaration;
@@ -123,7 +122,6 @@ pub struct Builder {
     declaration: Declaration,
     /// The member that the new one is added to stores offsets.
     parent_stores_offsets: bool,
-    hazards: Arc<Hazards>,
     /// The running system that the new member is added to.
     parent: Option<Address<ConsumerSystem>>,
 }
@@ -159,7 +157,6 @@ impl Builder {
             commit_after: 0,
             declaration: Declaration::None,
             parent_stores_offsets: false,
-            hazards: Arc::default(),
             parent: None,
         }
     }
@@ -668,9 +665,6 @@ impl Builder {
             _ => None,
         };
         let member = ListeningMember {
-            has_manual_commits: !self.config.auto_commit_enable
-                && !self.config.exactly_once
-                && self.commit_after == 0,
             refusal,
             chosen: self.offsets.system().inbox(),
             ended: self.offsets.system().inbox(),
@@ -785,7 +779,6 @@ impl Builder {
             Declaration::OnlySends => true,
             Declaration::None | Declaration::OnlyRewinds | Declaration::EmitsForRepeats => false,
         };
-        credit.hazards = Arc::clone(&self.hazards);
 
         credit.has_partition_actors =
             handler.is_some_and(|handler| handler.handling().mode.is_per_partition());

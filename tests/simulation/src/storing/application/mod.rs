@@ -65,6 +65,9 @@ fn subscribe(builder: Builder, process: &Arc<Process>) -> Builder {
     }
 
     match plan.recipe {
+        _ if plan.has(Feature::HoldsRecords) => {
+            builder.subscription(Subscription::topic(INPUT).streams(streams).pull())
+        }
         _ if plan.has(Feature::PullsWithAcks) => {
             builder.subscription(Subscription::topic(INPUT).streams(streams).pull_with_acks())
         }

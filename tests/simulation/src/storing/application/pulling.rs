@@ -1,4 +1,4 @@
-//! A loop that pulls records, writes them under a unique key, and only then acknowledges them.
+//! A loop that pulls records, writes them under a unique key, and only then acknowledges or drops them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,11 @@ pub async fn pull(process: Arc<Process>, mut stream: KafkaStream) {
             }
 
             process.scene.count("acknowledged pulls");
-            stream.ack();
+            if process.scene.plan.has(Feature::HoldsRecords) {
+                process.scene.count("held records");
+            } else {
+                stream.ack();
+            }
         } else {
             seek_back(&process, &mut stream, &records).await;
             sleep(RETRY_DELAY).await;

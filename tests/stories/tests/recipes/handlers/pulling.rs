@@ -30,6 +30,8 @@ enum Loop {
     Collecting,
     CollectingWithoutAcks,
     CollectingWithOffsetStoreOff,
+    Chunks,
+    TasksOwningRecords,
     CommittingAfterAck,
     CommittingWithoutAck,
 }
@@ -61,8 +63,16 @@ impl Loop {
             return self.collect(stream, &database).await;
         }
 
+        if self == Self::Chunks {
+            return store_chunks(stream, &database).await;
+        }
+
         while let Some(record) = stream.next().await.transpose()? {
             match self {
+                Self::TasksOwningRecords => {
+                    let database = database.clone();
+                    actix::spawn(async move { insert_until_stored(&database, vec![Row::of(&record)]).await });
+                }
                 Self::SeekingAfterErrors | Self::ContinuingAfterErrors => {
                     self.try_once(&mut stream, &database, record).await;
                 }
@@ -138,6 +148,20 @@ impl Loop {
     }
 }
 
+/// Holds the records of each chunk until they are stored, and never acknowledges.
+async fn store_chunks(mut stream: KafkaStream, database: &Connection<Rows>) -> anyhow::Result<()> {
+    while let Some(first) = stream.next().await.transpose()? {
+        let mut chunk = vec![first];
+        let deadline = Instant::now() + COLLECTING;
+        while let Ok(Some(record)) = timeout_at(deadline, stream.next()).await {
+            chunk.push(record?);
+        }
+
+        insert_until_stored(database, chunk.iter().map(Row::of).collect()).await;
+    }
+    Ok(())
+}
+
 impl Variant for Loop {
     async fn story(self, run: Run, group: Group) {
         let scene = Scene::<Rows>::new(run, group);
@@ -190,6 +214,36 @@ recipe! {
 }
 
 recipe! {
+    /// handlers.md, "Pulling": `enable.auto.offset.store=false` means `pull_with_acks`, also at its limit.
+    collecting_with_offset_store_off,
+    Recipe {
+        simulation: |group| Loop::CollectingWithOffsetStoreOff.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
+}
+
+recipe! {
+    /// handlers.md, "Pulling": no commit passes the records of a chunk that the loop holds.
+    chunks,
+    Recipe {
+        simulation: |group| Loop::Chunks.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
+}
+
+recipe! {
+    /// handlers.md, "Pulling": no commit passes a record that a task owns.
+    tasks_owning_records,
+    Recipe {
+        simulation: |group| Loop::TasksOwningRecords.simulation(group),
+        usual_group: Group::Consumer,
+        groups: Group::has_owners,
+    }
+}
+
+recipe! {
     /// rdkafka.md, `commit_consumer_state`: a loop calls `stream.ack()` before it commits.
     committing_after_ack,
     Recipe {
@@ -200,7 +254,7 @@ recipe! {
 }
 
 mistake! {
-    /// handlers.md, "Pulling": each pull acknowledges the record before it, even one that has failed.
+    /// handlers.md, "Pulling": a pull acknowledges each dropped record, even one that has failed.
     continuing_after_errors,
     Mistake {
         wrong: Loop::ContinuingAfterErrors.simulation(Group::ZooKeeper),
@@ -212,7 +266,7 @@ mistake! {
 }
 
 mistake! {
-    /// handlers.md, "Pulling": a loop that finishes records later needs `pull_with_acks`.
+    /// handlers.md, "Pulling": a loop that passes copies of the data to tasks needs `pull_with_acks`.
     tasks_without_tokens,
     Mistake {
         wrong: Loop::TasksWithoutTokens.simulation(Group::Cooperative),
@@ -248,7 +302,7 @@ mistake! {
 }
 
 mistake! {
-    /// handlers.md, "Pulling": a loop that collects records needs `pull_with_acks`.
+    /// handlers.md, "Pulling": a loop that collects copies of the data needs `pull_with_acks`.
     collecting_without_acks,
     Mistake {
         wrong: Loop::CollectingWithoutAcks.simulation(Group::Cooperative),
@@ -256,18 +310,6 @@ mistake! {
         damage: Damage::Lost,
         trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=12 kill/before/insert/12/1",
-    }
-}
-
-mistake! {
-    /// handlers.md and rdkafka.md: do not rely on `enable.auto.offset.store=false`.
-    collecting_with_offset_store_off,
-    Mistake {
-        wrong: Loop::CollectingWithOffsetStoreOff.simulation(Group::Cooperative),
-        corrected: Loop::Collecting.simulation(Group::Cooperative),
-        damage: Damage::Lost,
-        trigger: Trigger::Any,
-        line: "v1 seed=980289385 members=1 inputs=11-12 kill/before/insert/12/1",
     }
 }
 

@@ -15,7 +15,7 @@ use super::seeking::{NOTHING_HELD, TakenBack};
 use crate::actors::stream_queue::delivery::ALL_OFFSETS;
 use crate::data::record::Record;
 use crate::data::record::batch::RecordBatch;
-use crate::data::registry::{AckStyle, Credit, OwnedPartition, Puller};
+use crate::data::registry::{Credit, OwnedPartition, Puller};
 
 /// Acknowledges one pulled record or batch, from any task or thread and in any order. Created by
 /// [`Record::ack_token`].
@@ -33,10 +33,7 @@ pub struct AckToken {
 
 /// A record has no [`AckToken`], because a handler's result or the next pull acknowledges it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the record is acknowledged automatically; to use tokens, subscribe with pull_with_acks, which replaces \
-     enable.auto.offset.store=false"
-)]
+#[error("the record is acknowledged automatically; to use tokens, subscribe with pull_with_acks")]
 #[non_exhaustive]
 pub struct AckTokenError;
 
@@ -48,7 +45,7 @@ impl AckToken {
         let (claim, attempt) = source.ok_or(AckTokenError)?;
         let puller = claim.credit.puller.get().ok_or(AckTokenError)?;
 
-        puller.note_ack_style(AckStyle::Tokens);
+        puller.state().uses_tokens = true;
         claim.tokens.fetch_add(1, SeqCst);
         Ok(Self { claim: Arc::downgrade(claim), offsets, attempt })
     }
@@ -111,8 +108,7 @@ impl<T> Record<T> {
     /// before the next pull, so that a rebalance waits for it.
     ///
     /// # Errors
-    /// Fails unless the record comes from `pull_with_acks`, or was pulled with
-    /// `enable.auto.offset.store=false`.
+    /// Fails unless the record comes from `pull_with_acks`.
     pub fn ack_token(&self) -> Result<AckToken, AckTokenError> {
         AckToken::new(self.source(), self.offset()..self.offset() + 1)
     }
@@ -122,8 +118,7 @@ impl RecordBatch {
     /// Returns a token that acknowledges all records of this pulled batch.
     ///
     /// # Errors
-    /// Fails unless the batch comes from `pull_with_acks`, or was pulled with
-    /// `enable.auto.offset.store=false`.
+    /// Fails unless the batch comes from `pull_with_acks`.
     pub fn ack_token(&self) -> Result<AckToken, AckTokenError> {
         AckToken::new(self.source(), self.first_offset()..self.next_offset())
     }
@@ -160,42 +155,18 @@ impl OpenRecords {
         let puller = self.puller();
         puller.waker.register(waker);
 
-        let open = self.credit.open_records();
-        let last_claim = self.claims.last().and_then(Weak::upgrade);
-        puller.warn_if_silent(open);
-
         let mut state = puller.state();
         state.busy_since = None;
         state.note_finish();
-
-        // An application that never acknowledges would wait for ever at either limit, so its pulls
-        // acknowledge from then on. The outbox can fill up because a transaction takes no output of open
-        // records.
-        let is_full = last_claim
-            .as_ref()
-            .is_some_and(|claim| claim.is_transactional() && claim.positions.is_out_of_room());
-        if state.ack_style == AckStyle::Unknown && (open >= puller.max_open || is_full) {
-            state.ack_style = AckStyle::Pulls;
-            tracing::warn!(
-                stream = puller.stream,
-                open,
-                "the stream has reached troupe.pull.max.open.records or troupe.output.max.bytes; until its \
-                 first ack(), each pull acknowledges the earlier records; to prevent that, subscribe with \
-                 pull_with_acks"
-            );
-        }
-
-        let ack_style = state.ack_style;
+        let uses_tokens = state.uses_tokens;
         drop(state);
 
-        match (ack_style, last_claim) {
-            (AckStyle::Pulls, _) => self.close_all(),
-            // Without tokens, a pull means that the attempt at the previous record has succeeded.
-            (AckStyle::Unknown | AckStyle::Acks, Some(claim)) => claim.positions.succeed(ALL_OFFSETS),
-            _ => {}
+        // Without tokens, a pull means that the attempt at the previous record has succeeded.
+        if !uses_tokens && let Some(claim) = self.claims.last().and_then(Weak::upgrade) {
+            claim.positions.succeed(ALL_OFFSETS);
         }
 
-        let room = self.puller().max_open.saturating_sub(self.credit.open_records());
+        let room = puller.max_open.saturating_sub(self.credit.open_records());
         if room == 0 { Poll::Pending } else { Poll::Ready(room) }
     }
 
@@ -212,17 +183,16 @@ impl OpenRecords {
 
         let mut state = self.puller().state();
         state.busy_since = Some(Instant::now());
-        if self.credit.open_records() == 0 {
-            state.open_since = state.busy_since;
-        }
         claim.positions.progress(|progress| progress.open(offsets));
     }
 
     /// Acknowledges all records pulled so far.
     pub(crate) fn ack(&mut self) {
-        self.puller().note_ack_style(AckStyle::Acks);
         self.puller().state().note_finish();
-        self.close_all();
+
+        for claim in self.claims.drain(..).filter_map(|claim| claim.upgrade()) {
+            claim.close_before(ALL_OFFSETS.end);
+        }
     }
 
     /// Forgets the open records of a partition, so that no later `ack` covers them. Returns their claim, if
@@ -237,12 +207,6 @@ impl OpenRecords {
         let last_pulled = self.last_pulled.take_if(|pulled| !is_other(&pulled.claim));
         let held_from = last_pulled.map_or(NOTHING_HELD, |pulled| pulled.offset);
         Some(TakenBack { claim, held_from })
-    }
-
-    fn close_all(&mut self) {
-        for claim in self.claims.drain(..).filter_map(|claim| claim.upgrade()) {
-            claim.close_before(ALL_OFFSETS.end);
-        }
     }
 }
 

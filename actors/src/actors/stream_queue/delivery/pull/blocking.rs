@@ -33,8 +33,9 @@ pub enum PullError {
 /// Each call to `next` blocks for up to `consumer.timeout.ms` (unlimited by default), then returns
 /// [`PullError::TimedOut`]. Once the consumer system has shut down, `next` always returns `None`.
 ///
-/// A record is acknowledged by [`ack`](Self::ack) or by the next call to `next`, even if that call times out.
-/// With [`pull_with_acks`](crate::Subscription::pull_with_acks), `next` acknowledges nothing.
+/// A record is acknowledged by [`ack`](Self::ack), or by the first call to `next` after its drop, even if
+/// that call times out. A call that is waiting finishes the records that other threads drop. With
+/// [`pull_with_acks`](crate::Subscription::pull_with_acks), `next` acknowledges nothing.
 ///
 /// ```no_run
 /// use kafka_troupe::ConsumerHandle;

@@ -3,6 +3,7 @@
 pub(crate) mod acknowledging;
 pub(crate) mod blocking;
 pub(crate) mod decoded;
+mod holding;
 pub(crate) mod seeking;
 
 use std::fmt;
@@ -33,6 +34,7 @@ use crate::data::observed::{self, Delivery};
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Undecoded};
 use crate::data::record::{ConsumeError, Record, RecordId};
+use holding::Holding;
 use seeking::StreamSeek;
 
 /// How long a stream waits before it asks a restarting queue again.
@@ -41,10 +43,14 @@ const QUEUE_RESTART_DELAY: Duration = Duration::from_millis(20);
 /// One stream of a subscription, as a `futures::Stream`: in order per partition. Partitions with a backlog
 /// take turns of 100 ms.
 ///
-/// A record is acknowledged when you request the *next* one or call [`ack`](Self::ack). Only then can an
-/// automatic commit cover it. With [`pull_with_acks`](crate::Subscription::pull_with_acks), only `ack` or the
-/// record's [token](Record::ack_token) acknowledges it, and a pull waits while `troupe.pull.max.open.records`
-/// are unacknowledged.
+/// An automatic commit covers a record after [`ack`](Self::ack), or after a pull that began when the program
+/// no longer held that record, its clones or its batch. So `chunks` and tasks that own their records lose
+/// none. To keep data for longer, keep [`Record::value_bytes`] or the decoded value. An explicit commit
+/// covers all records but the last one, and a seek those before its target, even if they are held.
+///
+/// With [`pull_with_acks`](crate::Subscription::pull_with_acks), only `ack` or the record's
+/// [token](Record::ack_token) acknowledges it, and a pull waits while `troupe.pull.max.open.records` are
+/// unacknowledged.
 ///
 /// The stream ends when its consumer system shuts down. An error item names an unreadable record and how to
 /// skip it. Other partitions continue, and the error repeats after each failed refetch, with a backoff that
@@ -53,11 +59,12 @@ const QUEUE_RESTART_DELAY: Duration = Duration::from_millis(20);
 /// To retry a record, [`seek`](Self::seek) to it. Use [`blocking`](Self::blocking) on threads without a
 /// runtime, and [`next_batch`](Self::next_batch) for throughput.
 ///
-/// A revocation or a shutdown waits up to `troupe.drain.timeout.ms` for the record that the loop holds, even
-/// if that record is committed. `ConsumerHandle::seek` waits for it only if it is not. The next pull, `ack`
-/// or dropping the stream ends the wait. If only committed records remain at the timeout, the member warns,
-/// and the shutdown's outcome is complete. With `pull_with_acks`, the member waits for tokens, and for a loop
-/// that is between two pulls. The outcome lists the records that stay open, in `open_records`.
+/// A revocation or a shutdown waits up to `troupe.drain.timeout.ms` for the record that was returned last,
+/// even if that record is committed. `ConsumerHandle::seek` waits for it only if it is not. The next pull,
+/// `ack` or dropping the stream ends the wait. If only committed records remain at the timeout, the member
+/// warns, and the shutdown's outcome is complete. Nothing waits for the earlier records that the program
+/// holds, so the next owner receives them again. With `pull_with_acks`, the member waits for tokens, and for
+/// a loop that is between two pulls. The outcome lists the records that stay open or held, in `open_records`.
 ///
 /// # Cancel safety
 /// `next()` and `next_batch` are safe to use in `select!` or under a timeout. Dropping their future loses no
@@ -74,6 +81,8 @@ pub struct KafkaStream {
     commit_tally: Tally,
     /// The records that await an explicit acknowledgement. `None` if the next pull acknowledges them.
     open: Option<OpenRecords>,
+    /// `None` with explicit acknowledgements, and if no automatic commit could lose a record.
+    holding: Option<Holding>,
     /// Reuses its buffers for every batch.
     decompressor: Decompressor,
     /// The backoff while the lease is expired or the queue is restarting.
@@ -101,6 +110,7 @@ impl KafkaStream {
             reader: None,
             commit_tally,
             open: None,
+            holding: None,
             decompressor: options.decompressor(),
             delay: None,
             timeout,
@@ -119,8 +129,18 @@ impl KafkaStream {
         Self { open: Some(open), commit_tally: Tally::default(), ..self }
     }
 
+    /// Keeps automatic commits from passing the records that the program still holds.
+    pub(crate) fn with_holding(self) -> Self {
+        Self { holding: Some(Holding::default()), ..self }
+    }
+
     /// Acknowledges all records and batches that this stream has returned so far.
     pub fn ack(&mut self) {
+        // This precedes the release of the gate, after which a final commit may follow at once.
+        if let Some(holding) = &mut self.holding {
+            self.commit_tally.add_all(holding.ack() as u32);
+        }
+
         self.ack_and_release();
         if let Some(open) = &mut self.open {
             open.ack();
@@ -156,8 +176,23 @@ impl KafkaStream {
         }
     }
 
-    /// Begins a pull, and returns how many records it may return.
-    fn poll_room(&mut self, waker: &Waker) -> Poll<usize> {
+    /// Begins a pull: finishes the earlier records, and returns how many further ones it may return.
+    fn begin_pull(&mut self, waker: &Waker) -> Poll<usize> {
+        if let Some(holding) = &mut self.holding {
+            if let Some(reader) = &mut self.reader {
+                let is_held = holding.hold_last(reader, &mut self.decompressor);
+                if is_held {
+                    // These records count towards `commit_after` when they are finished.
+                    reader.ack_record();
+                    reader.ack_batch();
+                }
+            } else {
+                holding.forget_last_batch();
+            }
+            self.commit_tally.add_all(holding.finish_dropped(waker) as u32);
+        }
+        self.ack_delivered();
+
         match &mut self.open {
             Some(open) => open.poll_room(waker),
             None => Poll::Ready(usize::MAX),
@@ -198,8 +233,8 @@ impl KafkaStream {
     /// The slow path of [`next_ready`](Self::next_ready).
     #[inline(never)]
     fn step_ready(&mut self) -> Option<Result<Record, ConsumeError>> {
-        self.ack_delivered();
-        if self.delay.is_some() || self.poll_room(Waker::noop()).is_pending() {
+        let room = self.begin_pull(Waker::noop());
+        if self.delay.is_some() || room.is_pending() {
             return None;
         }
 
@@ -303,7 +338,7 @@ impl KafkaStream {
     /// This method is cancel-safe, and can be mixed with calls to `next()`.
     pub async fn next_batch(&mut self, most: usize) -> Option<Result<RecordBatch, ConsumeError>> {
         let item = poll_fn(|task| {
-            let room = ready!(self.poll_room(task.waker()));
+            let room = ready!(self.begin_pull(task.waker()));
             let max_records = u32::try_from(most.min(room)).unwrap_or(u32::MAX).max(1);
 
             self.poll_with(task, |reader, decompressor| {
@@ -318,6 +353,9 @@ impl KafkaStream {
 
         if let Ok(batch) = &item {
             self.hand_out(|| batch.records().map(|record| record.offset()));
+            if let Some(holding) = &mut self.holding {
+                holding.lend_batch(batch.shared_batches());
+            }
 
             if pulled_spans::is_wanted() {
                 pulled_spans::batch_received(batch);
@@ -333,6 +371,9 @@ impl KafkaStream {
     #[inline(always)]
     fn ack_and_next_usual(&mut self) -> Option<Record> {
         let reader = self.reader.as_mut()?;
+        if self.holding.as_ref().is_some_and(|holding| holding.may_hold(reader)) {
+            return None;
+        }
 
         let has_acked = reader.ack_record();
         if !has_acked {
@@ -367,21 +408,19 @@ impl KafkaStream {
 
     #[inline(never)]
     fn poll_record(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
-        ready!(self.poll_room(task.waker()));
+        ready!(self.begin_pull(task.waker()));
         self.poll_with(task, |reader, decompressor| {
             reader.step(decompressor, |record| Poll::Ready(Some(Ok(record))))
         })
     }
 
-    /// Acknowledges the previous item, then polls for the next one.
+    /// Polls for the next item of a pull that has [begun](Self::begin_pull).
     #[inline(always)]
     fn poll_with<T>(
         &mut self,
         task: &mut Context<'_>,
         mut step: impl FnMut(&mut ChunkReader, &mut Decompressor) -> ReadStep<PollItem<T>>,
     ) -> PollItem<T> {
-        self.ack_delivered();
-
         loop {
             if self.ended {
                 return Poll::Ready(None);

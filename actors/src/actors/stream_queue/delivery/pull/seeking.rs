@@ -76,7 +76,8 @@ impl KafkaStream {
     ///
     /// # Errors
     /// The errors of [`ConsumerHandle::seek`](crate::ConsumerHandle::seek), and
-    /// [`SeekError::NotAcknowledged`] if `offset` lies after an earlier record that is still open.
+    /// [`SeekError::NotAcknowledged`] if `offset` lies after an earlier record that is still open. A retry of
+    /// the last record fails likewise if the program holds earlier ones, which are then delivered again too.
     pub async fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> Result<(), SeekError> {
         self.seek_to(topic, partition, SeekTarget::Offset(offset)).await.map(drop)
     }
@@ -134,8 +135,9 @@ impl KafkaStream {
             held_from: reader.first_held().unwrap_or(NOTHING_HELD),
         });
         let of_open_records = self.open.as_mut().and_then(|open| open.take_back(partition));
+        let of_held_records = self.holding.as_mut().and_then(|holding| holding.take_back(partition));
 
-        for taken_back in of_reader.iter().chain(&of_open_records) {
+        for taken_back in of_reader.iter().chain(&of_open_records).chain(&of_held_records) {
             taken_back.claim.gate.begin_drain();
         }
 
@@ -143,7 +145,7 @@ impl KafkaStream {
         // been replaced already.
         match (of_reader, of_open_records) {
             (Some(read), Some(open)) if !Arc::ptr_eq(&read.claim, &open.claim) => Some(read),
-            (read, open) => open.or(read),
+            (read, open) => open.or(read).or(of_held_records),
         }
     }
 }

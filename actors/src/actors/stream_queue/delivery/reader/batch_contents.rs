@@ -186,7 +186,7 @@ impl ChunkReader {
             Some(Ok(batch)) if self.admit(&batch) => {
                 let cursor = batch.records();
                 let claim = Arc::clone(&self.chunk.partition);
-                let batch = Arc::new(SharedBatch { batch, from: claim.into() });
+                let batch = SharedBatch::new(batch, claim.into());
                 self.open_batch = Some(OpenBatch::new(batch, cursor));
                 true
             }

@@ -307,6 +307,29 @@ impl ChunkReader {
         Some(Record::new(batch, raw))
     }
 
+    /// Whether a record of the open producer batch still exists.
+    #[inline(always)]
+    pub(crate) fn is_batch_shared(&self) -> bool {
+        self.open_batch.as_ref().is_some_and(|open| Arc::strong_count(&open.batch) > 1)
+    }
+
+    /// Whether `batch` is the open producer batch.
+    pub(crate) fn is_reading(&self, batch: &Arc<SharedBatch>) -> bool {
+        self.open_batch.as_ref().is_some_and(|open| Arc::ptr_eq(&open.batch, batch))
+    }
+
+    /// If a record of the open producer batch still exists, leaves that batch to it and returns it. Later
+    /// records refer to a copy, so the result lives only as long as the earlier ones.
+    pub(crate) fn unshare_batch(&mut self) -> Option<Arc<SharedBatch>> {
+        if !self.is_batch_shared() {
+            return None;
+        }
+
+        let open = self.open_batch.as_mut()?;
+        let copy = SharedBatch::new(open.batch.batch.clone(), Arc::clone(&self.chunk.partition).into());
+        Some(std::mem::replace(&mut open.batch, copy))
+    }
+
     /// Whether the turn's time is over, or the claim must wait until more of its output is stored.
     #[inline(always)]
     fn is_turn_over(&self) -> bool {
@@ -342,7 +365,7 @@ impl ChunkReader {
                     // The cursor yields no records for a control batch.
                     let cursor = batch.records();
                     let claim = Arc::clone(&self.chunk.partition);
-                    let batch = Arc::new(SharedBatch { batch, from: claim.into() });
+                    let batch = SharedBatch::new(batch, claim.into());
                     self.open_batch = Some(OpenBatch::new(batch, cursor));
 
                     self.turn.start();
@@ -464,7 +487,7 @@ pub(crate) fn for_each_record(
         let next = batch.next_offset;
         let is_visible = filter.as_mut().is_none_or(|filter| filter.admits(&batch));
         if is_visible && next > start {
-            let batch = Arc::new(SharedBatch { batch, from: Arc::clone(&chunk.partition).into() });
+            let batch = SharedBatch::new(batch, Arc::clone(&chunk.partition).into());
             end = visit_batch(&batch, start..end, &mut visit);
         }
 

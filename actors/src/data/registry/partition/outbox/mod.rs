@@ -236,6 +236,12 @@ impl Outbox {
         self.totals_discarded_up_to = None;
     }
 
+    /// Whether records are open because the program [holds](crate::data::registry::Hold) them.
+    #[inline]
+    pub(crate) fn has_held_records(&self) -> bool {
+        !self.progress.open_records().is_empty() && self.credit.puller.get().is_none()
+    }
+
     /// Binds the output to a collector, unless it has one. Returns `false` if it is bound to another
     /// collector.
     #[inline]
@@ -391,8 +397,10 @@ impl Outbox {
 
         // Staged output counts only if it can leave without another delivery, because a call is running or a
         // record is unfinished. Otherwise the partition would wait for room that only its next record can
-        // make.
-        let counts_staged = staged_bytes > 0 && (has_unacked || progress.finished() < progress.acked());
+        // make. Behind a held record it never counts, because the program may first want further records.
+        let counts_staged = staged_bytes > 0
+            && (has_unacked || progress.finished() < progress.acked())
+            && !self.has_held_records();
         let own_bytes = if counts_staged { released.memory() + staged_bytes } else { released.memory() };
 
         // A partition may use as much as its stream has left, so partitions whose output is stuck leave room
