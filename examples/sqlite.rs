@@ -24,7 +24,7 @@ impl Actor for Payments {
 impl Handler<RecordBatch> for Payments {
     type Result = HandlerResult;
 
-    /// Writes a batch in one transaction. An error rolls it back, and the whole batch is retried.
+    /// Writes a batch in one transaction. An error rolls it back, and all its records come again.
     fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
         let transaction = self.database.transaction()?;
 

@@ -138,7 +138,7 @@ catalog! {
         STREAM_QUEUED_BYTES: Gauge "troupe_stream_queued_bytes" [stream]
             "Bytes queued or being handled, up to troupe.queued.max.bytes";
         STREAM_IN_FLIGHT: Gauge "troupe_stream_in_flight" [stream]
-            "Records being handled; for batch handlers and pulled streams, partitions with such records";
+            "Records being handled; for pulled streams, partitions with such records";
         STREAM_CHUNKS_TOTAL: Counter "troupe_stream_chunks_total" [stream]
             "Chunks received";
         STREAM_HANDLER_RESTARTS_TOTAL: Counter "troupe_stream_handler_restarts_total" [stream]
@@ -193,8 +193,8 @@ catalog! {
         HANDLER_DURATION_SECONDS: Histogram "troupe_handler_duration_seconds" [stream]
             "Duration of handler calls; a call handles one record or one batch";
         HANDLER_ERRORS_TOTAL: Counter "troupe_handler_errors_total" [stream]
-            "Failed attempts: errors, timeouts, panics and undecodable records. A gathered batch that is \
-             split counts once, unless it panicked.";
+            "Failed attempts: errors, timeouts, panics and undecodable records. A batch that is split \
+             counts once, unless it panicked.";
         HANDLER_RETRIES_TOTAL: Counter "troupe_handler_retries_total" [stream]
             "Failed attempts after which the failure policy scheduled a retry";
         PARTITION_LAG_SECONDS: Gauge "troupe_partition_lag_seconds" [topic, partition]

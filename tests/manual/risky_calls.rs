@@ -38,7 +38,6 @@ impl RiskyCall {
 }
 
 const ACKS: &str = "actors/src/actors/stream_queue/delivery/pull/acknowledging.rs";
-const BATCH: &str = "actors/src/data/record/batch.rs";
 const CLOSURES: &str = "actors/src/system/consumer_system/start/rebalance_closures.rs";
 const FAILURE_POLICY: &str = "proto/src/group/failure.rs";
 const FLUSHING: &str = "actors/src/system/consumer_system/control/flushing.rs";
@@ -51,7 +50,6 @@ const SUBSCRIPTION: &str = "actors/src/system/subscription/mod.rs";
 
 const RISKY_CALLS: &[RiskyCall] = &[
     RiskyCall::new(ACKS, "ack_with_earlier", "ack"),
-    RiskyCall::new(BATCH, "try_for_each", "iter"),
     RiskyCall::new(CLOSURES, "on_revoked", "flush_and_commit"),
     RiskyCall::new(FAILURE_POLICY, "retry", ".transient()"),
     RiskyCall::new(FAILURE_POLICY, "retry_topics", ".transient()"),

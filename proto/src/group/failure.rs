@@ -264,10 +264,9 @@ impl FailurePolicy {
     /// letters. There is no limit by default. The start refuses a limit unless `records` is at least 1 and
     /// below `of`.
     ///
-    /// The count includes undecodable records, records with rejected output, and each record of a failed
-    /// batch. A record of a retry topic counts in the partition from which it came. Each member keeps its own
-    /// count, which begins again after a restart, with a new owner, and when the stopped partition is
-    /// resumed.
+    /// The count includes undecodable records, and records with rejected output. A record of a retry topic
+    /// counts in the partition from which it came. Each member keeps its own count, which begins again after
+    /// a restart, with a new owner, and when the stopped partition is resumed.
     pub fn give_up_at_most(mut self, records: u32, of: u32) -> Self {
         self.limit = Some((records, of));
         self

@@ -166,7 +166,7 @@ fn a_shutdown_does_not_commit_past_an_unwritten_dead_letter() {
 }
 
 #[test]
-fn every_record_of_a_failed_batch_is_dead_lettered_or_skipped() {
+fn only_the_record_that_fails_a_batch_is_dead_lettered_or_skipped() {
     let fails = || {
         sync(|batch: RecordBatch, _| if batch.first_offset() == 3 { Err("no disk".into()) } else { Ok(()) })
     };
@@ -182,8 +182,8 @@ fn every_record_of_a_failed_batch_is_dead_lettered_or_skipped() {
             let stream = status(&handle).await.streams.remove(0);
             let given_up = (stream.dead_letters, stream.skipped);
             match then {
-                Then::Skip => assert_eq!((offsets.len(), given_up), (0, (0, 3))),
-                _ => assert_eq!((offsets, given_up), (vec![3, 4, 5], (3, 0))),
+                Then::Skip => assert_eq!((offsets.len(), given_up), (0, (0, 1))),
+                _ => assert_eq!((offsets, given_up), (vec![3], (1, 0))),
             }
             assert_eq!(shut_down(cluster, &handle).await, Some(8));
         });
@@ -206,7 +206,7 @@ fn a_batch_error_at_one_record_dead_letters_only_that_record() {
         let handle =
             start(cluster, &[], topic().on_failure(policy(0).give_up_at_once()).handle_batches(10, make))
                 .await;
-        assert_eq!(seen.take(5).await, ["0", "x", "2", "y", "4"]);
+        assert_eq!(seen.take(7).await, ["0", "x", "0", "2", "y", "2", "4"]);
         group(cluster).until_handled("orders").await;
         let offsets: Vec<_> = letters(cluster).iter().map(|letter| letter.offset).collect();
         assert_eq!(offsets, [1, 3]);

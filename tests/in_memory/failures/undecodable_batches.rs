@@ -1,8 +1,8 @@
-//! A decode error in a batch acknowledges no record that the handler has not confirmed.
+//! An undecodable record acknowledges no other, and ends its batch only if it must.
 
 use std::num::ParseIntError;
-use std::sync::atomic::AtomicU32;
 
+use kafka_troupe::Gather;
 use kafka_troupe::decoder::Decoder;
 use kafka_troupe::error::DecodeError;
 
@@ -112,7 +112,7 @@ fn the_length_and_the_next_offset_describe_the_records_that_a_batch_yields() {
             HandlerResult::Ok(())
         });
         let handle = start(cluster, &[], subscribed).await;
-        assert_eq!(stored.settled().await, [(60, 60, 60), (100, 39, 39)]);
+        assert_eq!(stored.settled().await, [(100, 99, 99)]);
         handle.shutdown().await;
     });
 }
@@ -134,37 +134,137 @@ fn rows_that_cannot_be_stored_are_not_acknowledged() {
 }
 
 #[test]
-fn a_handler_that_ignores_decode_errors_keeps_large_batches_and_its_retries() {
-    run(async |cluster| {
-        let good = produce_except(cluster, &(1..100).step_by(2).collect::<Vec<_>>());
-        let ((stored, table), calls) = (Recorder::pair(), AtomicU32::new(0));
-        let subscribed = skipping().decoder(parse).handle_batches_async(500, async move |batch| {
-            let rows: Vec<_> = batch.into_iter().flatten().map(Record::into_decoded).collect();
-            anyhow::ensure!(calls.fetch_add(1, SeqCst) != 1, "no disk");
-            table.push(rows);
-            Ok(())
-        });
-        let handle = start(cluster, &[], subscribed).await;
-        let inserts = stored.settled().await;
-        assert!(inserts.len() <= 2 && inserts.concat() == good, "{inserts:?}");
-        assert_eq!(status(&handle).await.streams[0].skipped, 0);
-        assert_eq!(shut_down(cluster, &handle).await, Some(100));
-    });
+fn a_decode_error_of_the_closure_of_try_for_each_skips_only_its_record() {
+    stores_the_good_rows(
+        |_: &Record| Ok::<_, DecodeError>(()),
+        |batch| {
+            let mut rows = Vec::new();
+            batch.try_for_each(|record| {
+                rows.push(record.undecoded().decode_with(&parse)?.into_decoded());
+                Ok(())
+            })?;
+            Ok::<_, HandlerError>(rows)
+        },
+    );
+}
+
+const BATCH_WAYS: [Way; 2] = [Way::Batches, Way::GatheredClosure];
+
+/// One call of a handler.
+#[derive(Clone, Debug, PartialEq)]
+struct Write {
+    rows: Vec<i64>,
+    /// How many dead letters were stored at that time.
+    letters: usize,
+}
+
+/// Subscribes with batches of up to 500 records, and returns their writes.
+fn writing(cluster: &TestCluster, way: Way, policy: FailurePolicy) -> (Subscribed, Recorder<Write>) {
+    eprintln!("way: {way:?}");
+    cluster.create_topic(DEAD, 1);
+    let (writes, sink) = Recorder::pair();
+    let brokers = cluster.brokers().clone();
+    let write = move |rows| {
+        let letters = brokers.records(&TopicPartition::new(DEAD, 0)).unwrap().len();
+        sink.push(Write { rows, letters });
+        anyhow::Ok(())
+    };
+
+    let subscription = topic().on_failure(policy).decoder(parse);
+    let subscribed = if way == Way::Batches {
+        subscription.handle_batches_async(500, async move |batch| write(collect::<DecodeError>(&batch)?))
+    } else {
+        subscription.handle_gathered_async(Gather::records(500), async move |batch| {
+            write(batch.into_iter().map(Record::into_decoded).collect())
+        })
+    };
+    (subscribed, writes)
+}
+
+fn lettering() -> FailurePolicy {
+    retry(2).undecodable(Then::DeadLetter(DEAD.into()))
+}
+
+fn rows_of(writes: Vec<Write>) -> Vec<Vec<i64>> {
+    writes.into_iter().map(|write| write.rows).collect()
 }
 
 #[test]
-fn try_for_each_acknowledges_the_records_before_a_decode_error_of_its_closure() {
-    run(async |cluster| {
-        let (good, (seen, sink)) = (produce_except(cluster, &[60]), Recorder::pair());
-        let subscribed = skipping().handle_batches_async(500, async move |batch| {
-            batch.try_for_each(|record| {
-                sink.push(record.undecoded().decode_with(&parse)?.into_decoded());
-                Ok(())
-            })
+fn records_that_are_given_up_at_once_leave_one_write_which_follows_their_letters() {
+    const BAD: [i64; 6] = [0, 1, 24, 50, 52, 99];
+
+    for way in BATCH_WAYS {
+        for (policy, stored_letters) in [(retry(2).undecodable(Then::Skip), &[][..]), (lettering(), &BAD)] {
+            run(async |cluster| {
+                let rows = produce_except(cluster, &BAD);
+                let (subscribed, writes) = writing(cluster, way, policy);
+                let handle = start(cluster, &[], subscribed).await;
+
+                assert_eq!(writes.settled().await, [Write { rows, letters: stored_letters.len() }]);
+                assert_eq!(letters(cluster), stored_letters);
+                assert_eq!(shut_down(cluster, &handle).await, Some(100));
+            });
+        }
+    }
+}
+
+#[test]
+fn with_exactly_once_only_stored_offsets_end_a_batch_at_a_dead_letter() {
+    for way in BATCH_WAYS {
+        for stores_offsets in [false, true] {
+            on_brokers(async |cluster| {
+                let good = produce_except(cluster, &[60]);
+                let (subscribed, writes) = writing(cluster, way, lettering());
+                let member = builder(cluster, "a", &[EXACTLY_ONCE]).subscription(subscribed);
+                let member = if stores_offsets { member.stores_offsets() } else { member };
+                let handle = member.start().await.unwrap();
+
+                let expected = if stores_offsets { vec![&good[..60], &good[60..]] } else { vec![&good[..]] };
+                assert_eq!(rows_of(writes.settled().await), expected);
+                assert_eq!(letters(cluster), [60]);
+                assert_eq!(shut_down(cluster, &handle).await, Some(100));
+            });
+        }
+    }
+}
+
+#[test]
+fn the_records_before_one_that_exceeds_the_limit_of_the_policy_are_stored() {
+    for way in BATCH_WAYS {
+        run(async |cluster| {
+            let good = produce_except(cluster, &[10, 20, 30]);
+            let policy = retry(2).undecodable(Then::Skip).give_up_at_most(2, 100);
+            let (subscribed, writes) = writing(cluster, way, policy);
+            let handle = start(cluster, &[], subscribed).await;
+
+            assert_eq!(rows_of(writes.settled().await), [&good[..28]]);
+            assert_eq!(halted(&handle).await.offset, 30);
+            assert_eq!(shut_down(cluster, &handle).await, Some(30));
         });
-        let handle = start(cluster, &[], subscribed).await;
-        assert_eq!(seen.settled().await, good);
-        assert_eq!(skipped(&handle).await, (1, 60, 1));
-        handle.shutdown().await;
-    });
+    }
+}
+
+#[test]
+fn a_letter_that_cannot_be_stored_holds_up_only_its_partition() {
+    for way in BATCH_WAYS {
+        run(async |cluster| {
+            cluster.create_topic("orders", 2);
+            produce_batch(cluster, &["0", "x", "2"]);
+            produce_to(cluster, 1, &["100"]);
+            let (subscribed, writes) = writing(cluster, way, lettering());
+            cluster.brokers().refuse_produce(DEAD, Some(ErrorCode::NotEnoughReplicas));
+            let handle = start(cluster, &[QUICK_COMMIT], subscribed).await;
+
+            let rows = rows_of(writes.settled().await).concat();
+            assert!(rows.contains(&100) && !rows.contains(&2), "{rows:?}");
+            assert!(committed(cluster, 0) <= Some(1));
+
+            cluster.brokers().refuse_produce(DEAD, None);
+            group(cluster).until_handled("orders").await;
+            let mut rows = rows_of(writes.all()).concat();
+            rows.sort_unstable();
+            assert_eq!((rows, letters(cluster)), (vec![0, 2, 100], vec![1]));
+            assert_eq!(shut_down(cluster, &handle).await, Some(3));
+        });
+    }
 }

@@ -49,9 +49,8 @@ fn the_commit_waits_for_each_letter_and_so_do_records_that_keep_their_order() {
             assert!(!(is_in_order && handled.all().contains(&4)));
             assert!(committed(cluster, 0) <= Some(1));
             assert_eq!(status(&member).await.streams[0].dead_letters, 0);
-            let failed = if handler.fails_whole_batch { vec![0, 1, 2, 3] } else { vec![1, 3] };
-            assert_eq!(recover(cluster).await, failed);
-            assert_eq!(status(&member).await.streams[0].dead_letters, failed.len() as u64);
+            assert_eq!(recover(cluster).await, [1, 3]);
+            assert_eq!(status(&member).await.streams[0].dead_letters, 2);
         });
     }
 }

@@ -38,7 +38,7 @@ fn a_batch_closure_gets_limited_batches_and_fails_at_the_record_that_it_names() 
             batch.try_for_each(|record| Ok(record.text().parse::<u32>().map(drop)?))
         });
         let handle = start(cluster, &[], subscribed).await;
-        assert_eq!(sizes.settled().await, [2, 2]);
+        assert_eq!(sizes.settled().await, [2, 2, 1]);
         let halted = halted(&handle).await;
         assert_eq!((&*halted.reason, halted.offset, halted.attempts), ("failed", 3, 1));
         assert_eq!(shut_down(cluster, &handle).await, Some(3));

@@ -401,7 +401,7 @@ fn an_idle_actor_is_flushed_when_other_partitions_need_the_room_of_its_output() 
 }
 
 #[test]
-fn any_record_of_a_batch_that_has_failed_as_a_whole_can_be_skipped() {
+fn the_record_that_has_failed_a_whole_batch_is_named_and_can_be_skipped() {
     run_pipeline(async |cluster| {
         produce_batch(cluster, &["x", "x", "bad", "x"]);
         let work =
@@ -412,7 +412,7 @@ fn any_record_of_a_batch_that_has_failed_as_a_whole_can_be_skipped() {
         };
         let (member, _) = start_with(cluster, &[QUICK_COMMIT], subscribe).await;
         sleep(secs(1)).await;
-        assert_mentions(&problems(&member).await, &["any record of the batch up to offset 3"]);
+        assert_mentions(&problems(&member).await, &["stopped at offset 2"]);
         member.skip("orders", 0, 2).await.unwrap();
         assert_eq!(emitted(cluster).await, [0, 1, 3]);
     });

@@ -83,10 +83,6 @@ impl Decoder for OrderDecoder {
     fn decode(&self, record: &Record) -> Result<Order, Box<dyn std::error::Error + Send + Sync>> {
         self.0.decode(record)
     }
-
-    fn may_wait(&self) -> bool {
-        self.0.may_wait()
-    }
 }
 
 /// Decodes a record, and drops the value.
@@ -97,10 +93,6 @@ impl Decoder for Checker {
 
     fn decode(&self, record: &Record) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         self.0.decode(record).map(drop)
-    }
-
-    fn may_wait(&self) -> bool {
-        self.0.may_wait()
     }
 }
 
@@ -225,7 +217,7 @@ async fn consume(scene: &Scene, id: &str, seen: &Recorder<i64>) -> ConsumerHandl
                 handle(batch.iter().map(|it| it.unwrap().into_decoded().unwrap().id).collect()).await
             })
         }
-        // this handler ignores errors, and the stream does not know that the decoder can wait
+        // this handler ignores errors
         Reading::BatchesThroughClosure => topic
             .decoder(move |it: &Record| decoder.decode(it))
             .handle_batches_async(10, async move |batch| {
@@ -412,7 +404,8 @@ fn a_batch_that_begins_with_an_invalid_record_hides_no_missing_schema() {
         let (registry, (seen, sink)) = (registry_with(2), Recorder::pair());
         produce(cluster, &["junk"]);
         produce_orders(cluster, 0, &[(1, 1), (2, 2)]);
-        let subscribed = topic().decoder(Avro::<Order>::new(&registry.client())).handle_batches_async(
+        let skipping = topic().on_failure(retry(0).undecodable(Then::Skip));
+        let subscribed = skipping.decoder(Avro::<Order>::new(&registry.client())).handle_batches_async(
             10,
             async move |batch| {
                 let next = batch.next_offset();
@@ -424,7 +417,7 @@ fn a_batch_that_begins_with_an_invalid_record_hides_no_missing_schema() {
             },
         );
         let _member = start(cluster, &[], subscribed).await;
-        assert_eq!(seen.take(3).await, [(vec![None], 1), (vec![Some(1)], 2), (vec![Some(2)], 3)]);
+        assert_eq!(seen.take(2).await, [(vec![Some(1)], 2), (vec![Some(2)], 3)]);
     });
 }
 

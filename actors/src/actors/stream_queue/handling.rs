@@ -169,15 +169,7 @@ impl Handling {
     ) -> Result<(), String> {
         let Some((most, span)) = self.on_failure.limit() else { return Ok(()) };
 
-        // A record of a retry topic counts as the record that it retries.
-        let origin = |record: &Record| match self.stage {
-            0 => (partition.clone(), record.offset()),
-            _ => {
-                let Origin { topic, partition, offset, .. } = record.origin();
-                (TopicPartition::new(topic, partition), offset)
-            }
-        };
-        let origins = Vec::from_iter(records.iter().map(origin));
+        let origins = Vec::from_iter(records.iter().map(|record| self.counted_as(partition, record)));
 
         let is_within_limit = give_up_counts.take(partition, &origins, GiveUpLimit { most, span });
         if is_within_limit {
@@ -188,6 +180,26 @@ impl Handling {
             "the failure policy gives up at most {most} of {span} records (give_up_at_most), and a retry of \
              the partition begins that count again"
         ))
+    }
+
+    /// Whether [`Self::count_given_up`] would accept this record. Counts nothing.
+    pub(crate) fn has_room_to_give_up(&self, claim: &OwnedPartition, record: &Record) -> bool {
+        let Some((most, span)) = self.on_failure.limit() else { return true };
+        let Some(counts) = claim.give_up_counts.get() else { return true };
+
+        let (origin, offset) = self.counted_as(&claim.topic_partition, record);
+        counts.has_room(&origin, offset, GiveUpLimit { most, span })
+    }
+
+    /// The partition and offset under which a record counts. One of a retry topic counts as the record that
+    /// it retries.
+    fn counted_as(&self, partition: &TopicPartition, record: &Record) -> (TopicPartition, i64) {
+        if self.stage == 0 {
+            return (partition.clone(), record.offset());
+        }
+
+        let Origin { topic, partition, offset, .. } = record.origin();
+        (TopicPartition::new(topic, partition), offset)
     }
 
     /// The delay of the topics that the stream reads, be they subscribed or a retry topic.

@@ -42,7 +42,7 @@ impl Mode {
 
     /// Whether a partition can have unfinished records between its turns.
     pub(crate) fn outlasts_turns(self) -> bool {
-        matches!(self, Self::Concurrent(_) | Self::Gathered(_))
+        matches!(self, Self::Concurrent(_) | Self::Batches | Self::Gathered(_))
     }
 
     /// Whether a record can finish before an earlier one of its partition.

@@ -124,9 +124,9 @@ fn a_record_copied_out_of_its_chunk_keeps_its_bytes_and_its_nulls() {
     let partition = live_claim(0, Some(0), &Arc::new(Credit::new(2, 1_000)));
     let (bytes, options) = (batch.finish().expect("the batch is small"), ReadOptions::default());
     let chunk = FetchedChunk::new(Arc::clone(&partition), 0, 18, bytes, Vec::new());
-    let records = delivery::reader::ChunkReader::new(chunk, &options)
-        .records_between(&mut options.decompressor(), 0, 18)
-        .records;
+    let mut records = Vec::new();
+    let keep = |record| records.push(record);
+    delivery::reader::for_each_record(&chunk, &options, &mut options.decompressor(), 0..18, keep);
     assert_eq!(records.len(), 18);
     for record in records {
         let copy = record.copied(&partition);

@@ -1,36 +1,28 @@
-//! Records of one partition, delivered together and parsed lazily.
+//! Decoded records of one partition, delivered together.
 
-use std::any::Any;
-use std::fmt;
-use std::iter::Cloned;
-use std::slice;
-use std::sync::{Arc, OnceLock};
-use std::vec;
+use std::sync::{Arc, Mutex};
+use std::{fmt, vec};
 
-use kafka_troupe_proto::kafka::records::{RawRecord, RecordCursor, RecordsError};
+use kafka_troupe_proto::kafka::records::RawRecord;
 use kafka_troupe_proto::progress::Attempt;
 
-use crate::data::record::decoder::{DecodeError, Decoder};
-use crate::data::record::findings::{BatchEnd, BatchFindings};
+use crate::base::sync::lock;
+use crate::data::lease::BootInstant;
+use crate::data::record::decoder::{DecodeError, Decoder, Undecoded};
 use crate::data::record::{HandlerResult, Record, SharedBatch};
 use crate::data::registry::OwnedPartition;
 
-/// Consecutive records of one partition, up to the subscription's limit. A batch holds records that are
-/// already fetched, without waiting for more, and may span several producer batches. Records are parsed and
-/// decoded only as you iterate.
+/// A batch ends early once its records have this many bytes.
+pub(crate) const MAX_BATCH_BYTES: usize = 4 << 20;
+
+/// Records of one partition in order, up to the subscription's limit. A batch holds records that are already
+/// fetched, without waiting for more, and may span several producer batches. It has no record that the
+/// subscription's decoder has refused.
 ///
-/// Returning `Ok` acknowledges the whole batch, even records that were not visited. To fail at one record and
-/// acknowledge those before it, use [`HandlerError::at`](crate::HandlerError::at) or
-/// [`try_for_each`](Self::try_for_each). An error that names no record applies the failure policy to the
-/// whole batch.
-///
-/// A batch ends before its first undecodable record, and the next batch begins with that record. If the
-/// handler fails there, the failure policy applies to that record alone. A decode error never acknowledges
-/// other records.
-///
-/// If the handler decodes records itself, as with `decode_with` or `as_value`, keep the decode error as your
-/// error's cause or in its message. If record 7 is undecodable, the handler then gets 0 to 6 again as a
-/// shorter batch, and the policy applies only to 7. Without the decode error, it applies to the whole batch.
+/// `Ok` acknowledges the whole batch, even records that were not visited. An error acknowledges none, even if
+/// it [names one](crate::HandlerError::at), so the records before the failed one are delivered again. Undo
+/// their effects, as a transaction does, or ignore repeats.
+/// [`handle_gathered`](crate::Subscription::handle_gathered) describes what follows an error.
 ///
 /// ```
 /// use actix::prelude::*;
@@ -38,7 +30,7 @@ use crate::data::registry::OwnedPartition;
 ///
 /// #[derive(Default)]
 /// struct Sums {
-///     bytes: usize,
+///     total: u64,
 /// }
 ///
 /// impl Actor for Sums {
@@ -49,263 +41,196 @@ use crate::data::registry::OwnedPartition;
 ///     type Result = HandlerResult;
 ///
 ///     fn handle(&mut self, batch: RecordBatch<String>, _: &mut Context<Self>) -> HandlerResult {
+///         let mut of_batch = 0;
 ///         for record in &batch {
-///             self.bytes += record?.decoded().len(); // a decode error fails only its own record
+///             of_batch += record?.decoded().parse::<u64>()?;
 ///         }
+///
+///         // Nothing can fail from here on, so no retry adds a record twice.
+///         self.total += of_batch;
 ///         println!("{}-{} up to {}", batch.topic(), batch.partition(), batch.next_offset());
 ///         Ok(())
 ///     }
 /// }
 /// ```
 pub struct RecordBatch<T = ()> {
-    claim: Arc<OwnedPartition>,
-    contents: BatchContents,
+    /// Never empty.
+    segments: Vec<Segment>,
+    /// The decoded value of each record, until the first iteration takes them.
+    values: Mutex<Vec<T>>,
+    /// Decodes the values of further iterations, because they need not be `Clone`.
     decoder: Arc<dyn Decoder<Output = T>>,
+    /// When the stream began to decode the records.
+    pub(crate) began: BootInstant,
 }
 
-/// The contents of a [`RecordBatch`], without the decoder.
-pub(crate) struct BatchContents {
-    pub(crate) segments: Vec<Segment>,
-    /// The offset at which the batch starts.
-    pub(crate) first: i64,
-    /// The offset after the batch, unless `findings` ends it earlier.
-    pub(crate) next: i64,
-    /// The number of records, unless `findings` ends the batch earlier.
-    pub(crate) records: u32,
-    pub(crate) findings: Arc<BatchFindings>,
-    /// The subscription has no decoder.
-    pub(crate) is_undecoded: bool,
-}
-
-impl BatchContents {
-    /// Marks the batch as one without a decoder, which keeps all its records.
-    pub(crate) fn undecoded(self) -> Self {
-        self.findings.settle();
-        Self { is_undecoded: true, ..self }
-    }
-}
-
-/// Consecutive records of one producer batch.
+/// One or more records of one producer batch.
 #[derive(Clone)]
 pub(crate) struct Segment {
     pub(crate) batch: Arc<SharedBatch>,
-    /// Points at the segment's first record.
-    pub(crate) cursor: RecordCursor,
-    /// How many records to read from `cursor`.
-    pub(crate) records: u32,
+    pub(crate) records: Vec<RawRecord>,
+}
+
+impl Segment {
+    pub(crate) fn of(Record { batch, raw, .. }: Record) -> Self {
+        Self { batch, records: vec![raw] }
+    }
+
+    /// Appends the decoded values of the records, up to the first that cannot be decoded.
+    pub(crate) fn decode_into<D: Decoder>(
+        &self,
+        values: &mut Vec<D::Output>,
+        decoder: &D,
+    ) -> Result<(), DecodeError> {
+        // One `Record` stands for each in turn, which saves two atomic operations per record.
+        let mut record = Record::new(Arc::clone(&self.batch), self.records[0]);
+
+        for raw in &self.records {
+            record.raw = *raw;
+            let value = decoder.decode(&record).map_err(|why| DecodeError::new(&record, &*why))?;
+            values.push(value);
+        }
+        Ok(())
+    }
 }
 
 impl<T: 'static> RecordBatch<T> {
+    /// `values` has what `decoder` has returned for each record.
     pub(crate) fn new(
-        claim: Arc<OwnedPartition>,
-        contents: BatchContents,
+        segments: Vec<Segment>,
+        values: Vec<T>,
         decoder: Arc<dyn Decoder<Output = T>>,
+        began: BootInstant,
     ) -> Self {
-        Self { claim, contents, decoder }
-    }
-
-    /// Decodes the first record in advance, and fails if the decoder is not ready for it.
-    ///
-    /// If that record is invalid, the batch is cut down to it. Without that, a batch that begins with an
-    /// error keeps all its records, and the handler could reach a later one for which the decoder is not
-    /// ready.
-    pub(crate) fn when_ready(mut self) -> Result<Self, DecodeError> {
-        let Some(first) = self.reader().next() else { return Ok(self) };
-        let Err(error) = first.decode_with(&*self.decoder) else { return Ok(self) };
-        if error.not_ready().is_some() {
-            return Err(error);
-        }
-
-        self.contents.segments.truncate(1);
-        if let Some(segment) = self.contents.segments.first_mut() {
-            segment.records = 1;
-        }
-        self.contents.findings.keep_one(error.offset);
-        Ok(self)
+        Self { segments, values: Mutex::new(values), decoder, began }
     }
 
     /// The producer batches to which the records refer.
     pub(crate) fn shared_batches(&self) -> impl Iterator<Item = &Arc<SharedBatch>> {
-        self.contents.segments.iter().map(|segment| &segment.batch)
+        self.segments.iter().map(|segment| &segment.batch)
     }
 
     /// The claim under which the batch was read.
     pub(crate) fn claim(&self) -> &Arc<OwnedPartition> {
-        &self.claim
+        let (claim, _) = self.source().expect("a stream reads its batches under a claim");
+        claim
     }
 
     /// The claim under which the batch was read, and the attempt that has received it.
     pub(crate) fn source(&self) -> Option<(&Arc<OwnedPartition>, Attempt)> {
-        self.contents.segments.first()?.batch.from.source()
+        self.segments[0].batch.from.source()
+    }
+
+    /// What the first record shares with the others of its producer batch.
+    pub(crate) fn shared(&self) -> Arc<SharedBatch> {
+        Arc::clone(&self.segments[0].batch)
     }
 
     /// The topic's name.
     pub fn topic(&self) -> &str {
-        &self.claim.topic_partition.topic
+        &self.claim().topic_partition.topic
     }
 
     /// The partition's number.
     pub fn partition(&self) -> i32 {
-        self.claim.topic_partition.partition
+        self.claim().topic_partition.partition
     }
 
     /// The number of records in the batch, which is never 0.
-    ///
-    /// The decoder determines where a batch ends. Before the batch has been iterated to its end, the first
-    /// call of this method or of [`next_offset`](Self::next_offset) therefore decodes the records.
     #[expect(clippy::len_without_is_empty, reason = "a batch is never empty")]
     pub fn len(&self) -> usize {
-        self.end().records as usize
+        self.segments.iter().map(|segment| segment.records.len()).sum()
     }
 
-    /// An upper bound of [`len`](Self::len) that decodes nothing. An undecodable record can end the batch
-    /// earlier.
-    pub(crate) fn max_len(&self) -> u32 {
-        self.contents.records
-    }
-
-    /// Where the batch ends. If nobody has decided that yet, this decodes the records up to the first error.
-    fn end(&self) -> BatchEnd {
-        let BatchContents { next, records, findings, .. } = &self.contents;
-
-        if !findings.is_end_decided() {
-            for (record, decoded_before) in self.reader().zip(0..) {
-                if let Err(error) = record.decode_with(&*self.decoder) {
-                    findings.ends_before(&error, decoded_before);
-                    break;
-                }
-            }
-        }
-
-        let early_end = findings.settle();
-        early_end.unwrap_or(BatchEnd { next: *next, records: *records })
-    }
-
-    fn reader(&self) -> SegmentReader<Cloned<slice::Iter<'_, Segment>>> {
-        SegmentReader::new(self.contents.segments.iter().cloned(), &self.contents.findings)
-    }
-
-    /// Iterates over the undecoded records without affecting the batch: an unreadable record ends only this
-    /// iteration. An undecodable one does not, so this may yield records that turn out to belong to the next
-    /// batch.
-    pub(crate) fn peek(&self) -> impl Iterator<Item = Record> + use<'_, T> {
-        SegmentReader::new(self.contents.segments.iter().cloned(), &Arc::default())
-    }
-
-    /// What this batch shares with its iterators, and with no other batch.
-    pub(crate) fn shared(&self) -> Arc<BatchFindings> {
-        Arc::clone(&self.contents.findings)
-    }
-
-    /// The offset at which the batch starts. The first record's offset is higher if the log has a gap there.
+    /// The offset of the first record.
     pub fn first_offset(&self) -> i64 {
-        self.contents.first
+        self.segments[0].records[0].offset
     }
 
-    /// The offset after the batch, which becomes the position to commit once the batch is acknowledged. Like
-    /// [`len`](Self::len), it may decode the records.
+    /// The offset after the last record, at which the partition continues once the batch is acknowledged.
     pub fn next_offset(&self) -> i64 {
-        self.end().next
+        let last_segment = &self.segments[self.segments.len() - 1];
+        let last_record = &last_segment.records[last_segment.records.len() - 1];
+        last_record.offset + 1
     }
 
     /// Whether another member may be handling these records; see [`Record::is_fenced`].
     pub fn is_fenced(&self) -> bool {
-        self.claim.gate.is_fenced()
+        self.claim().gate.is_fenced()
     }
 
-    /// Iterates over the records in order and decodes each. Only a batch that begins with an undecodable
-    /// record yields errors, one for each such record. Every call decodes the records again.
+    /// Iterates over the records without their values.
+    pub(crate) fn undecoded(&self) -> impl Iterator<Item = Record> + use<'_, T> {
+        let mut position = Position::default();
+        std::iter::from_fn(move || position.next_in(&self.segments))
+    }
+
+    /// Iterates over the records in order. The first iteration of a batch gets the values that were decoded
+    /// before the call, and yields no error. Each further one decodes the records again, which can fail if
+    /// the decoder has meanwhile lost a schema.
     pub fn iter(&self) -> Iter<'_, T> {
-        Iter { reader: self.reader(), decoder: &*self.decoder }
+        Iter {
+            segments: &self.segments,
+            position: Position::default(),
+            values: self.take_values(),
+            decoder: &*self.decoder,
+        }
     }
 
-    /// Calls `each` for every record in order, and stops at the first error from `each` or the decoder. If
-    /// `each` only collects records, or writes them in a transaction that an error rolls back, use
-    /// [`iter`](Self::iter) instead.
+    fn take_values(&self) -> vec::IntoIter<T> {
+        std::mem::take(&mut *lock(&self.values)).into_iter()
+    }
+
+    /// Calls `each` for every record in order, and stops at its first error. This is the fastest way to
+    /// [iterate](Self::iter), because records are passed by reference.
     ///
-    /// The error names its record, so returning it from the handler acknowledges the earlier records, whether
-    /// they are stored or not. This is the fastest way to iterate, because records are passed by reference.
+    /// The error names its record, as [`HandlerError::at`](crate::HandlerError::at) does. If the handler
+    /// returns it, the failure policy applies to that record, and all others are delivered again.
     ///
     /// ```
     /// use kafka_troupe::{HandlerResult, RecordBatch};
-    /// # fn parse(_: &str) -> Result<u64, std::num::ParseIntError> { Ok(0) }
-    /// fn sum(batch: RecordBatch<String>, sum: &mut u64) -> HandlerResult {
+    /// # fn insert_all(_: &[u64]) -> std::io::Result<()> { Ok(()) }
+    /// fn store(batch: RecordBatch<String>) -> HandlerResult {
+    ///     let mut amounts = Vec::with_capacity(batch.len());
     ///     batch.try_for_each(|record| {
-    ///         *sum += record.decoded().parse::<u64>()?;
+    ///         amounts.push(record.decoded().parse()?);
     ///         Ok(())
-    ///     })
+    ///     })?;
+    ///     Ok(insert_all(&amounts)?)
     /// }
     /// ```
     ///
     /// # Errors
     /// Returns the first error from `each` or the decoder, with the location of its record.
     pub fn try_for_each(&self, mut each: impl FnMut(&Record<T>) -> HandlerResult) -> HandlerResult {
-        let findings = &*self.contents.findings;
-        let mut decoded = 0;
+        let mut values = self.take_values();
 
-        for segment in &self.contents.segments {
+        for segment in &self.segments {
             // Each record hands this one reference on to the next, which saves two atomic operations per
             // record.
             let mut batch = Arc::clone(&segment.batch);
-            let mut cursor = segment.cursor.clone();
 
-            for _ in 0..segment.records {
-                let raw = match cursor.next_usual() {
-                    Some(raw) => raw,
-                    None => match next_by_slow_path(&mut cursor, &findings.fault) {
-                        Ok(Some(raw)) => raw,
-                        Ok(None) => break,
-                        Err(Unreadable) => return Ok(()),
-                    },
-                };
-
-                // Without a decoder, `T` is `()`. The downcast then yields that value without a dynamic call.
-                let mut unit = self.contents.is_undecoded.then_some(());
-                let unit_as_output = (&mut unit as &mut dyn Any).downcast_mut::<Option<T>>();
-                let value = match unit_as_output.and_then(Option::take) {
-                    Some(unit) => unit,
-                    None => {
-                        let plain = Record::new(batch, raw);
-                        let value =
-                            self.decoder.decode(&plain).map_err(|why| DecodeError::new(&plain, &*why));
-                        batch = plain.batch;
-
-                        match value {
-                            Ok(value) => value,
-                            Err(error) => {
-                                let belongs_to_next_batch = findings.ends_before(&error, decoded);
-                                if belongs_to_next_batch {
-                                    return Ok(());
-                                }
-
-                                findings.set_stopped_at(Some(error.clone()));
-                                return Err(error.into());
-                            }
-                        }
-                    }
-                };
-
-                // This is built from its fields, because a copy of freshly written memory stalls the
-                // processor.
-                let record = Record { batch, raw, decoded: value };
+            for &raw in &segment.records {
+                let plain = Record::new(batch, raw);
+                let record = with_value(plain, values.next(), &*self.decoder)?;
                 each(&record).map_err(|error| error.at_record(&record))?;
-
                 batch = record.batch;
-                decoded += 1;
             }
         }
-
-        findings.settle();
         Ok(())
     }
 }
 
 impl RecordBatch {
+    /// A batch that has no decoder.
+    pub(crate) fn plain(segments: Vec<Segment>) -> Self {
+        let length = segments.iter().map(|segment| segment.records.len()).sum();
+        Self::new(segments, vec![(); length], Arc::new(Undecoded), BootInstant::now())
+    }
+
     /// Iterates over the records of a batch that has no decoder, so the items need no `Result`.
     pub fn records(&self) -> impl Iterator<Item = Record> + use<'_> {
-        let early_end = self.contents.findings.settle();
-        let limit = early_end.map_or(usize::MAX, |end| end.records as usize);
-        self.reader().take(limit)
+        self.undecoded()
     }
 }
 
@@ -326,8 +251,8 @@ impl<T: 'static> IntoIterator for RecordBatch<T> {
     type IntoIter = IntoIter<T>;
 
     fn into_iter(self) -> IntoIter<T> {
-        let Self { contents: BatchContents { segments, findings, .. }, decoder, .. } = self;
-        IntoIter { reader: SegmentReader::new(segments.into_iter(), &findings), decoder }
+        let values = self.take_values();
+        IntoIter { segments: self.segments, position: Position::default(), values, decoder: self.decoder }
     }
 }
 
@@ -342,7 +267,9 @@ impl<'a, T: 'static> IntoIterator for &'a RecordBatch<T> {
 
 /// A borrowing iterator over decoded records. Created by [`RecordBatch::iter`].
 pub struct Iter<'a, T> {
-    reader: SegmentReader<Cloned<slice::Iter<'a, Segment>>>,
+    segments: &'a [Segment],
+    position: Position,
+    values: vec::IntoIter<T>,
     decoder: &'a dyn Decoder<Output = T>,
 }
 
@@ -351,13 +278,16 @@ impl<T: 'static> Iterator for Iter<'_, T> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        self.reader.next_decoded(self.decoder)
+        let record = self.position.next_in(self.segments)?;
+        Some(with_value(record, self.values.next(), self.decoder))
     }
 }
 
 /// An owning iterator over decoded records. Created by [`RecordBatch::into_iter`].
 pub struct IntoIter<T> {
-    reader: SegmentReader<vec::IntoIter<Segment>>,
+    segments: Vec<Segment>,
+    position: Position,
+    values: vec::IntoIter<T>,
     decoder: Arc<dyn Decoder<Output = T>>,
 }
 
@@ -366,132 +296,42 @@ impl<T: 'static> Iterator for IntoIter<T> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        self.reader.next_decoded(&*self.decoder)
+        let record = self.position.next_in(&self.segments)?;
+        Some(with_value(record, self.values.next(), &*self.decoder))
     }
 }
 
-/// Iterates over segments. Stops at an unreadable record, and reports it to the stream through `findings`.
-struct SegmentReader<I> {
-    segments: I,
-    current: Option<Segment>,
-    findings: Arc<BatchFindings>,
-    /// The number of records decoded so far.
-    decoded: u32,
-    /// Whether the last item was a decode error.
-    is_at_error: bool,
+/// Gives a record its value, or decodes it again if an earlier iteration has taken that.
+#[inline(always)]
+fn with_value<T: 'static>(
+    record: Record,
+    value: Option<T>,
+    decoder: &dyn Decoder<Output = T>,
+) -> Result<Record<T>, DecodeError> {
+    match value {
+        Some(decoded) => Ok(Record { batch: record.batch, raw: record.raw, decoded }),
+        None => record.decode_with(decoder),
+    }
 }
 
-impl<I: Iterator<Item = Segment>> SegmentReader<I> {
-    fn new(mut segments: I, findings: &Arc<BatchFindings>) -> Self {
-        let current = segments.next();
-        Self { segments, current, findings: Arc::clone(findings), decoded: 0, is_at_error: false }
-    }
+/// The indexes of an iterator's next record.
+#[derive(Default)]
+struct Position {
+    segment: usize,
+    record: usize,
+}
 
+impl Position {
     #[inline]
-    fn next_decoded<T: 'static>(
-        &mut self,
-        decoder: &dyn Decoder<Output = T>,
-    ) -> Option<Result<Record<T>, DecodeError>> {
-        // The handler asks for more, so it has not left its loop at the last error.
-        if self.is_at_error {
-            self.is_at_error = false;
-            self.findings.set_stopped_at(None);
-        }
-
-        let Some(record) = self.next() else {
-            self.findings.settle();
-            return None;
-        };
-
-        match record.decode_with(decoder) {
-            Ok(record) => {
-                self.decoded += 1;
-                Some(Ok(record))
-            }
-            Err(error) => self.undecodable(error).map(Err),
-        }
-    }
-
-    /// Returns the error to yield, or ends the iteration if the record belongs to the next batch.
-    #[cold]
-    fn undecodable(&mut self, error: DecodeError) -> Option<DecodeError> {
-        let belongs_to_next_batch = self.findings.ends_before(&error, self.decoded);
-        if belongs_to_next_batch || error.not_ready().is_some() {
-            self.drop_later_segments();
-            self.current = None;
-        }
-        if belongs_to_next_batch {
-            return None;
-        }
-
-        self.is_at_error = true;
-        self.findings.set_stopped_at(Some(error.clone()));
-        Some(error)
-    }
-
-    fn drop_later_segments(&mut self) {
-        self.segments.by_ref().for_each(drop);
-    }
-
-    /// The next record of the current segment.
-    #[inline]
-    fn next_raw(&mut self) -> Option<RawRecord> {
-        let segment = self.current.as_mut()?;
-        segment.records = segment.records.checked_sub(1)?;
-
-        match segment.cursor.next_usual() {
-            Some(raw) => Some(raw),
-            None => self.next_raw_slowly(),
-        }
-    }
-
-    /// The next record of the current segment by the slow path. An unreadable record ends the iteration.
-    #[inline(never)]
-    fn next_raw_slowly(&mut self) -> Option<RawRecord> {
-        let segment = self.current.as_mut()?;
-        match next_by_slow_path(&mut segment.cursor, &self.findings.fault) {
-            Ok(raw) => raw,
-            Err(Unreadable) => {
-                self.drop_later_segments();
-                None
-            }
-        }
-    }
-}
-
-/// A record is malformed. Nothing after it may be delivered.
-struct Unreadable;
-
-/// The slow path, for legacy formats and malformed records. Reports an unreadable record through `fault`.
-#[inline(never)]
-fn next_by_slow_path(
-    cursor: &mut RecordCursor,
-    fault: &OnceLock<RecordsError>,
-) -> Result<Option<RawRecord>, Unreadable> {
-    match cursor.next().transpose() {
-        Ok(raw) => Ok(raw),
-        Err(error) => {
-            // Only the first error is kept.
-            let _ = fault.set(error);
-            Err(Unreadable)
-        }
-    }
-}
-
-impl<I: Iterator<Item = Segment>> Iterator for SegmentReader<I> {
-    type Item = Record;
-
-    #[inline]
-    fn next(&mut self) -> Option<Record> {
+    fn next_in(&mut self, segments: &[Segment]) -> Option<Record> {
         loop {
-            if let Some(raw) = self.next_raw()
-                && let Some(segment) = &self.current
-            {
-                return Some(Record::new(Arc::clone(&segment.batch), raw));
+            let segment = segments.get(self.segment)?;
+            if let Some(raw) = segment.records.get(self.record) {
+                self.record += 1;
+                return Some(Record::new(Arc::clone(&segment.batch), *raw));
             }
 
-            let next_segment = self.segments.next()?;
-            self.current = Some(next_segment);
+            *self = Self { segment: self.segment + 1, record: 0 };
         }
     }
 }

@@ -16,9 +16,9 @@ pub type HandlerResult = Result<(), HandlerError>;
 /// An error that a handler returns. The `?` operator converts any boxable error to it. It does not implement
 /// `Error` itself, so call [`into_error`](Self::into_error) before `?` converts it to `anyhow::Error`.
 ///
-/// A batch handler can name the failed record with [`at`](Self::at), which acknowledges the records before
-/// it. [`permanent`](Self::permanent) and [`transient`](Self::transient) tell the failure policy whether a
-/// retry can succeed.
+/// A batch handler can name the failed record with [`at`](Self::at), which spares the search for it.
+/// [`permanent`](Self::permanent) and [`transient`](Self::transient) tell the failure policy whether a retry
+/// can succeed.
 ///
 /// `{}` prints the error, and `{:#}` adds its chain of causes. Logs, health, status and dead letters show the
 /// chain.
@@ -52,21 +52,21 @@ impl HandlerError {
         NotReady::of(&*self.0)
     }
 
-    /// Attributes an error to one record of a batch. Earlier records are acknowledged, the failure policy
-    /// applies to this record, and later records are redelivered in the next batch.
+    /// Attributes an error to one record of a batch. The failure policy applies to that record, and all
+    /// others are delivered again, also the earlier ones. Without a name, the batch is halved until one
+    /// record fails alone.
     ///
-    /// Use it only if the earlier records are stored. If the error rolls back a transaction that holds them,
-    /// return an error that names no record. A [`Gathered`](crate::Gathered) batch differs: none of its
-    /// records is acknowledged. In a handler that returns another error type, use [`MarkedError::at`].
+    /// In a handler that returns another error type, use [`MarkedError::at`].
     ///
     /// ```
     /// use kafka_troupe::{HandlerError, HandlerResult, RecordBatch};
-    /// # fn insert(_: Option<&[u8]>) -> std::io::Result<()> { Ok(()) }
-    /// fn insert_all(batch: RecordBatch) -> HandlerResult {
+    /// # fn insert_all(_: &[u64]) -> std::io::Result<()> { Ok(()) }
+    /// fn store(batch: RecordBatch) -> HandlerResult {
+    ///     let mut amounts = Vec::new();
     ///     for record in batch.records() {
-    ///         insert(record.value()).map_err(|error| HandlerError::at(&record, error))?;
+    ///         amounts.push(record.text().parse().map_err(|error| HandlerError::at(&record, error))?);
     ///     }
-    ///     Ok(())
+    ///     Ok(insert_all(&amounts)?)
     /// }
     /// ```
     pub fn at<T>(record: &Record<T>, error: impl Into<Self>) -> Self {
@@ -79,16 +79,8 @@ impl HandlerError {
     }
 
     /// Attributes the error to `record`, unless it already names a record.
-    ///
-    /// The record's own decode error is attributed too, because by itself it acknowledges no earlier record.
     pub(crate) fn at_record<T>(self, record: &Record<T>) -> Self {
-        if self.named_record().is_some() {
-            return self;
-        }
-
-        let own_place = (record.topic(), record.partition(), record.offset());
-        let is_of_other_record = self.place().is_some_and(|place| place != own_place);
-        if is_of_other_record { self } else { Self::at(record, self.0) }
+        if self.place().is_some() { self } else { Self::at(record, self.0) }
     }
 
     /// The offset of the partition's record that was named with [`at`](Self::at).

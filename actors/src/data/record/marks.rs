@@ -86,9 +86,7 @@ impl MarkedError {
         Self(Mark { kind: Some(ErrorKind::Transient), error: error.into().into_inner() })
     }
 
-    /// Attributes an error to one record of a batch, as [`HandlerError::at`] does. In a
-    /// [`RecordBatch`](crate::RecordBatch) this acknowledges the earlier records, so use it only if they are
-    /// stored.
+    /// Attributes an error to one record of a batch, as [`HandlerError::at`] does.
     pub fn at<T>(record: &Record<T>, error: impl Into<HandlerError>) -> Self {
         Self(Mark { kind: None, error: HandlerError::at(record, error).into_inner() })
     }

@@ -2,7 +2,6 @@
 
 pub mod batch;
 pub mod decoder;
-pub(crate) mod findings;
 mod gathered;
 mod handler_result;
 mod id;

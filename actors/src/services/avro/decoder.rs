@@ -181,10 +181,6 @@ impl<T: 'static> Decoder for Avro<T> {
             converted.map_err(|why| self.writers.payload_error(writer, &why))
         })
     }
-
-    fn may_wait(&self) -> bool {
-        true
-    }
 }
 
 impl<T> fmt::Debug for Avro<T> {
@@ -205,9 +201,5 @@ impl<T: 'static> Decoder for Optional<T> {
             Some(_) => self.0.decode(record).map(Some),
             None => Ok(None),
         }
-    }
-
-    fn may_wait(&self) -> bool {
-        true
     }
 }

@@ -259,10 +259,6 @@ impl<T: 'static> Decoder for CheckedJson<T> {
             |writer| self.read(writer, &located, record),
         )
     }
-
-    fn may_wait(&self) -> bool {
-        true
-    }
 }
 
 impl<T> fmt::Debug for CheckedJson<T> {

@@ -438,10 +438,6 @@ impl<T: 'static> Decoder for CheckedProtobuf<T> {
             |writer| self.read(writer, &located, record),
         )
     }
-
-    fn may_wait(&self) -> bool {
-        true
-    }
 }
 
 impl<T> fmt::Debug for CheckedProtobuf<T> {

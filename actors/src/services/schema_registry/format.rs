@@ -141,8 +141,4 @@ impl Decoder for FormatDetector {
     fn decode(&self, record: &Record) -> Decoded<Format> {
         self.read(record, |format| Ok(format.schema))
     }
-
-    fn may_wait(&self) -> bool {
-        true
-    }
 }

@@ -28,8 +28,4 @@ impl<D: Decoder> Decoder for Nullable<D> {
             None => Ok(None),
         }
     }
-
-    fn may_wait(&self) -> bool {
-        self.decoder.may_wait()
-    }
 }

@@ -6,6 +6,8 @@
 //!
 //! Suppose that an actor has the records 5, 6 and 7 in its mailbox, and panics at 5. None of them gets a
 //! reply, and none is blamed yet. The next actor has only 5 when it panics, so that end counts against 5.
+//!
+//! An unanswered batch is halved instead, until a single record is left.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,16 +21,29 @@ use crate::actors::stream_queue::{
     Postponed, SharedActor, Survival, Target,
 };
 use crate::base::failure_log::{FailureLog, log_failure};
-use crate::data::record::{Detached, HandlerError, HandlerResult};
+use crate::data::record::batch::RecordBatch;
+use crate::data::record::{Detached, HandlerError, HandlerResult, Record};
 
 /// The error of a record that has stopped a supervised actor, or has ended a thread of a pool or a spawned
 /// response.
 const STOPPED: &str = "the handler stopped while handling the record";
 
 /// A record or a batch.
-pub(super) trait Forwarded: Message<Result = HandlerResult> + Called + Send + 'static {}
+pub(super) trait Forwarded: Message<Result = HandlerResult> + Called + Send + 'static {
+    fn is_one_record(&self) -> bool;
+}
 
-impl<M: Message<Result = HandlerResult> + Called + Send + 'static> Forwarded for M {}
+impl<T: Send + 'static> Forwarded for Record<T> {
+    fn is_one_record(&self) -> bool {
+        true
+    }
+}
+
+impl<T: Send + 'static> Forwarded for RecordBatch<T> {
+    fn is_one_record(&self) -> bool {
+        self.len() == 1
+    }
+}
 
 /// Returns a closure that sends each message to the current actor of `target`.
 ///
@@ -44,6 +59,7 @@ pub(super) fn to<M: Forwarded>(
 
     async move |message: M| {
         let record = message.first_record();
+        let is_one_record = message.is_one_record();
 
         // The streams of other groups wait between two turns, which keeps the order of a window.
         if record.is_locked() && judge.actor.probe.is_overdue() {
@@ -73,7 +89,7 @@ pub(super) fn to<M: Forwarded>(
                 result
             }
             Reply::NotSent => Err(Detached::default().into()),
-            Reply::Unanswered => Err(Box::pin(judge.unanswered(call, &sender)).await),
+            Reply::Unanswered => Err(Box::pin(judge.unanswered(call, &sender, is_one_record)).await),
         }
     }
 }
@@ -125,7 +141,12 @@ impl Judge {
     }
 
     /// Counts a message that the actor has dropped without a reply, and returns the error of its call.
-    async fn unanswered<M: Forwarded>(&self, call: AdmittedCall, sender: &Sender<M>) -> HandlerError {
+    async fn unanswered<M: Forwarded>(
+        &self,
+        call: AdmittedCall,
+        sender: &Sender<M>,
+        is_one_record: bool,
+    ) -> HandlerError {
         let view = call.view_or(CallView::Hidden);
         let was_damaged = sender.damage().add();
         self.actor.meter.unanswered.add(1);
@@ -144,7 +165,11 @@ impl Judge {
         let is_caused_by_call = blame == Blame::Cause;
 
         let survival = if is_connected { Survival::Restarted } else { Survival::Closed };
-        call.unanswered(blame, survival, sender.generation);
+        if is_one_record {
+            call.unanswered(blame, survival, sender.generation);
+        } else {
+            call.batch_unanswered();
+        }
 
         if !is_connected {
             return Detached { is_caused_by_call }.into();
@@ -155,6 +180,6 @@ impl Judge {
         let advice = "a SyncArbiter loses a thread to each panic, so replace it with replace_recipient";
         log_failure!(self.log, warn, message, why, why, advice);
 
-        if is_caused_by_call { STOPPED.into() } else { Postponed.into() }
+        if is_caused_by_call || !is_one_record { STOPPED.into() } else { Postponed.into() }
     }
 }

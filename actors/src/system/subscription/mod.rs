@@ -289,12 +289,13 @@ impl<D: Decoder> Subscription<D> {
         self.one_by_one(Actors(make))
     }
 
-    /// Handles what is already fetched of one partition, in batches of at most `most` records. For a sink,
-    /// use [`handle_gathered`](Self::handle_gathered), which waits for a batch to fill, and finds the one bad
-    /// record of a batch that fails.
+    /// Handles what is already fetched of one partition, in batches of at most `most` records and 4 MiB. For
+    /// a sink, use [`handle_gathered`](Self::handle_gathered), which waits for a batch to fill.
     ///
-    /// The actors are created as in [`handle`](Self::handle). `Ok` acknowledges the whole batch. The failure
-    /// policy applies to the whole batch too, unless [`HandlerError::at`] names one record.
+    /// The actors are created as in [`handle`](Self::handle). `Ok` acknowledges the whole batch. An error
+    /// acknowledges nothing, so undo the effects of the earlier records, or ignore repeats. What follows is
+    /// as for [gathered batches](Self::handle_gathered), but only the batch's own partition waits after a
+    /// transient error.
     pub fn handle_batches<H>(self, most: usize, make: impl Fn() -> H + Send + Sync + 'static) -> Subscribed
     where
         H: Actor<Context = Context<H>> + Handler<RecordBatch<D::Output>>,
@@ -335,8 +336,7 @@ impl<D: Decoder> Subscription<D> {
     }
 
     /// Handles what is already fetched of one partition with an async closure or function. For a sink, use
-    /// [`handle_gathered_async`](Self::handle_gathered_async), which waits for a batch to fill, and finds the
-    /// one bad record of a batch that fails.
+    /// [`handle_gathered_async`](Self::handle_gathered_async), which waits for a batch to fill.
     ///
     /// All streams share the closure. A batch has at most `most` records, and is acknowledged as with
     /// [`handle_batches`](Self::handle_batches).
@@ -367,7 +367,11 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// While a record waits for a retry or a dead letter, so do the later records of its partition, and the
     /// other partitions continue. That also holds after a transient error, if it names a record or the batch
-    /// has only one. A record that cannot be decoded ends the batch before it, and meets the policy alone.
+    /// has only one.
+    ///
+    /// The handler receives no record that cannot be decoded. If the policy skips or dead-letters it, the
+    /// batch continues after it, and waits once for all its dead letters. Otherwise the batch ends before it.
+    /// So it does before a dead letter with exactly once, if the application stores its own offsets.
     pub fn handle_gathered<H>(
         self,
         gather: Gather,
@@ -498,7 +502,7 @@ impl<D: Decoder> Subscription<D> {
     /// unanswered record then runs alone: all streams of the actor wait for the calls that are still running,
     /// and then for that record. If the actor ends again, that counts against the record. The log has a
     /// warning once calls have waited for 5 s. They do not wait for a record that is skipped or revoked. With
-    /// `send_batches_to`, whole batches run alone, so `Then::Skip` skips the batch that has the record.
+    /// `send_batches_to`, each end first halves the batch, so one record of 500 ends about ten more actors.
     ///
     /// Keep `troupe.handler.stuck.ms` above your longest call. The streams wait no longer than that, so a
     /// slower record that ends the actor may never reach the failure policy.

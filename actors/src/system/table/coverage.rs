@@ -76,15 +76,21 @@ impl Coverage {
         is_new
     }
 
-    /// The cursor for records of this epoch, unless the map must ignore them.
-    pub(super) fn cursor(&mut self, partition: i32, epoch: ReadEpoch) -> Option<&mut Cursor> {
+    /// The cursor for a batch of this epoch, unless the map must ignore it. `began` is when its decoding
+    /// began, which is part of the load.
+    pub(super) fn cursor(
+        &mut self,
+        partition: i32,
+        epoch: ReadEpoch,
+        began: BootInstant,
+    ) -> Option<&mut Cursor> {
         let cursor = self.cursors.get_mut(&partition)?;
         if !cursor.is_in_map || cursor.epoch.number != epoch.number {
             return None;
         }
 
         if self.behind_since.is_none() {
-            self.behind_since = Some(BootInstant::now());
+            self.behind_since = Some(began);
         }
         Some(cursor)
     }

@@ -55,10 +55,6 @@ impl<K: Decoder, V: Decoder> Decoder for ChangeDecoder<K, V> {
         };
         Ok(Change::Keyed { key, value })
     }
-
-    fn may_wait(&self) -> bool {
-        self.keys.may_wait() || self.values.may_wait()
-    }
 }
 
 /// The writing side of a table. It outlives a panic of a decoder.
@@ -147,16 +143,15 @@ impl<K: Eq + Hash + 'static, V: 'static> Loader<K, V> {
     }
 
     pub(super) fn apply(&mut self, batch: RecordBatch<Change<K, V>>) -> HandlerResult {
-        let Some((claim, _)) = batch.source() else { return Ok(()) };
         if self.is_full {
             return Ok(());
         }
 
         let partition = batch.partition();
-        let epoch = claim.read_epoch();
+        let epoch = batch.claim().read_epoch();
         self.observe(partition, epoch);
 
-        let Some(cursor) = self.coverage.cursor(partition, epoch) else { return Ok(()) };
+        let Some(cursor) = self.coverage.cursor(partition, epoch, batch.began) else { return Ok(()) };
         let load_limit = self.settings.load_limit();
 
         for record in batch {

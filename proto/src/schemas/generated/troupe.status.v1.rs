@@ -210,7 +210,7 @@ pub struct Stream {
     /// Why the failure policy stopped the stream; empty while it runs.
     #[prost(string, tag = "10")]
     pub stopped: ::prost::alloc::string::String,
-    /// Records being handled; for batch handlers and pulled streams, partitions with such records.
+    /// Records being handled; for pulled streams, partitions with such records.
     #[prost(uint32, tag = "11")]
     pub in_flight: u32,
     /// The last record that was skipped.

@@ -109,7 +109,7 @@ fn a_job_reports_a_failed_last_flush_and_a_stop_is_no_false_alarm() {
         "v1 seed=1 members=1 inputs= own:records/at/1000/14 own:records/at/2000/14 own:records/at/3000/14";
     check_story(33748, Story::Line(line), "has ended: Err(NotCommitted");
 
-    check_story(31159, Story::Drawn(COMBINATION_SEEDS + 31161), "the calm waits for a stopped partition");
+    check_story(31159, Story::Drawn(COMBINATION_SEEDS + 31176), "the calm waits for a stopped partition");
 }
 
 #[test]

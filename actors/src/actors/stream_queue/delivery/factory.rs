@@ -6,6 +6,7 @@
 use std::any::TypeId;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::FutureExt as _;
@@ -13,7 +14,7 @@ use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::Gather;
 
 use super::concurrent::ConcurrentDriver;
-use super::gathering::{Gathering, GatheringDriver};
+use super::gathering::{Gathering, GatheringDriver, InBatches};
 use super::handler::{Host, is_cancellable};
 use super::partition_actors::flushing::starter;
 #[cfg(feature = "state")]
@@ -23,13 +24,12 @@ use super::parts::DriverParts;
 use super::sequential::Driver;
 use super::sequential::attach::{ExistingActor, attach};
 use super::sequential::by_partition::ByPartitionDriver;
-use super::sequential::callee::{BatchDecoder, InBatches, Unit};
 use super::sequential::records::RecordHost;
 use crate::actors::stream_queue::mode::Mode;
 use crate::actors::stream_queue::telemetry::meter::Meter;
 use crate::actors::stream_queue::{Flush, Handling, PartitionClaim};
 use crate::base::tasks;
-use crate::data::record::batch::RecordBatch;
+use crate::data::record::batch::{MAX_BATCH_BYTES, RecordBatch};
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{Gathered, HandlerError, HandlerResult, Record};
 #[cfg(feature = "state")]
@@ -61,13 +61,13 @@ impl HandlerFactory {
         let launch = move |parts| match mode {
             Mode::Concurrent(limit) => host.start(Box::new(ConcurrentDriver::new(parts, limit))),
             Mode::ByPartition { places } => host.start(Box::new(ByPartitionDriver::new(parts, places))),
-            _ => host.start(Box::new(Driver::new(parts, Unit::Record))),
+            _ => host.start(Box::new(Driver::new(parts))),
         };
 
         Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
-    /// For a handler that receives up to `max_records` consecutive records of one partition per call.
+    /// For a handler that receives up to `max_records` records of one partition per call.
     pub(crate) fn in_batches<D: Decoder>(
         decoder: D,
         max_records: usize,
@@ -75,9 +75,13 @@ impl HandlerFactory {
         host: impl Host<RecordBatch<D::Output>>,
     ) -> Self {
         let is_cancellable = host.is_cancellable();
-        let decoder = Arc::new(BatchDecoder::new(decoder, max_records));
+        let decoder = Arc::new(decoder);
+        let limits = Gather::records(max_records.max(1)).bytes(MAX_BATCH_BYTES).wait(Duration::ZERO);
         let launch = move |parts| {
-            host.start(InBatches { driver: Driver::new(parts, Unit::Batch), decoder: Arc::clone(&decoder) });
+            host.start(InBatches {
+                driver: GatheringDriver::new(parts, limits),
+                decoder: Arc::clone(&decoder),
+            });
         };
 
         Self::new(Arc::new(launch), handling, is_cancellable)

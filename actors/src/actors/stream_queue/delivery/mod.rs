@@ -3,13 +3,13 @@
 //!
 //! | Driver | Serves | Reads with |
 //! |---|---|---|
-//! | `sequential` | Single records, and batches of one partition | `reader`, in place |
+//! | `sequential` | Single records | `reader`, in place |
 //! | `sequential::by_partition` | One record in flight in each of several partitions | `reader`, in place |
 //! | `partition_actors::flushing` | One actor per partition, and its flushes | A sequential driver |
 //! | `partition_actors::stateful` | Actors with durable state, and their timers | A sequential driver |
 //! | `pull` | A pulled stream | `reader`, in place |
 //! | `concurrent` | Several records in flight | `in_flight`, as copies |
-//! | `gathering` | Gathered batches | `in_flight`, as copies |
+//! | `gathering` | Gathered batches, and those of one partition | `in_flight`, as copies |
 //!
 //! In these modules, a *letter* is the copy of a failed record that goes to a dead-letter or retry topic. A
 //! driver *rests* at the end of a poll, when it leaves the gates of the partitions that have no record with

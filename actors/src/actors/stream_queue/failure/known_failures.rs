@@ -14,26 +14,19 @@ use super::policy::Marks;
 use crate::actors::stream_queue::errors::panicking::Ending;
 use crate::data::registry::OwnedPartition;
 
-/// The failure history of a record or batch.
+/// The failure history of a record.
 #[derive(Clone)]
 pub(crate) struct FailedWith {
     pub(crate) claim: Arc<OwnedPartition>,
     /// The partition's count of resets when the record was read.
     pub(crate) resets: u64,
-    /// The leader epoch of the record before `next`, which shows whether a truncation has replaced the
-    /// records.
+    /// The leader epoch of the record, which shows whether a truncation has replaced it.
     ///
     /// `resets` does not always show that, because a truncation needs no reset if the stream has rewound to
     /// before it.
     pub(crate) epoch: Option<i32>,
-    /// The offset of the first record.
     pub(crate) offset: i64,
-    /// The end of the range that every attempt included.
-    ///
-    /// If one attempt had the offsets 0 to 4 and the next had 0 to 9, this is 5. The policy must not skip 5
-    /// to 9, which had fewer attempts.
-    pub(crate) next: i64,
-    /// The number of records.
+    /// The length of the batch in which the record has failed, or 1 if it has failed alone.
     pub(crate) records: u32,
     /// Consecutive failures, counted across handler restarts.
     pub(crate) failures: u32,
@@ -67,19 +60,18 @@ pub(crate) struct LastFailure {
 }
 
 impl FailedWith {
-    /// The first failure of the records in `offset..next`. It starts as one that has ended the handler for an
+    /// The first failure of the record at `offset`. It starts as one that has ended the handler for an
     /// unknown cause.
-    pub(crate) fn new(claim: Arc<OwnedPartition>, offset: i64, next: i64, records: u32) -> Self {
+    pub(crate) fn new(claim: Arc<OwnedPartition>, offset: i64) -> Self {
         let resets = claim.positions.resets();
-        let epoch = claim.evidence.epoch_before(next);
+        let epoch = claim.evidence.epoch_before(offset + 1);
 
         Self {
             claim,
             resets,
             offset,
             epoch,
-            next,
-            records,
+            records: 1,
             failures: 1,
             marks: Marks::default(),
             ended_handler: true,
@@ -96,7 +88,7 @@ impl FailedWith {
             return false;
         }
 
-        match (self.epoch, claim.evidence.epoch_before(self.next)) {
+        match (self.epoch, claim.evidence.epoch_before(self.offset + 1)) {
             (Some(then), Some(now)) => then == now,
             _ => true,
         }
@@ -123,14 +115,7 @@ impl FailedWith {
             return self;
         }
 
-        Self {
-            next: self.next.min(before.next),
-            epoch: if before.next < self.next { before.epoch } else { self.epoch },
-            records: self.records.min(before.records),
-            failures: before.failures.saturating_add(1),
-            marks: before.marks,
-            ..self
-        }
+        Self { failures: before.failures.saturating_add(1), marks: before.marks, ..self }
     }
 }
 

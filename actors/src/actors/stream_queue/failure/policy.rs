@@ -152,6 +152,28 @@ impl Executor {
         }
     }
 
+    /// Whether a batch can leave out a record with this error: it is undecodable, and
+    /// [`execute`](Self::execute) would give it up at once, even before the earlier records are handled.
+    pub(crate) fn can_leave_out(&self, record: &Record, error: &HandlerError) -> bool {
+        let Some(claim) = record.claim() else { return false };
+        let is_undecodable = error.decode_error().is_some() && error.not_ready().is_none();
+        if !is_undecodable || !self.handling.has_room_to_give_up(claim, record) {
+            return false;
+        }
+
+        match (self.handling.on_failure.decide_undecodable(), &self.letters) {
+            (Decision::Skip, _) => true,
+            (Decision::DeadLetter(_), Some(_)) => {
+                // A transaction takes the letter of record 5 only with the records 0 to 4, so no batch that
+                // has those can wait for it.
+                let must_follow_earlier = claim.is_transactional() && claim.waits_for_letters();
+                !must_follow_earlier
+                    && self.handling.check_no_letter_loop(std::slice::from_ref(record)).is_ok()
+            }
+            _ => false,
+        }
+    }
+
     fn skip(&self, failure: Failure, records: &[Record]) -> FailureOutcome {
         if let Err(limit) = self.handling.count_given_up(&failure.partition, records) {
             return self.stop_because(failure, &limit);

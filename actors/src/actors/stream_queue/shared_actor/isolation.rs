@@ -403,6 +403,12 @@ impl AdmittedCall {
             suspicion.unanswered_before = Some(self.unanswered_before);
         }
     }
+
+    /// Like [`unanswered`](Self::unanswered), for a batch of several records. Its driver halves it, and none
+    /// of them becomes a suspect.
+    pub(crate) fn batch_unanswered(self) {
+        lock(&self.isolation.state).unanswered += 1;
+    }
 }
 
 impl Drop for AdmittedCall {

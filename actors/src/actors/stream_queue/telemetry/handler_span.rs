@@ -51,7 +51,7 @@ impl<T> Spanned for Record<T> {
     }
 
     fn delivery(&self) -> Option<DeliveryId> {
-        Some(DeliveryId { shared: self.shared(), offset: self.offset() })
+        Some(DeliveryId { shared: self.shared(), offset: self.offset(), is_batch: false })
     }
 
     fn ids(&self) -> Vec<RecordId> {
@@ -67,29 +67,26 @@ impl<T: 'static> Spanned for RecordBatch<T> {
             topic = self.topic(),
             partition = self.partition(),
             offset = self.first_offset(),
-            records = self.max_len(),
+            records = self.len(),
             error = field::Empty,
             otel.kind = field::Empty,
             otel.name = field::Empty,
         );
-        messaging::batch(&span, self.max_len() as usize, Some(self.topic()), Some(self.partition()));
+        messaging::batch(&span, self.len(), Some(self.topic()), Some(self.partition()));
         span
     }
 
     fn follow_conventions(&self, span: &Span) {
         messaging::name(span, "process", Some(self.topic()));
-        messaging::link(span, &mut self.peek());
+        messaging::link(span, &mut self.undecoded());
     }
 
     fn delivery(&self) -> Option<DeliveryId> {
-        Some(DeliveryId { shared: self.shared(), offset: self.first_offset() })
+        Some(DeliveryId { shared: self.shared(), offset: self.first_offset(), is_batch: true })
     }
 
     fn ids(&self) -> Vec<RecordId> {
-        // Visiting the records would decode them. The inputs of a simulation have consecutive offsets.
-        let offsets = (self.first_offset()..).take(self.max_len() as usize);
-
-        offsets.map(|offset| RecordId::new(self.topic(), self.partition(), offset)).collect()
+        self.undecoded().map(|record| record.id()).collect()
     }
 }
 

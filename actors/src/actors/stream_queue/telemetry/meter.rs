@@ -45,7 +45,7 @@ pub struct HandlerStatus {
     /// A cumulative histogram: ascending durations, each with the number of calls that took at most that
     /// long.
     pub buckets: Vec<(Duration, u64)>,
-    /// The failed attempts: errors, timeouts, panics and undecodable records. A gathered batch that is split
+    /// The failed attempts: errors, timeouts, panics and undecodable records. A batch that is split
     /// counts once, unless it panicked.
     pub errors: u64,
     /// The failed attempts after which the failure policy scheduled a retry.

@@ -47,8 +47,7 @@ impl<T: 'static> RecordBatch<T> {
     /// Returns the span in which to process this batch, after a pull or with `send_batches_to`. It links to
     /// the traces of up to 128 records. Otherwise this works like [`Record::process_span`].
     ///
-    /// Each link of a batch's span names its record's topic, partition and offset. If an undecodable record
-    /// ends a fetched batch early, the links and the count still include the records after it.
+    /// Each link of a batch's span names its record's topic, partition and offset.
     pub fn process_span(&self) -> Span {
         process_span(self, self.source().map(|(claim, _)| claim))
     }
@@ -91,7 +90,7 @@ pub(crate) fn batch_received(batch: &RecordBatch) {
     let span = receive_span(claim, batch.first_offset());
 
     messaging::batch(&span, batch.len(), Some(batch.topic()), Some(batch.partition()));
-    messaging::link(&span, &mut batch.peek());
+    messaging::link(&span, &mut batch.records());
 }
 
 fn receive_span(claim: &OwnedPartition, offset: i64) -> Span {

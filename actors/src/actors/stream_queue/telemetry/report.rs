@@ -22,7 +22,7 @@ pub(crate) struct StreamStatus {
     pub(crate) queued_chunks: usize,
     /// The size of the chunks queued or being handled.
     pub(crate) queued_bytes: usize,
-    /// Records being handled now. `handle_batches` and pulled streams count one per partition being handled.
+    /// Records being handled now. Pulled streams count one per partition being handled.
     pub(crate) in_flight: usize,
     /// The total number of chunks received.
     pub(crate) chunks: u64,

@@ -18,17 +18,20 @@ pub(crate) struct DeliveryId {
     /// An allocation that the clones share, and that no other member's records do.
     pub(super) shared: Arc<dyn Any + Send + Sync>,
     pub(super) offset: i64,
+    /// Tells a batch from its first record.
+    pub(super) is_batch: bool,
 }
 
 #[derive(PartialEq, Eq, Hash)]
 struct Key {
     address: usize,
     offset: i64,
+    is_batch: bool,
 }
 
 impl DeliveryId {
     fn key(&self) -> Key {
-        Key { address: Arc::as_ptr(&self.shared).addr(), offset: self.offset }
+        Key { address: Arc::as_ptr(&self.shared).addr(), offset: self.offset, is_batch: self.is_batch }
     }
 
     /// The span of the call that is running with this delivery.

@@ -40,9 +40,8 @@ pub trait Decoder: Send + Sync + 'static {
     /// [`NotReady`] if the decoder must first wait for something else.
     fn decode(&self, record: &Record) -> Result<Self::Output, Box<dyn Error + Send + Sync>>;
 
-    /// Whether [`decode`](Self::decode) can return [`NotReady`] (default `false`). The stream then decodes
-    /// the first record of each [`RecordBatch`](crate::RecordBatch) in advance, so that the batch's handler
-    /// does not see that error.
+    /// Has no effect, because the stream decodes each record before its call.
+    #[doc(hidden)]
     fn may_wait(&self) -> bool {
         false
     }
@@ -78,10 +77,6 @@ impl<A: Decoder, B: Decoder> Decoder for (A, B) {
         let second = self.1.decode(record)?;
         Ok((first, second))
     }
-
-    fn may_wait(&self) -> bool {
-        self.0.may_wait() || self.1.may_wait()
-    }
 }
 
 /// The default decoder, which leaves records as bytes.
@@ -111,10 +106,6 @@ impl<D: Decoder> Decoder for AsValue<D> {
             Err(error) if NotReady::of(&*error).is_some() => Err(error),
             Err(error) => Ok(Err(DecodeError::new(record, &*error))),
         }
-    }
-
-    fn may_wait(&self) -> bool {
-        self.0.may_wait()
     }
 }
 

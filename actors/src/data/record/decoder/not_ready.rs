@@ -12,8 +12,6 @@ use super::causes;
 
 /// The error of a decoder that lacks something other than the record, such as a schema from a registry.
 ///
-/// A decoder that returns it should also override `Decoder::may_wait`.
-///
 /// No failure policy applies. The record's partition waits, the other partitions continue, and the record is
 /// decoded again when the wait ends. The stream finds this error anywhere in a chain of causes, so a closure
 /// or a handler that calls such a decoder only has to return its error.

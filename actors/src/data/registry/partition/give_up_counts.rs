@@ -91,6 +91,15 @@ impl GiveUpCounts {
         true
     }
 
+    /// Whether the record at `offset` of `origin` is within the `limit`. Counts nothing.
+    pub(crate) fn has_room(&self, origin: &TopicPartition, offset: i64, limit: GiveUpLimit) -> bool {
+        let counts = lock(&self.0);
+        let none = VecDeque::new();
+        let offsets = counts.given_up.get(origin).unwrap_or(&none);
+
+        offsets.contains(&offset) || !is_full(offsets, offset, limit.most as usize, limit.span.into())
+    }
+
     /// Whether the limit has refused the partition's last delivery.
     pub(crate) fn has_refused(&self, reader: &TopicPartition) -> bool {
         matches!(lock(&self.0).limited.get(reader), Some(LimitState::Refused(_)))

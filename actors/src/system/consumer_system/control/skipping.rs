@@ -93,8 +93,7 @@ struct Skip {
 impl ConsumerHandle {
     /// Gives up the record at `offset`, and resumes its partition. The record must have failed, have output
     /// that its topic refuses, be too large to fetch, or be delivered and unacknowledged. It is logged, and
-    /// counts among its stream's skipped records. If a batch has failed as a whole, any of its records can be
-    /// skipped.
+    /// counts among its stream's skipped records.
     ///
     /// No other record is lost. The call waits up to `troupe.drain.timeout.ms` for running handlers, and
     /// delivery then restarts at the first record that could not be committed, so later ones can repeat. A

@@ -17,7 +17,7 @@ const MOST_FATAL_CALLS: u32 = 50;
 pub struct Evidence {
     /// How many calls of each input may count as failed attempts.
     failures: BTreeMap<Id, u32>,
-    /// The inputs of the calls for which a policy needs no retry.
+    /// The delivered inputs for which a policy needs no retry.
     hopeless: BTreeSet<Id>,
     fatal_calls: u32,
 }
@@ -28,9 +28,7 @@ pub fn note_call(scene: &Scene, inputs: &[Id]) {
         is_refused || (has_rejected_output(input) && scene.has(RejectedWrites))
     };
 
-    if inputs.iter().any(is_hopeless) {
-        scene.journal().evidence.hopeless.extend(inputs);
-    }
+    scene.journal().evidence.hopeless.extend(inputs.iter().copied().filter(is_hopeless));
 }
 
 pub fn note_failure(scene: &Scene, inputs: &[Id]) {
@@ -45,8 +43,7 @@ pub fn note_failure(scene: &Scene, inputs: &[Id]) {
 pub fn note_fatal_call(scene: &Scene, inputs: &[Id]) -> Result<(), String> {
     let mut journal = scene.journal();
 
-    // Without a policy or after a stop, a record is tried again until the operator skips it. A stop names only the
-    // first record of a batch.
+    // Without a policy or after a stop, a record is tried again until the operator skips it.
     if scene.has(NoPolicy) || inputs.iter().any(|input| journal.stopped.contains(input)) {
         return Ok(());
     }

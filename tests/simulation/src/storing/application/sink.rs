@@ -48,7 +48,7 @@ async fn handle_record(process: &Arc<Process>, record: Record) -> HandlerResult 
     Ok(())
 }
 
-/// Writes the records one by one, so that an error can name its record and acknowledge the earlier ones.
+/// Writes the records one by one, so that an error can name its record. The earlier ones then come again.
 async fn handle_batch(process: &Arc<Process>, records: Vec<Record>) -> HandlerResult {
     for record in &records {
         let outcome = write(process, slice::from_ref(record)).await;

@@ -1,20 +1,20 @@
 //! failures.md, "Failures in a batch": a batch that is stored in one transaction.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::testkit::Simulation;
 use kafka_troupe::{
-    FailurePolicy, Gather, HandlerError, HandlerResult, MarkError as _, Record, RecordBatch, Subscription,
-    Then,
+    AssignedPartitions, FailurePolicy, Gather, Gathered, HandlerError, HandlerResult, MarkError as _, Record,
+    RecordBatch, Subscription, Then, TopicPartition,
 };
 use troupe_stories::{Connection, Store, number};
 use troupe_ways::Group;
 
 use crate::harness::{
     Damage, Mistake, Recipe, Trigger, assert_at_least_once, bad_numbers, good_numbers, letters_in, mistake,
-    numbers, recipe, some_orders, validate,
+    recipe, some_orders, validate,
 };
 
 fn policy() -> FailurePolicy {
@@ -165,15 +165,13 @@ fn batched(looping: Looping, group: Group) -> Simulation {
         let sent = run.inputs("orders", some_orders());
         run.finish().await;
 
-        // The policy applies to the whole batch, so a good order can have a letter instead of a row.
-        let mut accounted_for = letters_in(&cluster, "orders.dead");
-        accounted_for.extend(rows.tables().iter());
-        assert_at_least_once(&accounted_for, &numbers(&sent));
+        assert_at_least_once(&Vec::from_iter(rows.tables().clone()), &good_numbers(&sent));
+        assert_at_least_once(&letters_in(&cluster, "orders.dead"), &bad_numbers(&sent));
     })
 }
 
 recipe! {
-    /// failures.md, "Failures in a batch": if an error discards the earlier records, return the plain error.
+    /// failures.md, "Failures in a batch": a batch of one partition is halved too.
     a_batch_that_is_rolled_back,
     Recipe {
         simulation: |group| batched(Looping::ReturnsThePlainError, group),
@@ -182,26 +180,80 @@ recipe! {
     }
 }
 
-mistake! {
-    /// failures.md, "Failures in a batch": `at` acknowledges the earlier records of a transaction that is rolled back.
+recipe! {
+    /// failures.md, "Failures in a batch": `at` acknowledges no earlier record.
     at_in_a_batch_that_is_rolled_back,
-    Mistake {
-        wrong: batched(Looping::NamesTheRecord, Group::Cooperative),
-        corrected: batched(Looping::ReturnsThePlainError, Group::Cooperative),
-        damage: Damage::Lost,
-        trigger: Trigger::NoFault,
-        line: "v1 seed=264548409 members=1 inputs=3,7",
+    Recipe {
+        simulation: |group| batched(Looping::NamesTheRecord, group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
     }
 }
 
-mistake! {
-    /// failures.md, "Failures in a batch": `try_for_each` acknowledges the earlier records in the same way.
+recipe! {
+    /// failures.md, "Failures in a batch": neither does `try_for_each`.
     try_for_each_in_a_batch_that_is_rolled_back,
-    Mistake {
-        wrong: batched(Looping::UsesTryForEach, Group::Cooperative),
-        corrected: batched(Looping::ReturnsThePlainError, Group::Cooperative),
-        damage: Damage::Lost,
-        trigger: Trigger::NoFault,
-        line: "v1 seed=264548409 members=1 inputs=3,7",
+    Recipe {
+        simulation: |group| batched(Looping::UsesTryForEach, group),
+        usual_group: Group::Eager,
+        groups: Group::has_owners,
     }
+}
+
+/// The rows of a sink that stores its offsets with them.
+#[derive(Clone, Debug, Default)]
+struct RowsAndOffsets {
+    rows: Vec<u64>,
+    next_offsets: BTreeMap<i32, i64>,
+}
+
+impl RowsAndOffsets {
+    fn insert_new(&mut self, batch: &Gathered<u64>) {
+        for record in batch {
+            let next_offset = self.next_offsets.entry(record.partition()).or_default();
+            if record.offset() >= *next_offset {
+                self.rows.push(*record.decoded());
+                *next_offset = record.offset() + 1;
+            }
+        }
+    }
+}
+
+/// Each partition starts at its stored offset, so a letter that is lost would never be written again.
+fn undecodable(group: Group) -> Simulation {
+    Simulation::new(async move |run| {
+        let cluster = run.cluster(group.cluster(3).topic("orders", 2).topic("orders.dead", 1));
+        let store = Store::<RowsAndOffsets>::default();
+
+        let shared = store.clone();
+        run.members(2, cluster.config("billing"), move |builder, process| {
+            let database = shared.through(process);
+            let reading = database.clone();
+            let load_offsets = async move |assigned: AssignedPartitions| {
+                let stored = reading.transact("load", |tables| tables.next_offsets.clone()).await?;
+                let start =
+                    |it: &TopicPartition| (it.clone(), stored.get(&it.partition).copied().unwrap_or(0));
+                anyhow::Ok(Vec::from_iter(assigned.partitions.keys().map(start)))
+            };
+
+            let decoder = |record: &Record| parse(record).map_err(HandlerError::into_error);
+            let orders = Subscription::topic("orders").decoder(decoder).on_failure(policy());
+            let orders = orders.handle_gathered_async(Gather::records(500), async move |batch| {
+                database.transact("insert", move |tables| tables.insert_new(&batch)).await.transient()
+            });
+            builder.stores_offsets().on_assigned(load_offsets).subscription(orders)
+        });
+
+        let sent = run.inputs("orders", some_orders());
+        run.finish().await;
+
+        assert_at_least_once(&store.tables().rows, &good_numbers(&sent));
+        assert_at_least_once(&letters_in(&cluster, "orders.dead"), &bad_numbers(&sent));
+    })
+}
+
+recipe! {
+    /// failures.md, "Failures in a batch": a batch waits for the dead letters of its undecodable records.
+    undecodable_records_in_a_batch_that_stores_its_offsets,
+    Recipe { simulation: undecodable, usual_group: Group::Consumer, groups: Group::has_owners }
 }

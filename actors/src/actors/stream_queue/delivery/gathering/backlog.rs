@@ -47,7 +47,7 @@ struct EndedRound {
 pub(super) enum BlockedBy {
     /// A batch in flight has earlier records.
     Batch,
-    /// An earlier record is handled alone, and may wait for a retry or a letter.
+    /// An earlier record is handled alone, or the first ones wait for a retry or a letter.
     Record,
 }
 
@@ -203,6 +203,10 @@ impl Backlog {
         first.limit.min(self.queue_size.records).min(self.limits.most_records())
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
     pub(super) fn pop(&mut self) -> Option<QueuedRun> {
         let queued = self.queue.pop_front()?;
         self.queue_size -= queued.run.size();
@@ -214,11 +218,15 @@ impl Backlog {
         self.queue.iter().chain(self.blocked.values().flat_map(|blocked| &blocked.runs))
     }
 
-    /// Keeps the partitions of these runs, which have just left the queue, out of other batches.
-    pub(super) fn block(&mut self, runs: &[QueuedRun], by: BlockedBy) {
-        for queued in runs {
+    /// Keeps the records of these partitions out of the next batches.
+    pub(super) fn block<'a>(
+        &mut self,
+        partitions: impl IntoIterator<Item = &'a TopicPartition>,
+        by: BlockedBy,
+    ) {
+        for partition in partitions {
             let blocked = || Blocked { by, runs: VecDeque::new(), size: Size::default(), waits: Vec::new() };
-            self.blocked.entry(queued.partition().clone()).or_insert_with(blocked);
+            self.blocked.entry(partition.clone()).or_insert_with(blocked);
         }
         self.memory.forget_share();
 

@@ -1,5 +1,5 @@
-//! Drives a handler of gathered batches. `backlog.rs` queues the records, and `batches.rs` forms and settles
-//! the batches.
+//! Drives a handler of batches, which are gathered or of one partition. `backlog.rs` queues the records, and
+//! `batches.rs` forms and settles the batches.
 //!
 //! Records are queued, tracked and acknowledged in [runs](QueuedRun). Only a limit or a failure divides one.
 
@@ -21,13 +21,13 @@ use crate::data::record::HandlerError;
 use crate::data::registry::Gate;
 use batches::{Batches, Work};
 use decoding::GatheredCallee;
-pub(super) use decoding::Gathering;
+pub(super) use decoding::{Gathering, InBatches};
 use queued_run::QueuedRun;
 
 /// How many steps and records pass before the handler's mailbox is served.
 const WORK_PER_POLL: usize = 256;
 
-/// Delivers batches of all partitions of a stream to one instance of its handler.
+/// Delivers the batches of a stream to one instance of its handler.
 pub(super) struct GatheringDriver {
     batches: Batches,
     pending: Pending<Work>,
@@ -101,9 +101,11 @@ impl GatheringDriver {
             return Poll::Ready(0);
         }
 
+        self.batches.poll_waits(task);
+
         // This step goes on even if it has polled a call. Otherwise a call that keeps waking itself would
         // keep other batches from being read and begun.
-        if self.batches.poll_read(task).is_ready() {
+        if self.batches.may_read(has_place) && self.batches.poll_read(task).is_ready() {
             return Poll::Ready(0);
         }
 
@@ -181,8 +183,9 @@ impl GatheringDriver {
     /// Calls the handler with the records that it has just decoded.
     fn call(&mut self, work: Work, callee: &mut dyn GatheredCallee) {
         self.pending.timer.interrupt();
-        let answer =
-            self.pending.call(work, callee, |callee, _, wrapped| Ok(callee.call_with_batch(wrapped)));
+        let answer = self
+            .pending
+            .call(work, callee, |callee, work, wrapped| Ok(callee.call_with_batch(work.runs(), wrapped)));
         if let Some((work, result)) = answer {
             self.ended(work, PendingOutcome::Answer(result));
         }

@@ -70,7 +70,7 @@ impl Attempts {
             ended_handler: self.ended_handler || has_ended_handler,
             ending: self.ending.as_deref().cloned().unwrap_or_default(),
             backoff: self.backoff.as_deref().copied(),
-            ..FailedWith::new(Arc::clone(claim), offset, offset + 1, 1)
+            ..FailedWith::new(Arc::clone(claim), offset)
         }
     }
 }
@@ -128,7 +128,7 @@ impl Intake {
                 return Some(Awaited::after(delay, claim, round));
             }
             FailureOutcome::GivenUp => {
-                self.finish(extent, record.size());
+                self.finish_given_up(extent);
 
                 if is_current && matches!(self.handling.mode, Mode::Concurrent(_)) {
                     return Awaited::letter_of_key(claim, offset, round);

@@ -355,8 +355,9 @@ impl Claims {
     }
 
     /// Marks records as finished, unless their result is stale. Returns how many records that acknowledges.
+    /// `handled_bytes` is absent for a record that is given up, which does not count as handled.
     #[inline(always)]
-    pub(super) fn finish(&mut self, extent: Extent, bytes: u64) -> u32 {
+    pub(super) fn finish(&mut self, extent: Extent, handled_bytes: Option<u64>) -> u32 {
         let Some(tracked) = self.current(extent.origin) else { return 0 };
         let acked_before = tracked.tracker.acked_records();
 
@@ -367,7 +368,9 @@ impl Claims {
         let was_in_flight = tracked.tracker.finish(extent.first);
         if was_in_flight {
             tracked.acknowledge();
-            tracked.claim.positions.count_all(extent.records.into(), bytes);
+            if let Some(bytes) = handled_bytes {
+                tracked.claim.positions.count_all(extent.records.into(), bytes);
+            }
         }
 
         u32::try_from(tracked.tracker.acked_records() - acked_before).unwrap_or(u32::MAX)

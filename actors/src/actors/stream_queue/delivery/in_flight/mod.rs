@@ -37,7 +37,7 @@ use chunk_cursor::{ChunkCursor, ChunkItem};
 use claims::{ChunkStart, Claims, GateCheck};
 pub(super) use claims::{Extent, OnDrain, Origin};
 pub(super) use memory::{HeldBytes, Memory, OVERHEAD};
-pub(crate) use pending::{Awaited, Cancelled, Pending, PendingOutcome};
+pub(crate) use pending::{Awaited, Cancelled, Pending, PendingOutcome, letters_before};
 pub(super) use run::{RecordRun, Size};
 pub(super) use slots::Slots;
 
@@ -199,7 +199,13 @@ impl Intake {
     /// Marks records as finished, unless their result is stale. `bytes` are those of their keys and values.
     #[inline(always)]
     pub(super) fn finish(&mut self, extent: Extent, bytes: u64) {
-        let acknowledged = self.claims.finish(extent, bytes);
+        let acknowledged = self.claims.finish(extent, Some(bytes));
+        self.commit_tally.add_all(acknowledged);
+    }
+
+    /// Like [`finish`](Self::finish), for a record that is given up.
+    fn finish_given_up(&mut self, extent: Extent) {
+        let acknowledged = self.claims.finish(extent, None);
         self.commit_tally.add_all(acknowledged);
     }
 

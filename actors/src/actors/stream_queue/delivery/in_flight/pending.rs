@@ -68,15 +68,7 @@ impl Awaited {
 
     /// Waits until the letters before the record at `offset` are safe, or its claim has ended.
     pub(crate) fn earlier_letters(claim: &Arc<OwnedPartition>, offset: i64) -> Self {
-        let claim = Arc::clone(claim);
-
-        Self::Time(Box::pin(async move {
-            tokio::select! {
-                biased;
-                () = claim.gate.drain_ended() => {}
-                () = claim.positions.until(|positions| !positions.is_behind_letter(offset)) => {}
-            }
-        }))
+        Self::Time(Box::pin(letters_before(Arc::clone(claim), offset)))
     }
 
     /// Waits until the partition's letters are safe, or its claim has ended.
@@ -90,6 +82,15 @@ impl Awaited {
                 () = claim.positions.until(|positions| !positions.with(|outbox| outbox.awaits_letter())) => {}
             }
         }))
+    }
+}
+
+/// The future of [`Awaited::earlier_letters`].
+pub(crate) async fn letters_before(claim: Arc<OwnedPartition>, offset: i64) {
+    tokio::select! {
+        biased;
+        () = claim.gate.drain_ended() => {}
+        () = claim.positions.until(|positions| !positions.is_behind_letter(offset)) => {}
     }
 }
 

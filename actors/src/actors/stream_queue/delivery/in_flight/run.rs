@@ -7,6 +7,7 @@ use kafka_troupe_proto::kafka::records::{RawRecord, RecordBatch};
 
 use super::claims::{Extent, Origin};
 use super::memory::OVERHEAD;
+use crate::data::record::batch::Segment;
 use crate::data::record::{Record, SharedBatch};
 use crate::data::registry::OwnedPartition;
 
@@ -48,8 +49,7 @@ impl SubAssign for Size {
 pub(crate) struct RecordRun {
     pub(crate) claim: Arc<OwnedPartition>,
     pub(crate) origin: Origin,
-    batch: Arc<SharedBatch>,
-    records: Vec<RawRecord>,
+    segment: Segment,
     bytes: usize,
 }
 
@@ -63,46 +63,54 @@ impl RecordRun {
         origin: Origin,
     ) -> Self {
         let batch = SharedBatch::copied(batch, &mut records, claim);
-        Self { claim: Arc::clone(claim), origin, batch, records, bytes }
+        Self { claim: Arc::clone(claim), origin, segment: Segment { batch, records }, bytes }
+    }
+
+    pub(crate) fn segment(&self) -> &Segment {
+        &self.segment
     }
 
     pub(crate) fn size(&self) -> Size {
-        Size { records: self.records.len(), bytes: self.bytes }
+        Size { records: self.segment.records.len(), bytes: self.bytes }
     }
 
     /// The bytes of the keys and values.
     pub(crate) fn payload_bytes(&self) -> u64 {
-        self.records.iter().map(|raw| raw.size()).sum()
+        self.segment.records.iter().map(|raw| raw.size()).sum()
     }
 
     pub(crate) fn extent(&self) -> Extent {
-        Extent { origin: self.origin, first: self.records[0].offset, records: self.records.len() as u32 }
+        Extent {
+            origin: self.origin,
+            first: self.segment.records[0].offset,
+            records: self.segment.records.len() as u32,
+        }
     }
 
     pub(crate) fn range(&self) -> Range<i64> {
-        let first = &self.records[0];
-        let last = &self.records[self.records.len() - 1];
+        let first = &self.segment.records[0];
+        let last = &self.segment.records[self.segment.records.len() - 1];
         first.offset..last.offset + 1
     }
 
     pub(crate) fn offsets(&self) -> impl Iterator<Item = i64> {
-        self.records.iter().map(|raw| raw.offset)
+        self.segment.records.iter().map(|raw| raw.offset)
     }
 
     #[inline]
     pub(crate) fn record(&self, index: usize) -> Record {
-        Record::new(Arc::clone(&self.batch), self.records[index])
+        Record::new(Arc::clone(&self.segment.batch), self.segment.records[index])
     }
 
     #[inline]
     pub(crate) fn records(&self) -> impl Iterator<Item = Record> {
-        self.records.iter().map(|raw| Record::new(Arc::clone(&self.batch), *raw))
+        self.segment.records.iter().map(|raw| Record::new(Arc::clone(&self.segment.batch), *raw))
     }
 
     /// The bytes of one record's key, value and headers.
     #[inline]
     pub(crate) fn bytes_of(&self, index: usize) -> usize {
-        bytes_of(&self.records[index], &self.batch.batch.payload)
+        bytes_of(&self.segment.records[index], &self.segment.batch.batch.payload)
     }
 
     pub(crate) fn is_current(&self) -> bool {
@@ -111,7 +119,7 @@ impl RecordRun {
 
     /// How many of the first records fit in `room`.
     pub(crate) fn fitting(&self, room: Size) -> usize {
-        let max_records = self.records.len().min(room.records);
+        let max_records = self.segment.records.len().min(room.records);
         if self.bytes <= room.bytes {
             return max_records;
         }
@@ -128,24 +136,24 @@ impl RecordRun {
 
     /// Keeps `count` records, and returns the others. Neither part may be empty.
     pub(crate) fn split_off(&mut self, count: usize) -> Self {
-        let bytes = (count..self.records.len()).map(|index| self.bytes_of(index)).sum();
+        let bytes = (count..self.segment.records.len()).map(|index| self.bytes_of(index)).sum();
         self.bytes -= bytes;
 
-        let records = self.records.split_off(count);
-        self.records.shrink_to_fit();
+        let records = self.segment.records.split_off(count);
+        self.segment.records.shrink_to_fit();
 
         Self {
             claim: Arc::clone(&self.claim),
             origin: self.origin,
-            batch: Arc::clone(&self.batch),
-            records,
+            segment: Segment { batch: Arc::clone(&self.segment.batch), records },
             bytes,
         }
     }
 
     /// Copies the records for their next attempt, which also frees the bytes of those that were split off.
     pub(crate) fn copy_for_next_attempt(&mut self) {
-        self.batch = SharedBatch::copied(&self.batch.batch, &mut self.records, &self.claim);
+        self.segment.batch =
+            SharedBatch::copied(&self.segment.batch.batch, &mut self.segment.records, &self.claim);
     }
 }
 

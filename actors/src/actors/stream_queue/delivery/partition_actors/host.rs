@@ -12,7 +12,6 @@ use tokio::time::sleep;
 use crate::actors::stream_queue::delivery::ALL_OFFSETS;
 use crate::actors::stream_queue::delivery::parts::{DriverParts, SharedDecompressor};
 use crate::actors::stream_queue::delivery::sequential::Driver;
-use crate::actors::stream_queue::delivery::sequential::callee::Unit;
 use crate::data::registry::OwnedPartition;
 
 /// Ties a running actor to its claim. While the host lives, a drain of the partition waits.
@@ -49,7 +48,7 @@ impl PartitionHost {
         Self {
             claim,
             decompressor: Arc::clone(&parts.decompressor),
-            driver: Driver::new(parts, Unit::Record),
+            driver: Driver::new(parts),
             closed: async move { closing.gate.closed().await }.boxed_local().fuse(),
             ended: Box::pin(async move { ending.gate.drain_ended().await }),
             holds_gate: false,

@@ -14,7 +14,7 @@ use kafka_troupe_proto::kafka::compression::Decompressor;
 use super::seeking::{NOTHING_HELD, TakenBack};
 use crate::actors::stream_queue::delivery::ALL_OFFSETS;
 use crate::actors::stream_queue::delivery::reader::ChunkReader;
-use crate::data::record::{Record, SharedBatch};
+use crate::data::record::SharedBatch;
 use crate::data::registry::{Holds, OwnedPartition};
 
 /// What a stream without explicit acknowledgements knows of the records that it has returned.
@@ -66,7 +66,9 @@ impl Holding {
         if parts.is_empty() && self.unfinished == 0 {
             return false;
         }
-        let Some(last) = reader.offsets_held() else { return false };
+        if reader.first_held().is_none() {
+            return false;
+        }
 
         // Behind an open record, an acknowledgement releases no output by itself.
         let claim = reader.claim();
@@ -75,12 +77,7 @@ impl Holding {
             return false;
         }
 
-        let offsets = if is_batch {
-            let reread = reader.records_between(decompressor, last.start, last.end);
-            Vec::from_iter(reread.records.iter().map(Record::offset))
-        } else {
-            vec![last.start]
-        };
+        let offsets = reader.offsets_held(decompressor);
         let Some(hold) = self.holds.hold(claim, &offsets).map(Arc::new) else { return false };
 
         for part in parts {

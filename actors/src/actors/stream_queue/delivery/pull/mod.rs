@@ -32,7 +32,7 @@ use crate::base::supervise::{Inbox, Slot};
 use crate::base::tasks::with_runtime;
 use crate::data::observed::{self, Delivery};
 use crate::data::record::batch::RecordBatch;
-use crate::data::record::decoder::{DecodeError, Undecoded};
+use crate::data::record::decoder::DecodeError;
 use crate::data::record::{ConsumeError, Record, RecordId};
 use holding::Holding;
 use seeking::StreamSeek;
@@ -339,14 +339,9 @@ impl KafkaStream {
     pub async fn next_batch(&mut self, most: usize) -> Option<Result<RecordBatch, ConsumeError>> {
         let item = poll_fn(|task| {
             let room = ready!(self.begin_pull(task.waker()));
-            let max_records = u32::try_from(most.min(room)).unwrap_or(u32::MAX).max(1);
 
             self.poll_with(task, |reader, decompressor| {
-                let claim = Arc::clone(reader.claim());
-                reader.step_batch(decompressor, max_records, |contents| {
-                    let batch = RecordBatch::new(claim, contents.undecoded(), Arc::new(Undecoded));
-                    Poll::Ready(Some(Ok(batch)))
-                })
+                reader.step_batch(decompressor, most.min(room), |batch| Poll::Ready(Some(Ok(batch))))
             })
         })
         .await?;

@@ -1,6 +1,6 @@
 //! Parses a chunk on the consumer's thread, and delivers its records singly or in batches.
 //!
-//! A *producer batch* is the unit in which the log stores records. A plain *batch* is what one call or pull
+//! A *producer batch* is the unit in which the log stores records. A plain *batch* is what one pull
 //! receives. A record or batch is *held* from its delivery until it is acknowledged, skipped or rewound. An
 //! *omitted* record has been given up earlier, and is acknowledged without a delivery.
 //!
@@ -39,8 +39,6 @@ pub(crate) struct ChunkReader {
     open_batch: Option<OpenBatch>,
     held_record: Option<HeldRecord>,
     held_batch: Option<HeldBatch>,
-    /// A read error after the last delivered batch, which the next step reports.
-    pending_error: Option<RecordsError>,
     /// The offset of a record whose earlier failures the policy must see before it is delivered, or
     /// [`NO_OFFSET`].
     stop_before: i64,
@@ -48,8 +46,6 @@ pub(crate) struct ChunkReader {
     next_omitted: i64,
     /// The chunk may have a record that is given up or has failed before, so the fast path does not apply.
     has_omitted_or_failed: bool,
-    /// Limits the length of the batch that starts at its offset.
-    pub(crate) failed_batch: FailedBatch,
 }
 
 /// The decoded producer batch that is being read.
@@ -60,29 +56,8 @@ struct OpenBatch {
     held_back: Option<RawRecord>,
 }
 
-impl OpenBatch {
-    fn new(batch: Arc<SharedBatch>, cursor: RecordCursor) -> Self {
-        Self { batch, cursor, held_back: None }
-    }
-}
-
 /// Decides by its timestamp whether a record may be delivered now.
 pub(crate) type Admit<'a> = &'a mut dyn FnMut(i64) -> bool;
-
-/// A batch that has failed, whose retry must not be longer.
-///
-/// For example, the batch of offsets 0 to 4 has failed twice. If its last attempt covered 0 to 9, the policy
-/// could skip 5 to 9 without any retry.
-#[derive(Clone, Copy)]
-pub(crate) struct FailedBatch {
-    /// The first offset.
-    pub(crate) offset: i64,
-    pub(crate) records: u32,
-}
-
-impl FailedBatch {
-    const NONE: Self = Self { offset: NO_OFFSET, records: 0 };
-}
 
 /// A record that is delivered but not yet acknowledged.
 #[derive(Clone, Copy)]
@@ -96,8 +71,8 @@ struct HeldRecord {
 pub(crate) enum ReadStep<T> {
     /// A record or batch was delivered, with this result. The caller must acknowledge, retry or skip it.
     Delivered(T),
-    /// The next record or batch has [failed before](ChunkReader::stop_before). The reader's state is as if it
-    /// had just been delivered and failed again.
+    /// The next record has [failed before](ChunkReader::stop_before). The reader's state is as if it had
+    /// just been delivered and failed again.
     FailedBefore,
     /// The next record was [not admitted](ChunkReader::step_if), and stays the next one.
     HeldBack,
@@ -111,14 +86,6 @@ pub(crate) enum ReadStep<T> {
     TurnOver,
     /// The whole chunk is acknowledged.
     End,
-}
-
-/// The result of [`ChunkReader::records_between`].
-pub(crate) struct Reread {
-    pub(crate) records: Vec<Record>,
-    /// The offset to continue at. It is before the requested end if the chunk ends or becomes unreadable
-    /// earlier.
-    pub(crate) end: i64,
 }
 
 impl ChunkReader {
@@ -148,9 +115,7 @@ impl ChunkReader {
             open_batch: None,
             held_record: None,
             held_batch: None,
-            pending_error: None,
             stop_before: NO_OFFSET,
-            failed_batch: FailedBatch::NONE,
         }
     }
 
@@ -175,26 +140,10 @@ impl ChunkReader {
         format!("{}@{offset}", claim.topic_partition)
     }
 
-    /// Makes the reader return [`ReadStep::FailedBefore`] once, before the record or batch at `offset`.
-    /// `records` is the length with which it has failed.
-    pub(crate) fn stop_before(&mut self, offset: i64, records: u32) {
+    /// Makes the reader return [`ReadStep::FailedBefore`] once, before the record at `offset`.
+    pub(crate) fn stop_before(&mut self, offset: i64) {
         self.stop_before = offset;
-        self.failed_batch = FailedBatch { offset, records };
         self.has_omitted_or_failed = true;
-    }
-
-    /// The number of records in the unacknowledged delivery.
-    pub(crate) fn records_held(&self) -> u32 {
-        self.held_batch.as_ref().map_or(1, |batch| batch.end().records)
-    }
-
-    /// The offsets of the unacknowledged delivery. This fixes the end of a batch, so its handler must have
-    /// finished.
-    pub(crate) fn offsets_held(&self) -> Option<Range<i64>> {
-        match self.held_record {
-            Some(record) => Some(record.offset..record.offset + 1),
-            None => self.held_batch.as_ref().map(|batch| batch.first..batch.end().next),
-        }
     }
 
     /// The first offset of the unacknowledged delivery.
@@ -346,9 +295,6 @@ impl ChunkReader {
             Gate::Closed | Gate::Halted => return Some(ReadStep::Closed),
         }
 
-        if let Some(error) = self.pending_error.take() {
-            return Some(self.unreadable(&error));
-        }
         self.open_next_batch(decompressor)
     }
 
@@ -362,12 +308,7 @@ impl ChunkReader {
         loop {
             match self.batches.next_batch(decompressor) {
                 Some(Ok(batch)) if self.admit(&batch) => {
-                    // The cursor yields no records for a control batch.
-                    let cursor = batch.records();
-                    let claim = Arc::clone(&self.chunk.partition);
-                    let batch = SharedBatch::new(batch, claim.into());
-                    self.open_batch = Some(OpenBatch::new(batch, cursor));
-
+                    self.open(batch);
                     self.turn.start();
                     return None;
                 }
@@ -381,6 +322,14 @@ impl ChunkReader {
         }
     }
 
+    fn open(&mut self, batch: RecordBatch) {
+        // The cursor yields no records for a control batch.
+        let cursor = batch.records();
+        let claim = Arc::clone(&self.chunk.partition);
+        let batch = SharedBatch::new(batch, claim.into());
+        self.open_batch = Some(OpenBatch { batch, cursor, held_back: None });
+    }
+
     /// Shows a producer batch to the transaction filter, which must see each one. Returns whether it is to be
     /// read.
     fn admit(&mut self, batch: &RecordBatch) -> bool {
@@ -389,7 +338,7 @@ impl ChunkReader {
     }
 
     /// Acknowledges everything before `next`, including control records, aborted records and compacted gaps.
-    pub(crate) fn advance_to(&self, next: i64) {
+    fn advance_to(&self, next: i64) {
         self.chunk.partition.positions.advance_delivered(next);
         self.chunk.partition.positions.ack(next);
     }
@@ -419,23 +368,16 @@ impl ChunkReader {
         }
     }
 
-    /// Rereads the records in `offset..next`.
+    /// Reads the delivered record again. The list is empty if the reader holds none.
     #[cold]
-    pub(crate) fn records_between(&self, decompressor: &mut Decompressor, offset: i64, next: i64) -> Reread {
-        // A chunk that was fetched again may end earlier than the one that failed.
-        let next = next.min(self.chunk.next_offset);
-        let starts_at_held_record = self.held_record.is_some_and(|held| held.offset == offset);
-
+    pub(crate) fn reread_record(&self) -> Vec<Record> {
         let mut records = Vec::new();
-        let mut keep = |record| records.push(record);
-        let end = match &self.open_batch {
-            // Decoding the producer batch again would cost more than all its records.
-            Some(OpenBatch { batch, .. }) if starts_at_held_record && next <= batch.batch.next_offset => {
-                visit_batch(batch, offset..next, &mut keep)
-            }
-            _ => for_each_record(&self.chunk, &self.options, decompressor, offset..next, keep),
-        };
-        Reread { records, end }
+        if let Some(HeldRecord { offset, .. }) = self.held_record
+            && let Some(OpenBatch { batch, .. }) = &self.open_batch
+        {
+            visit_batch(batch, offset..offset + 1, &mut |record| records.push(record));
+        }
+        records
     }
 
     /// Repositions the reader at `offset`.
@@ -443,7 +385,6 @@ impl ChunkReader {
         self.batches = RecordBatches::new(self.chunk.records.clone(), offset, self.options.decode);
         self.from = offset;
         self.open_batch = None;
-        self.pending_error = None;
         self.filter = transaction_filter(&self.chunk, &self.options);
     }
 

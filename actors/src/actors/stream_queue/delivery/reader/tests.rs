@@ -209,7 +209,7 @@ async fn the_fast_path_leaves_every_change_to_the_checked_step() {
             "paused" => partition.gate.halt(HaltReason::Paused, Halt::now("paused")),
             "released" => reader.release(),
             "time" => tokio::time::advance(Duration::from_millis(1)).await,
-            "failed before" => reader.stop_before(1, 1),
+            "failed before" => reader.stop_before(1),
             _ => {}
         }
         let expected = (change == "none").then_some(1);

@@ -7,7 +7,6 @@ use std::task::{Context as Task, Poll};
 use actix::prelude::*;
 
 use super::Driver;
-use super::callee::Unit;
 use super::records::{RecordCallee, RecordDriver, RecordHost, Records};
 use crate::actors::stream_queue::delivery::handler::{Drive as _, SharedClosure, is_cancellable, spawn_in};
 use crate::actors::stream_queue::delivery::parts::DriverParts;
@@ -156,7 +155,7 @@ pub(crate) fn attach(actor: &Arc<dyn ExistingActor>, parts: DriverParts) {
     // The stand-in gets neither the known failures nor the decoder. Either could make the policy skip a
     // record that no actor has seen.
     let parts = DriverParts { known_failures: KnownFailures::default(), ..parts };
-    let stand_in = StandIn { driver: Driver::new(parts, Unit::Record), actor: Arc::clone(actor) };
+    let stand_in = StandIn { driver: Driver::new(parts), actor: Arc::clone(actor) };
     let refuse = SharedClosure::new(async |_: Record| HandlerResult::Err(Detached::default().into()));
     RecordHost::new(Undecoded, refuse).start(Box::new(stand_in));
 }
@@ -187,7 +186,7 @@ struct Unattached(Option<DriverParts>);
 impl Unattached {
     fn into_driver(mut self) -> Box<dyn RecordDriver> {
         let parts = self.0.take().expect("only this method and `drop` take the parts");
-        Box::new(Driver::new(parts, Unit::Record))
+        Box::new(Driver::new(parts))
     }
 }
 

@@ -12,7 +12,7 @@ use std::task::{Context as Task, Poll, ready};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::task::coop::has_budget_remaining;
 
-use super::callee::{CallOrDecodeError, ChunkCallee, Unit, step_record};
+use super::callee::{CallOrDecodeError, ChunkCallee, step_record};
 use super::records::{RecordCallee, RecordDriver};
 use super::waiting::WaitingFailures;
 use super::{Driver, DriverState, RECORDS_PER_POLL};
@@ -64,7 +64,7 @@ impl ByPartitionDriver {
 
     #[cold]
     fn add_place(&mut self) {
-        let mut driver = Driver::new(self.parts.for_sibling(), Unit::Record);
+        let mut driver = Driver::new(self.parts.for_sibling());
         driver.waiting_failures = Rc::clone(&self.failures);
         driver.reports_end = false;
 

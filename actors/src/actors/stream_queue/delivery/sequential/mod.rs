@@ -1,5 +1,5 @@
-//! Calls a handler directly, without a message per record. Each record or batch is delivered after
-//! the previous one has finished, which keeps acknowledgements and retries in order.
+//! Calls a handler directly, without a message per record. Each record is delivered after the previous one
+//! has finished, which keeps acknowledgements and retries in order.
 
 pub(super) mod attach;
 pub(super) mod by_partition;
@@ -36,14 +36,14 @@ use crate::actors::stream_queue::{
 use crate::base::mailbox::Address;
 use crate::base::occupancy::Stay;
 use crate::data::record::decoder::Decoder;
-use crate::data::record::{HandlerError, HandlerResult, Record};
+use crate::data::record::{HandlerResult, Record};
 pub use attach::Attach;
 pub(crate) use attach::{Addressed, ExistingActor};
-use callee::{ChunkCallee, Unit};
+use callee::ChunkCallee;
 use records::{RecordCallee, RecordDriver};
 use waiting::{Backoff, WaitingFailures};
 
-/// How many records or batches are delivered before the handler's mailbox is served.
+/// How many records are delivered before the handler's mailbox is served.
 const RECORDS_PER_POLL: u32 = 256;
 
 enum DriverState {
@@ -75,7 +75,7 @@ pub(super) enum Flow {
     End,
 }
 
-/// Delivers a stream's records or batches to one instance of its handler, one call at a time.
+/// Delivers a stream's records to one instance of its handler, one call at a time.
 pub(crate) struct Driver {
     queue: Address<StreamQueue>,
     /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
@@ -84,7 +84,6 @@ pub(crate) struct Driver {
     consumer: Consumer,
     options: ReadOptions,
     handling: Arc<Handling>,
-    unit: Unit,
     /// The chunk of the current turn. `None` between turns.
     reader: Option<ChunkReader>,
     /// Counts acknowledged records towards the commit that `commit_after` triggers.
@@ -109,7 +108,7 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(parts: DriverParts, unit: Unit) -> Self {
+    pub(super) fn new(parts: DriverParts) -> Self {
         let policy = parts.executor();
         let DriverParts { queue, options, commit_tally, instance, known_failures, handling, claim, .. } =
             parts;
@@ -131,7 +130,6 @@ impl Driver {
             stopwatch: Stopwatch::new(&handling.meter),
             busy: None,
             handling,
-            unit,
             reader: None,
             commit_tally,
             decompressor: options.decompressor(),
@@ -170,7 +168,7 @@ impl Driver {
     fn begin_turn(&mut self, chunk: FetchedChunk) {
         let mut reader = ChunkReader::new(chunk, &self.options);
         if let Some(known) = self.waiting_failures.borrow().inherited.of(reader.claim()) {
-            reader.stop_before(known.offset, known.records);
+            reader.stop_before(known.offset);
         }
         self.reader = Some(reader);
 
@@ -186,10 +184,7 @@ impl Driver {
     /// Acknowledges the delivery if it has succeeded, and otherwise applies the failure policy.
     #[inline(always)]
     fn answered(&mut self, result: HandlerResult) -> NextRead {
-        let next_read = match self.unit {
-            Unit::Record => self.record_answered(result),
-            Unit::Batch => self.batch_answered(result),
-        };
+        let next_read = self.record_answered(result);
 
         // The fast path reports no success, so it is not taken during a doubt.
         if next_read == NextRead::FastPath && self.handling.doubt.is_open() {
@@ -217,37 +212,6 @@ impl Driver {
             self.forget_failure();
         }
         NextRead::FastPath
-    }
-
-    #[inline(never)]
-    fn batch_answered(&mut self, result: HandlerResult) -> NextRead {
-        let result = match result {
-            Ok(()) => self.check_decoder_was_ready(),
-            Err(error) => Err(error),
-        };
-        if let Err(error) = result {
-            self.failed(&error);
-            return NextRead::Checked;
-        }
-
-        if let Some(reader) = &mut self.reader {
-            let acked = reader.ack_batch();
-            self.commit_tally.add_all(acked);
-        }
-
-        self.failing = None;
-        NextRead::FastPath
-    }
-
-    /// Fails if the handler has met a decoder that was not ready in the delivered batch.
-    ///
-    /// For example, the schema of record 5 is still being looked up. The handler ignores that error item, and
-    /// returns `Ok`. It has never seen record 5, so acknowledging the batch would lose that record.
-    fn check_decoder_was_ready(&self) -> HandlerResult {
-        match self.reader.as_ref().and_then(ChunkReader::not_ready) {
-            Some(error) => Err(HandlerError::from(error)),
-            None => Ok(()),
-        }
     }
 
     #[cold]
@@ -291,7 +255,7 @@ impl Driver {
         matches!(self.state, DriverState::Asking(_)) && matches!(self.handling.mode, Mode::Attached)
     }
 
-    /// Delivers the next record or batch of the chunk, or requests another chunk.
+    /// Delivers the next record of the chunk, or requests another chunk.
     #[inline(never)]
     fn read(&mut self, callee: &mut dyn ChunkCallee, task: &mut Task<'_>) -> Poll<NextRead> {
         let Some(reader) = &mut self.reader else {

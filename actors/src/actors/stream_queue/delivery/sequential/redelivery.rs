@@ -1,14 +1,11 @@
 //! Applies the failure policy when a sequential handler fails.
 
-use std::ops::Range;
 use std::sync::Arc;
 
-use kafka_troupe_proto::group::Decision;
 use tokio::time::Instant;
 
 use super::{Driver, DriverState};
 use crate::actors::stream_queue::Failure;
-use crate::actors::stream_queue::delivery::reader::{FailedBatch, Reread};
 use crate::actors::stream_queue::errors::cause::{Cause, Postponed};
 use crate::actors::stream_queue::failure::known_failures::{FailedWith, LastFailure};
 use crate::actors::stream_queue::failure::not_ready::AwaitDecoder;
@@ -19,75 +16,32 @@ use crate::base::failure_log::log_failure;
 use crate::data::record::{Detached, HandlerError};
 
 impl Driver {
-    /// Finds the records of the last delivery that `error` concerns, and applies the failure policy to them.
-    ///
-    /// For example, the batch of offsets 0 to 9 fails:
-    ///
-    /// | The error | Acknowledged | Next |
-    /// |---|---|---|
-    /// | Names no record | Nothing | The policy decides on 0 to 9 |
-    /// | Names record 5 | 0 to 4 | The policy decides on 5 |
-    /// | Comes from the handler's own decoding of record 5 | Nothing | 0 to 4 are [delivered again](Self::redeliver_before) |
+    /// Applies the failure policy to the record that was delivered last.
     #[cold]
     pub(super) fn failed(&mut self, error: &HandlerError) {
         let Some(reader) = &self.reader else { return };
         let claim = Arc::clone(reader.claim());
-
-        // The handler's error type may have dropped the decode error, so the reader is asked first.
-        let is_postponed = error.is::<Postponed>();
-        let stopped_at = if is_postponed || error.is::<Detached>() { None } else { reader.stopped_at() };
-        let undecodable = match &stopped_at {
-            Some(decode_error) => Some(decode_error.offset),
-            None => error.undecodable_offset(&claim.topic_partition),
-        };
-        let named = error.named_offset(&claim.topic_partition);
-
-        if named.is_none()
-            && let Some(undecodable) = undecodable
-        {
-            let is_redelivered = self.redeliver_before(undecodable);
-            if is_redelivered {
-                claim.positions.fail_delivered();
-                return;
-            }
-        }
-
-        let Some(reader) = &mut self.reader else { return };
-        let blamed = named.or(undecodable);
-        let records = reader.records_held();
-        let first_delivered = reader.first_held();
-        let Some(Range { start: offset, end: next }) = self.unit.fail(reader, blamed) else { return };
+        let Some(offset) = reader.first_held() else { return };
 
         // Ask first whether the call has settled deferred records, because failing the attempt undoes that.
         let has_settled_deferred = claim.positions.progress(|progress| progress.call_has_closed_window());
         claim.positions.fail_delivered();
         if has_settled_deferred {
-            self.end_actor(FailedWith::new(claim, offset, next, records), error);
+            self.end_actor(FailedWith::new(claim, offset), error);
             return;
         }
 
-        // The records before a blamed one have just been acknowledged.
-        if let Some(first) = first_delivered
-            && first < offset
-        {
-            let acked = reader.records_between(&mut self.decompressor, first, offset).records;
-            self.commit_tally.add_all(u32::try_from(acked.len()).unwrap_or(u32::MAX));
-        }
-
-        let decode_error = stopped_at.filter(|stopped| stopped.offset == offset).map(HandlerError::from);
-        let cause = decode_error.as_ref().unwrap_or(error);
-
         // Waiting for the decoder counts as no attempt.
-        if let Some(not_ready) = cause.not_ready() {
+        if let Some(not_ready) = error.not_ready() {
             let chunk = reader.chunk().for_next_turn();
             self.queue.do_send(AwaitDecoder { chunk, offset, not_ready });
-            self.resume_at(offset);
+            self.redeliver();
             self.ask_for_turn();
             return;
         }
 
-        if is_postponed {
-            self.resume_at(offset);
+        if error.is::<Postponed>() {
+            self.redeliver();
             self.end_turn();
             return;
         }
@@ -99,8 +53,8 @@ impl Driver {
         }
 
         // `after` adds the earlier failures at the same offset to this one.
-        let failed = FailedWith::new(claim, offset, next, records).after(self.failing.as_ref());
-        self.apply_policy(Cause::Error(cause), failed, format!("{error:#}"), Instant::now());
+        let failed = FailedWith::new(claim, offset).after(self.failing.as_ref());
+        self.apply_policy(Cause::Error(error), failed, format!("{error:#}"), Instant::now());
     }
 
     /// Ends a partition's actor as a panic would. Its successor receives the deferred records again, and
@@ -131,58 +85,24 @@ impl Driver {
         let would_retry = failed.marks.would_retry(&self.handling, failed.failures);
         self.handling.meter.failed(Cause::Error(error), would_retry);
 
-        self.resume_at(failed.offset);
+        self.redeliver();
         let last = Some(LastFailure { why, at: Instant::now() });
         self.failing = Some(FailedWith { last, ..failed });
         self.state = DriverState::ActorInvalid;
-    }
-
-    /// Redelivers the failed batch's records before an undecodable one as a shorter batch. This counts as no
-    /// attempt. Returns `false` if there are no such records.
-    ///
-    /// For example, a handler decodes the records itself. It collects 0 to 4, and returns the decode error of
-    /// record 5 before it has stored them. Acknowledging 0 to 4 would lose them, so the handler must confirm
-    /// them in a batch of their own.
-    fn redeliver_before(&mut self, undecodable: i64) -> bool {
-        let Some(reader) = &mut self.reader else { return false };
-        let Some(held) = reader.offsets_held() else { return false };
-        let offset = held.start;
-        if undecodable <= offset || undecodable >= held.end {
-            return false;
-        }
-
-        let Reread { records: before, end: next } =
-            reader.records_between(&mut self.decompressor, offset, undecodable);
-        let records = u32::try_from(before.len()).unwrap_or(u32::MAX);
-        if records == 0 {
-            return false;
-        }
-
-        // The failure carries the shorter length into the partition's next turn. `FailedWith::new` counts one
-        // failure, which is taken back.
-        let claim = Arc::clone(reader.claim());
-        let failed = FailedWith::new(claim, offset, next, records).after(self.failing.as_ref());
-        self.failing = Some(FailedWith { failures: failed.failures - 1, ..failed });
-
-        reader.failed_batch = FailedBatch { offset, records };
-        self.unit.resume_at(reader, offset);
-        true
     }
 
     /// Applies the policy to a record that failed in an earlier handler instance, before it is delivered
     /// again.
     #[cold]
     pub(super) fn failed_before(&mut self) {
-        let Some(reader) = &mut self.reader else { return };
+        let Some(reader) = &self.reader else { return };
         let claim = Arc::clone(reader.claim());
         let known = self.waiting_failures.borrow_mut().inherited.take(&claim);
-        let records = reader.records_held();
-        let blamed = None;
-        let Some(offsets) = self.unit.fail(reader, blamed) else { return };
+        let Some(offset) = reader.first_held() else { return };
 
         // No call has been made, so the number of failures stays.
         let failures = known.as_ref().map_or(1, |known| known.failures);
-        let failed = FailedWith::new(claim, offsets.start, offsets.end, records);
+        let failed = FailedWith::new(claim, offset);
         let failed = FailedWith { failures, ..failed.after(known.as_ref()) };
 
         match known {
@@ -201,39 +121,23 @@ impl Driver {
         }
     }
 
-    /// Lets the policy decide on a failure, and then retries, continues after the failed records, or ends the
+    /// Lets the policy decide on a failure, and then retries, continues after the failed record, or ends the
     /// turn.
     fn apply_policy(&mut self, cause: Cause<'_>, failed: FailedWith, why: String, failed_at: Instant) {
-        let FailedWith { ref claim, offset, next, failures, .. } = failed;
-        let mut failure = Failure { partition: Arc::clone(claim), offset, why, attempts: failures };
+        let FailedWith { ref claim, offset, failures, .. } = failed;
+        let failure = Failure { partition: Arc::clone(claim), offset, why, attempts: failures };
         let last = Some(LastFailure { why: failure.why.clone(), at: failed_at });
         let failed = self.failing.insert(FailedWith { last, ..failed });
 
-        // The status names only the first record of a batch, which an operator must not take for the cause.
-        let stops =
-            matches!(self.handling.on_failure.give_up(), Decision::StopPartition | Decision::StopStream);
-        if stops && failed.records > 1 && offset + 1 < next {
-            failure.why += &format!("; any record of the batch up to offset {} may be the cause", next - 1);
-        }
-
-        // The policy reads the records only if it needs them. That stops early at an unreadable record, which
-        // the reader reports later, so delivery must continue where the reading has ended.
-        let Some(reader) = &self.reader else { return };
-        let mut records_read = 0;
-        let mut read_until = next;
-        let mut read_records = || {
-            let Reread { records, end } = reader.records_between(&mut self.decompressor, offset, read_until);
-            records_read = u32::try_from(records.len()).unwrap_or(u32::MAX);
-            read_until = end;
-            records
-        };
+        let Some(reader) = &mut self.reader else { return };
+        let mut read_records = || reader.reread_record();
 
         match self.policy.execute(failure, cause, &mut failed.marks, &mut read_records) {
             FailureOutcome::RetryAfter(delay) => self.retry_after(delay.saturating_sub(failed_at.elapsed())),
             FailureOutcome::GivenUp => {
                 self.failing = None;
-                self.resume_at(read_until);
-                self.commit_tally.add_all(records_read);
+                reader.skip_record();
+                self.commit_tally.add();
             }
             // The queue halts the partition before it sees the next request.
             FailureOutcome::PartitionStopped(_) => {
@@ -248,9 +152,10 @@ impl Driver {
         }
     }
 
-    fn resume_at(&mut self, offset: i64) {
+    /// Rewinds so that the failed record is delivered again.
+    fn redeliver(&mut self) {
         if let Some(reader) = &mut self.reader {
-            self.unit.resume_at(reader, offset);
+            reader.redeliver_record();
         }
     }
 
@@ -271,11 +176,11 @@ impl Driver {
     pub(super) fn failure_at_end(&self, blame: Blame) -> Option<FailedWith> {
         let reader = self.reader.as_ref()?;
         let earlier = self.failing.as_ref().filter(|failing| failing.is_of(reader.claim()));
-        let Some(held) = reader.offsets_held() else { return earlier.cloned() };
+        let Some(offset) = reader.first_held() else { return earlier.cloned() };
 
-        let record = CalledRecord::at(reader.claim(), held.start);
+        let record = CalledRecord::at(reader.claim(), offset);
         let claim = Arc::clone(reader.claim());
-        let failed = FailedWith::new(claim, held.start, held.end, reader.records_held()).after(earlier);
+        let failed = FailedWith::new(claim, offset).after(earlier);
 
         match self.handling.isolation.note_cancelled(&record, blame) {
             Blame::Cause => Some(failed),

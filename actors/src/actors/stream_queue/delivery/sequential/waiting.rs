@@ -11,26 +11,19 @@ use kafka_troupe_proto::collections::OrderedMap;
 use tokio::time::timeout;
 
 use super::Driver;
-use crate::actors::stream_queue::delivery::reader::FailedBatch;
 use crate::actors::stream_queue::failure::known_failures::{FailedWith, KnownFailures};
 use crate::actors::stream_queue::turns::turn::Wait;
 
 /// The delay before a retry. It owns the [`Wait`] of its partition, which gets no turn until the delay ends.
 pub(super) type Backoff = LocalBoxFuture<'static, ()>;
 
-/// What a partition's next turn must know about its failed record or batch. It holds no records, so that the
-/// stream can evict the partition's chunks meanwhile.
-struct UnresolvedFailure {
-    failed: FailedWith,
-    failed_batch: FailedBatch,
-}
-
-/// The failures that one instance of a handler must remember for the next turns of their partitions.
+/// The failures that one instance of a handler must remember for the next turns of their partitions. They
+/// hold no records, so that the stream can evict a partition's chunks meanwhile.
 pub(super) struct WaitingFailures {
     /// The failures under earlier instances of the handler.
     pub(super) inherited: KnownFailures,
     /// The failures under this instance. Each becomes a driver's `failing` when its partition has a turn.
-    unresolved: OrderedMap<TopicPartition, UnresolvedFailure>,
+    unresolved: OrderedMap<TopicPartition, FailedWith>,
 }
 
 impl WaitingFailures {
@@ -40,7 +33,7 @@ impl WaitingFailures {
 
     /// The failures under this instance, which its successor inherits.
     pub(super) fn unresolved(&self) -> impl Iterator<Item = FailedWith> {
-        self.unresolved.values().map(|unresolved| unresolved.failed.clone())
+        self.unresolved.values().cloned()
     }
 }
 
@@ -48,26 +41,26 @@ impl Driver {
     /// Keeps the failure of the ending turn, if there is one.
     pub(super) fn set_failure_aside(&mut self) {
         let Some(failed) = self.failing.take() else { return };
-        let Some(reader) = &self.reader else { return };
+        if self.reader.is_none() {
+            return;
+        }
 
         // A closed claim gets no further turn that would remove its failure.
         let waiting = &mut self.waiting_failures.borrow_mut().unresolved;
-        waiting.retain(|_, unresolved| !unresolved.failed.claim.gate.is_closed());
+        waiting.retain(|_, unresolved| !unresolved.claim.gate.is_closed());
 
         let partition = failed.claim.topic_partition.clone();
-        let unresolved = UnresolvedFailure { failed, failed_batch: reader.failed_batch };
-        waiting.insert(partition, unresolved);
+        waiting.insert(partition, failed);
     }
 
     /// Continues with the failure that the partition of the beginning turn has left, if there is one.
     pub(super) fn resume_failure(&mut self) {
-        let Some(reader) = &mut self.reader else { return };
+        let Some(reader) = &self.reader else { return };
         let waiting = &mut self.waiting_failures.borrow_mut().unresolved;
         let Some(unresolved) = waiting.remove(&reader.claim().topic_partition) else { return };
 
-        if unresolved.failed.is_of(reader.claim()) {
-            self.failing = Some(unresolved.failed);
-            reader.failed_batch = unresolved.failed_batch;
+        if unresolved.is_of(reader.claim()) {
+            self.failing = Some(unresolved);
         }
     }
 
