@@ -25,7 +25,7 @@ fn a_silent_listener_delays_a_release_by_the_drain_timeout() {
         let member = builder(cluster, "b", &[DRAIN]).subscription(topic().handle(script.factory()));
         let silent = listener(async |notice| {
             if let Notice::Release(_) = notice {
-                std::future::pending().await
+                std::future::pending::<()>().await;
             }
         });
         let member = member.rebalance_listener(silent).start().await.unwrap();

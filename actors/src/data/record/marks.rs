@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::error::Error;
-use std::fmt;
+use std::{fmt, iter};
 
 use super::decoder::causes;
 use super::{HandlerError, Record};
@@ -23,8 +23,8 @@ thread_local! {
 
 impl ErrorKind {
     /// The outermost mark of an error or in its chain of causes.
-    pub(super) fn of(error: &dyn Error) -> Option<Self> {
-        Self::shown_by(error).or_else(|| causes(error).find_map(|cause| Self::shown_by(cause)))
+    pub(super) fn of(error: &(dyn Error + 'static)) -> Option<Self> {
+        iter::once(error).chain(causes(error)).find_map(Self::shown_by)
     }
 
     /// The mark of an error, or of one that it has as its message.
@@ -32,7 +32,7 @@ impl ErrorKind {
     /// `bail!(HandlerError::transient("full"))` and `.context(MarkedError::transient("full"))` keep the
     /// marked error as a message, and not as a source. Formatting is the only way to it, so a marked error
     /// leaves its mark in [`SHOWN`] whenever it is formatted.
-    fn shown_by(error: &dyn Error) -> Option<Self> {
+    fn shown_by(error: &(dyn Error + 'static)) -> Option<Self> {
         SHOWN.set(None);
         let _text = error.to_string();
         SHOWN.take()
