@@ -170,7 +170,7 @@ mod stream_queue {
     /// The parts, from the bottom. A part may import only those before it. `delivery` alone stands for its
     /// `mod.rs`. What `stream_queue/mod.rs` declares belongs to `queue`, which implements that file's actor.
     const ORDER: &str = "
-        errors shared_actor telemetry mode handling turns failure
+        errors shared_actor telemetry doubt mode handling turns failure
         delivery delivery::cancelling delivery::outbound delivery::commit_after delivery::handler
         delivery::reader delivery::parts delivery::in_flight delivery::sequential delivery::concurrent
         delivery::gathering delivery::partition_actors delivery::pull delivery::factory

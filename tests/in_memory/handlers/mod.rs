@@ -85,7 +85,11 @@ fn every_result_type_is_awaited_and_a_failed_record_is_retried_before_the_next()
                 let (topic, make) = (topic().on_failure(retry(3)), move || new(sink.clone(), false));
                 let subscribed = if batches { topic.handle_batches(10, make) } else { topic.handle(make) };
                 let handle = start(cluster, &[], subscribed).await;
-                assert_eq!(seen.take(5).await, ["0", "1", "1", "2", "3"]);
+
+                // a failed batch acknowledges nothing
+                let expected: &[&str] =
+                    if batches { &["0", "1", "0", "1", "2", "3"] } else { &["0", "1", "1", "2", "3"] };
+                assert_eq!(seen.take(expected.len()).await, expected);
                 assert_eq!(shut_down(cluster, &handle).await, Some(4));
                 assert_eq!(seen.closed().await, [""; 0]);
             });

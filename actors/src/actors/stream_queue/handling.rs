@@ -11,8 +11,8 @@ use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 use kafka_troupe_proto::{Origin, TopicPartition};
 
+use super::doubt::Doubt;
 use super::errors::cause::TimedOut;
-use super::failure::doubt::Doubt;
 use super::mode::Mode;
 use super::shared_actor::SharedActor;
 use super::shared_actor::blame::OtherCauses;

@@ -55,11 +55,13 @@
 //! | `failure` | The failure policy's `Executor`, dead letters and retries, and the failures that outlive a handler |
 //! | `turns` | The consumer's side of turns, waits and the gate |
 //! | `handling`, `mode` | A subscription's settings |
+//! | `doubt` | Whether a subscription's failures may be those of an outage, which slows down giving up |
 //! | `telemetry` | The status, the meter and the spans |
 //! | `shared_actor` | What the streams of one actor share: its life, its thread's turns, its meter, and the blame for its end |
 //! | `errors` | Descriptions of a failed record, a timeout and a panic |
 
 mod delivery;
+mod doubt;
 mod errors;
 mod failure;
 mod handling;

@@ -54,7 +54,7 @@ fn records_in_flight_count_once_they_are_acknowledged() {
 fn skipped_records_count() {
     run(async |cluster| {
         fill(cluster, "orders", 1, 10);
-        let skipping = topic().on_failure(retry(0).then(Then::Skip));
+        let skipping = topic().on_failure(retry(0).then(Then::Skip).give_up_at_once());
         check_commit(cluster, 10, skipping.handle(Script::always(Action::Fail).factory()), 10).await;
     });
 }

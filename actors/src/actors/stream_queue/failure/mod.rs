@@ -1,7 +1,6 @@
 //! What happens to a record that cannot be handled or read. `policy` decides and executes, and
 //! `queue::stops_and_restarts` is the stream's side.
 
-pub(super) mod doubt;
 pub(super) mod known_failures;
 pub(super) mod letters;
 pub(super) mod lost_actor;

@@ -7,9 +7,9 @@ use actix::System;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::Decision;
 
-use super::doubt::{Ruling, Standing};
 use super::letters::Destination;
 use super::lost_actor::ActorEnded;
+use crate::actors::stream_queue::doubt::{Ruling, Standing};
 use crate::actors::stream_queue::errors::cause::Cause;
 use crate::actors::stream_queue::{Failure, Handling, PartitionFailed, Skipped, StreamFailed, StreamQueue};
 use crate::base::failure_log::log_failure;
@@ -63,7 +63,7 @@ pub(crate) struct MarkedDecision {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetryReport {
     Retried,
-    /// The policy would have given it up, but is in [doubt](super::doubt).
+    /// The policy would have given it up, but is in [doubt](crate::actors::stream_queue::doubt).
     Held,
     /// Its partition is shown as stopped.
     Stopped,
