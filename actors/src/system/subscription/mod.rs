@@ -1,8 +1,8 @@
 //! Subscriptions: which topics to read, and how to handle their records.
 //!
-//! Actors from a factory and closures are called directly. [Batches](Subscription::handle_batches) cost the
-//! least per record, and [single records through a mailbox](Subscription::send_to) the most;
-//! `benches/RESULTS.md` has the figures.
+//! Actors from a factory and closures are called directly, which costs the least per record.
+//! [Single records through a mailbox](Subscription::send_to) cost the most; `benches/RESULTS.md` has the
+//! figures.
 //!
 //! A partition's records are delivered in order, each after the previous one is acknowledged, unless you set
 //! [`InFlight::by_key`] or [`InFlight::window`]. Automatic commits cover only acknowledged records. The
