@@ -171,7 +171,7 @@ async fn main() -> anyhow::Result<()> {
     let totals = Subscription::topic(&topic)
         .flush_after(Duration::from_secs(5))
         .handle_partitions(async move |claim| Totals::load(claim, &folder));
-    let member = ConsumerSystem::builder(config).subscription(totals).spawn().await?;
+    let member = ConsumerSystem::builder(config).stores_offsets().subscription(totals).spawn().await?;
 
     let dashboard = Dashboard::new([member.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
     let app = Router::new()

@@ -50,7 +50,7 @@ fn with_output(builder: Builder) -> Builder {
 fn start_offsets_bring_the_refusals_of_stores_offsets() {
     on_brokers(async |cluster| {
         let why = refusal(loading(builder(cluster, "a", &[]), 0), by_key()).await;
-        assert_mentions(&why, &["on_assigned", "has in_flight", "only_rewinds()"]);
+        assert_mentions(&why, &["on_assigned", "has InFlight::by_key", "only_rewinds()"]);
 
         let without_offsets = builder(cluster, "a", &[]).on_assigned(async |_| anyhow::Ok(()));
         let subscribed = handling(by_key(), &Recorder::default(), None);
@@ -60,7 +60,7 @@ fn start_offsets_bring_the_refusals_of_stores_offsets() {
     // At the first run, the store has no offsets yet.
     run_in(Group::None, async |cluster| {
         let why = refusal(builder(cluster, "a", &[]).start_offsets([]), by_key()).await;
-        assert_mentions(&why, &["start_offsets", "has in_flight"]);
+        assert_mentions(&why, &["start_offsets", "has InFlight::by_key"]);
     });
 }
 
@@ -82,7 +82,7 @@ fn a_member_with_stored_offsets_and_an_output_must_say_how_its_output_is_safe() 
 
 #[test]
 fn the_seek_of_a_listener_meets_the_same_rules_and_stops_its_partition() {
-    for (emits, advice) in [(false, "has in_flight"), (true, "emits_for_repeats()")] {
+    for (emits, advice) in [(false, "has InFlight::by_key"), (true, "emits_for_repeats()")] {
         on_brokers(async |cluster| {
             produce_batch(cluster, &["x"; 5]);
             group(cluster).commit("orders", 0, 1);

@@ -78,12 +78,9 @@ fn produce_one_bad_record(cluster: &TestCluster) {
 
 /// Starts a member whose later records wait for a letter even with transactions.
 async fn start_waiting(builder: Builder, way: Way, subscribed: Subscribed) -> ConsumerHandle {
-    // `stores_offsets` refuses `by_key`, but any start offset brings the wait too.
+    // `stores_offsets` refuses `by_key`, whose keys wait without it.
     let builder = match way.concurrency() {
-        Concurrency::ByKey => builder.only_rewinds().on_assigned(async |assigned| {
-            let committed = assigned.partitions.into_iter();
-            anyhow::Ok(Vec::from_iter(committed.map(|(partition, offset)| (partition, offset.unwrap_or(0)))))
-        }),
+        Concurrency::ByKey => builder,
         _ => builder.stores_offsets(),
     };
     builder.subscription(subscribed).start().await.unwrap()
@@ -168,31 +165,36 @@ fn with_transactions_later_records_also_wait_for_the_letter_of_an_operator() {
 
 #[test]
 fn with_transactions_a_partition_asks_for_a_commit_only_if_it_waits() {
-    for (is_declared, listener_seeks) in [(false, false), (false, true), (true, false)] {
+    /// A listener has no offset to seek to in a partition's first run.
+    fn listening(builder: Builder) -> Builder {
+        builder.rebalance_listener(listener(|_| async {}))
+    }
+    fn rewinding(builder: Builder) -> Builder {
+        builder.only_rewinds().on_assigned(async |_| anyhow::Ok(vec![(orders(0), 0)]))
+    }
+
+    type Declare = fn(Builder) -> Builder;
+    let programs: [(&str, Declare, bool); 5] = [
+        ("plain", |builder| builder, false),
+        ("declared", Builder::stores_offsets, true),
+        ("a start offset", rewinding, true),
+        ("a listener", listening, true),
+        ("a listener that only rewinds", |builder| listening(builder).only_rewinds(), false),
+    ];
+
+    for (name, declare, is_awaited) in programs {
         on_brokers(async |cluster| {
             let database = Database::default();
-            let seeking = listener(move |notice| {
-                if let (Notice::Start(start), true) = (notice, listener_seeks) {
-                    start.seek(&orders(0), 0).unwrap();
-                }
-                async {}
-            });
-            let builder = builder(cluster, "a", &RARE_TRANSACTIONS).rebalance_listener(seeking);
-            let builder = if is_declared { builder.stores_offsets() } else { builder };
+            let builder = declare(builder(cluster, "a", &RARE_TRANSACTIONS));
             let _member = builder.subscription(database.subscribe(Way::Closure)).start().await.unwrap();
             sleep(secs(5)).await;
 
             produce_one_bad_record(cluster);
             sleep(secs(2)).await;
 
-            let is_awaited = is_declared || listener_seeks;
             let expected = if is_awaited { (vec![10], Some(11)) } else { (vec![], Some(0)) };
-            assert_eq!(database.rows.count(), 29, "{is_declared}, {listener_seeks}");
-            assert_eq!(
-                (letters(cluster), committed(cluster, 0)),
-                expected,
-                "{is_declared}, {listener_seeks}"
-            );
+            assert_eq!(database.rows.count(), 29, "{name}");
+            assert_eq!((letters(cluster), committed(cluster, 0)), expected, "{name}");
         });
     }
 }

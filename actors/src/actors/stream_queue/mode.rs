@@ -40,6 +40,10 @@ impl Mode {
         matches!(self, Self::PerPartition { .. })
     }
 
+    pub(crate) fn is_by_key(self) -> bool {
+        matches!(self, Self::Concurrent(in_flight) if in_flight.is_by_key())
+    }
+
     /// Whether a partition can have unfinished records between its turns.
     pub(crate) fn outlasts_turns(self) -> bool {
         matches!(self, Self::Concurrent(_) | Self::Batches | Self::Gathered(_))

@@ -61,6 +61,8 @@ pub struct Credit {
     pub(crate) declaration: Declaration,
     /// This member stores offsets, or the one that it was added to does.
     pub(crate) stores_offsets: bool,
+    /// The stream's handler may store offsets, although nothing has declared or shown that.
+    pub(crate) may_store_offsets: bool,
     /// A stored offset could pass any output that the stream's handler emits.
     pub(crate) forbids_emit: bool,
     /// The changelog of those actors, if they have durable state.
@@ -108,6 +110,7 @@ impl Credit {
             has_overtaking_calls: false,
             declaration: Declaration::None,
             stores_offsets: false,
+            may_store_offsets: false,
             forbids_emit: false,
             changelog: None,
             delay: None,

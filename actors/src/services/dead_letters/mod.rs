@@ -9,7 +9,7 @@
 //!   used. The original topic, partition and offset identify duplicates.
 //! * Later records wait for a letter, because an offset that the application stores itself would pass it. If
 //!   the handler of record 8 stored offset 9 while the letter of record 7 is unwritten, a crash would lose
-//!   record 7. With transactions, they wait only if the member knows of such offsets.
+//!   record 7. With transactions, they wait only if the member may have such offsets.
 //! * A letter has the record's key. Its partition is the source partition modulo the dead-letter topic's
 //!   partition count, which preserves order.
 //! * A letter's timestamp is the time of dead-lettering. With the record's timestamp, retention might delete

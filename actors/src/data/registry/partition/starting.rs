@@ -143,7 +143,9 @@ impl OwnedPartition {
     /// Whether later records wait for a dead letter or a retry. With transactions that costs a commit, so
     /// they wait only if the application may store an offset that would pass the letter.
     pub(crate) fn waits_for_letters(&self) -> bool {
-        !self.is_transactional() || self.credit.stores_offsets || self.start.has_supplied_offset()
+        let may_store_offsets =
+            self.credit.stores_offsets || self.credit.may_store_offsets || self.start.has_supplied_offset();
+        !self.is_transactional() || may_store_offsets
     }
 
     /// The offset from which no input has had output. Only transactions with `emits_for_repeats` keep track

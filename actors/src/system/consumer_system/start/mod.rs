@@ -6,6 +6,7 @@ pub(super) mod co_partitioned;
 #[cfg(feature = "state")]
 mod durable_state;
 pub(super) mod first_join;
+mod layout;
 pub(super) mod ports;
 mod rebalance_closures;
 mod selecting;

@@ -51,7 +51,7 @@ impl StoringMember<'_> {
         for Subscribed { topics, handler, .. } in self.subscriptions {
             if let Some(setting) = handler.as_ref().and_then(|handler| reordering_in(handler.handling())) {
                 return Err(format!(
-                    "{topics} has {setting}, {RISK}; remove that, or use Record::id as a unique key instead"
+                    "{topics} has {setting}, {RISK}; change that, or use Record::id as a unique key instead"
                 ));
             }
         }
@@ -115,7 +115,7 @@ pub(super) fn with_partition_actors(subscriptions: &[Subscribed]) -> Option<&Sub
 fn reordering_in(handling: &Handling) -> Option<&'static str> {
     match handling.mode {
         _ if !handling.on_failure.stages().is_empty() => Some("retry topics"),
-        Mode::Concurrent(_) => Some("in_flight"),
+        Mode::Concurrent(_) => Some("InFlight::by_key or window instead of by_partition"),
         Mode::Gathered(gather) if gather.allows_reordering() => Some("Gather::allow_reordering"),
         _ => None,
     }

@@ -92,7 +92,7 @@ fn stored_offsets_refuse_whatever_lets_a_record_overtake_another() {
         let gathered = orders().handle_gathered_async(reordered, async |_| anyhow::Ok(()));
 
         refuses(Group::ZooKeeper, declare, ignoring(with_retry_topic()), "topic orders has retry topics");
-        refuses(Group::Cooperative, declare, by_key, "has in_flight");
+        refuses(Group::Cooperative, declare, by_key, "has InFlight::by_key");
         refuses(Group::Cooperative, declare, gathered, "has Gather::allow_reordering");
     }
 }

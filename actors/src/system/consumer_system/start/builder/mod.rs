@@ -1,13 +1,14 @@
 //! Configures and starts a member.
 
+mod checks;
+
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
 use actix::dev::ToEnvelope;
 use actix::prelude::*;
-use kafka_troupe_proto::collections::OrderedMap;
-use kafka_troupe_proto::config::{ConsumerConfig, Coordination};
+use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::zk::ConsumerId;
 
 use super::application::Application;
@@ -15,15 +16,15 @@ use super::co_partitioned::CoPartitioned;
 #[cfg(feature = "state")]
 use super::durable_state;
 use super::first_join::StartGuard;
+use super::layout::{StreamLayout, StreamPlan};
 use super::ports::{Arbiters, Ports};
-use super::selecting;
 #[cfg(feature = "state")]
 use super::source_offsets::Join;
-use super::stored_offsets::{StoringMember, with_partition_actors};
+use super::stored_offsets::with_partition_actors;
 use super::writing::Writing;
 use crate::actors::coordinator::{Requirements, Selection};
 use crate::actors::offset_committer::{Inherited, MemoryStore};
-use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
+use crate::actors::stream_queue::CommitAfter;
 use crate::actors::zk_session::ClientHolder;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Address;
@@ -34,7 +35,7 @@ use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::ClusterClient;
 use crate::clients::zookeeper::{ZkError, port::ZkConnector};
 use crate::data::lease::Lease;
-use crate::data::registry::{Credit, TopicRegistry};
+use crate::data::registry::TopicRegistry;
 use crate::data::start_offset::Declaration;
 use crate::services::admin::cluster_of;
 use crate::services::rebalance_listener::{
@@ -42,16 +43,11 @@ use crate::services::rebalance_listener::{
     RebalanceClosures, RebalanceListener,
 };
 use crate::services::writer::Output;
-use crate::system::consumer_system::children::STREAM;
-use crate::system::consumer_system::control::flushing::flush_refusal;
 use crate::system::consumer_system::life::{Life, RuntimeGuard, StopGuard};
-#[cfg(feature = "share")]
-use crate::system::consumer_system::sharing;
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle};
 use crate::system::stream_runtime::StreamRuntime;
-use crate::system::subscription::fed_topics::FedTopics;
 use crate::system::subscription::subscribed::{self, Subscribed};
-use crate::system::subscription::{retry_topics, written_topics};
+use crate::system::subscription::written_topics;
 
 /// Why a member or a producer could not start. A failed start leaves nothing running.
 #[derive(Debug, thiserror::Error)]
@@ -562,60 +558,6 @@ impl Builder {
         StartGuard::begin(handle, self.parent).await
     }
 
-    /// Checks that the subscriptions fit the other settings, and adds the subscriptions of their retry
-    /// topics.
-    fn prepare_subscriptions(&mut self) -> Result<FedTopics, String> {
-        let uses_zookeeper = self.config.zookeeper().is_some();
-
-        subscribed::check(&self.subscribed, uses_zookeeper)?;
-        #[cfg(feature = "state")]
-        durable_state::check(
-            &self.subscribed,
-            &self.config,
-            self.listener.is_some() || !self.closures.is_empty(),
-        )?;
-        if self.config.exactly_once {
-            subscribed::check_transactional(&self.subscribed)?;
-        }
-        self.check_listener()?;
-        self.check_share_group()?;
-        if self.offsets.has_buffer()
-            && let Some(why) = flush_refusal(&self.config, self.commit_after > 0)
-        {
-            return Err(why.to_owned());
-        }
-        selecting::check(&self.config, &self.selection, &self.subscribed)?;
-        self.prepare_stored_offsets()?;
-
-        retry_topics::subscribe(&mut self.subscribed, uses_zookeeper)?;
-        for set in &mut self.co_partitioned {
-            set.prepare(&self.subscribed, &mut self.config)?;
-        }
-
-        FedTopics::prepare(&self.subscribed, &mut self.config)
-    }
-
-    fn storing_member(&self) -> StoringMember<'_> {
-        StoringMember {
-            subscriptions: &self.subscribed,
-            config: &self.config,
-            commits_by_count: self.commit_after > 0,
-            has_output: self.output.get().is_some(),
-        }
-    }
-
-    /// Checks the declaration about stored offsets. Start offsets without one imply `stores_offsets`.
-    fn prepare_stored_offsets(&mut self) -> Result<(), String> {
-        let has_offsets = self.closures.returns_offsets || self.has_start_offsets;
-        if self.declaration != Declaration::None || !has_offsets {
-            return self.storing_member().check_declared(self.declaration);
-        }
-
-        self.declaration = Declaration::StoresOffsets;
-        let source = if self.closures.returns_offsets { "on_assigned" } else { "start_offsets" };
-        self.storing_member().check_undeclared(source)
-    }
-
     fn stores_or_inherits_offsets(&self) -> bool {
         self.declaration.stores_offsets() || self.parent_stores_offsets
     }
@@ -628,10 +570,20 @@ impl Builder {
         life: &Arc<Life>,
         meter: &ActorMeter,
     ) -> io::Result<StartedThreads> {
+        let has_listener_actor = self.listener.is_some();
         let listener = self.start_listener(system, life)?;
         #[cfg(feature = "state")]
         durable_state::start_threads(&self.subscribed, |name| self.ports.arbiter_for(name, system, life))?;
-        let layout = self.lay_out(system, life, meter)?;
+
+        let plan = StreamPlan {
+            subscribed: &self.subscribed,
+            config: &self.config,
+            ports: &self.ports,
+            declaration: self.declaration,
+            stores_offsets: self.stores_or_inherits_offsets(),
+            has_listener_actor,
+        };
+        let layout = plan.lay_out(system, life, meter)?;
         let arbiters = self.ports.threads.start(life)?;
 
         Ok(StartedThreads { listener, layout, arbiters })
@@ -645,15 +597,6 @@ impl Builder {
             || self.listener.is_some()
             || !self.closures.is_empty()
             || with_partition_actors(&self.subscribed).is_some()
-    }
-
-    fn check_listener(&self) -> Result<(), String> {
-        if self.listener.is_some() && !self.closures.is_empty() {
-            let why = "a member has one rebalance listener; remove either rebalance_listener, or \
-                       on_assigned, on_revoked and on_lost";
-            return Err(why.to_owned());
-        }
-        Ok(())
     }
 
     /// The member's listener, if it has an actor or closures for that. Closures get a thread of their own, so
@@ -680,47 +623,6 @@ impl Builder {
         Ok(Some(self.ports.in_process(start)))
     }
 
-    /// Refuses what needs the order or the offsets that a share group lacks.
-    fn check_share_group(&self) -> Result<(), String> {
-        if self.config.coordination != Coordination::Share {
-            return Ok(());
-        }
-
-        let refuse = |why: &str| Err(format!("{why}, or set troupe.coordination=kafka"));
-        if self.listener.is_some() {
-            return refuse("a member of a share group owns no partitions; remove the rebalance listener");
-        }
-        if !self.closures.is_empty() {
-            return refuse(
-                "a member of a share group owns no partitions; remove on_assigned, on_revoked and on_lost",
-            );
-        }
-        if !self.co_partitioned.is_empty() {
-            return refuse("a share group gives the records of a key to any member; remove co_partitioned");
-        }
-        if self.offsets.has_buffer() {
-            return refuse(
-                "a share group accepts a record when its handler succeeds, so no flush protects a buffer; \
-                 remove for_buffer and store each record in its call",
-            );
-        }
-        if self.commit_after > 0 || !self.config.auto_commit_enable {
-            return refuse(
-                "a share group has no offsets to commit, and a handler's success accepts its record; remove \
-                 commit_after and enable.auto.commit=false",
-            );
-        }
-
-        #[cfg(feature = "share")]
-        {
-            sharing::check(&self.subscribed)
-        }
-        #[cfg(not(feature = "share"))]
-        {
-            refuse("this program is built without share groups; enable the feature `share` of kafka-troupe")
-        }
-    }
-
     /// The counter for [`commit_after`](Self::commit_after), unless that is disabled.
     fn commit_trigger(&self) -> Option<CommitAfter> {
         if self.commit_after == 0 {
@@ -730,68 +632,6 @@ impl Builder {
         let streams = self.subscribed.iter().map(|subscribed| subscribed.streams).sum();
         Some(CommitAfter::new(self.commit_after, streams, self.offsets.system().inbox()))
     }
-
-    /// Creates one stream per consumer thread id, and an OS thread for each stream that has a handler.
-    fn lay_out(&self, system: &System, life: &Life, meter: &ActorMeter) -> io::Result<StreamLayout> {
-        let mut streams = Streams::default();
-        let mut handlers = OrderedMap::new();
-        let mut stream_arbiters = OrderedMap::new();
-
-        for Subscribed { topics, streams: count, handler, .. } in &self.subscribed {
-            // the topics of one subscription use the same streams
-            streams.share(topics.names(), *count);
-            let shared_actor = subscribed::shared_actor_of(&self.subscribed, handler.as_ref());
-
-            for index in 0..*count {
-                let mut credit = self.new_credit(handler.as_ref());
-                credit.queue_meter = meter.child(&format!("{STREAM}{}", Streams::name(topics.name(), index)));
-                if let Some(actor) = &shared_actor {
-                    credit.handler_meter.make_part_of(actor.clone());
-                }
-                let name = streams.add(topics.name(), index, credit);
-
-                let arbiter = match handler {
-                    Some(handler) => {
-                        handlers.insert(name.clone(), handler.clone());
-                        Some(self.ports.arbiter_for(format!("handler of stream {name}"), system, life)?)
-                    }
-                    None => Arbiter::try_current(),
-                };
-                if let Some(arbiter) = arbiter {
-                    stream_arbiters.insert(name, arbiter);
-                }
-            }
-        }
-
-        Ok(StreamLayout { streams: Arc::new(streams), handlers, stream_arbiters })
-    }
-
-    /// The credit of one stream. `handler` is `None` if the stream is pulled.
-    fn new_credit(&self, handler: Option<&HandlerFactory>) -> Credit {
-        let chunks = self.config.queued_max_message_chunks as usize;
-        let bytes = self.config.queued_max_bytes as usize;
-        let mut credit = Credit::new(chunks, bytes);
-        credit.group = Some(self.config.group_id.as_str()).filter(|group| !group.is_empty()).map(Arc::from);
-        credit.declaration = self.declaration;
-        credit.stores_offsets = self.stores_or_inherits_offsets();
-        credit.forbids_emit = match self.declaration {
-            Declaration::StoresOffsets => with_partition_actors(&self.subscribed).is_none(),
-            Declaration::OnlySends => true,
-            Declaration::None | Declaration::OnlyRewinds | Declaration::EmitsForRepeats => false,
-        };
-
-        credit.has_partition_actors =
-            handler.is_some_and(|handler| handler.handling().mode.is_per_partition());
-        if let Some(handler) = handler {
-            credit.has_handler = true;
-            credit.has_overtaking_calls = handler.handling().mode.lets_records_overtake();
-            credit.changelog.clone_from(&handler.handling().changelog);
-            credit.delay = handler.handling().delay();
-            credit.failure_policy = handler.handling().on_failure.clone();
-        }
-
-        credit
-    }
 }
 
 /// What runs on a new member's threads.
@@ -799,13 +639,6 @@ struct StartedThreads {
     listener: Option<RebalanceListener>,
     layout: StreamLayout,
     arbiters: Arbiters,
-}
-
-/// The streams, with their handler factories and arbiters by stream name.
-struct StreamLayout {
-    streams: Arc<Streams>,
-    handlers: OrderedMap<String, HandlerFactory>,
-    stream_arbiters: OrderedMap<String, ArbiterHandle>,
 }
 
 /// `<group>_<host>-<millis>-<hex8>`, or `<group>_<consumer.id>`. Without a group, the first part is `none`.

@@ -1,0 +1,114 @@
+//! Creates the streams of a new member, and the threads of their handlers.
+
+use std::io;
+use std::sync::Arc;
+
+use actix::{Arbiter, ArbiterHandle, System};
+use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::config::ConsumerConfig;
+
+use super::ports::Ports;
+use super::stored_offsets::with_partition_actors;
+use crate::actors::stream_queue::{HandlerFactory, Streams};
+use crate::base::actor_meter::ActorMeter;
+use crate::data::registry::Credit;
+use crate::data::start_offset::Declaration;
+use crate::system::consumer_system::children::STREAM;
+use crate::system::consumer_system::life::Life;
+use crate::system::subscription::subscribed::{self, Subscribed};
+
+/// The streams, with their handler factories and arbiters by stream name.
+pub(super) struct StreamLayout {
+    pub(super) streams: Arc<Streams>,
+    pub(super) handlers: OrderedMap<String, HandlerFactory>,
+    pub(super) stream_arbiters: OrderedMap<String, ArbiterHandle>,
+}
+
+/// The settings of a member that decide about its streams.
+pub(super) struct StreamPlan<'a> {
+    pub(super) subscribed: &'a [Subscribed],
+    pub(super) config: &'a ConsumerConfig,
+    pub(super) ports: &'a Ports,
+    pub(super) declaration: Declaration,
+    /// This member stores offsets, or the one that it is added to does.
+    pub(super) stores_offsets: bool,
+    pub(super) has_listener_actor: bool,
+}
+
+impl StreamPlan<'_> {
+    /// Creates one stream per consumer thread id, and an OS thread for each stream that has a handler.
+    pub(super) fn lay_out(
+        &self,
+        system: &System,
+        life: &Life,
+        meter: &ActorMeter,
+    ) -> io::Result<StreamLayout> {
+        let mut streams = Streams::default();
+        let mut handlers = OrderedMap::new();
+        let mut stream_arbiters = OrderedMap::new();
+
+        for Subscribed { topics, streams: count, handler, .. } in self.subscribed {
+            // the topics of one subscription use the same streams
+            streams.share(topics.names(), *count);
+            let shared_actor = subscribed::shared_actor_of(self.subscribed, handler.as_ref());
+
+            for index in 0..*count {
+                let mut credit = self.new_credit(handler.as_ref());
+                credit.queue_meter = meter.child(&format!("{STREAM}{}", Streams::name(topics.name(), index)));
+                if let Some(actor) = &shared_actor {
+                    credit.handler_meter.make_part_of(actor.clone());
+                }
+                let name = streams.add(topics.name(), index, credit);
+
+                let arbiter = match handler {
+                    Some(handler) => {
+                        handlers.insert(name.clone(), handler.clone());
+                        Some(self.ports.arbiter_for(format!("handler of stream {name}"), system, life)?)
+                    }
+                    None => Arbiter::try_current(),
+                };
+                if let Some(arbiter) = arbiter {
+                    stream_arbiters.insert(name, arbiter);
+                }
+            }
+        }
+
+        Ok(StreamLayout { streams: Arc::new(streams), handlers, stream_arbiters })
+    }
+
+    /// The credit of one stream. `handler` is `None` if the stream is pulled.
+    fn new_credit(&self, handler: Option<&HandlerFactory>) -> Credit {
+        let chunks = self.config.queued_max_message_chunks as usize;
+        let bytes = self.config.queued_max_bytes as usize;
+        let mut credit = Credit::new(chunks, bytes);
+        credit.group = Some(self.config.group_id.as_str()).filter(|group| !group.is_empty()).map(Arc::from);
+        credit.declaration = self.declaration;
+        credit.stores_offsets = self.stores_offsets;
+        credit.may_store_offsets = self.may_store_offsets(handler);
+        credit.forbids_emit = match self.declaration {
+            Declaration::StoresOffsets => with_partition_actors(self.subscribed).is_none(),
+            Declaration::OnlySends => true,
+            Declaration::None | Declaration::OnlyRewinds | Declaration::EmitsForRepeats => false,
+        };
+
+        credit.has_partition_actors =
+            handler.is_some_and(|handler| handler.handling().mode.is_per_partition());
+        if let Some(handler) = handler {
+            credit.has_handler = true;
+            credit.has_overtaking_calls = handler.handling().mode.lets_records_overtake();
+            credit.changelog.clone_from(&handler.handling().changelog);
+            credit.delay = handler.handling().delay();
+            credit.failure_policy = handler.handling().on_failure.clone();
+        }
+
+        credit
+    }
+
+    /// A listener seeks only once its store has an offset, so not in a partition's first run. Calls by key
+    /// may store an offset for each key, which `stores_offsets` cannot declare.
+    fn may_store_offsets(&self, handler: Option<&HandlerFactory>) -> bool {
+        let is_by_key = handler.is_some_and(|handler| handler.handling().mode.is_by_key());
+        let may_seek = self.has_listener_actor && self.declaration != Declaration::OnlyRewinds;
+        is_by_key || may_seek
+    }
+}
