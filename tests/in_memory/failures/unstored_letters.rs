@@ -136,3 +136,21 @@ fn a_seek_past_a_rejected_letter_reports_the_letters_that_it_drops() {
         );
     });
 }
+
+#[test]
+fn the_time_that_a_transaction_waits_for_earlier_records_does_not_count_against_a_letter() {
+    on_brokers(async |cluster| {
+        cluster.brokers().refuse_produce(DEAD, Some(ErrorCode::NotEnoughReplicas));
+        produce_batch(cluster, &["slow", "bad"]);
+        let subscribed = lettering().in_flight(InFlight::window(2)).handle_async(async |record| {
+            anyhow::ensure!(record.text() == "slow", "not good");
+            sleep(secs(25)).await;
+            Ok(())
+        });
+        let member = start(cluster, &[EXACTLY_ONCE], subscribed).await;
+
+        sleep(secs(30)).await;
+        assert_eq!(member.health().await, Health::Healthy);
+        assert_eq!(recover(cluster).await, [1]);
+    });
+}

@@ -1,10 +1,12 @@
 //! What an outbox tells the status and the operator about output that is not stored.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use kafka_troupe_proto::health::GRACE;
 
 use super::{Oldest, Outbox, OutputReport, Retried, UnwrittenLetter};
+use crate::base::clock;
 
 /// The report on output that is late without a failure of its own.
 const NO_RESPONSE: &str = "its output is not stored: no response yet";
@@ -33,11 +35,20 @@ impl Outbox {
 
         let letter = UnwrittenLetter {
             topic: Arc::clone(note.topic()),
-            since: note.since(),
+            since: self.writable_since(note.since()),
             why: failure.map(|failure| failure.report.why.clone()),
             is_lasting: self.lasting_failure().is_some(),
         };
         Some((input, letter))
+    }
+
+    /// Since when the writer could store a letter that was `staged` then. A transaction takes it only once the
+    /// earlier records have finished, and that wait is no fault of its topic.
+    fn writable_since(&self, staged: SystemTime) -> SystemTime {
+        match self.first_unstored {
+            Some(first) if self.is_transactional() => staged.max(clock::now() - first.since.elapsed()),
+            _ => staged,
+        }
     }
 
     /// Whether the commit stays where it is until an operator intervenes.
