@@ -217,8 +217,8 @@ impl<D: Decoder> Subscription<D> {
     }
 
     /// Lets the application pull the records, and acknowledges each one at the first pull after its drop. If
-    /// the loop buffers copies of the data, or passes those to tasks, use
-    /// [`pull_with_acks`](Self::pull_with_acks), or a crash can lose them.
+    /// the loop buffers copies of the data, or passes records to tasks, use
+    /// [`pull_with_acks`](Self::pull_with_acks), or a crash or a failed task can lose them.
     ///
     /// The records come as bytes from [`ConsumerHandle::streams`](crate::ConsumerHandle::streams), or decoded
     /// from [`ConsumerHandle::decoded_streams`](crate::ConsumerHandle::decoded_streams). The failure policy,

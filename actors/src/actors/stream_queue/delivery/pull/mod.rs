@@ -44,9 +44,12 @@ const QUEUE_RESTART_DELAY: Duration = Duration::from_millis(20);
 /// take turns of 100 ms.
 ///
 /// An automatic commit covers a record after [`ack`](Self::ack), or after a pull that began when the program
-/// no longer held that record, its clones or its batch. So `chunks` and tasks that own their records lose
-/// none. To keep data for longer, keep [`Record::value_bytes`] or the decoded value. An explicit commit
-/// covers all records but the last one, and a seek those before its target, even if they are held.
+/// no longer held that record, its clones or its batch. So `chunks` loses none. To keep data for longer,
+/// keep [`Record::value_bytes`] or the decoded value. An explicit commit covers all records but the last one,
+/// and a seek those before its target, even if they are held.
+///
+/// A task that fails drops its record too, and a pull that is waiting then finishes it. So concurrent work
+/// needs explicit acknowledgements.
 ///
 /// With [`pull_with_acks`](crate::Subscription::pull_with_acks), only `ack` or the record's
 /// [token](Record::ack_token) acknowledges it, and a pull waits while `troupe.pull.max.open.records` are
