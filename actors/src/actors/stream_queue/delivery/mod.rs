@@ -9,7 +9,7 @@
 //! | `partition_actors::stateful` | Actors with durable state, and their timers | A sequential driver |
 //! | `pull` | A pulled stream | `reader`, in place |
 //! | `concurrent` | Several records in flight | `in_flight`, as copies |
-//! | `gathering` | Gathered batches, and those of one partition | `in_flight`, as copies |
+//! | `gathering` | Gathered batches, and those of one partition | `in_flight`; the former as copies |
 //!
 //! In these modules, a *letter* is the copy of a failed record that goes to a dead-letter or retry topic. A
 //! driver *rests* at the end of a poll, when it leaves the gates of the partitions that have no record with

@@ -143,8 +143,8 @@ impl Backlog {
     }
 
     /// Appends a run. Those before it wait no longer than it does.
-    pub(super) fn push(&mut self, queued: QueuedRun) {
-        let runs = self.admit(&queued);
+    pub(super) fn push(&mut self, mut queued: QueuedRun) {
+        let runs = self.admit(&mut queued);
 
         for earlier in runs.iter_mut().rev() {
             if earlier.deadline <= queued.deadline {
@@ -156,8 +156,8 @@ impl Backlog {
     }
 
     /// Returns the rest of the run that was just [popped](Self::pop).
-    pub(super) fn push_front(&mut self, queued: QueuedRun) {
-        self.admit(&queued).push_front(queued);
+    pub(super) fn push_front(&mut self, mut queued: QueuedRun) {
+        self.admit(&mut queued).push_front(queued);
     }
 
     /// Returns runs to the front, where they are due. Each stays behind the earlier records of its claim.
@@ -167,9 +167,9 @@ impl Backlog {
     pub(super) fn put_back(&mut self, returned: impl DoubleEndedIterator<Item = QueuedRun>) {
         let may_overtake = self.limits.allows_reordering();
 
-        for queued in returned.rev() {
+        for mut queued in returned.rev() {
             let extent = queued.run.extent();
-            let runs = self.admit(&queued);
+            let runs = self.admit(&mut queued);
 
             let is_earlier = |other: &QueuedRun| {
                 other.run.origin == extent.origin && other.run.range().start < extent.first
@@ -182,10 +182,11 @@ impl Backlog {
     }
 
     /// Counts a run, and returns the queue that it must be added to.
-    fn admit(&mut self, queued: &QueuedRun) -> &mut VecDeque<QueuedRun> {
+    fn admit(&mut self, queued: &mut QueuedRun) -> &mut VecDeque<QueuedRun> {
         let size = queued.run.size();
         match self.blocked.get_mut(queued.partition()) {
             Some(blocked) => {
+                queued.run.leave_chunk();
                 blocked.size += size;
                 *self.blocked_sizes.get_mut(blocked.by) += size;
                 &mut blocked.runs

@@ -6,7 +6,7 @@ use kafka_troupe_proto::kafka::records::{
 };
 
 use super::claims::Origin;
-use super::run::{RecordRun, Size, bytes_of};
+use super::run::{RecordRun, Size, Storage, bytes_of};
 use crate::actors::stream_queue::turns::turn::Turn;
 use crate::base::clock::Tick;
 use crate::data::record::{ConsumeError, ReadOptions, why_unreadable};
@@ -78,7 +78,12 @@ impl ChunkCursor {
     }
 
     /// Reads the next item. A run exceeds `limit` only if it is a single record.
-    pub(super) fn next(&mut self, decompressor: &mut Decompressor, limit: Size) -> ChunkItem {
+    pub(super) fn next(
+        &mut self,
+        decompressor: &mut Decompressor,
+        limit: Size,
+        storage: Storage,
+    ) -> ChunkItem {
         loop {
             let Some(OpenBatch { batch, cursor }) = &mut self.open_batch else {
                 match self.batches.next_batch(decompressor) {
@@ -148,13 +153,8 @@ impl ChunkCursor {
             }
 
             self.from = from;
-            return ChunkItem::Run(RecordRun::copy(
-                batch,
-                records,
-                bytes,
-                &self.chunk.partition,
-                self.origin,
-            ));
+            let run = RecordRun::new(batch, records, bytes, &self.chunk.partition, self.origin, storage);
+            return ChunkItem::Run(run);
         }
     }
 

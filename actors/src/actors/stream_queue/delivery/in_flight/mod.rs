@@ -2,6 +2,7 @@
 //!
 //! - Records are copied out of their chunk in [runs](RecordRun), so a chunk returns its credit as soon as it
 //!   is read, and a call that hangs keeps no fetch response. `memory.rs` bounds the copies.
+//! - A stream has only one batch of one partition at a time, so that is copied only if it must wait.
 //! - `claims.rs` keeps each partition's acknowledgements, and enters and leaves its gate. The gate is checked
 //!   before every call, including retries (INV-1).
 //! - A result has no effect if its partition was released, lost or rewound meanwhile.
@@ -21,6 +22,7 @@ use std::task::{Context as Task, Poll, ready};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
 use super::parts::DriverParts;
+use crate::actors::stream_queue::Mode;
 use crate::actors::stream_queue::failure::policy::Executor;
 use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::turns::messages::TurnEnded;
@@ -38,6 +40,7 @@ use claims::{ChunkStart, Claims, GateCheck};
 pub(super) use claims::{Extent, OnDrain, Origin};
 pub(super) use memory::{HeldBytes, Memory, OVERHEAD};
 pub(crate) use pending::{Awaited, Cancelled, Pending, PendingOutcome, letters_before};
+use run::Storage;
 pub(super) use run::{RecordRun, Size};
 pub(super) use slots::Slots;
 
@@ -179,7 +182,9 @@ impl Intake {
         let Source::Reading(cursor) = &mut self.source else { return None };
         let origin = cursor.origin;
 
-        match cursor.next(&mut self.decompressor, limit) {
+        let storage = if self.handling.mode == Mode::Batches { Storage::Chunk } else { Storage::Copy };
+
+        match cursor.next(&mut self.decompressor, limit, storage) {
             ChunkItem::Run(run) => return Some(run),
             ChunkItem::Skipped(next) => self.claims.skip_to(origin, next),
             ChunkItem::End(next) => {

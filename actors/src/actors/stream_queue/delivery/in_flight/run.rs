@@ -1,4 +1,4 @@
-//! Consecutive records of one producer batch, which share one copy of their bytes.
+//! Consecutive records of one producer batch, which share their bytes.
 
 use std::ops::{AddAssign, Range, SubAssign};
 use std::sync::Arc;
@@ -45,25 +45,38 @@ impl SubAssign for Size {
     }
 }
 
+/// Where the bytes of a run are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Storage {
+    Copy,
+    /// The run keeps its whole fetch response in memory.
+    Chunk,
+}
+
 /// One or more records without any deliverable record between them.
 pub(crate) struct RecordRun {
     pub(crate) claim: Arc<OwnedPartition>,
     pub(crate) origin: Origin,
     segment: Segment,
     bytes: usize,
+    storage: Storage,
 }
 
 impl RecordRun {
-    /// Copies records of `batch`, which have `bytes` in all.
-    pub(super) fn copy(
+    /// Takes records of `batch`, which have `bytes` in all.
+    pub(super) fn new(
         batch: &RecordBatch,
         mut records: Vec<RawRecord>,
         bytes: usize,
         claim: &Arc<OwnedPartition>,
         origin: Origin,
+        storage: Storage,
     ) -> Self {
-        let batch = SharedBatch::copied(batch, &mut records, claim);
-        Self { claim: Arc::clone(claim), origin, segment: Segment { batch, records }, bytes }
+        let batch = match storage {
+            Storage::Copy => SharedBatch::copied(batch, &mut records, claim),
+            Storage::Chunk => SharedBatch::new(batch.clone(), Arc::clone(claim).into()),
+        };
+        Self { claim: Arc::clone(claim), origin, segment: Segment { batch, records }, bytes, storage }
     }
 
     pub(crate) fn segment(&self) -> &Segment {
@@ -147,6 +160,7 @@ impl RecordRun {
             origin: self.origin,
             segment: Segment { batch: Arc::clone(&self.segment.batch), records },
             bytes,
+            storage: self.storage,
         }
     }
 
@@ -154,6 +168,14 @@ impl RecordRun {
     pub(crate) fn copy_for_next_attempt(&mut self) {
         self.segment.batch =
             SharedBatch::copied(&self.segment.batch.batch, &mut self.segment.records, &self.claim);
+        self.storage = Storage::Copy;
+    }
+
+    /// Copies the records if they are still in their chunk, because they must wait.
+    pub(crate) fn leave_chunk(&mut self) {
+        if self.storage == Storage::Chunk {
+            self.copy_for_next_attempt();
+        }
     }
 }
 
