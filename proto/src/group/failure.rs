@@ -30,9 +30,9 @@ pub enum Then {
     /// Write the record, its origin and the error to this topic. No commit passes the record until that is
     /// stored.
     ///
-    /// Later records wait too; with exactly once, only if the application stores or supplies offsets. With
-    /// `InFlight::by_key`, only those of the same key do. With `window` none does, but the failed record
-    /// still counts towards its partition's limit.
+    /// Later records wait too; with exactly once, only if the application stores or may supply offsets. With
+    /// `InFlight::by_key`, those of the same key always do, and no others. With `window` none does, but the
+    /// failed record still counts towards its partition's limit.
     ///
     /// A dead letter that is too large is tried with gzip, and then with its error cut to 128 bytes and an
     /// envelope's key replaced by `topic-partition@offset`. After that, [`FailurePolicy::rejected_output`]
@@ -182,7 +182,8 @@ impl FailurePolicy {
     /// a panic may come from an outage. Once the policy has given up such a record, it *holds* the next ones,
     /// and retries them further. It gives up one after 1 s, the next after 2 s more, then 4 s, and so on, so
     /// an outage of an hour costs each member's subscription about 12 records. Each successful call frees one
-    /// held record, which gets its retries anew and is then given up.
+    /// held record, which gets its retries anew and is then given up. A bad record that good ones have
+    /// overtaken since its first failure is not held.
     ///
     /// To lose none, mark the errors of an outage with `.transient()` of the trait `MarkError`. To give up a
     /// run of bad records quickly, mark theirs with `.permanent()`.

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use kafka_troupe::error::SkipError;
+use kafka_troupe::error::{CatchUpError, SkipError};
 use kafka_troupe::testkit::TestRecord;
 
 use crate::harness::*;
 
 const RETRIES: &str = "retries";
+const WAYS_OF_EACH_DRIVER: [Way; 5] =
+    [Way::Closure, Way::ByKey, Way::Batches, Way::GatheredClosure, Way::PartitionActor];
 
 /// A database that has one row for each number, and rejects any other value.
 #[derive(Clone, Default)]
@@ -52,10 +54,12 @@ struct Outage {
     backlog: usize,
     length: Duration,
     most_given_up: usize,
+    /// Those of the member.
+    properties: &'static [Property<'static>],
 }
 
-const TWO_MINUTES: Outage = Outage { backlog: 500, length: secs(120), most_given_up: 7 };
-const AN_HOUR: Outage = Outage { backlog: 100_000, length: secs(3_600), most_given_up: 13 };
+const TWO_MINUTES: Outage = Outage { backlog: 500, length: secs(120), most_given_up: 7, properties: &[] };
+const AN_HOUR: Outage = Outage { backlog: 100_000, length: secs(3_600), most_given_up: 13, properties: &[] };
 
 impl Outage {
     fn check(self, kind: Group, way: Way, policy: FailurePolicy) {
@@ -73,7 +77,7 @@ impl Outage {
             let database = Database::down();
             let subscribed =
                 SyncWay::new(way).subscribe(topic().streams(2).on_failure(policy), database.work());
-            let member = start(cluster, &[], subscribed).await;
+            let member = start(cluster, self.properties, subscribed).await;
             sleep(self.length).await;
             assert_kinds(&member, &[FaultKind::RecordHeld]).await;
 
@@ -88,7 +92,7 @@ impl Outage {
     }
 
     fn check_each_driver(self) {
-        for way in [Way::Closure, Way::ByKey, Way::Batches, Way::GatheredClosure, Way::PartitionActor] {
+        for way in WAYS_OF_EACH_DRIVER {
             self.check(Group::Cooperative, way, dead_letters());
         }
 
@@ -119,6 +123,16 @@ fn an_outage_of_two_minutes_costs_seven_records_in_a_share_group() {
 #[test]
 fn an_outage_of_two_minutes_costs_seven_records_in_the_last_retry_topic() {
     TWO_MINUTES.check_last_retry_topic();
+}
+
+#[test]
+fn an_outage_of_two_minutes_costs_seven_records_with_exactly_once() {
+    let outage = Outage { properties: &[EXACTLY_ONCE], ..TWO_MINUTES };
+
+    for way in WAYS_OF_EACH_DRIVER {
+        outage.check(Group::Cooperative, way, dead_letters());
+    }
+    outage.check_last_retry_topic();
 }
 
 #[test]
@@ -241,6 +255,82 @@ fn successes_in_another_partition_free_a_run_of_bad_records() {
     }
 }
 
+/// All good records are finished before the first bad one has used up its retries.
+#[test]
+fn bad_records_that_good_ones_have_overtaken_get_only_their_retries() {
+    let values = Vec::from_iter((0..2_000).map(|number| if number % 100 == 0 { "bad" } else { "1" }));
+
+    for (kind, way, partitions) in [
+        (Group::Cooperative, Way::Window, 4),
+        (Group::Share, Way::Window, 4),
+        (Group::Cooperative, Way::Closure, 20),
+        (Group::Cooperative, Way::Batches, 20),
+        (Group::Cooperative, Way::GatheredClosure, 20),
+    ] {
+        let cluster = || prepared_for(way, cluster_in(kind, 1), partitions).topic(DEAD, 1);
+
+        run_on(cluster, async |cluster| {
+            cluster.create_topic("orders", partitions);
+            for (hundred, partition) in values.chunks(100).zip((0..partitions as i32).cycle()) {
+                // A partition's own records cannot overtake in every way.
+                let rotated = [&hundred[1..], &hundred[..1]].concat();
+                let records = if way == Way::Window { hundred } else { &rotated };
+                cluster.brokers().append(&orders(partition), records);
+            }
+
+            let orders = topic().on_failure(dead_letters());
+            let _member =
+                start(cluster, &[], SyncWay::new(way).subscribe(orders, Database::default().work())).await;
+
+            sleep(secs(8)).await;
+            assert_eq!(letters(cluster).len(), 20, "{kind:?}, {way:?}");
+        });
+    }
+}
+
+/// Each call stores its row first, and then waits for another service.
+#[test]
+fn a_call_that_has_begun_before_an_outage_proves_no_record_bad() {
+    on_brokers(async |cluster| {
+        let values = Vec::from_iter((0..200).map(|number| number.to_string()));
+        produce_batch(cluster, &Vec::from_iter(values.iter().map(String::as_str)));
+
+        let database = Database::default();
+        let orders = topic().in_flight(InFlight::window(64)).on_failure(dead_letters());
+        let subscribed = orders.handle_async(async move |record| {
+            database.is_down.fetch_or(record.offset() == 32, SeqCst);
+            database.insert(&record)?;
+            sleep(Duration::from_millis(50)).await;
+            HandlerResult::Ok(())
+        });
+        let _member = start(cluster, &[], subscribed).await;
+
+        sleep(secs(120)).await;
+        assert_eq!(letters(cluster).len(), 7);
+    });
+}
+
+#[test]
+fn a_job_fails_if_a_record_stays_held_and_its_advice_finishes_it() {
+    for in_flight in [InFlight::one(), InFlight::window(32)] {
+        on_brokers(async |cluster| {
+            produce_batch(cluster, &["bad"; 20]);
+            let run = async |policy| {
+                let orders = topic().in_flight(in_flight).on_failure(policy);
+                let member = start(cluster, &[], with_closure(orders, Database::default().work())).await;
+                member.job().within(secs(3_600)).run().await
+            };
+
+            let error = run(dead_letters()).await.unwrap_err();
+            assert!(matches!(error, CatchUpError::Blocked { .. }), "{error}");
+            assert_mentions(&error.to_string(), &["invalid digit", "give_up_at_once()"]);
+
+            run(dead_letters().give_up_at_once()).await.unwrap();
+            assert_eq!(BTreeSet::from_iter(letters(cluster)), BTreeSet::from_iter(0..20));
+        });
+    }
+}
+
 #[test]
 fn a_doubt_alone_is_healthy() {
     on_brokers(async |cluster| {
@@ -277,6 +367,27 @@ fn health_names_a_held_record_and_its_advice_lifts_the_rule_until_a_success() {
             produce_batch(cluster, &["bad"; 20]);
             sleep(secs(30)).await;
             assert_eq!(letters(cluster).len(), 25);
+        });
+    }
+}
+
+#[test]
+fn a_lift_on_a_quiet_topic_does_not_last_until_the_next_outage() {
+    for retries in [0, 3] {
+        on_brokers(async |cluster| {
+            produce_batch(cluster, &["bad"; 20]);
+            let orders =
+                topic().on_failure(FailurePolicy::retry(retries).then(Then::DeadLetter(DEAD.into())));
+            let member = start(cluster, &[], with_closure(orders, Database::down().work())).await;
+
+            fault_with(&member, "give_up_held(").await;
+            member.give_up_held("orders", 0, letters(cluster).len() as i64).await.unwrap();
+            until("the bad records are given up", || letters(cluster).len() == 20).await;
+            sleep(secs(40)).await;
+
+            produce_batch(cluster, &["1"; 100]);
+            sleep(secs(120)).await;
+            assert_eq!(letters(cluster).len(), 27);
         });
     }
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::runs::RecordRun;
+use crate::actors::stream_queue::CallStart;
 use crate::actors::stream_queue::Marks;
 use crate::data::record::Record;
 use crate::data::record::locked::Locked;
@@ -12,6 +13,8 @@ pub(super) struct Job {
     pub(super) record: Record,
     /// `None` until the record fails or stalls.
     pub(super) history: Option<Box<History>>,
+    /// The start of its last call.
+    pub(super) call_start: CallStart,
 }
 
 /// The earlier attempts at a [`Job`].
@@ -28,6 +31,11 @@ pub(super) struct History {
 }
 
 impl Job {
+    #[inline]
+    pub(super) fn new(record: Record, history: Option<Box<History>>) -> Self {
+        Self { record, history, call_start: CallStart::default() }
+    }
+
     #[inline]
     pub(super) fn locked(&self) -> &Locked {
         self.record.locked().expect("a backlog has only locked records")

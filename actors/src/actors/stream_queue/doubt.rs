@@ -8,17 +8,21 @@
 //! |---|---|
 //! | A call succeeds | The oldest held record is *freed*. If none is held, the doubt ends. |
 //! | 1 s passes without a success, then 2 s more, then 4 s, and so on | One held record is given up. |
-//! | An operator lifts the rule | No record is held until the next success. |
+//! | An operator lifts the rule | No record is held until a success, or a pause in the failures. |
 //!
 //! For example, the database fails at offset 10, which is given up at 12:00:00. Offset 11 is given up from
 //! 12:00:01, 12 from 12:00:03 and 13 from 12:00:07. An hour thus costs 12 records, whatever the backlog.
 //!
 //! A freed record gets its retries anew before it is given up, because its last attempt may have begun
 //! during the outage.
+//!
+//! Good records can also overtake a bad one, and all be finished before its last retry. So a success that
+//! finds no held record frees the oldest one that still has retries, if the call has begun after that
+//! record's first failure. An earlier call proves nothing, because it may have used the database in time.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
@@ -29,14 +33,20 @@ use crate::base::sync::lock;
 /// How long nothing must succeed before the first held record is given up.
 const FIRST_WAIT: Duration = Duration::from_secs(1);
 
+/// A record that first fails this long after the last failure ends an operator's lift. It belongs to no run
+/// that the operator has seen, and on a quiet topic it may be the first of an outage.
+const LIFT_LAPSES_AFTER: Duration = Duration::from_secs(30);
+
 /// How many of the records that were given up are remembered. No outage costs that many.
 const REMEMBERED_RECORDS: usize = 64;
 
 /// The doubt of one member's subscription. All its streams share it, also those of its retry topics.
 #[derive(Debug, Default)]
 pub(crate) struct Doubt {
-    /// Whether `state.pace` is set. It spares successful calls the lock.
-    is_open: AtomicBool,
+    /// Whether `state` has a pace or a failing record. It spares successful calls the lock.
+    awaits_success: AtomicBool,
+    /// Tickets ascend with time. This changes only under the lock of `state`.
+    last_ticket: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -44,12 +54,19 @@ pub(crate) struct Doubt {
 struct State {
     /// `None` unless the subscription is in doubt.
     pace: Option<Pace>,
-    /// The tickets of the held records, which ascend with time. That of a record which has left, as by a
-    /// revocation, stays until a success frees it.
+    /// The tickets of the held records. That of a record which has left, as by a revocation, stays until a
+    /// success frees it.
     held: BTreeSet<u64>,
-    last_ticket: u64,
+    /// Likewise, the tickets of the records that have failed and still have retries.
+    failing: BTreeSet<u64>,
     /// The latest records that were given up since the doubt began.
     given_up: VecDeque<Place>,
+}
+
+/// When a call has begun, in the order of its subscription's failures.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CallStart {
+    last_ticket: u64,
 }
 
 /// Where a record was read.
@@ -65,14 +82,17 @@ enum Pace {
     /// After `wait` has passed `since` the last success, or the last record that was given up.
     Slow { since: Instant, wait: Duration },
     /// An operator has lifted the rule.
-    AtOnce,
+    AtOnce { last_failure: Instant },
 }
 
 /// One record's part in the doubt.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Standing {
     #[default]
-    NeverHeld,
+    Unknown,
+    Failing {
+        ticket: u64,
+    },
     Held {
         ticket: u64,
     },
@@ -89,37 +109,72 @@ pub(super) enum Ruling {
 }
 
 impl Doubt {
-    #[inline(always)]
     pub(crate) fn is_open(&self) -> bool {
-        self.is_open.load(Relaxed)
+        lock(&self.state).pace.is_some()
+    }
+
+    /// Whether a successful call must be reported.
+    #[inline(always)]
+    pub(crate) fn awaits_success(&self) -> bool {
+        self.awaits_success.load(Relaxed)
+    }
+
+    /// The start of a call that begins now.
+    #[inline(always)]
+    pub(crate) fn call_start(&self) -> CallStart {
+        CallStart { last_ticket: self.last_ticket.load(Relaxed) }
     }
 
     /// Notes that a call of the handler has succeeded.
     #[inline(always)]
-    pub(crate) fn call_succeeded(&self) {
-        if self.is_open() {
-            self.free_oldest();
+    pub(crate) fn call_succeeded(&self, start: CallStart) {
+        if self.awaits_success() {
+            self.free_oldest(start);
         }
     }
 
     #[cold]
-    fn free_oldest(&self) {
+    fn free_oldest(&self, start: CallStart) {
         let mut state = lock(&self.state);
 
-        let has_freed = state.held.pop_first().is_some();
-        if has_freed {
+        if state.held.pop_first().is_some() {
             state.pace = Some(Pace::from_now(FIRST_WAIT));
-        } else {
-            state.pace = None;
-            state.given_up.clear();
+            return;
         }
-        self.is_open.store(has_freed, Relaxed);
+
+        state.pace = None;
+        state.given_up.clear();
+        if state.failing.first().is_some_and(|ticket| *ticket <= start.last_ticket) {
+            state.failing.pop_first();
+        }
+        self.awaits_success.store(!state.failing.is_empty(), Relaxed);
     }
 
-    /// Lets the policy give up records without a wait, until a call succeeds.
+    /// Notes the failure of a record that has a retry left, and updates its `standing`.
+    pub(super) fn call_failed(&self, standing: &mut Standing) {
+        let mut state = lock(&self.state);
+        state.renew_or_end_lift(*standing);
+
+        match *standing {
+            Standing::Unknown => {
+                let ticket = self.new_ticket();
+                state.failing.insert(ticket);
+                *standing = Standing::Failing { ticket };
+                self.awaits_success.store(true, Relaxed);
+            }
+            Standing::Failing { ticket } if !state.failing.contains(&ticket) => *standing = Standing::Freed,
+            Standing::Failing { .. } | Standing::Held { .. } | Standing::Freed => {}
+        }
+    }
+
+    fn new_ticket(&self) -> u64 {
+        self.last_ticket.fetch_add(1, Relaxed) + 1
+    }
+
+    /// Lets the policy give up records without a wait, until a call succeeds or the failures pause.
     pub(crate) fn lift(&self) {
         if let Some(pace) = &mut lock(&self.state).pace {
-            *pace = Pace::AtOnce;
+            *pace = Pace::AtOnce { last_failure: Instant::now() };
         }
     }
 
@@ -127,6 +182,13 @@ impl Doubt {
     pub(super) fn rule(&self, partition: &TopicPartition, offset: i64, standing: &mut Standing) -> Ruling {
         let place = Place { partition: partition.clone(), offset };
         let mut state = lock(&self.state);
+        state.renew_or_end_lift(*standing);
+
+        if let Standing::Failing { ticket } = *standing
+            && state.failing.remove(&ticket)
+        {
+            *standing = Standing::Unknown;
+        }
 
         // Each abort of the transaction that has the letter of offset 11 delivers that record again. Giving
         // it up once more costs nothing, so it must not double the wait each time.
@@ -134,32 +196,51 @@ impl Doubt {
             return Ruling::GiveUp;
         }
 
-        if let Standing::Held { ticket } = *standing
-            && !state.held.contains(&ticket)
-        {
+        let is_just_freed = match *standing {
+            Standing::Held { ticket } => !state.held.contains(&ticket),
+            // Without a doubt, this record is given up anyway.
+            Standing::Failing { .. } => state.pace.is_some(),
+            Standing::Unknown | Standing::Freed => false,
+        };
+        if is_just_freed {
             *standing = Standing::Freed;
             return Ruling::RetryAnew;
         }
 
         let next_pace = match state.pace {
             None => Pace::from_now(FIRST_WAIT),
-            Some(Pace::AtOnce) => Pace::AtOnce,
+            Some(lifted @ Pace::AtOnce { .. }) => lifted,
             Some(Pace::Slow { wait, .. }) if *standing == Standing::Freed => Pace::from_now(wait),
             Some(Pace::Slow { since, wait }) if since.elapsed() >= wait => Pace::from_now(wait * 2),
             Some(Pace::Slow { .. }) => {
-                state.hold(standing);
+                if *standing == Standing::Unknown {
+                    let ticket = self.new_ticket();
+                    state.held.insert(ticket);
+                    *standing = Standing::Held { ticket };
+                }
                 return Ruling::Hold;
             }
         };
 
         state.give_up(place, *standing);
         state.pace = Some(next_pace);
-        self.is_open.store(true, Relaxed);
+        self.awaits_success.store(true, Relaxed);
         Ruling::GiveUp
     }
 }
 
 impl State {
+    /// Notes the failure of a record with this `standing`.
+    fn renew_or_end_lift(&mut self, standing: Standing) {
+        let Some(Pace::AtOnce { last_failure }) = &mut self.pace else { return };
+
+        if standing == Standing::Unknown && last_failure.elapsed() >= LIFT_LAPSES_AFTER {
+            self.pace = None;
+        } else {
+            *last_failure = Instant::now();
+        }
+    }
+
     fn give_up(&mut self, place: Place, standing: Standing) {
         if let Standing::Held { ticket } = standing {
             self.held.remove(&ticket);
@@ -169,14 +250,6 @@ impl State {
             self.given_up.pop_front();
         }
         self.given_up.push_back(place);
-    }
-
-    fn hold(&mut self, standing: &mut Standing) {
-        if *standing == Standing::NeverHeld {
-            self.last_ticket += 1;
-            self.held.insert(self.last_ticket);
-            *standing = Standing::Held { ticket: self.last_ticket };
-        }
     }
 }
 

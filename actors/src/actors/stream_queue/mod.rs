@@ -131,6 +131,7 @@ pub(crate) use turns::messages::NextChunk;
 pub(crate) use {
     delivery::in_flight::{Cancelled, Pending, PendingOutcome},
     delivery::sequential::records::{RecordCallee, RecordDriver},
+    doubt::CallStart,
     errors::{advice::Advice, cause::Cause},
     failure::{
         lost_actor::why_stopped,

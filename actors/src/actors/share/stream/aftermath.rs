@@ -563,7 +563,7 @@ impl Drop for FollowUp {
             None => {
                 let record = self.job.record.for_next_attempt(&self.job.locked().lock);
                 let history = self.job.history.take();
-                backlog.put_back(Work::Again(Job { record, history }));
+                backlog.put_back(Work::Again(Job::new(record, history)));
             }
         }
     }

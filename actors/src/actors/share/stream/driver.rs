@@ -81,7 +81,7 @@ impl JobBuffer {
     #[inline]
     fn next_job(&mut self, free_places: usize, waker: &Waker) -> Option<Job> {
         if let Some(record) = lock(&self.slice).next_record() {
-            return Some(Job { record, history: None });
+            return Some(Job::new(record, None));
         }
 
         loop {
@@ -107,7 +107,7 @@ impl JobBuffer {
                 let mut slice = lock(&self.slice);
                 slice.run = Some(run);
                 let record = slice.next_record().expect("no run of the backlog is empty");
-                Taken::Job(Job { record, history: None })
+                Taken::Job(Job::new(record, None))
             }
             // An operator has skipped the record while it was queued. That acknowledgement came first and
             // stands, so this release only ends the backlog's count of the record.
@@ -132,7 +132,7 @@ impl JobBuffer {
         let output = job.locked().end_call(job.record.offset());
 
         if result.is_ok() {
-            self.handler.stream.handling.doubt.call_succeeded();
+            self.handler.stream.handling.doubt.call_succeeded(job.call_start);
         }
         if result.is_ok() && output.is_empty() {
             self.finish(job, Ack::Accept);
@@ -248,8 +248,9 @@ impl Driver {
         if job.locked().lock.is_last && self.buffer.dead_letter_unhandled(&mut self.current) {
             return true;
         }
-        let Some(job) = &self.current else { return true };
+        let Some(job) = &mut self.current else { return true };
 
+        job.call_start = self.buffer.handler.stream.handling.doubt.call_start();
         self.buffer.handler.stream.calls.begin(job.record.offset(), now);
         match callee.call_with(&job.record, self.pending.begin_in_place()) {
             Ok(answer) => {

@@ -358,6 +358,8 @@ impl Marks {
                     };
                 }
             }
+        } else if self.is_at_last_resort(handling, u32::MAX) {
+            handling.doubt.call_failed(&mut self.standing);
         }
 
         decide_by_count(handling, self.counted(attempts))

@@ -100,10 +100,11 @@ pub enum CatchUpError {
     ///
     /// - Output or a dead letter is refused, because its topic is missing, an ACL denies it, or the record is
     ///   rejected.
-    /// - A partition cannot be read, because an ACL denies it or its changelog, a message is too large, a
-    ///   reset is forbidden, or a listener has panicked before it chose the start.
+    /// - A partition cannot be read, because an ACL denies it or its changelog, a message is too large, or a
+    ///   reset is forbidden.
     /// - An ACL denies reading or committing offsets, or other clients use the group's name.
     /// - A timer that the job must commit keeps failing.
+    /// - The failure policy still holds a record that has been failing for five minutes.
     #[error("{partition} cannot be finished: {why}")]
     #[non_exhaustive]
     Blocked {

@@ -11,6 +11,10 @@ use tokio::time::Instant;
 use super::CatchUpError;
 use crate::data::registry::OwnedPartition;
 
+/// How long a job waits for a held record. The policy then gives up one in five minutes, and each further
+/// one takes twice as long, so a run of bad records would keep the job for days.
+const LONGEST_HOLD: Duration = Duration::from_secs(300);
+
 /// Why a partition cannot be finished.
 pub(super) struct Obstacle {
     standing: Standing,
@@ -55,7 +59,11 @@ impl Obstacle {
             refusal.clone()
         } else {
             let claim = claim?;
-            claim.problems.lasting_fetch_failure().or_else(|| what_state_lacks(claim))?
+            claim
+                .problems
+                .lasting_fetch_failure()
+                .or_else(|| what_state_lacks(claim))
+                .or_else(|| long_hold(claim))?
         };
         Some(Self { standing, why })
     }
@@ -76,6 +84,18 @@ impl Obstacle {
         };
         Some(Self { standing, why })
     }
+}
+
+/// Describes the record that the failure policy has held for too long, if there is one.
+fn long_hold(claim: &OwnedPartition) -> Option<String> {
+    let held =
+        claim.retried().filter(|retried| retried.is_held && retried.began.elapsed() >= LONGEST_HOLD)?;
+
+    Some(format!(
+        "at offset {}, {}; the record is held, because no call succeeds; after an outage, run the job again; \
+         if the records are bad, mark their error with .permanent(), or call give_up_at_once() on the policy",
+        held.offset, held.why
+    ))
 }
 
 /// The ACL or the room that the claim's durable state lacks.

@@ -120,7 +120,7 @@ impl ConsumerHandle {
     /// would empty the backlog. [`FailurePolicy::then`](kafka_troupe_proto::group::FailurePolicy::then) says
     /// when a record is held.
     ///
-    /// Only this member knows of the decision.
+    /// Only this member knows of the decision, which also ends once nothing has failed for 30 s.
     ///
     /// # Errors
     /// [`SkipError::NotOwned`], [`SkipError::NotHeld`] and [`SkipError::NotRunning`].

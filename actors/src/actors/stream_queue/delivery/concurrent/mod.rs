@@ -22,6 +22,7 @@ use super::in_flight::{
 use super::outbound;
 use super::parts::DriverParts;
 use super::sequential::records::{RecordCallee, RecordDriver};
+use crate::actors::stream_queue::doubt::CallStart;
 use crate::actors::stream_queue::shared_actor::blame::Blame;
 use crate::actors::stream_queue::shared_actor::suspects::Called as _;
 use crate::actors::stream_queue::turns::gate_guard::FENCED_RETRY;
@@ -247,6 +248,7 @@ impl ConcurrentDriver {
             lane: None,
             weight: run.bytes_of(*next_index) + OVERHEAD,
             attempts: Attempts::default(),
+            call_start: CallStart::default(),
         });
         *next_index += 1;
 
@@ -314,7 +316,8 @@ impl ConcurrentDriver {
     }
 
     #[inline]
-    fn call(&mut self, taken: Box<Taken>, callee: &mut dyn RecordCallee) {
+    fn call(&mut self, mut taken: Box<Taken>, callee: &mut dyn RecordCallee) {
+        taken.call_start = self.intake.handling.doubt.call_start();
         self.windows.delivered(&taken);
 
         let answer = self
@@ -341,7 +344,7 @@ impl ConcurrentDriver {
         }
 
         claim.positions.succeed(offset..offset + 1);
-        self.intake.handling.doubt.call_succeeded();
+        self.intake.handling.doubt.call_succeeded(taken.call_start);
         if taken.attempts.failures > 0 {
             // If the retry of record 7 succeeds while 5 is in flight, the acknowledged position does not pass
             // 7 yet. The status would go on reporting the retry.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::actors::stream_queue::delivery::in_flight::{Attempts, Extent, Origin};
+use crate::actors::stream_queue::doubt::CallStart;
 use crate::data::record::Record;
 use crate::data::registry::OwnedPartition;
 
@@ -17,6 +18,8 @@ pub(super) struct Taken {
     /// The memory that the record is charged with.
     pub(super) weight: usize,
     pub(super) attempts: Attempts,
+    /// The start of its last call.
+    pub(super) call_start: CallStart,
 }
 
 impl Taken {

@@ -1,5 +1,5 @@
 //! Drives a handler of batches, which are gathered or of one partition. `backlog.rs` queues the records, and
-//! `batches.rs` forms and settles the batches.
+//! `batches` forms and settles the batches.
 //!
 //! Records are queued, tracked and acknowledged in [runs](QueuedRun). Only a limit or a failure divides one.
 
@@ -181,7 +181,8 @@ impl GatheringDriver {
     }
 
     /// Calls the handler with the records that it has just decoded.
-    fn call(&mut self, work: Work, callee: &mut dyn GatheredCallee) {
+    fn call(&mut self, mut work: Work, callee: &mut dyn GatheredCallee) {
+        work.first_run().call_start = self.batches.intake.handling.doubt.call_start();
         self.pending.timer.interrupt();
         let answer = self
             .pending

@@ -5,6 +5,7 @@ use tokio::time::Instant;
 
 use crate::actors::stream_queue::FailedWith;
 use crate::actors::stream_queue::delivery::in_flight::{Attempts, Intake, RecordRun};
+use crate::actors::stream_queue::doubt::CallStart;
 use crate::data::record::HandlerError;
 
 /// The [`QueuedRun::limit`] of records whose batches have never failed.
@@ -24,6 +25,8 @@ pub(super) struct QueuedRun {
     /// An error of that record alone, which meets the policy once the partition's earlier records are
     /// handled.
     pub(super) error: Option<HandlerError>,
+    /// The start of the last call whose first run this was.
+    pub(super) call_start: CallStart,
 }
 
 /// A run that is split around a record that has failed.
@@ -42,6 +45,7 @@ impl QueuedRun {
             transient_failures: 0,
             attempts: Attempts::default(),
             error: None,
+            call_start: CallStart::default(),
         }
     }
 

@@ -24,6 +24,7 @@ use super::handler::answer::{Answer, Later};
 use super::handler::{Call, Callee, wrapping};
 use super::parts::DriverParts;
 use super::reader::{ChunkReader, ReadStep};
+use crate::actors::stream_queue::doubt::CallStart;
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
 use crate::actors::stream_queue::failure::policy::Executor;
 use crate::actors::stream_queue::shared_actor::blame::EndSeen;
@@ -84,6 +85,8 @@ pub(crate) struct Driver {
     consumer: Consumer,
     options: ReadOptions,
     handling: Arc<Handling>,
+    /// The start of the last call outside the fast path.
+    call_start: CallStart,
     /// The chunk of the current turn. `None` between turns.
     reader: Option<ChunkReader>,
     /// Counts acknowledged records towards the commit that `commit_after` triggers.
@@ -130,6 +133,7 @@ impl Driver {
             stopwatch: Stopwatch::new(&handling.meter),
             busy: None,
             handling,
+            call_start: CallStart::default(),
             reader: None,
             commit_tally,
             decompressor: options.decompressor(),
@@ -186,9 +190,9 @@ impl Driver {
     fn answered(&mut self, result: HandlerResult) -> NextRead {
         let next_read = self.record_answered(result);
 
-        // The fast path reports no success, so it is not taken during a doubt.
-        if next_read == NextRead::FastPath && self.handling.doubt.is_open() {
-            self.handling.doubt.call_succeeded();
+        // The fast path reports no success, so it is not taken while one is awaited.
+        if next_read == NextRead::FastPath && self.handling.doubt.awaits_success() {
+            self.handling.doubt.call_succeeded(self.call_start);
             return NextRead::Checked;
         }
         next_read
@@ -263,6 +267,7 @@ impl Driver {
             return Poll::Ready(NextRead::Checked);
         };
 
+        self.call_start = self.handling.doubt.call_start();
         let wrapped = wrapping::if_wanted(&self.handling);
         let step = callee.step(reader, &mut self.decompressor, wrapped);
         if let ReadStep::Delivered(Ok(answer)) = step {
