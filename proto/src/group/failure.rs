@@ -182,8 +182,8 @@ impl FailurePolicy {
     /// a panic may come from an outage. Once the policy has given up such a record, it *holds* the next ones,
     /// and retries them further. It gives up one after 1 s, the next after 2 s more, then 4 s, and so on, so
     /// an outage of an hour costs each member's subscription about 12 records. Each successful call frees one
-    /// held record, which gets its retries anew and is then given up. A bad record that good ones have
-    /// overtaken since its first failure is not held.
+    /// held record, which gets its retries anew and is then given up. A success counts only if its call
+    /// has begun after the record's first failure, and may also free the record before it is held.
     ///
     /// To lose none, mark the errors of an outage with `.transient()` of the trait `MarkError`. To give up a
     /// run of bad records quickly, mark theirs with `.permanent()`.

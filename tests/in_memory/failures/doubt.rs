@@ -291,23 +291,28 @@ fn bad_records_that_good_ones_have_overtaken_get_only_their_retries() {
 /// Each call stores its row first, and then waits for another service.
 #[test]
 fn a_call_that_has_begun_before_an_outage_proves_no_record_bad() {
-    on_brokers(async |cluster| {
-        let values = Vec::from_iter((0..200).map(|number| number.to_string()));
-        produce_batch(cluster, &Vec::from_iter(values.iter().map(String::as_str)));
+    for (retries, longest_wait) in
+        [(0, Duration::from_millis(200)), (3, Duration::from_millis(50)), (3, secs(10))]
+    {
+        on_brokers(async |cluster| {
+            let values = Vec::from_iter((0..200).map(|number| number.to_string()));
+            produce_batch(cluster, &Vec::from_iter(values.iter().map(String::as_str)));
 
-        let database = Database::default();
-        let orders = topic().in_flight(InFlight::window(64)).on_failure(dead_letters());
-        let subscribed = orders.handle_async(async move |record| {
-            database.is_down.fetch_or(record.offset() == 32, SeqCst);
-            database.insert(&record)?;
-            sleep(Duration::from_millis(50)).await;
-            HandlerResult::Ok(())
+            let database = Database::default();
+            let policy = FailurePolicy::retry(retries).then(Then::DeadLetter(DEAD.into()));
+            let orders = topic().in_flight(InFlight::window(64)).on_failure(policy);
+            let subscribed = orders.handle_async(async move |record| {
+                database.is_down.fetch_or(record.offset() == 32, SeqCst);
+                database.insert(&record)?;
+                sleep(longest_wait * record.offset() as u32 / 32).await;
+                HandlerResult::Ok(())
+            });
+            let _member = start(cluster, &[], subscribed).await;
+
+            sleep(secs(120)).await;
+            assert_eq!(letters(cluster).len(), 7, "{retries} retries, {longest_wait:?}");
         });
-        let _member = start(cluster, &[], subscribed).await;
-
-        sleep(secs(120)).await;
-        assert_eq!(letters(cluster).len(), 7);
-    });
+    }
 }
 
 #[test]

@@ -16,9 +16,11 @@
 //! A freed record gets its retries anew before it is given up, because its last attempt may have begun
 //! during the outage.
 //!
+//! A success counts only if its call has begun after the failure. A slow call may have stored its row just
+//! before an outage, and a stream can have hundreds of those.
+//!
 //! Good records can also overtake a bad one, and all be finished before its last retry. So a success that
-//! finds no held record frees the oldest one that still has retries, if the call has begun after that
-//! record's first failure. An earlier call proves nothing, because it may have used the database in time.
+//! finds no held record frees the oldest one that still has retries.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Mutex;
@@ -54,8 +56,10 @@ pub(crate) struct Doubt {
 struct State {
     /// `None` unless the subscription is in doubt.
     pace: Option<Pace>,
-    /// The tickets of the held records. That of a record which has left, as by a revocation, stays until a
-    /// success frees it.
+    /// The ticket that was taken when the doubt began.
+    opening_ticket: u64,
+    /// The tickets that the held records took at their first failures. That of a record which has left, as by
+    /// a revocation, stays until a success frees it.
     held: BTreeSet<u64>,
     /// Likewise, the tickets of the records that have failed and still have retries.
     failing: BTreeSet<u64>,
@@ -67,6 +71,12 @@ struct State {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct CallStart {
     last_ticket: u64,
+}
+
+impl CallStart {
+    fn follows(self, ticket: u64) -> bool {
+        ticket <= self.last_ticket
+    }
 }
 
 /// Where a record was read.
@@ -137,17 +147,22 @@ impl Doubt {
     fn free_oldest(&self, start: CallStart) {
         let mut state = lock(&self.state);
 
-        if state.held.pop_first().is_some() {
-            state.pace = Some(Pace::from_now(FIRST_WAIT));
+        if let Some(oldest) = state.held.first() {
+            if start.follows(*oldest) {
+                state.held.pop_first();
+                state.pace = Some(Pace::from_now(FIRST_WAIT));
+            }
             return;
         }
 
-        state.pace = None;
-        state.given_up.clear();
-        if state.failing.first().is_some_and(|ticket| *ticket <= start.last_ticket) {
+        if start.follows(state.opening_ticket) {
+            state.pace = None;
+            state.given_up.clear();
+        }
+        if state.failing.first().is_some_and(|oldest| start.follows(*oldest)) {
             state.failing.pop_first();
         }
-        self.awaits_success.store(!state.failing.is_empty(), Relaxed);
+        self.awaits_success.store(state.pace.is_some() || !state.failing.is_empty(), Relaxed);
     }
 
     /// Notes the failure of a record that has a retry left, and updates its `standing`.
@@ -184,11 +199,12 @@ impl Doubt {
         let mut state = lock(&self.state);
         state.renew_or_end_lift(*standing);
 
-        if let Standing::Failing { ticket } = *standing
-            && state.failing.remove(&ticket)
-        {
-            *standing = Standing::Unknown;
-        }
+        let unfreed_ticket = match *standing {
+            Standing::Unknown => Some(self.new_ticket()),
+            Standing::Failing { ticket } => state.failing.take(&ticket),
+            Standing::Held { ticket } => state.held.take(&ticket),
+            Standing::Freed => None,
+        };
 
         // Each abort of the transaction that has the letter of offset 11 delivers that record again. Giving
         // it up once more costs nothing, so it must not double the wait each time.
@@ -196,33 +212,31 @@ impl Doubt {
             return Ruling::GiveUp;
         }
 
-        let is_just_freed = match *standing {
-            Standing::Held { ticket } => !state.held.contains(&ticket),
-            // Without a doubt, this record is given up anyway.
-            Standing::Failing { .. } => state.pace.is_some(),
-            Standing::Unknown | Standing::Freed => false,
-        };
-        if is_just_freed {
+        let is_just_freed = unfreed_ticket.is_none() && *standing != Standing::Freed;
+        let is_spared_the_doubt = state.pace.is_none() && matches!(standing, Standing::Failing { .. });
+        if is_just_freed && !is_spared_the_doubt {
             *standing = Standing::Freed;
             return Ruling::RetryAnew;
         }
 
-        let next_pace = match state.pace {
-            None => Pace::from_now(FIRST_WAIT),
-            Some(lifted @ Pace::AtOnce { .. }) => lifted,
-            Some(Pace::Slow { wait, .. }) if *standing == Standing::Freed => Pace::from_now(wait),
-            Some(Pace::Slow { since, wait }) if since.elapsed() >= wait => Pace::from_now(wait * 2),
-            Some(Pace::Slow { .. }) => {
-                if *standing == Standing::Unknown {
-                    let ticket = self.new_ticket();
-                    state.held.insert(ticket);
-                    *standing = Standing::Held { ticket };
-                }
+        let next_pace = match (state.pace, unfreed_ticket) {
+            (None, _) => {
+                state.opening_ticket = self.new_ticket();
+                Pace::from_now(FIRST_WAIT)
+            }
+            (Some(lifted @ Pace::AtOnce { .. }), _) => lifted,
+            (Some(Pace::Slow { wait, .. }), None) => Pace::from_now(wait),
+            (Some(Pace::Slow { since, wait }), Some(_)) if since.elapsed() >= wait => {
+                Pace::from_now(wait * 2)
+            }
+            (Some(Pace::Slow { .. }), Some(ticket)) => {
+                state.held.insert(ticket);
+                *standing = Standing::Held { ticket };
                 return Ruling::Hold;
             }
         };
 
-        state.give_up(place, *standing);
+        state.remember(place);
         state.pace = Some(next_pace);
         self.awaits_success.store(true, Relaxed);
         Ruling::GiveUp
@@ -241,11 +255,7 @@ impl State {
         }
     }
 
-    fn give_up(&mut self, place: Place, standing: Standing) {
-        if let Standing::Held { ticket } = standing {
-            self.held.remove(&ticket);
-        }
-
+    fn remember(&mut self, place: Place) {
         if self.given_up.len() == REMEMBERED_RECORDS {
             self.given_up.pop_front();
         }

@@ -235,7 +235,8 @@ impl<T> Record<T> {
         self.raw.value(&self.batch.batch.payload)
     }
 
-    /// The value as [`Bytes`] that can outlive the record, without copying.
+    /// The value as [`Bytes`] that can outlive the record, without copying. It can keep the whole fetch
+    /// response in memory, so copy a value that you keep for long, as in a table.
     pub fn value_bytes(&self) -> Option<Bytes> {
         self.value().map(|value| self.batch.batch.payload.slice_ref(value))
     }
