@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::status::OutputStatus;
-use kafka_troupe::{ConsumerHandle, ConsumerSystem, FailurePolicy, Output, Subscribed, Subscription, Then};
+use kafka_troupe::{
+    ConsumerHandle, ConsumerSystem, FailurePolicy, HandlerError, Output, Subscribed, Subscription, Then,
+};
 use tally::Course;
 
 use crate::{Result, config, count};
@@ -57,7 +59,11 @@ fn rejecting(course: &'static Course) -> Subscribed {
     Subscription::topic(&job.topic).streams(job.streams).on_failure(policy).handle_async(
         async move |record| {
             let counted = count(course, [&record]);
-            if rejects && record.offset() % RECORDS_PER_LETTER == 0 { Err("invalid".into()) } else { counted }
+            if rejects && record.offset() % RECORDS_PER_LETTER == 0 {
+                Err(HandlerError::permanent("invalid"))
+            } else {
+                counted
+            }
         },
     )
 }
