@@ -42,8 +42,8 @@ impl Outbox {
         Some((input, letter))
     }
 
-    /// Since when the writer could store a letter that was `staged` then. A transaction takes it only once the
-    /// earlier records have finished, and that wait is no fault of its topic.
+    /// Since when the writer could store a letter that was `staged` then. A transaction takes it only once
+    /// the earlier records have finished, and that wait is no fault of its topic.
     fn writable_since(&self, staged: SystemTime) -> SystemTime {
         match self.first_unstored {
             Some(first) if self.is_transactional() => staged.max(clock::now() - first.since.elapsed()),
