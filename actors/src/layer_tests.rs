@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// All modules, from the bottom. A module may import only those before it.
 const ORDER: &str = "
-    base::platform base::sync base::clock base::random base::deadline base::process base::tasks base::retry base::shared_request
+    base::platform base::sync base::signal base::clock base::random base::deadline base::process base::tasks base::retry base::shared_request
     base::pacing base::panics base::occupancy base::actor_meter base::mailbox base::supervise base::failure_log
     data::start_offset
     data::lease data::membership data::traces data::registry data::record data::observed data::decisions
@@ -16,7 +16,8 @@ const ORDER: &str = "
     services::state services::schema_registry services::avro services::protobuf services::json_schema
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator actors::share
-    system::stream_runtime system::threads system::subscription system::group_view system::consumer_system system::table system::producer
+    system::stream_runtime system::threads system::application system::shared_actor system::subscription
+    system::group_view system::consumer_system system::table system::producer
     chaos testkit";
 
 /// The production code of a file or folder, without comments.
@@ -148,9 +149,11 @@ fn each_part_of_a_partition_is_used_only_by_the_actors_that_need_it() {
         users_of(".commits."),
         "registry rebalance_listener offset_committer fetcher_manager consumer_system"
     );
-    for part in [".log.", ".problems."] {
-        assert_eq!(users_of(part), "registry broker_fetcher fetcher_manager stream_queue consumer_system");
-    }
+    assert_eq!(users_of(".log."), "registry broker_fetcher fetcher_manager stream_queue consumer_system");
+    assert_eq!(
+        users_of(".problems."),
+        "registry record broker_fetcher fetcher_manager stream_queue consumer_system"
+    );
     // Every actor reads the gate and the positions, but only the stream delivers.
     for update in [".gate.enter(", ".positions.advance_delivered(", ".positions.ack(", ".positions.ack_each("]
     {
@@ -173,7 +176,7 @@ mod stream_queue {
         errors shared_actor telemetry doubt mode handling turns failure
         delivery delivery::cancelling delivery::outbound delivery::commit_after delivery::handler
         delivery::reader delivery::parts delivery::in_flight delivery::sequential delivery::concurrent
-        delivery::gathering delivery::partition_actors delivery::pull delivery::factory
+        delivery::gathering delivery::partition_actors delivery::pull delivery::supervised delivery::factory
         queue";
 
     /// The only exception to the order. Consumers send messages to their stream, and actix types an address

@@ -91,6 +91,7 @@ pub use stream_queue::{
 };
 pub use system::group_view::GroupViewError;
 pub use system::producer::{Producer, ProducerStatus};
+pub use system::shared_actor::SharedActor;
 pub use system::stream_runtime::StreamRuntime;
 pub use system::subscription::{Reply, ReplyStream, Subscription, on_runtime, on_runtime_cloned};
 pub use system::table::{Table, TableBuilder, TableError, TableProblem};

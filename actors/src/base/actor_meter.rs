@@ -21,10 +21,11 @@ use crate::base::sync::lock;
 ///
 /// Only [`waiting`](Self::waiting) can fall. Each duration includes what is still in progress, so it keeps
 /// growing while the actor hangs. Requests for the status, such as probes and scrapes, are not counted.
-/// Neither are the application's own messages, whether to its actors or to `ConsumerHandle::address`, because
-/// actix does not expose the length of a mailbox. A pulled stream's loop, rebalance closures, a listener and
-/// a stand-alone `Producer` have no figures.
+/// Of the application's own messages, only those to a [`SharedActor`](crate::SharedActor) are, in
+/// [`SharedActorMetrics::own_messages`]. A pulled stream's loop, rebalance closures, a listener and a
+/// stand-alone `Producer` have no figures.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "json", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct ActorMetrics {
     /// The actor's name, such as `rebalance-coordinator`. The handlers of the stream `orders-0` are
@@ -52,7 +53,8 @@ pub struct ActorMetrics {
     /// The sum of the time that those requests have waited for a response, without the time for which a
     /// broker may hold a fetch that finds no records.
     pub server_time: Duration,
-    /// How often the actor has ended unexpectedly, and was restarted.
+    /// How often the actor has ended unexpectedly, and was restarted. Of the streams that
+    /// [share](Self::shared) an actor, only the first counts that.
     pub restarts: u64,
     /// How often the actor has panicked.
     pub panics: u64,
@@ -62,23 +64,45 @@ pub struct ActorMetrics {
     pub shared: Option<SharedActorMetrics>,
 }
 
-/// The figures of an actor that the application has started, over all streams that deliver records to it.
-/// They include the actors that it has replaced.
+/// The figures of a [`SharedActor`](crate::SharedActor) or an actor that the application has started, over
+/// all streams that deliver records to it. They include its earlier instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "json", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct SharedActorMetrics {
     /// The actor's name, which is the same for all its streams: `actor/orders` if its first subscription
     /// reads `orders`.
     pub name: String,
-    /// The time for which the actor has had a call of any stream in progress.
+    /// The time for which the actor has had a call of any stream in progress, or one of its
+    /// [`own_messages`](Self::own_messages).
     pub busy_time: Duration,
     /// The messages of `send_to` or `send_batches_to` that the actor has dropped without a reply, after a
     /// panic or a stop.
     pub unanswered: u64,
+    /// How often the actor was restarted or replaced. A factory's failure counts too.
+    pub restarts: u64,
+    /// The most recent panic of a `SharedActor`, be it in a record, a message or the factory.
+    pub last_panic: Option<ActorPanic>,
+    /// Set for a `SharedActor`, whose mailbox Troupe owns.
+    pub own_messages: Option<OwnMessages>,
+}
+
+/// The figures of the application's messages to a [`SharedActor`](crate::SharedActor).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "json", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct OwnMessages {
+    /// The messages that the actor has taken from its mailbox.
+    pub handled: u64,
+    /// The time that their handlers have taken, including each `ctx.wait` and `AtomicResponse`.
+    pub busy_time: Duration,
+    /// The messages that were dropped, because 10,000 were waiting for the actor's start.
+    pub dropped: u64,
 }
 
 /// A panic of an actor or a handler.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "json", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct ActorPanic {
     /// The message of the panic.
@@ -105,7 +129,64 @@ impl Counter {
 #[derive(Default)]
 pub(crate) struct SharedMeter {
     work: Occupancy,
+    /// The fetched records that the actor has not received yet.
+    waiting: Occupancy,
     pub(crate) unanswered: Counter,
+    pub(crate) restarts: Counter,
+    last_panic: Mutex<Option<ActorPanic>>,
+    /// Set if Troupe owns the actor's mailbox.
+    own_messages: OnceLock<MessageMeter>,
+}
+
+#[derive(Default)]
+struct MessageMeter {
+    /// Written only by the actor's thread.
+    handled: AtomicU64,
+    work: Occupancy,
+    dropped: Counter,
+}
+
+impl SharedMeter {
+    /// Adds the application's own messages to the figures.
+    pub(crate) fn count_own_messages(&self) {
+        self.messages().work.make_part_of(&self.work);
+    }
+
+    #[inline]
+    fn messages(&self) -> &MessageMeter {
+        self.own_messages.get_or_init(MessageMeter::default)
+    }
+
+    /// Counts the actor as busy with the application's messages for as long as the result lives.
+    pub(crate) fn begin_own_messages(&self) -> Stay {
+        self.messages().work.enter(1)
+    }
+
+    #[inline]
+    pub(crate) fn count_own_message(&self) {
+        let handled = &self.messages().handled;
+        handled.store(handled.load(Relaxed) + 1, Relaxed);
+    }
+
+    /// Returns how many have been dropped so far.
+    pub(crate) fn count_dropped_message(&self) -> u64 {
+        self.messages().dropped.add(1);
+        self.messages().dropped.get()
+    }
+
+    pub(crate) fn note_panic(&self, message: &str) {
+        *lock(&self.last_panic) = Some(ActorPanic { message: message.to_owned(), at: clock::now() });
+    }
+
+    /// Whether a call of any stream is in progress.
+    pub(crate) fn has_record_calls(&self) -> bool {
+        let of_messages = self.own_messages.get().map_or(0, |messages| messages.work.figures().present);
+        self.work.figures().present > of_messages
+    }
+
+    pub(crate) fn has_waiting_records(&self) -> bool {
+        self.waiting.figures().present > 0
+    }
 }
 
 /// An actor of the application, under its name in one member.
@@ -113,14 +194,28 @@ pub(crate) struct SharedMeter {
 pub(crate) struct NamedMeter {
     pub(crate) name: String,
     pub(crate) meter: Arc<SharedMeter>,
+    /// Whether the stream that has this value reports the actor's restarts as its own. Only one does, so that
+    /// the sum over a member's streams is right.
+    pub(crate) reports_restarts: bool,
 }
 
 impl NamedMeter {
     fn describe(&self) -> SharedActorMetrics {
-        let Self { name, meter } = self;
-        let busy_time = meter.work.figures().occupied;
+        let Self { name, meter, .. } = self;
+        let own_messages = meter.own_messages.get().map(|messages| OwnMessages {
+            handled: messages.handled.load(Relaxed),
+            busy_time: messages.work.figures().occupied,
+            dropped: messages.dropped.get(),
+        });
 
-        SharedActorMetrics { name: name.clone(), busy_time, unanswered: meter.unanswered.get() }
+        SharedActorMetrics {
+            name: name.clone(),
+            busy_time: meter.work.figures().occupied,
+            unanswered: meter.unanswered.get(),
+            restarts: meter.restarts.get(),
+            last_panic: lock(&meter.last_panic).clone(),
+            own_messages,
+        }
     }
 }
 
@@ -193,7 +288,14 @@ impl ActorMeter {
     /// Makes this the meter of one stream of an actor of the application, in which its work counts too.
     pub(crate) fn make_part_of(&self, actor: NamedMeter) {
         self.0.work.make_part_of(&actor.meter.work);
+        self.0.mailbox.make_part_of(&actor.meter.waiting);
         self.0.shared_actor.get_or_init(|| actor);
+    }
+
+    /// This stream's part of the restarts of its actor, if that is an actor of the application.
+    pub(crate) fn restarts_of_shared_actor(&self) -> Option<u64> {
+        let actor = self.0.shared_actor.get()?;
+        Some(if actor.reports_restarts { actor.meter.restarts.get() } else { 0 })
     }
 
     /// Further counters of the actor, which must not begin again at 0 after a restart. Each type has one

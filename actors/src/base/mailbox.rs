@@ -22,7 +22,7 @@ use crate::base::occupancy::Stay;
 use crate::base::tasks::{self, Erase as _, Erased};
 
 /// The default of actix.
-const MAILBOX_CAPACITY: usize = 16;
+pub(crate) const MAILBOX_CAPACITY: usize = 16;
 
 /// Any message to an actor of type `A`, while it waits in the mailbox.
 pub(crate) struct Mail<A: Actor> {

@@ -15,6 +15,7 @@ pub(crate) mod process;
 pub(crate) mod random;
 pub(crate) mod retry;
 pub(crate) mod shared_request;
+pub(crate) mod signal;
 pub mod supervise;
 pub(crate) mod sync;
 pub(crate) mod tasks;

@@ -138,6 +138,8 @@ pub(super) enum Subject {
     Acknowledgements(i32),
     #[error("{0} has lag, but delivers nothing")]
     Progress(TopicPartition),
+    #[error("stream {0} delivers nothing")]
+    Stream(String),
 }
 
 impl Subject {
@@ -148,6 +150,7 @@ impl Subject {
             Self::Leaders | Self::Connection(_) | Self::Broker(_) | Self::Fetch(..) => FaultKind::FetchFailed,
             Self::Acknowledgements(_) => FaultKind::CommitFailed,
             Self::Progress(_) => FaultKind::FetchStalled,
+            Self::Stream(_) => FaultKind::NoProgress,
         }
     }
 
@@ -156,7 +159,12 @@ impl Subject {
             Self::Connection(id) | Self::Broker(id) | Self::Fetch(id, _) | Self::Acknowledgements(id) => {
                 Some(*id)
             }
-            Self::Membership | Self::Settings | Self::Assignment | Self::Leaders | Self::Progress(_) => None,
+            Self::Membership
+            | Self::Settings
+            | Self::Assignment
+            | Self::Leaders
+            | Self::Progress(_)
+            | Self::Stream(_) => None,
         }
     }
 }

@@ -14,12 +14,14 @@ use kafka_troupe_proto::{Origin, TopicPartition};
 use super::doubt::Doubt;
 use super::errors::cause::TimedOut;
 use super::mode::Mode;
-use super::shared_actor::SharedActor;
+use super::shared_actor::SharedParts;
 use super::shared_actor::blame::OtherCauses;
 use super::shared_actor::isolation::Isolation;
+use super::shared_actor::supervision::Supervision;
 use super::shared_actor::target::AnyTarget;
 use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
+use crate::base::signal::Signal;
 use crate::data::record::{ErrorKind, HandlerError, Record};
 use crate::data::registry::{GiveUpCounts, GiveUpLimit, OwnedPartition};
 
@@ -47,6 +49,8 @@ pub(crate) struct Handling {
     pub(crate) changelog: Option<Arc<str>>,
     /// Set if the handler is an actor that the application has started.
     pub(crate) target: Option<Arc<dyn AnyTarget>>,
+    /// Set if the handler is a `SharedActor`.
+    pub(crate) supervision: Option<Arc<Supervision>>,
     /// Why the start must refuse the mode.
     pub(crate) refusal: Option<&'static str>,
     /// The group for spans, set when the stream starts.
@@ -60,15 +64,17 @@ pub(crate) struct Handling {
     pub(crate) isolation: Arc<Isolation>,
     /// `troupe.drain.timeout.ms`, set when the stream starts.
     pub(crate) drain_timeout: Duration,
+    /// The beginning of the member's shutdown, set when the stream starts.
+    pub(crate) shutdown: Signal,
 }
 
 impl Handling {
     /// The settings for one stream of a member with this configuration, whose handlers count their calls in
     /// `meter`.
-    pub(crate) fn for_stream(&self, config: &ConsumerConfig, meter: &Meter) -> Self {
+    pub(crate) fn for_stream(&self, config: &ConsumerConfig, shutdown: &Signal, meter: &Meter) -> Self {
         // With `send_to`, the handler is a closure, which asks the actor's isolation itself.
-        let isolation = match &self.target {
-            Some(target) if self.is_attached() => Arc::clone(&target.shared().isolation),
+        let isolation = match self.shared_actor() {
+            Some(actor) if self.shares_context() => Arc::clone(&actor.isolation),
             _ => Arc::default(),
         };
 
@@ -83,28 +89,54 @@ impl Handling {
             meter: meter.clone(),
             isolation,
             drain_timeout: config.drain_timeout,
+            shutdown: shutdown.clone(),
             ..self.clone()
         }
     }
 
-    /// Whether the handler is an actor of `attach_to`.
-    fn is_attached(&self) -> bool {
-        matches!(self.mode, Mode::Attached)
+    /// Whether the driver runs in the context of a supervised or attached actor, beside other streams and the
+    /// application's messages.
+    #[inline]
+    pub(crate) fn shares_context(&self) -> bool {
+        matches!(self.mode, Mode::Attached) || self.supervision.is_some()
+    }
+
+    /// The actor that all streams of the subscription share, if there is one.
+    pub(crate) fn shared_actor(&self) -> Option<&Arc<SharedParts>> {
+        match &self.supervision {
+            Some(supervision) => Some(&supervision.shared),
+            None => Some(self.target.as_ref()?.shared()),
+        }
+    }
+
+    /// Why a stream that shares its actor's context makes no call although it has records, and what to do.
+    pub(crate) fn why_actor_is_busy(&self) -> Option<&'static str> {
+        match self.mode {
+            Mode::Attached => Some(
+                "its actor is too busy to take a record, because actix serves the application's messages \
+                 first; start the actor with SharedActor::start, and replace attach_to with handle_shared",
+            ),
+            _ if self.supervision.is_some() => {
+                Some("its actor is held up in a message or another stream's call; find what that waits for")
+            }
+            _ => None,
+        }
     }
 
     /// The actor of `send_to` or `send_batches_to`.
-    pub(crate) fn mailed_actor(&self) -> Option<&Arc<SharedActor>> {
-        let target = self.target.as_ref()?;
-        (!self.is_attached()).then(|| target.shared())
+    pub(crate) fn mailed_actor(&self) -> Option<&Arc<SharedParts>> {
+        self.shared_actor().filter(|_| !self.shares_context())
     }
 
     /// What else may have ended the handler during a call. `is_only_call` means that the driver has no other,
     /// and has run none after it.
     pub(crate) fn other_causes(&self, is_only_call: bool) -> OtherCauses {
-        match self.mode {
-            Mode::Attached => OtherCauses::Application,
-            _ if is_only_call => OtherCauses::None,
-            _ => OtherCauses::Calls,
+        if self.shares_context() {
+            OtherCauses::Application
+        } else if is_only_call {
+            OtherCauses::None
+        } else {
+            OtherCauses::Calls
         }
     }
 

@@ -3,8 +3,8 @@
 //! Several partitions may share one stream. Fetchers send chunks while the stream has [`Credit`], and the
 //! queue passes them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler with the
 //! driver of its mode (`delivery`). An actor runs that driver in its context, and a closure in a plain task.
-//! An existing actor does so on its own thread ([`Attach`]), and is neither stopped nor recreated by the
-//! stream. With one actor per partition (`partition_actors`), each of them is a consumer of its own queue.
+//! A `supervised` or [attached](Attach) actor does so on its own thread, and the stream neither stops nor
+//! recreates it. With one actor per partition (`partition_actors`), each is a consumer of its own queue.
 //! One with durable state starts after its restore, and fires its timers between records (`stateful`). With
 //! `InFlight::by_partition`, the consumer has turns of several partitions at once.
 //!
@@ -50,6 +50,7 @@
 //! |---|---|
 //! | `mod.rs`, `queue` | The `StreamQueue` actor: it grants turns, stops partitions and recreates handlers |
 //! | `delivery/factory` | The choice of a driver for a subscription |
+//! | `delivery/supervised` | The actor that Troupe restarts for the application, in which many drivers run |
 //! | `delivery/{pull,partition_actors,gathering,concurrent,sequential}` | The drivers, from the top |
 //! | The rest of `delivery` | What drivers share: their inputs, two ways to read a chunk, and the calls of a handler |
 //! | `failure` | The failure policy's `Executor`, dead letters and retries, and the failures that outlive a handler |
@@ -99,6 +100,7 @@ pub(crate) use delivery::pull::seeking::{SeekTarget, StreamSeek, TakenBack};
 pub use delivery::sequential::Attach;
 pub(crate) use delivery::sequential::records::RecordHost;
 pub(crate) use delivery::sequential::{Addressed, ExistingActor};
+pub(crate) use delivery::supervised::{Supervised, SupervisedRecords};
 pub(crate) use errors::cause::Postponed;
 pub(crate) use errors::failed_record::{Failure, PassedOver};
 pub(crate) use errors::panicking::{Ending, panic_error};
@@ -114,11 +116,12 @@ pub(crate) use queue::partition_actors::Claimed;
 use queue::partition_actors::PartitionActorEntry;
 use queue::queues::Queues;
 pub(crate) use queue::streams::{StreamHandle, Streams};
-pub(crate) use shared_actor::SharedActor;
+pub(crate) use shared_actor::SharedParts;
 #[cfg(feature = "share")]
 pub(crate) use shared_actor::blame::INTERRUPTED;
 pub(crate) use shared_actor::blame::{Blame, CallView, EndSeen, OtherCauses};
 pub(crate) use shared_actor::isolation::{Admission, AdmittedCall};
+pub(crate) use shared_actor::supervision::{ServedMember, Supervision};
 pub(crate) use shared_actor::suspects::{Called, Survival};
 pub(crate) use shared_actor::target::{AnyTarget, Current, Damage, Mailbox, Target};
 pub use telemetry::meter::HandlerStatus;

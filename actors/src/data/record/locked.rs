@@ -11,17 +11,23 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::records::{RawRecord, RecordBatch};
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 use kafka_troupe_proto::share::{LockId, Risk};
+use tokio::time::timeout;
 
 use super::{ReadFrom, Record, SharedBatch};
 use crate::base::clock;
+use crate::base::signal::Signal;
 use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
+use crate::base::tasks::with_runtime;
 
 /// The most consecutive offsets that share one [`Locked`].
 pub(crate) const SPAN: usize = 256;
 
 /// The deadline of a lock that has ended.
 const ENDED: u64 = 0;
+
+/// How often a call that waits for its release looks at the lock's deadline.
+const DEADLINE_CHECK: Duration = Duration::from_secs(1);
 
 /// The handlers are done with these offsets of a lock.
 #[derive(actix::Message)]
@@ -48,6 +54,8 @@ pub(crate) struct Lock {
     pub(crate) returned: Mutex<Vec<Range<i64>>>,
     /// The share fetcher that has acquired the lock, and that acknowledges its records to the broker.
     pub(crate) fetcher: Inbox<Finished>,
+    /// The beginning of the member's shutdown.
+    pub(crate) shutdown: Signal,
 }
 
 impl Lock {
@@ -60,6 +68,23 @@ impl Lock {
 
     pub(crate) fn is_open(&self) -> bool {
         self.is_open_at(clock::lease_nanos())
+    }
+
+    /// Whether the records' next delivery is to come, because the member shuts down or the lock has ended. A
+    /// last delivery has no next, so it keeps its time until the drain is over.
+    pub(crate) fn is_released(&self) -> bool {
+        !self.is_last && (self.shutdown.is_raised() || !self.is_open())
+    }
+
+    /// Waits until the lock [is released](Self::is_released).
+    pub(crate) async fn released(&self) {
+        if self.is_last {
+            return std::future::pending().await;
+        }
+
+        while !self.is_released() {
+            let _ = with_runtime(async { timeout(DEADLINE_CHECK, self.shutdown.raised()).await }).await;
+        }
     }
 
     /// Whether each record is handled while the subscription handles no other.
@@ -109,6 +134,8 @@ pub(crate) enum Memory {
 /// One attempt at each of some records of a lock.
 pub(crate) struct Locked {
     pub(crate) lock: Arc<Lock>,
+    /// The earlier attempts under this lock.
+    pub(super) failures: u32,
     calls: Mutex<Calls>,
 }
 
@@ -140,6 +167,7 @@ impl Locked {
         records: &mut [RawRecord],
         lock: &Arc<Lock>,
         memory: Memory,
+        failures: u32,
     ) -> Arc<SharedBatch> {
         let bytes = RawRecord::cut_all(records, &batch.payload);
         let mut batch = batch.clone();
@@ -149,7 +177,7 @@ impl Locked {
         };
 
         let calls = Mutex::new(Calls { has_ended: [false; SPAN], staged: Vec::new() });
-        let locked = Box::new(Self { lock: Arc::clone(lock), calls });
+        let locked = Box::new(Self { lock: Arc::clone(lock), failures, calls });
         SharedBatch::new(batch, ReadFrom::Lock(locked))
     }
 
@@ -184,10 +212,10 @@ impl<T> Record<T> {
         if let ReadFrom::Lock(locked) = &self.batch.from { Some(locked) } else { None }
     }
 
-    /// A copy of a locked record for its next attempt.
-    pub(crate) fn for_next_attempt(&self, lock: &Arc<Lock>) -> Record {
+    /// A copy of a locked record for the attempt that follows its `failures`.
+    pub(crate) fn for_next_attempt(&self, lock: &Arc<Lock>, failures: u32) -> Record {
         let mut raw = [self.raw];
-        let batch = Locked::batch(&self.batch.batch, &mut raw, lock, Memory::Copied);
+        let batch = Locked::batch(&self.batch.batch, &mut raw, lock, Memory::Copied, failures);
         Record::new(batch, raw[0])
     }
 }

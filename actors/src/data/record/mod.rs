@@ -10,6 +10,7 @@ mod key;
 pub(crate) mod locked;
 mod marks;
 mod read_options;
+mod releasing;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -293,6 +294,22 @@ impl<T> Record<T> {
     pub fn origin(&self) -> Origin {
         let headers: Vec<_> = self.headers().collect();
         letters::origin(&headers, self.topic(), self.partition(), self.offset(), self.timestamp())
+    }
+
+    /// The number of this attempt at the record, from 1. Ask during the record's call.
+    ///
+    /// Each failure that the [policy](kafka_troupe_proto::group::FailurePolicy) has retried in place adds one,
+    /// also a transient error or a panic. The count begins anew with each owner of the partition and in each
+    /// retry topic, for which see [`origin`](Self::origin). A batch's failure counts only if the record was
+    /// alone or named, or, for a transient error, the first of its partition.
+    pub fn attempt(&self) -> u32 {
+        let failures = match &self.batch.from {
+            ReadFrom::Claim(claim, _) => claim.problems.failed_attempts(self.offset()),
+            ReadFrom::Partition(_) => 0,
+            #[cfg(feature = "share")]
+            ReadFrom::Lock(locked) => locked.failures,
+        };
+        failures.saturating_add(1)
     }
 
     /// How often a share group has delivered the record to its members, from 1. Retries of the failure policy

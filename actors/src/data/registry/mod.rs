@@ -31,6 +31,7 @@ use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::group::start::TopicIdentity;
 
 use crate::base::clock;
+use crate::base::signal::Signal;
 use crate::base::sync::lock;
 use crate::data::traces::SpanDeferral;
 pub use chunk::FetchedChunk;
@@ -88,6 +89,8 @@ pub struct TopicRegistry {
     pub(crate) partition_counts: DashMap<Arc<str>, u32>,
     /// With `troupe.exactly.once`, identifies the writer whose transactions all claims take part in.
     pub(crate) transactional_writer: OnceLock<u32>,
+    /// The beginning of the member's shutdown.
+    pub(crate) shutdown: Signal,
     /// See [`end_commits`](Self::end_commits). The lock of `paused` guards it.
     has_ended_commits: AtomicBool,
 }
@@ -107,6 +110,7 @@ impl Default for TopicRegistry {
             forgotten_deliveries: Mutex::default(),
             partition_counts: DashMap::new(),
             transactional_writer: OnceLock::new(),
+            shutdown: Signal::default(),
             has_ended_commits: AtomicBool::new(false),
         }
     }
@@ -188,6 +192,7 @@ impl TopicRegistry {
     /// [`forget`](Self::forget).
     pub fn retire(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
         let (_, claim) = self.partitions.remove(topic_partition)?;
+        claim.gate.announce_release();
 
         self.paused.keep(&claim);
         self.history.remember(&claim);

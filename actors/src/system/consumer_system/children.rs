@@ -350,7 +350,9 @@ impl ConsumerSystem {
             name: stream.name.clone(),
             credit: Arc::clone(&stream.credit),
             options,
-            handler: handler.map(|handler| handler.for_stream(&self.parts.config, &report.meter)),
+            handler: handler.map(|handler| {
+                handler.for_stream(&self.parts.config, &self.parts.registry.shutdown, &report.meter)
+            }),
             commit_after: self.parts.commit_after.clone(),
             letters: handler.and_then(|_| self.parts.dead_letters()),
             registry: Arc::clone(&self.parts.registry),

@@ -13,13 +13,13 @@ use actix::{Addr, ArbiterHandle, System};
 use kafka_troupe_proto::TopicPartition;
 use tokio::sync::watch;
 
-use super::start::application::Application;
 use super::start::first_join::JoinError;
 use super::status::Addition;
 use super::{ConsumerSystem, Shutdown};
-use crate::actors::stream_queue::{Stop, Streams};
+use crate::actors::stream_queue::{ServedMember, Stop, Streams, Supervision};
 use crate::base::deadline::Deadline;
 use crate::base::sync::lock;
+use crate::system::application::Application;
 use crate::system::threads::{Thread, has_ended};
 
 /// The result of a member's shutdown.
@@ -98,6 +98,8 @@ pub(crate) struct Life {
 struct State {
     /// All threads except the control thread, which stops the others.
     threads: Vec<Thread>,
+    /// Keep the member's supervised actors running until its end.
+    served_by: Vec<ServedMember>,
     /// The outcome so far. [`Life::end`] publishes it.
     outcome: ShutdownOutcome,
     /// Whether the member runs as a job.
@@ -108,8 +110,6 @@ struct State {
 const MIN_THREAD_WAIT: Duration = Duration::from_millis(50);
 /// How much longer than the shutdown timeout the end of the application's `System` waits.
 const EXIT_MARGIN: Duration = Duration::from_secs(1);
-/// How often a member checks for `System::stop`, of which actix sends no notice.
-const STOP_CHECK: Duration = Duration::from_millis(100);
 /// The reason logged when the end of the application's runtime causes the shutdown.
 const SYSTEM_ENDED: &str = "the runtime that it was started in has ended";
 
@@ -144,6 +144,14 @@ impl Life {
     /// Registers a thread to stop with the member.
     pub(super) fn add_thread(&self, thread: Thread) {
         self.state().threads.push(thread);
+    }
+
+    /// Makes the stop of a supervised actor shut this member down, and wait for its end.
+    pub(super) fn depend_on(&self, actor: &Arc<Supervision>, system: Addr<ConsumerSystem>) {
+        let shutdown = Shutdown { within: Some(self.limit), why: "its SharedActor is being stopped" };
+        let served = actor.serve(self.limit, Box::new(move || system.do_send(shutdown.clone())));
+
+        self.state().served_by.push(served);
     }
 
     /// Records a shutdown step that did not finish.
@@ -209,6 +217,7 @@ impl Life {
 
         let outcome = std::mem::take(&mut self.state().outcome);
         self.final_outcome.send_replace(Some(outcome));
+        self.state().served_by.clear();
     }
 }
 
@@ -290,14 +299,10 @@ impl RuntimeGuard {
         let system = self.system.clone();
         let limit = self.limit;
 
-        // `block_on` outlives `System::stop`, and so does this guard, so the control thread polls for that
-        // stop
-        let main_arbiter = application.system.arbiter().clone();
+        let stopped = application.stopped();
         let member = system.clone();
         control.spawn(async move {
-            while main_arbiter.alive() {
-                tokio::time::sleep(STOP_CHECK).await;
-            }
+            stopped.await;
             member.do_send(Shutdown { within: Some(limit), why: SYSTEM_ENDED });
         });
 

@@ -47,7 +47,6 @@ mod start;
 mod status;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -60,7 +59,7 @@ use kafka_troupe_proto::zk::registration::Subscription;
 pub use crate::actors::coordinator::RebalanceEvents;
 pub use crate::actors::offset_committer::SeekError;
 pub use crate::actors::stream_queue::HandlerStatus;
-pub use crate::base::actor_meter::{ActorMetrics, ActorPanic, SharedActorMetrics};
+pub use crate::base::actor_meter::{ActorMetrics, ActorPanic, OwnMessages, SharedActorMetrics};
 pub use crate::data::share_status::{SharePartitionStatus, ShareStatus};
 pub use crate::system::subscription::Subscribed;
 pub use catching_up::{CatchUpError, Job};
@@ -185,18 +184,16 @@ pub(crate) struct Parts {
     security_check: Arc<OnceLock<Result<(), String>>>,
     /// What the subscriptions need of the brokers. The first join fails if they lack it.
     requirements: Arc<Requirements>,
-    /// A shutdown has begun.
-    stopping: AtomicBool,
 }
 
 impl Parts {
     fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Relaxed)
+        self.registry.shutdown.is_raised()
     }
 
     /// Notes that a shutdown begins. Returns `false` if one has already begun.
     fn begin_stopping(&self) -> bool {
-        !self.stopping.swap(true, Ordering::Relaxed)
+        self.registry.shutdown.raise()
     }
 
     /// The stream that delivers the claim's records.

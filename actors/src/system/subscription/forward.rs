@@ -18,7 +18,7 @@ use kafka_troupe_proto::{Decision, FailurePolicy};
 use super::mailing::{Mailer, Reply, Sender};
 use crate::actors::stream_queue::{
     Admission, AdmittedCall, AnyTarget as _, Blame, CallView, Called, EndSeen, Handling, OtherCauses,
-    Postponed, SharedActor, Survival, Target,
+    Postponed, SharedParts, Survival, Target,
 };
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::data::record::batch::RecordBatch;
@@ -96,7 +96,7 @@ pub(super) fn to<M: Forwarded>(
 
 /// Decides what a missing reply means for its record.
 struct Judge {
-    actor: Arc<SharedActor>,
+    actor: Arc<SharedParts>,
     policy: FailurePolicy,
     log: FailureLog,
 }

@@ -46,6 +46,7 @@ mod replies;
 pub(crate) mod retry_topics;
 mod runtime;
 pub(crate) mod subscribed;
+mod supervised;
 pub(crate) mod written_topics;
 
 use std::fmt;
@@ -410,10 +411,13 @@ impl<D: Decoder> Subscription<D> {
         self.gathered(gather, SharedClosure::new(handler))
     }
 
-    /// Delivers records to an existing actor, which may run on any thread and serve other senders. Records
-    /// bypass the mailbox and cost as little as with [`handle`](Self::handle), under the same ordering and
-    /// failure policy. Each stream sends the actor one [`Attach`] message, and another after a restart by an
-    /// actix `Supervisor`.
+    /// Delivers records to an actor that the application must start itself. Otherwise use
+    /// [`handle_shared`](Self::handle_shared), whose actor survives a panic and `System::stop`, and gets
+    /// records even while its mailbox is never empty.
+    ///
+    /// The actor may run on any thread and serve other senders. Records bypass the mailbox and cost as little
+    /// as with [`handle`](Self::handle), under the same ordering and failure policy. Each stream sends the
+    /// actor one [`Attach`] message, and another after a restart by an actix `Supervisor`.
     ///
     /// The streams of all attached actors on a thread share turns of 100 ms, between which that thread runs
     /// its timers and sockets, and continues the calls that await. That work, a shutdown and each `await` of
@@ -478,9 +482,9 @@ impl<D: Decoder> Subscription<D> {
         Subscribed::new(self.topics, self.streams).attached(actor, handling)
     }
 
-    /// Sends each record to the mailbox of an existing actor. Prefer [`attach_to`](Self::attach_to), which
-    /// costs far less and allows a timeout, unless the actor runs in a `SyncArbiter` or needs several records
-    /// in flight.
+    /// Sends each record to the mailbox of an existing actor. Prefer
+    /// [`handle_shared`](Self::handle_shared) or [`attach_to`](Self::attach_to), which cost far less and
+    /// allow a timeout, unless the actor runs in a `SyncArbiter`.
     ///
     /// The actor may run on any thread and serve other senders. A record is acknowledged when it replies
     /// `Ok`. With the default of one record [in flight](Self::in_flight), each record costs a round trip

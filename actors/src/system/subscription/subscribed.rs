@@ -13,7 +13,7 @@ use kafka_troupe_proto::{LetterFormat, Then};
 
 #[cfg(feature = "share")]
 use crate::actors::share::Launch;
-use crate::actors::stream_queue::{ExistingActor, HandlerFactory, Handling, Mode, RecordHost};
+use crate::actors::stream_queue::{ExistingActor, HandlerFactory, Handling, Mode, RecordHost, Supervision};
 use crate::base::actor_meter::NamedMeter;
 #[cfg(feature = "state")]
 use crate::services::state::StateSetup;
@@ -75,7 +75,7 @@ impl Subscribed {
         }
     }
 
-    /// Adds an actor that the application has started, which can also serve a share group.
+    /// Adds a supervised or attached actor, which can also serve a share group.
     pub(super) fn attached(self, actor: Arc<dyn ExistingActor>, handling: Handling) -> Self {
         Self {
             #[cfg(feature = "share")]
@@ -149,6 +149,10 @@ fn check_handling(topics: &Topics, handling: &Handling) -> Result<(), String> {
         return Err(format!("{topics}: {why}"));
     }
 
+    if handling.supervision.as_ref().is_some_and(|supervision| supervision.is_stopped()) {
+        return Err(format!("{topics}: its SharedActor has been stopped; start another"));
+    }
+
     if handling.delay.is_some_and(|delay| delay > LONGEST_DELAY) {
         return Err(format!("{topics}: its delay exceeds 365 days; set a shorter one"));
     }
@@ -159,7 +163,7 @@ fn check_handling(topics: &Topics, handling: &Handling) -> Result<(), String> {
     if handling.timeout.is_some() && handling.uncancellable {
         return Err(format!(
             "{topics}: a timeout cannot cancel this handler's calls; remove timeout, or use an async \
-             closure, or use handle or attach_to with an actor that returns ResponseFuture or \
+             closure, or use handle, handle_shared or attach_to with an actor that returns ResponseFuture or \
              ResponseActFuture"
         ));
     }
@@ -263,23 +267,40 @@ pub(crate) fn dead_letter_topics(all: &[Subscribed]) -> Vec<String> {
     distinct.into_iter().collect()
 }
 
-/// The meter of the application's actor, if `handler` is one. It is named after the first of `all` that has
-/// this actor.
-pub(crate) fn shared_actor_of(all: &[Subscribed], handler: Option<&HandlerFactory>) -> Option<NamedMeter> {
-    let meter_of = |handler: Option<&HandlerFactory>| {
-        let target = handler?.handling().target.as_ref()?;
-        Some(Arc::clone(&target.shared().meter))
+/// The meter of the application's actor for one stream, if `subscribed` has such an actor. It is named after
+/// the first of `all` that has this actor.
+pub(crate) fn shared_actor_of(
+    all: &[Subscribed],
+    subscribed: &Subscribed,
+    stream: u32,
+) -> Option<NamedMeter> {
+    let meter_of = |subscribed: &Subscribed| {
+        let actor = subscribed.handler.as_ref()?.handling().shared_actor()?;
+        Some(Arc::clone(&actor.meter))
     };
-    let meter = meter_of(handler)?;
+    let meter = meter_of(subscribed)?;
 
-    let has_actor = |other: &&Subscribed| {
-        meter_of(other.handler.as_ref()).is_some_and(|of_other| Arc::ptr_eq(&of_other, &meter))
-    };
+    let has_actor =
+        |other: &&Subscribed| meter_of(other).is_some_and(|of_other| Arc::ptr_eq(&of_other, &meter));
     let first = all.iter().find(has_actor)?;
 
     // No topic has this name.
     let topic = first.topics.name().unwrap_or("*");
-    Some(NamedMeter { name: format!("actor/{topic}"), meter })
+    let reports_restarts = std::ptr::eq(first, subscribed) && stream == 0;
+    Some(NamedMeter { name: format!("actor/{topic}"), meter, reports_restarts })
+}
+
+/// The supervised actors of these handlers, each once.
+pub(crate) fn supervised_actors<'a>(
+    handlers: impl Iterator<Item = &'a HandlerFactory>,
+) -> Vec<Arc<Supervision>> {
+    let mut actors = Vec::new();
+    for actor in handlers.filter_map(|handler| handler.handling().supervision.as_ref()) {
+        if !actors.iter().any(|known| Arc::ptr_eq(known, actor)) {
+            actors.push(Arc::clone(actor));
+        }
+    }
+    actors
 }
 
 /// The subscription as it is registered in ZooKeeper. Named topics beside a filter are known only to the

@@ -201,6 +201,7 @@ impl HeldLocks {
                 until: clock::nanos(until).into(),
                 returned: Mutex::default(),
                 fetcher: Arc::clone(&self.inbox),
+                shutdown: self.member.parts.registry.shutdown.clone(),
             });
             self.shared_locks.insert(id, Arc::clone(&lock));
             acquired.push(LockedRange { offsets, lock });

@@ -162,7 +162,8 @@ impl Unpacked {
             return;
         }
 
-        let batch = Locked::batch(batch, &mut self.run, lock, self.memory);
+        let failures = 0;
+        let batch = Locked::batch(batch, &mut self.run, lock, self.memory, failures);
         let records = self.run.clone().into();
         self.runs.push(RecordRun { lock: Arc::clone(lock), batch, records, waiting_since: now() });
 
@@ -212,6 +213,7 @@ mod tests {
             until: 1.into(),
             returned: Default::default(),
             fetcher: Arc::new(drop),
+            shutdown: Default::default(),
         });
         let mut fates = vec!['.'; acquired.last().unwrap().1 as usize];
         let acquired = acquired

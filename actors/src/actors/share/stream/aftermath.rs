@@ -8,7 +8,7 @@
 //! |---|---|
 //! | Accept | All the record's output is stored, or its dead letter is |
 //! | Reject | The failure policy skips the record |
-//! | Release | The record is [abandoned](FollowUp::is_abandoned) |
+//! | Release | The record is [abandoned](FollowUp::is_abandoned), or its call fails during a shutdown |
 //! | None | The record returns to the backlog, under the same lock |
 
 use std::sync::Arc;
@@ -137,6 +137,13 @@ impl FollowUp {
         // Suppose that the lock of offset 7 has expired, and another member handles the record successfully.
         // This member must not write a dead letter for it, or stop the partition.
         if self.is_abandoned() {
+            return self.continue_with(Step::Finish(Ack::Release));
+        }
+
+        // The member shuts down, so the call may have given way. The record is returned for another member.
+        let lock = &self.job.locked().lock;
+        if lock.is_released() && error.is_none_or(|error| error.decode_error().is_none()) {
+            lock.note_returned(self.job.offsets());
             return self.continue_with(Step::Finish(Ack::Release));
         }
 
@@ -561,8 +568,9 @@ impl Drop for FollowUp {
         match self.ack {
             Some(ack) => backlog.finish_job(&self.job, ack),
             None => {
-                let record = self.job.record.for_next_attempt(&self.job.locked().lock);
                 let history = self.job.history.take();
+                let failures = history.as_ref().map_or(0, |history| history.failures);
+                let record = self.job.record.for_next_attempt(&self.job.locked().lock, failures);
                 backlog.put_back(Work::Again(Job::new(record, history)));
             }
         }

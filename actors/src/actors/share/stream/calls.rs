@@ -4,9 +4,12 @@
 //! blocks the thread also blocks the driver, so the reader of the status finds it from the time for which the
 //! driver has been busy.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::task::Waker;
 use std::time::Duration;
+
+use futures_util::task::AtomicWaker;
 
 use crate::actors::share::StalledRecord;
 use crate::actors::share::job::Job;
@@ -32,6 +35,9 @@ pub(crate) struct Calls {
     running: AtomicUsize,
     /// The calls that were unanswered for too long at the last review.
     overdue: Mutex<Vec<OverdueCall>>,
+    driver: AtomicWaker,
+    /// The driver has not been polled since the last [`probe`](Self::probe).
+    is_probed: AtomicBool,
 }
 
 struct OverdueCall {
@@ -41,6 +47,19 @@ struct OverdueCall {
 }
 
 impl Calls {
+    /// Wakes the driver. Returns whether it has been polled since the last probe.
+    pub(super) fn probe(&self) -> bool {
+        let was_unanswered = self.is_probed.swap(true, Relaxed);
+        self.driver.wake();
+        !was_unanswered
+    }
+
+    #[inline]
+    pub(super) fn note_poll(&self, driver: &Waker) {
+        self.is_probed.store(false, Relaxed);
+        self.driver.register(driver);
+    }
+
     /// Sets the lock of the calls that begin from here on.
     pub(super) fn set_lock(&self, next: &Arc<Lock>) {
         *lock(&self.lock) = Some(Arc::clone(next));

@@ -330,6 +330,7 @@ impl RecordDriver for Driver {
             return Poll::Ready(());
         }
 
+        self.buffer.handler.stream.calls.note_poll(task.waker());
         if !self.buffer.is_counted {
             self.buffer.is_counted = true;
             self.buffer.backlog().count_drivers(1);

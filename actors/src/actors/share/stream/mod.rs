@@ -22,6 +22,7 @@ use actix::prelude::*;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use super::member::Subject;
 use super::{Member, Phase};
 use crate::actors::stream_queue::{
     ActorReplaced, Ending, ExistingActor, Handling, PassedOver, RecordHost, StreamReport, StreamStatus,
@@ -39,6 +40,8 @@ use driver::Driver;
 
 /// The pause before a restart, once the handler has used up its restart budget.
 const SLOWEST_RESTART: Duration = Duration::from_secs(5);
+/// How often a stream looks whether a supervised or attached actor still comes to its driver.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Creates or reaches a handler, and starts a driver for it. Fails if the handler has ended for good.
 #[derive(Clone)]
@@ -59,7 +62,7 @@ impl Launch {
         }))
     }
 
-    /// For an actor that the application has started.
+    /// For a supervised or attached actor.
     pub(crate) fn attaching(actor: Arc<dyn ExistingActor>) -> Self {
         Self(Arc::new(move |instance| {
             actor.attach(Box::new(move || Box::new(Driver::new(instance))));
@@ -84,12 +87,14 @@ pub(crate) struct Stream {
 impl Stream {
     pub(crate) fn describe(&self) -> StreamStatus {
         let handled = self.handled();
+        let handler_restarts = self.report.handler_restarts();
         let reported = self.report.lock();
 
         StreamStatus {
             name: self.name.clone(),
             handler_ending: reported.endings.restart_loop(handled),
             in_flight: self.calls.running(),
+            handler_restarts,
             ..reported.status.clone()
         }
     }
@@ -97,6 +102,21 @@ impl Stream {
     /// The number of calls that have ended, with any result.
     fn handled(&self) -> u64 {
         self.handling.meter.describe(&self.name).calls
+    }
+
+    /// Reports an actor that runs, but leaves no time for the stream's driver. A stuck call and an actor that
+    /// does not run have their own reports.
+    fn probe_actor(&self) {
+        let Handling { target, supervision, .. } = &*self.handling;
+        let is_running = target.as_ref().is_none_or(|target| target.is_open())
+            && supervision.as_ref().is_none_or(|supervision| supervision.has_instance());
+        let has_calls = self.handling.shared_actor().is_some_and(|actor| actor.meter.has_record_calls());
+
+        let has_answered = self.calls.probe();
+        let is_starved = !has_answered && is_running && !has_calls;
+
+        let why = self.handling.why_actor_is_busy().filter(|_| is_starved);
+        self.member.set_problem(Subject::Stream(self.name.clone()), why.map(str::to_owned));
     }
 
     /// Delivers the records that wait for a new actor, if the subscription has one.
@@ -219,6 +239,10 @@ impl Actor for ShareStream {
         // The previous instance of this actor may have ended with `ActorReplaced` in its mailbox.
         self.stream.continue_with_new_actor();
 
+        if self.stream.handling.shares_context() {
+            ctx.run_interval(PROBE_INTERVAL, |this, _| this.stream.probe_actor());
+        }
+
         let closing = self.stream.member.reached(Phase::Closing);
         ctx.spawn(closing.into_actor(self).map(|(), this, ctx| {
             this.guard.dismiss();
@@ -238,10 +262,15 @@ impl Handler<HandlerGone> for ShareStream {
 
         let stream = &self.stream;
 
-        // A launch that has found the application's actor ended has restarted nothing.
-        let mut reported = stream.report.lock();
-        reported.status.handler_restarts += u64::from(reported.status.stopped.is_none());
-        drop(reported);
+        // The actor's own supervisor delays, logs and reports its restart.
+        if let Some(supervision) = &stream.handling.supervision {
+            if !supervision.has_ended() {
+                self.launch(ctx);
+            }
+            return;
+        }
+
+        stream.report.lock().status.handler_restarts += 1;
 
         let delay = if is_ended_by_record {
             stream.report.lock().endings.ended_by_record();
@@ -272,7 +301,7 @@ impl Handler<ActorReplaced> for ShareStream {
     type Result = ();
 
     fn handle(&mut self, _: ActorReplaced, ctx: &mut Self::Context) {
-        self.stream.report.actor_replaced(self.stream.handling.mailed_actor().is_some());
+        self.stream.report.lock().endings.actor_replaced();
 
         if let Some(timer) = self.relaunch.take() {
             ctx.cancel_future(timer);

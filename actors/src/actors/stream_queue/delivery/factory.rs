@@ -24,10 +24,12 @@ use super::parts::DriverParts;
 use super::sequential::Driver;
 use super::sequential::attach::{ExistingActor, attach};
 use super::sequential::by_partition::ByPartitionDriver;
-use super::sequential::records::RecordHost;
+use super::sequential::records::{RecordDriver, RecordHost};
+use super::supervised::Supervised;
 use crate::actors::stream_queue::mode::Mode;
 use crate::actors::stream_queue::telemetry::meter::Meter;
 use crate::actors::stream_queue::{Flush, Handling, PartitionClaim};
+use crate::base::signal::Signal;
 use crate::base::tasks;
 use crate::data::record::batch::{MAX_BATCH_BYTES, RecordBatch};
 use crate::data::record::decoder::Decoder;
@@ -57,12 +59,7 @@ impl HandlerFactory {
     /// For a handler that receives one record per call. The mode decides whether its calls overlap.
     pub(crate) fn one_by_one(host: RecordHost, handling: Handling) -> Self {
         let is_cancellable = host.is_cancellable;
-        let mode = handling.mode;
-        let launch = move |parts| match mode {
-            Mode::Concurrent(limit) => host.start(Box::new(ConcurrentDriver::new(parts, limit))),
-            Mode::ByPartition { places } => host.start(Box::new(ByPartitionDriver::new(parts, places))),
-            _ => host.start(Box::new(Driver::new(parts))),
-        };
+        let launch = move |parts| host.start(record_driver(parts));
 
         Self::new(Arc::new(launch), handling, is_cancellable)
     }
@@ -106,10 +103,39 @@ impl HandlerFactory {
         Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
-    /// For an actor that the application has started itself, in whose context the driver runs.
+    /// Like [`gathered`](Self::gathered), for a supervised actor.
+    pub(crate) fn gathered_in<A, D: Decoder>(
+        actor: Arc<Supervised<A>>,
+        decoder: D,
+        gather: Gather,
+        handling: Handling,
+    ) -> Self
+    where
+        A: Actor<Context = Context<A>> + Handler<Gathered<D::Output>, Result: 'static>,
+    {
+        let is_cancellable = is_cancellable::<A, <A as Handler<Gathered<D::Output>>>::Result>();
+        let decoder = Arc::new(decoder);
+        let launch = move |parts| {
+            let decoder = Arc::clone(&decoder);
+            actor.host(move || Gathering { driver: GatheringDriver::new(parts, gather), decoder });
+        };
+
+        Self::new(Arc::new(launch), handling, is_cancellable)
+    }
+
+    /// For a supervised or attached actor, in whose context the driver runs.
     pub(crate) fn attached(actor: Arc<dyn ExistingActor>, handling: Handling) -> Self {
         let is_cancellable = actor.is_cancellable();
-        Self::new(Arc::new(move |parts| attach(&actor, parts)), handling, is_cancellable)
+        let is_supervised = handling.supervision.is_some();
+        let launch = move |parts| {
+            if is_supervised {
+                actor.attach(Box::new(move || record_driver(parts)));
+            } else {
+                attach(&actor, parts);
+            }
+        };
+
+        Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
     /// For one actor per partition, which the application's `load` creates.
@@ -183,10 +209,9 @@ impl HandlerFactory {
         Self { launch, handling: Arc::new(handling) }
     }
 
-    /// A factory for one stream of a member with this configuration, whose handlers count their calls in
-    /// `meter`.
-    pub(crate) fn for_stream(&self, config: &ConsumerConfig, meter: &Meter) -> Self {
-        let handling = self.handling.for_stream(config, meter);
+    /// A factory for one stream of a member; see [`Handling::for_stream`].
+    pub(crate) fn for_stream(&self, config: &ConsumerConfig, shutdown: &Signal, meter: &Meter) -> Self {
+        let handling = self.handling.for_stream(config, shutdown, meter);
         Self { handling: Arc::new(handling), ..self.clone() }
     }
 
@@ -208,5 +233,14 @@ impl HandlerFactory {
     /// Starts one instance of the handler with its driver.
     pub(crate) fn launch(&self, parts: DriverParts) {
         (self.launch)(parts);
+    }
+}
+
+/// The driver of single records that the subscription's mode needs.
+fn record_driver(parts: DriverParts) -> Box<dyn RecordDriver> {
+    match parts.handling.mode {
+        Mode::Concurrent(limit) => Box::new(ConcurrentDriver::new(parts, limit)),
+        Mode::ByPartition { places } => Box::new(ByPartitionDriver::new(parts, places)),
+        _ => Box::new(Driver::new(parts)),
     }
 }

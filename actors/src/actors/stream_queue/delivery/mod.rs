@@ -28,6 +28,7 @@ pub(super) mod parts;
 pub(super) mod pull;
 pub(super) mod reader;
 pub(super) mod sequential;
+pub(super) mod supervised;
 
 use std::ops::Range;
 

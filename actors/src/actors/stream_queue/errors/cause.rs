@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::data::record::HandlerError;
+use crate::data::registry::OwnedPartition;
 
 /// Why the policy is asked about a record.
 #[derive(Clone, Copy)]
@@ -39,3 +40,9 @@ pub(crate) struct TimedOut(pub(crate) Duration);
 #[derive(Debug, thiserror::Error)]
 #[error("the call is postponed, and its record is not at fault")]
 pub(crate) struct Postponed;
+
+/// Whether the error of a call under this claim counts as no attempt, because the call is [`Postponed`], or
+/// because it has failed after `Record::released` and may have given way.
+pub(crate) fn is_no_attempt(error: &HandlerError, claim: &OwnedPartition) -> bool {
+    error.is::<Postponed>() || (claim.gate.is_released() && error.decode_error().is_none())
+}

@@ -37,7 +37,7 @@ pub(crate) enum Ending {
     Panic(Arc<str>),
     /// The application's actor has called `ctx.stop()` inside a call of this stream.
     Stop,
-    /// The application's actor has panicked or stopped inside a call of another stream.
+    /// The application's actor has panicked or stopped inside a call of another stream, or inside a message.
     InOtherStream { panic: Option<Arc<str>> },
 }
 

@@ -27,8 +27,8 @@ const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
 /// database without pause, for as long as the outage lasts.
 const SHORTEST_HOLD: Duration = Duration::from_millis(100);
 
-/// The time between attempts while the actix system is stopping.
-const SYSTEM_STOPPED_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between attempts while the member or the actix system is stopping.
+const STOPPING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the errors of a record mean for the failure policy. An error's *mark* is its kind: transient or
 /// permanent.
@@ -335,7 +335,7 @@ impl Marks {
 
         if is_system_stopped() {
             // The actors that the handler needs are gone. The record stays unacknowledged for the next owner.
-            return MarkedDecision::plain(Decision::RetryAfter(SYSTEM_STOPPED_INTERVAL));
+            return MarkedDecision::plain(Decision::RetryAfter(STOPPING_INTERVAL));
         }
         if error.is_some_and(HandlerError::is::<Detached>) {
             // The record is not at fault.
@@ -344,6 +344,13 @@ impl Marks {
 
         if let Some(decision) = self.decide_by_mark(handling, attempts) {
             return MarkedDecision::plain(decision);
+        }
+
+        // A shutdown also ends what the handler needs, such as an actor or a pool, so it makes good records
+        // fail. The next owner decides.
+        let by_count = decide_by_count(handling, self.counted(attempts)).decision;
+        if handling.shutdown.is_raised() && matches!(by_count, Decision::Skip | Decision::DeadLetter(_)) {
+            return MarkedDecision::plain(Decision::RetryAfter(STOPPING_INTERVAL));
         }
 
         if self.is_at_last_resort(handling, attempts) {

@@ -69,9 +69,7 @@ impl Handler<ActorReplaced> for StreamQueue {
 
     fn handle(&mut self, _: ActorReplaced, ctx: &mut Self::Context) {
         self.last_ending = Ending::Unknown;
-        if let Some(handler) = &self.parts.handler {
-            self.report.actor_replaced(handler.handling().mailed_actor().is_some());
-        }
+        self.report.lock().endings.actor_replaced();
         self.continue_with_new_actor(ctx);
     }
 }

@@ -25,6 +25,11 @@ impl StreamQueue {
         self.parts.handler.as_ref().map(|handler| handler.handling().log.clone()).unwrap_or_default()
     }
 
+    /// Whether the handler's own supervisor delays, logs and reports its restarts.
+    fn has_supervised_actor(&self) -> bool {
+        self.parts.handler.as_ref().is_some_and(|handler| handler.handling().supervision.is_some())
+    }
+
     /// The member's group, if the stream has a handler.
     pub(crate) fn group(&self) -> &str {
         self.parts.handler.as_ref().map_or("", |handler| &handler.handling().group)
@@ -65,6 +70,16 @@ impl StreamQueue {
             self.report.lock().endings.ended(delivered, &self.last_ending);
         }
 
+        if blamed.is_some() || !self.has_supervised_actor() {
+            self.log_restart(blamed, delay);
+        }
+
+        for failure in failed {
+            self.known.note(failure);
+        }
+    }
+
+    fn log_restart(&self, blamed: Option<&FailedWith>, delay: Duration) {
         let stream = &self.parts.name;
         let partition = blamed.map(|record| record.claim.topic_partition.to_string());
         let offset = blamed.map(|record| record.offset);
@@ -83,10 +98,6 @@ impl StreamQueue {
             ?delay,
             why
         );
-
-        for failure in failed {
-            self.known.note(failure);
-        }
     }
 
     /// Stops a partition that is new to a stopped stream; returns whether it did.
@@ -265,7 +276,7 @@ impl Handler<HandlerGone> for StreamQueue {
         self.instance += 1;
         self.forget_consumer();
 
-        let is_explained = self.last_ending.is_of_other_stream();
+        let is_explained = self.last_ending.is_of_other_stream() || self.has_supervised_actor();
         let delay =
             if is_explained { Duration::ZERO } else { restart_delay(&self.known, &failed, &mut self.budget) };
         self.note_restart(failed, delay, is_explained);

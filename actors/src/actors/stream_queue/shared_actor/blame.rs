@@ -92,7 +92,7 @@ pub(crate) enum OtherCauses {
     None,
     /// Troupe has created the actor, which has other calls.
     Calls,
-    /// The application has started the actor, which also serves other streams and the application's messages.
+    /// The actor also serves other streams and the application's messages.
     Application,
 }
 
@@ -106,9 +106,9 @@ pub(crate) enum Blame {
     /// record becomes a suspect only if that keeps happening, so that an actor that reconnects by stopping
     /// stays concurrent.
     IndirectSuspect,
-    /// An attached actor has ended outside all its calls. That never uses up a retry, because the
-    /// application's messages may have caused it. The record waits as after a transient error, so that other
-    /// partitions go on. It runs alone if that keeps happening.
+    /// A supervised or attached actor has ended outside all its calls. That never uses up a retry, because
+    /// the application's messages may have caused it. The record waits as after a transient error, so that
+    /// other partitions go on. It runs alone if that keeps happening.
     Interrupted,
     /// Such an end has cancelled a call of this record before, so the record waits even for a replacement of
     /// the actor.

@@ -1,6 +1,6 @@
 //! Tells each driver in the context of the application's actor where that actor has ended.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
 use super::MailboxId;
@@ -16,6 +16,8 @@ struct RunningActor {
     mailbox: MailboxId,
     /// The end that a driver has seen, as the other drivers are told of it.
     seen_end: RefCell<Option<Ending>>,
+    /// The end has dropped one of the drivers already.
+    has_dropped_driver: Cell<bool>,
 }
 
 /// One driver's part in the life of its actor.
@@ -33,7 +35,11 @@ impl Life {
 
             let known = actors.iter().filter_map(Weak::upgrade).find(|actor| actor.mailbox == mailbox);
             known.unwrap_or_else(|| {
-                let actor = Rc::new(RunningActor { mailbox, seen_end: RefCell::default() });
+                let actor = Rc::new(RunningActor {
+                    mailbox,
+                    seen_end: RefCell::default(),
+                    has_dropped_driver: Cell::new(false),
+                });
                 actors.push(Rc::downgrade(&actor));
                 actor
             })
@@ -64,6 +70,11 @@ impl Life {
 
         self.actor.seen_end.replace(Some(Ending::InOtherStream { panic }));
         self.own_end = Some(ending);
+    }
+
+    /// Notes that the actor's end drops this driver. Returns `true` for the first of its drivers.
+    pub(crate) fn note_drop(&self) -> bool {
+        !self.actor.has_dropped_driver.replace(true)
     }
 
     /// Why the driver's actor has ended.

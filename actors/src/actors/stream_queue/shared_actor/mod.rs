@@ -3,6 +3,7 @@
 //! | Part | Decides or holds |
 //! |---|---|
 //! | `target` | The current actor of a subscription, and its replacement |
+//! | `supervision`, `restarts` | The life of a supervised actor, and the delay of its next start |
 //! | `life` | Where an attached actor has ended, for all its streams |
 //! | `thread_turns` | When the thread of an attached actor runs its timers |
 //! | `thread_probe` | The same with `send_to`, and when that thread has finished an actor's end |
@@ -12,6 +13,8 @@
 pub(super) mod blame;
 pub(super) mod isolation;
 pub(super) mod life;
+pub(super) mod restarts;
+pub(super) mod supervision;
 pub(super) mod suspects;
 pub(super) mod target;
 mod thread_probe;
@@ -45,13 +48,13 @@ impl MailboxId {
 /// What all streams share that deliver to one actor of the application, or to its replacements. They may
 /// belong to several subscriptions and members.
 #[derive(Default)]
-pub(crate) struct SharedActor {
+pub(crate) struct SharedParts {
     pub(crate) isolation: Arc<Isolation>,
     pub(crate) meter: Arc<SharedMeter>,
     pub(crate) probe: Arc<ThreadProbe>,
 }
 
-impl SharedActor {
+impl SharedParts {
     /// Waits while Troupe's messages keep the actor's thread from its other tasks. The caller sends nothing
     /// meanwhile.
     pub(crate) async fn let_thread_run(&self) {

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use actix::{Actor, Addr, Message, Recipient};
 
-use super::{MailboxId, SharedActor};
+use super::{MailboxId, SharedParts};
 use crate::base::sync::lock;
 
 /// The targets of this process, among which a new subscription looks for one with the same actor.
@@ -45,7 +45,7 @@ impl<M: Message<Result: Send> + Send + 'static> Mailbox for Recipient<M> {
 /// The current actor of a subscription, which all its streams share.
 pub(crate) struct Target<T> {
     current: Mutex<Current<T>>,
-    shared: Arc<SharedActor>,
+    shared: Arc<SharedParts>,
 }
 
 /// One of the actors that a subscription has had.
@@ -101,6 +101,7 @@ impl<T: Mailbox> Target<T> {
         // While this is locked, no other subscription can take the same new actor unnoticed.
         let mut targets = lock(&TARGETS);
         let known = target_with(&mut targets, MailboxId::of(mailbox));
+        let is_first_subscription = known.is_none();
         let damage = known.map(|known| known.damage()).unwrap_or_default();
 
         let mut current = lock(&self.current);
@@ -110,6 +111,7 @@ impl<T: Mailbox> Target<T> {
         }
 
         *current = Current { mailbox: mailbox.clone(), generation: current.generation + 1, damage };
+        self.shared.meter.restarts.add(is_first_subscription.into());
         true
     }
 }
@@ -133,7 +135,7 @@ pub(crate) trait AnyTarget: Any + Send + Sync + RefUnwindSafe {
     fn damage(&self) -> Damage;
 
     /// What all streams of the actor share, also those of other subscriptions.
-    fn shared(&self) -> &Arc<SharedActor>;
+    fn shared(&self) -> &Arc<SharedParts>;
 
     /// The type of the `Addr` or the `Recipient`.
     fn type_name(&self) -> &'static str;
@@ -152,7 +154,7 @@ impl<T: Mailbox> AnyTarget for Target<T> {
         lock(&self.current).damage.clone()
     }
 
-    fn shared(&self) -> &Arc<SharedActor> {
+    fn shared(&self) -> &Arc<SharedParts> {
         &self.shared
     }
 

@@ -77,12 +77,9 @@ impl StreamReport {
         status.last_skipped = Some(last.into());
     }
 
-    /// Notes that the application has replaced its actor. `is_mailed` means that the stream only sends it
-    /// messages. Its driver has then not ended with the old actor, and so has counted no restart.
-    pub(crate) fn actor_replaced(&self, is_mailed: bool) {
-        let mut reported = self.lock();
-        reported.endings.actor_replaced();
-        reported.status.handler_restarts += u64::from(is_mailed);
+    /// How often the stream's handler was restarted, unless another stream counts that for the same actor.
+    pub(crate) fn handler_restarts(&self) -> u64 {
+        self.meter.actor().restarts_of_shared_actor().unwrap_or_else(|| self.lock().status.handler_restarts)
     }
 
     /// Forgets the state of the stream's previous actor, and keeps what it has counted.
@@ -98,7 +95,7 @@ impl StreamReport {
     pub(crate) fn describe_handler_actor(&self, stream: &str) -> ActorMetrics {
         ActorMetrics {
             messages: self.meter.describe(stream).calls,
-            restarts: self.lock().status.handler_restarts,
+            restarts: self.handler_restarts(),
             ..self.meter.actor().describe(format!("handler/{stream}"))
         }
     }
@@ -117,12 +114,14 @@ impl StreamReport {
         let delivered =
             own_claims().map(|claim| registry.counted_of(claim)).map(|(records, _bytes)| records).sum();
         let (queued_chunks, queued_bytes) = credit.used();
+        let handler_restarts = self.handler_restarts();
 
         let mut reported = self.lock();
         StreamStatus {
             name: name.to_owned(),
             queued_chunks,
             queued_bytes,
+            handler_restarts,
             in_flight: held.max(reported.running.load(Relaxed) as usize),
             unreadable: reported.unreadable.still_blocked(),
             handler_ending: reported.endings.restart_loop(delivered),

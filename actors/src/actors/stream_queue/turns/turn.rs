@@ -58,17 +58,27 @@ pub(crate) struct OwnTurns {
 }
 
 impl OwnTurns {
+    /// Turns of which the first has begun already.
+    pub(crate) fn ending_at(ends: Tick) -> Self {
+        Self { ends, yielding: None }
+    }
+
     pub(crate) fn is_over(&self) -> bool {
         clock::tick() >= self.ends
     }
 
     /// Ready during a turn. Between two turns, the thread runs its timers, its I/O and its other tasks.
     pub(crate) fn poll(&mut self, task: &mut Task<'_>) -> Poll<()> {
+        self.poll_with_length(TURN, task)
+    }
+
+    /// Like [`poll`](Self::poll), for turns of another length.
+    pub(crate) fn poll_with_length(&mut self, length: Duration, task: &mut Task<'_>) -> Poll<()> {
         if self.is_over() {
             let yielding = self.yielding.get_or_insert_with(|| tasks::spawn_local(yield_now()));
             // The task fails only if the runtime ends.
             let _ = ready!(yielding.poll_unpin(task));
-            *self = Self { ends: clock::tick() + TURN, yielding: None };
+            *self = Self::ending_at(clock::tick() + length);
         }
         Poll::Ready(())
     }

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use super::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use super::sync::{Mutex, lock};
 use super::{Halt, HaltReason};
 use crate::data::lease::{Lease, LeaseCheck, SessionEpoch};
@@ -86,13 +86,22 @@ pub struct DeliveryGate {
     word: AtomicU64,
     /// The details of each halt in `word`. An unreadable record also stays here while it is retried.
     halts: Mutex<BTreeMap<HaltReason, Halt>>,
+    /// The partition is leaving the member. A seek closes the gate without this.
+    is_leaving: AtomicBool,
     /// Notified when the gate shuts, and when the stream leaves a shut gate.
     changed: Notify,
 }
 
 impl DeliveryGate {
     pub(super) fn new(lease: Arc<Lease>, session: SessionEpoch) -> Self {
-        Self { lease, session, word: 0.into(), halts: Mutex::default(), changed: Notify::new() }
+        Self {
+            lease,
+            session,
+            word: 0.into(),
+            halts: Mutex::default(),
+            is_leaving: false.into(),
+            changed: Notify::new(),
+        }
     }
 
     /// A copy that is not closed, and keeps the halts except that of an unreadable record. The timer that
@@ -243,6 +252,23 @@ impl DeliveryGate {
     /// Whether the gate is closed, and its drain is over or never began.
     pub(crate) fn has_ended(&self) -> bool {
         self.word.load(SeqCst) & (CLOSED | DRAINING) == CLOSED
+    }
+
+    /// Tells the running calls that the partition is leaving the member. The caller closes the gate.
+    pub(in crate::data::registry) fn announce_release(&self) {
+        self.is_leaving.store(true, SeqCst);
+        self.changed.notify_waiters();
+    }
+
+    /// Whether the partition is leaving, or the claim has ended for another reason. A call that fails from
+    /// then on is no attempt.
+    pub(crate) fn is_released(&self) -> bool {
+        self.is_leaving.load(SeqCst) || self.has_ended()
+    }
+
+    /// Waits until the claim [is released](Self::is_released).
+    pub(crate) async fn released(&self) {
+        self.until(|| self.is_released()).await;
     }
 
     /// Waits until the gate is closed.

@@ -271,6 +271,12 @@ impl Problems {
         }
     }
 
+    /// The failed attempts at a record that is being retried, and otherwise zero.
+    pub(crate) fn failed_attempts(&self, offset: i64) -> u32 {
+        let Some(details) = self.details.get() else { return 0 };
+        lock(&details.retries).get(&offset).map_or(0, |retry| retry.attempts)
+    }
+
     /// Records a failed attempt. The time of the record's first failure is kept, and so is a reported stop.
     pub(crate) fn set_retry(&self, offset: i64, attempts: u32, why: &str) {
         let mut retries = lock(&self.details().retries);

@@ -1,4 +1,4 @@
-//! Shuts a member down when its process is asked to end.
+//! Waits for a member's end, and shuts it down when its process is asked to end.
 
 use std::io;
 use std::time::Duration;
@@ -44,26 +44,43 @@ impl ConsumerHandle {
     /// [spawned](crate::system::consumer_system::Builder::spawn) member fails to join, the error wraps its
     /// [`StartError`](crate::system::consumer_system::StartError).
     pub async fn run_until_terminated(&self) -> io::Result<ShutdownOutcome> {
-        let outcome = with_runtime(self.shut_down_on_signal()).await?;
+        require_clean(with_runtime(self.shut_down_on_signal()).await?)
+    }
 
-        outcome.clone().into_result().map_err(io::Error::other)?;
-        Ok(outcome)
+    /// Waits until the member has ended, for any reason. This neither handles signals nor begins a shutdown,
+    /// so it suits a service that has its own order of shutdown. Dropping the future has no effect.
+    ///
+    /// ```no_run
+    /// # async fn run(member: kafka_troupe::ConsumerHandle, server: impl Future<Output = ()>) -> anyhow::Result<()> {
+    /// tokio::select! {
+    ///     () = server => member.shutdown().await.into_result()?,
+    ///     outcome = member.ended() => drop(outcome?),
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails like [`run_until_terminated`](Self::run_until_terminated) if the member could not join, has
+    /// ended by itself, or has not completed its shutdown.
+    pub async fn ended(&self) -> io::Result<ShutdownOutcome> {
+        require_clean(with_runtime(self.outcome_or_start_error()).await?)
+    }
+
+    async fn outcome_or_start_error(&self) -> io::Result<ShutdownOutcome> {
+        match self.joined_eventually().await {
+            Err(error) if self.start_error().is_some() => Err(io::Error::other(error)),
+            // a shutdown that has interrupted the join is no error
+            _ => Ok(self.life.over().await),
+        }
     }
 
     /// Like [`run_until_terminated`](Self::run_until_terminated), but returns any outcome as `Ok`.
     pub(crate) async fn shut_down_on_signal(&self) -> io::Result<ShutdownOutcome> {
         let mut signals = Signals::termination()?;
 
-        let ended = async {
-            match self.joined_eventually().await {
-                Err(error) if self.start_error().is_some() => Err(io::Error::other(error)),
-                // a shutdown that has interrupted the join is no error
-                _ => Ok(self.life.over().await),
-            }
-        };
         let first = tokio::select! {
             signal = signals.next() => signal,
-            ended = ended => return ended,
+            ended = self.outcome_or_start_error() => return ended,
         };
 
         let second = async {
@@ -80,4 +97,9 @@ impl ConsumerHandle {
             }
         }
     }
+}
+
+fn require_clean(outcome: ShutdownOutcome) -> io::Result<ShutdownOutcome> {
+    outcome.clone().into_result().map_err(io::Error::other)?;
+    Ok(outcome)
 }

@@ -152,7 +152,7 @@ fn new_stream(
     let report = parts.streams.report_of(&name);
 
     let group = parts.config.group_id.as_str();
-    let handling = handling.for_stream(&parts.config, &report.meter);
+    let handling = handling.for_stream(&parts.config, &parts.registry.shutdown, &report.meter);
     let letters = DeadLetters::new(&parts.writing.output, group, parts.consumer_id.as_str());
 
     Some(Stream {

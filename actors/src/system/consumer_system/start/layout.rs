@@ -47,16 +47,15 @@ impl StreamPlan<'_> {
         let mut handlers = OrderedMap::new();
         let mut stream_arbiters = OrderedMap::new();
 
-        for Subscribed { topics, streams: count, handler, .. } in self.subscribed {
+        for subscribed @ Subscribed { topics, streams: count, handler, .. } in self.subscribed {
             // the topics of one subscription use the same streams
             streams.share(topics.names(), *count);
-            let shared_actor = subscribed::shared_actor_of(self.subscribed, handler.as_ref());
 
             for index in 0..*count {
                 let mut credit = self.new_credit(handler.as_ref());
                 credit.queue_meter = meter.child(&format!("{STREAM}{}", Streams::name(topics.name(), index)));
-                if let Some(actor) = &shared_actor {
-                    credit.handler_meter.make_part_of(actor.clone());
+                if let Some(actor) = subscribed::shared_actor_of(self.subscribed, subscribed, index) {
+                    credit.handler_meter.make_part_of(actor);
                 }
                 let name = streams.add(topics.name(), index, credit);
 

@@ -1,6 +1,5 @@
 //! Configures a member, starts it, and waits for its first join.
 
-pub(super) mod application;
 pub(super) mod builder;
 pub(super) mod co_partitioned;
 #[cfg(feature = "state")]

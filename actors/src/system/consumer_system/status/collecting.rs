@@ -39,6 +39,7 @@ use crate::services::topic_metadata::TopicMetadataStatus;
 use crate::system::consumer_system::monitor::{Monitor, open_transactions};
 use crate::system::consumer_system::{ConsumerSystem, GetStatus, GroupMembership, Parts, Status, children};
 use crate::system::group_view;
+use crate::system::subscription::subscribed::supervised_actors;
 
 impl Handler<GetStatus> for ConsumerSystem {
     type Result = ResponseFuture<Status>;
@@ -156,6 +157,10 @@ fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
 
     status.skipping_resets = parts.registry.skipped.resets();
     status.records_skipped_by_reset = parts.registry.skipped.records();
+    for actor in supervised_actors(parts.handlers.values()) {
+        status.faults.extend(actor.fault(parts.config.handler_stuck));
+    }
+
     status.handlers = parts.streams.describe_handlers();
     status.ended_pauses = parts.registry.ended_pauses();
     status.actor_metrics = describe_actors(&parts.meter, &parts.streams);

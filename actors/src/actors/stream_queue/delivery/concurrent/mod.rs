@@ -429,7 +429,7 @@ impl RecordDriver for ConcurrentDriver {
 
             // Deliver nothing while the handler is in `ctx.wait` or is stopping. Without tokio's budget,
             // every timer and socket would be pending, and its record would need another poll.
-            if self.pending.is_held_up(callee) || !has_budget_remaining() {
+            if self.pending.is_held_up(callee) || !has_budget_remaining() || self.intake.must_give_way() {
                 break;
             }
         }

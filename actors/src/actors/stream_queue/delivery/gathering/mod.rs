@@ -57,7 +57,8 @@ impl GatheringDriver {
             }
 
             work += 1 + records;
-            let is_spent = work >= WORK_PER_POLL || !has_budget_remaining();
+            let is_spent =
+                work >= WORK_PER_POLL || !has_budget_remaining() || self.batches.intake.must_give_way();
 
             // Deliver nothing while the handler is in `ctx.wait` or is stopping.
             if self.pending.is_held_up(callee) || is_spent {

@@ -4,7 +4,7 @@ use std::any::{Any, TypeId};
 use std::pin::Pin;
 use std::task::{Context as Task, Poll, ready};
 
-use actix::dev::{ContextFut, MessageResponse};
+use actix::dev::{ContextFut, Envelope, EnvelopeProxy as _, MessageResponse};
 use actix::prelude::*;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
@@ -131,6 +131,14 @@ pub(crate) struct InContext<'a, H: Actor<Context = Context<H>>> {
     actor: &'a mut H,
     ctx: &'a mut Context<H>,
     spare: &'a mut Option<Box<ActorCall<H>>>,
+}
+
+impl<H: Actor<Context = Context<H>>> InContext<'_, H> {
+    /// Passes one of the application's messages to its handler.
+    #[inline]
+    pub(crate) fn open(&mut self, mut message: Envelope<H>) {
+        message.handle(self.actor, self.ctx);
+    }
 }
 
 impl<H: Actor<Context = Context<H>>> Callee for InContext<'_, H> {

@@ -24,7 +24,7 @@ use std::task::{Context as Task, Poll};
 use crate::actors::stream_queue::shared_actor::blame::CallView;
 use crate::data::record::HandlerResult;
 pub(crate) use actor::Actors;
-pub(super) use actor::{is_cancellable, spawn_in, start_actor};
+pub(super) use actor::{InContext, is_cancellable, spawn_in, start_actor};
 use answer::{Answer, Later};
 pub(crate) use closure::SharedClosure;
 pub(super) use decoding::{Decoding, decode};

@@ -7,7 +7,7 @@ use kafka_troupe_proto::health::ACTOR_ENDED;
 use tokio::time::Instant;
 
 use super::{Awaited, Extent, Intake};
-use crate::actors::stream_queue::errors::cause::{Cause, Postponed};
+use crate::actors::stream_queue::errors::cause::{Cause, is_no_attempt};
 use crate::actors::stream_queue::errors::failed_record::stopped_with;
 use crate::actors::stream_queue::failure::known_failures::Backoff;
 use crate::actors::stream_queue::failure::lost_actor::halt_for_ended_actor;
@@ -100,7 +100,7 @@ impl Intake {
             return Some(Awaited::Time(Box::pin(ready)));
         }
 
-        if error.is_some_and(HandlerError::is::<Postponed>) {
+        if error.is_some_and(|error| is_no_attempt(error, claim)) {
             return claim.gate.is_current(round).then(|| Awaited::Time(Box::pin(std::future::ready(()))));
         }
 

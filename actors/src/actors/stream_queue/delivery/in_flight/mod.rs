@@ -62,6 +62,8 @@ pub(super) struct Intake {
     source: Source,
     /// Delays the next record while the lease is expired.
     fenced: Option<Delay>,
+    /// A turn has ended since the last [`must_give_way`](Self::must_give_way).
+    has_ended_turn: bool,
 }
 
 /// Where the next record comes from.
@@ -97,6 +99,7 @@ impl Intake {
             commit_tally,
             decompressor: options.decompressor(),
             fenced: None,
+            has_ended_turn: false,
         }
     }
 
@@ -152,7 +155,15 @@ impl Intake {
         wait
     }
 
+    /// Whether a turn has just ended in an actor that others share. The stream's own thread may grant the
+    /// next at once, so the driver must end its poll.
+    #[inline]
+    pub(super) fn must_give_way(&mut self) -> bool {
+        std::mem::take(&mut self.has_ended_turn) && self.handling.shares_context()
+    }
+
     fn ask_for_turn(&mut self) {
+        self.has_ended_turn = true;
         self.fenced = None;
         self.source = Source::Asking(self.queue.send(NextChunk));
     }

@@ -14,7 +14,7 @@ use crate::actors::stream_queue::failure::lost_actor::StandInRelieved;
 use crate::actors::stream_queue::shared_actor::MailboxId;
 use crate::actors::stream_queue::shared_actor::life::Life;
 use crate::actors::stream_queue::shared_actor::thread_turns::ThreadTurns;
-use crate::actors::stream_queue::{AnyTarget as _, Ending, HandlerGone, KnownFailures, Target};
+use crate::actors::stream_queue::{AnyTarget, Ending, HandlerGone, KnownFailures, Target};
 use crate::base::panics::witnessed;
 use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{Detached, HandlerResult, Record};
@@ -47,7 +47,7 @@ impl<A: Actor<Context = Context<A>>> fmt::Debug for Attach<A> {
 /// ignores [`Attach`].
 pub(crate) type NewDriver = Box<dyn FnOnce() -> Box<dyn RecordDriver> + Send>;
 
-/// An actor that the application has started, with the decoder of its records.
+/// A supervised or attached actor, with the decoder of its records.
 pub(crate) trait ExistingActor: Send + Sync {
     /// Whether the actor's mailbox is still open.
     fn is_connected(&self) -> bool;
@@ -55,7 +55,7 @@ pub(crate) trait ExistingActor: Send + Sync {
     /// Whether dropping a pending answer ends its call, as a timeout requires.
     fn is_cancellable(&self) -> bool;
 
-    /// Sends the actor an [`Attach`].
+    /// Sends the actor a driver. Call it on the stream's thread.
     fn attach(&self, new_driver: NewDriver);
 }
 
@@ -83,9 +83,10 @@ where
         let new_driver = until_killed::wrap(new_driver);
 
         let address = self.target.current().mailbox;
+        let target = Arc::clone(&self.target);
         let mailbox = MailboxId::of(&address);
         let spawn = move |ctx: &mut Context<A>| {
-            let mut records = Records { driver: Attached::boxed(new_driver(), mailbox), decoder };
+            let mut records = Records { driver: Attached::boxed(new_driver(), mailbox, target), decoder };
             spawn_in(ctx, move |actor, task| records.poll(actor, task));
         };
 
@@ -98,14 +99,28 @@ where
 struct Attached {
     /// `None` only while this is dropped.
     driver: Option<Box<dyn RecordDriver>>,
+    mailbox: MailboxId,
+    target: Arc<dyn AnyTarget>,
+    has_stream_ended: bool,
     life: Life,
     turns: ThreadTurns,
 }
 
 impl Attached {
     /// Adds a driver to the actor that has this mailbox, and runs on this thread.
-    fn boxed(driver: Box<dyn RecordDriver>, mailbox: MailboxId) -> Box<dyn RecordDriver> {
-        Box::new(Self { driver: Some(driver), life: Life::join(mailbox), turns: ThreadTurns::join() })
+    fn boxed(
+        driver: Box<dyn RecordDriver>,
+        mailbox: MailboxId,
+        target: Arc<dyn AnyTarget>,
+    ) -> Box<dyn RecordDriver> {
+        Box::new(Self {
+            driver: Some(driver),
+            mailbox,
+            target,
+            has_stream_ended: false,
+            life: Life::join(mailbox),
+            turns: ThreadTurns::join(),
+        })
     }
 }
 
@@ -130,6 +145,7 @@ impl RecordDriver for Attached {
 
         let note_panic = |message: String| self.life.note_end(Ending::Panic(message.into()));
         let polled = witnessed(drive, note_panic);
+        self.has_stream_ended = polled.is_ready();
 
         if callee.is_stopping() {
             self.life.note_end(Ending::Stop);
@@ -140,6 +156,14 @@ impl RecordDriver for Attached {
 
 impl Drop for Attached {
     fn drop(&mut self) {
+        // Only a `Supervisor` keeps the mailbox open after an end. Any other restart is a replacement, which
+        // the target counts.
+        let is_restarted =
+            !self.has_stream_ended && self.target.is_open() && self.target.mailbox_id() == self.mailbox;
+        if is_restarted && self.life.note_drop() {
+            self.target.shared().meter.restarts.add(1);
+        }
+
         self.life.ending().explain_drop_of(self.driver.take());
     }
 }

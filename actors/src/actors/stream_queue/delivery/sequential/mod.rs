@@ -256,7 +256,7 @@ impl Driver {
     /// next at once.
     #[inline(always)]
     fn must_give_way(&self) -> bool {
-        matches!(self.state, DriverState::Asking(_)) && matches!(self.handling.mode, Mode::Attached)
+        matches!(self.state, DriverState::Asking(_)) && self.handling.shares_context()
     }
 
     /// Delivers the next record of the chunk, or requests another chunk.

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::{Driver, DriverState};
 use crate::actors::stream_queue::Failure;
-use crate::actors::stream_queue::errors::cause::{Cause, Postponed};
+use crate::actors::stream_queue::errors::cause::{Cause, is_no_attempt};
 use crate::actors::stream_queue::failure::known_failures::{FailedWith, LastFailure};
 use crate::actors::stream_queue::failure::not_ready::AwaitDecoder;
 use crate::actors::stream_queue::failure::policy::FailureOutcome;
@@ -40,7 +40,7 @@ impl Driver {
             return;
         }
 
-        if error.is::<Postponed>() {
+        if is_no_attempt(error, &claim) {
             self.redeliver();
             self.end_turn();
             return;

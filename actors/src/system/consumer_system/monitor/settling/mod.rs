@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::stalls::Stalls;
 use super::stuck::is_with_handler;
 use super::{Ctx, Monitor};
-use crate::actors::stream_queue::Mode;
+use crate::actors::stream_queue::{Handling, Mode};
 use crate::base::clock;
 use crate::base::sync::lock;
 use crate::clients::brokers::RETRY_QUIET_PERIOD;
@@ -215,6 +215,12 @@ impl Parts {
         (call + GRACE + config.output_linger + transaction).saturating_add(gathering)
     }
 
+    /// Whether the claim's actor does not run, which health reports by itself.
+    fn awaits_supervised_actor(&self, claim: &OwnedPartition) -> bool {
+        let actor = self.handling_of(claim).and_then(|handling| handling.supervision.as_ref());
+        actor.is_some_and(|actor| actor.fault(self.config.handler_stuck).is_some())
+    }
+
     fn stream_name(&self, claim: &OwnedPartition) -> &str {
         self.stream_of(claim).map_or("", |stream| &stream.name)
     }
@@ -335,6 +341,11 @@ impl TrackedPartition {
                 (None, Some(RetryingPartition { partition: other, why })) => {
                     format!("stream {name} retries records of {other}: {why}")
                 }
+                (None, None)
+                    if let Some(why) = parts.handling_of(claim).and_then(Handling::why_actor_is_busy) =>
+                {
+                    why.to_owned()
+                }
                 _ => "no cause is known".to_owned(),
             }
         };
@@ -425,6 +436,7 @@ impl Settling {
         // the application has allowed calls to take any time
         let is_in_unlimited_call = parts.config.handler_stuck.is_zero() && stream.calling.is_some();
         sample.is_resting |= is_in_unlimited_call && !sample.is_writing;
+        sample.is_resting |= parts.awaits_supervised_actor(claim);
 
         let failure = failure(claim);
         let has_failure = failure.is_some();

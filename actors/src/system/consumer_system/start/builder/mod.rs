@@ -11,7 +11,6 @@ use actix::prelude::*;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::zk::ConsumerId;
 
-use super::application::Application;
 use super::co_partitioned::CoPartitioned;
 #[cfg(feature = "state")]
 use super::durable_state;
@@ -43,6 +42,7 @@ use crate::services::rebalance_listener::{
     RebalanceClosures, RebalanceListener,
 };
 use crate::services::writer::Output;
+use crate::system::application::Application;
 use crate::system::consumer_system::life::{Life, RuntimeGuard, StopGuard};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle};
 use crate::system::stream_runtime::StreamRuntime;
@@ -443,7 +443,11 @@ impl Builder {
             .map_err(StartError::Output)?;
 
         let life = Life::new(self.config.shutdown_timeout);
-        let application = Application::current(&life)?;
+        let (application, host) =
+            Application::current().map_err(StartError::Thread)?.ok_or(StartError::NoSystem)?;
+        if let Some(host) = host {
+            life.add_thread(host);
+        }
         let meter = ActorMeter::default();
         let has_start = self.has_chosen_start();
         let stores_offsets = self.stores_or_inherits_offsets();
@@ -507,7 +511,6 @@ impl Builder {
             connect,
             security_check: Arc::default(),
             requirements: Arc::new(Requirements::new(subscribed::need_for_headers(&self.subscribed))),
-            stopping: false.into(),
             #[cfg(feature = "share")]
             sharing: None,
         };
@@ -520,6 +523,9 @@ impl Builder {
 
         // the address precedes the actor, so that the pending handle is set before any handler runs
         let (system, unstarted) = Address::<ConsumerSystem>::before_start(meter.clone());
+        for actor in subscribed::supervised_actors(parts.handlers.values()) {
+            life.depend_on(&actor, system.uncounted().clone());
+        }
         if let Some(control_thread) = arbiters.control_thread {
             let guard = RuntimeGuard {
                 system: system.uncounted().clone(),

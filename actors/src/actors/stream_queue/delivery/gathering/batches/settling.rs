@@ -16,7 +16,7 @@ use super::{Batches, Work};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::delivery::gathering::queued_run::{QueuedRun, SplitAtFailure};
 use crate::actors::stream_queue::delivery::in_flight::{Awaited, Cancelled};
-use crate::actors::stream_queue::errors::cause::{Cause, Postponed};
+use crate::actors::stream_queue::errors::cause::{Cause, Postponed, is_no_attempt};
 use crate::actors::stream_queue::failure::policy::{FailureOutcome, Marks};
 use crate::actors::stream_queue::shared_actor::blame::Blame;
 use crate::actors::stream_queue::shared_actor::suspects::CalledRecord;
@@ -88,6 +88,10 @@ impl Batches {
                 }
             }
             Err(error) if error.is::<Postponed>() => self.backlog.put_back(batch.into_iter()),
+            Err(error) if batch.iter().any(|queued| is_no_attempt(&error, &queued.run.claim)) => {
+                self.backlog.put_back(batch.into_iter());
+                self.forget_ended();
+            }
             Err(error) => self.failed(batch, error),
         }
     }
@@ -175,9 +179,7 @@ impl Batches {
         self.backlog.put_back(batch.into_iter());
 
         // A drain does not wait for a backoff.
-        for ended in &self.backlog.take_ended() {
-            self.intake.forget(ended.run.extent());
-        }
+        self.forget_ended();
 
         let FailureOutcome::RetryAfter(delay) = outcome else { return };
         if self.is_of_one_partition {
@@ -186,6 +188,13 @@ impl Batches {
             });
         } else {
             self.delay = Some(Box::pin(sleep(delay)));
+        }
+    }
+
+    /// Drops the queued records whose rounds have ended, which a drain would otherwise deliver.
+    fn forget_ended(&mut self) {
+        for ended in &self.backlog.take_ended() {
+            self.intake.forget(ended.run.extent());
         }
     }
 
