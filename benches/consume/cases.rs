@@ -52,6 +52,8 @@ const HANDLERS: &[Contender] = &[
     GatheredReordered,
     PartitionActors,
     AttachTo,
+    HandleShared,
+    GatheredShared,
     SendTo,
     SendToByKey,
     SendBatchesTo,

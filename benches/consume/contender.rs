@@ -44,6 +44,8 @@ pub enum Contender {
     FourInserts,
     PartitionActors,
     AttachTo,
+    HandleShared,
+    GatheredShared,
     #[value(name = "send_to")]
     SendTo,
     SendToByKey,
@@ -126,6 +128,8 @@ impl Contender {
             Self::FourInserts => "Troupe, 4 batches in flight",
             Self::PartitionActors => "Troupe, partition actors",
             Self::AttachTo => "Troupe, `attach_to`",
+            Self::HandleShared => "Troupe, `handle_shared`",
+            Self::GatheredShared => "Troupe, `handle_gathered_shared`",
             Self::SendTo => "Troupe, `send_to` another thread",
             Self::SendToByKey => "Troupe, `send_to` another thread, `by_key(256)`",
             Self::SendBatchesTo => "Troupe, `send_batches_to` another thread",

@@ -13,8 +13,8 @@ use actix::prelude::*;
 use futures_util::StreamExt;
 use kafka_troupe::pull::{KafkaStream, ReplyStream};
 use kafka_troupe::{
-    Attach, ConsumerConfig, ConsumerSystem, Flush, Gather, HandlerError, HandlerResult, InFlight,
-    PartitionClaim, Record, RecordBatch, StreamRuntime, Subscription, on_runtime,
+    Attach, ConsumerConfig, ConsumerSystem, Flush, Gather, Gathered, HandlerError, HandlerResult, InFlight,
+    PartitionClaim, Record, RecordBatch, SharedActor, StreamRuntime, Subscription, on_runtime,
 };
 use tally::{Counter, Course, Job, Task};
 
@@ -55,6 +55,7 @@ async fn consume(course: &'static Course) -> Result {
     };
     let gather = Gather::records(BATCH);
     let elsewhere = move || Reader::start_in_arbiter(&Arbiter::new().handle(), move |_| make());
+    let supervised = move || SharedActor::start(async move |_| Ok::<_, HandlerError>(make()));
 
     let subscription = Subscription::topic(&job.topic).streams(job.streams).in_flight(in_flight(&job.mode));
     let subscription = match job.mode.as_str() {
@@ -98,6 +99,8 @@ async fn consume(course: &'static Course) -> Result {
             subscribed
         }
         "attach-to" => subscription.attach_to(elsewhere()),
+        "handle-shared" => subscription.handle_shared(&supervised()),
+        "gathered-shared" => subscription.handle_gathered_shared(gather, &supervised()),
         "send_to" | "send-to-by-key" => subscription.send_to(elsewhere().recipient()),
         "send-batches-to" => subscription.send_batches_to(BATCH, elsewhere().recipient()),
         other => return Err(format!("unknown mode {other}").into()),
@@ -234,6 +237,15 @@ impl Handler<RecordBatch> for Reader {
             self.0.add(record.offset(), record.value());
             Ok(())
         })
+    }
+}
+
+impl Handler<Gathered> for Reader {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, batch: Gathered, _: &mut Context<Self>) -> HandlerResult {
+        batch.iter().for_each(|record| self.0.add(record.offset(), record.value()));
+        Ok(())
     }
 }
 
