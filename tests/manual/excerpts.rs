@@ -1,5 +1,5 @@
-//! Code in the manual that no doctest compiles, because it needs sqlx or the rest of its program. It must be that of a
-//! tested example.
+//! Code in the manual that no doctest runs, because it needs sqlx or a cluster. It must be that of a tested
+//! example.
 
 use super::{in_repository, read};
 
@@ -26,11 +26,11 @@ fn each_block_of_the_page_on_databases_is_part_of_the_example() {
 }
 
 #[test]
-fn the_supervisor_of_the_page_on_actors_is_part_of_the_example() {
+fn the_ledger_and_the_route_of_the_page_on_actors_are_those_of_the_example() {
     let page = read("docs/actors.md");
-    let (_, from_block) = page.split_once("```rust,ignore\n").unwrap();
-    let (code, _) = from_block.split_once("```").unwrap();
+    let from_ledger = &page[page.find("struct Ledger").unwrap()..];
+    let (code, _) = from_ledger.split_once("#[actix::main]").unwrap();
 
-    assert!(code.contains("replace_actor"));
+    assert!(code.contains("async fn total"));
     assert!(read("examples/actors.rs").contains(code), "the example lacks:\n{code}");
 }

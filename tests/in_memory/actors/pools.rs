@@ -12,7 +12,7 @@ async fn keep_pool_whole(
     topics: &[&str],
     mut pool: Recipient<Record>,
     start_pool: impl Fn() -> Recipient<Record>,
-) -> Result<(), ReplaceError> {
+) {
     let name = format!("actor/{}", topics[0]);
     let mut known = 0;
 
@@ -25,14 +25,13 @@ async fn keep_pool_whole(
             continue;
         }
 
-        known = unanswered;
         let new_pool = start_pool();
         for topic in topics {
             match member.replace_recipient(topic, new_pool.clone()).await {
-                Ok(()) => pool = new_pool.clone(),
+                Ok(()) => (pool, known) = (new_pool.clone(), unanswered),
                 // The current pool is whole, because the thread belonged to an earlier one.
-                Err(ReplaceError::StillRunning(_)) => {}
-                Err(error) => return Err(error),
+                Err(ReplaceError::StillRunning(_)) => known = unanswered,
+                Err(error) => eprintln!("the pool of {topic} was not replaced: {error}"),
             }
         }
     }
@@ -101,6 +100,12 @@ impl Handler<Record> for Worker {
     }
 }
 
+/// The address of a pool whose mailbox has closed.
+fn ended_pool() -> Recipient<Record> {
+    let (sender, _) = dev::channel::channel::<Worker>(1);
+    Addr::new(sender).recipient()
+}
+
 fn dead_letter_at_once(topic: &str) -> Subscription {
     Subscription::topic(topic).on_failure(retry(0).then(Then::DeadLetter(DEAD.into())))
 }
@@ -120,7 +125,7 @@ async fn finish_with_recipe(cluster: &TestCluster, topics: &[&str], threads: usi
     let is_committed =
         |topic: &&str| group(cluster).committed(topic, 0) == Some(cluster.records(topic).len() as i64);
     tokio::select! {
-        ended = keep_pool_whole(member.clone(), topics, pool, || worker.start_pool(threads)) => panic!("{ended:?}"),
+        () = keep_pool_whole(member.clone(), topics, pool, || worker.start_pool(threads)) => panic!("the task has ended"),
         () = until_promptly("all records are finished", || topics.iter().all(is_committed)) => {}
     }
     member.shutdown().await;
@@ -161,6 +166,31 @@ fn the_manuals_task_keeps_the_pool_of_two_subscriptions_whole() {
 
         finish_with_recipe(cluster, &["orders", "refunds"], 2, 1).await;
         assert_eq!(letters(cluster), [0, 2]);
+    });
+}
+
+#[test]
+fn the_manuals_task_outlasts_successors_that_end_as_they_start() {
+    run_on_real_clock(group_for(Way::Mailbox), async |cluster| {
+        produce_batch(cluster, &["panic", "a"]);
+        let worker = Worker::default();
+        let pool = worker.start_pool(1);
+        let member =
+            start(cluster, &[QUICK_COMMIT], dead_letter_at_once("orders").send_to(pool.clone())).await;
+
+        let starts = std::cell::Cell::new(0);
+        let start_pool = || match starts.replace(starts.get() + 1) {
+            0 | 1 => ended_pool(),
+            _ => worker.start_pool(1),
+        };
+
+        let is_committed = || group(cluster).committed("orders", 0) == Some(2);
+        tokio::select! {
+            () = keep_pool_whole(member.clone(), &["orders"], pool, start_pool) => panic!("the task has ended"),
+            () = until_promptly("both records are finished", is_committed) => {}
+        }
+        assert_eq!(letters(cluster), [0]);
+        member.shutdown().await;
     });
 }
 

@@ -11,3 +11,4 @@ mod runtimes;
 mod shared_actor;
 mod shutdown;
 mod streams;
+mod supervised_actor;

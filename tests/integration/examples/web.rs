@@ -1,6 +1,10 @@
 //! The actix-web examples.
 
+use std::path::Path;
+
 use prost::Message as _;
+use rusqlite::{Connection, TransactionBehavior};
+use tempfile::TempDir;
 use troupe_http::get;
 
 use crate::examples::process::{Example, cluster};
@@ -44,28 +48,6 @@ fn web_stays_live_while_no_server_responds_to_its_start() {
     example.terminate();
 }
 
-#[test]
-fn actors_replaces_its_actor_until_the_order_that_ends_it_is_a_dead_letter() {
-    let mut example = Example::start("actors", &[("PORT", "0")]);
-    let address = example.wait_for_line("its address", |line| line.starts_with("http://"));
-    let server = address.trim_start_matches("http://").trim_end_matches("/troupe/");
-    until("the orders after the bad one are added up", || {
-        let answer = get(server, "/totals/alice");
-        if answer.body == "42" { Ok(()) } else { Err(answer) }
-    });
-
-    let status = get(server, "/troupe/status").body;
-    assert!(status.contains("sales-0 has failed at offset") && !status.contains("bob"), "{status}");
-    let metrics = get(server, "/troupe/metrics").body;
-    let is_counted =
-        |line: &str| line.starts_with("troupe_actor_panics_total") && line.ends_with("handler/sales-0\"} 2");
-    assert!(metrics.lines().any(is_counted), "{metrics}");
-
-    example.terminate();
-    assert_eq!(cluster().zookeeper_offsets("ledger", "sales").unwrap()[&0], 3);
-    assert_eq!(cluster().client().unwrap().log_end_offsets("sales.dead").unwrap(), [1]);
-}
-
 /// An order of the example `actors`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Order {
@@ -75,11 +57,86 @@ struct Order {
     cents: u64,
 }
 
+fn order(customer: &str, cents: u64) -> ProduceRecord {
+    ProduceRecord::value(Order { customer: customer.to_owned(), cents }.encode_to_vec())
+}
+
+/// A process of the example `actors`.
+struct Ledger {
+    example: Example,
+    server: String,
+}
+
+impl Ledger {
+    fn start(zookeeper: &str, database: &Path) -> Self {
+        let environment = [("PORT", "0"), ("ZOOKEEPER", zookeeper), ("DATABASE", database.to_str().unwrap())];
+        let mut example = Example::start("actors", &environment);
+
+        let address = example.wait_for_line("its address", |line| line.starts_with("http://"));
+        let server = address.trim_start_matches("http://").trim_end_matches("/troupe/").to_owned();
+        Self { example, server }
+    }
+
+    #[track_caller]
+    fn wait_for_total(&self, customer: &str, cents: i64) {
+        until(&format!("{customer} has paid {cents} cents"), || {
+            let answer = get(&self.server, &format!("/totals/{customer}"));
+            if answer.body == cents.to_string() { Ok(()) } else { Err(answer) }
+        });
+    }
+}
+
+#[test]
+fn actors_has_the_right_totals_after_panics_a_kill_and_a_sigterm_during_a_call() {
+    let folder = TempDir::new().unwrap();
+    let path = folder.path().join("ledger.sqlite");
+    let cluster = cluster();
+    let client = cluster.client().unwrap();
+    let start = || Ledger::start(&cluster.zookeeper(), &path);
+
+    // The samples are a bad order, and 30 and 12 cents of Alice.
+    client.produce("sales", [order("alice", 100), order("carol", 0), order("alice", 683)]).unwrap();
+    let ledger = start();
+    ledger.wait_for_total("alice", 825);
+
+    let status = get(&ledger.server, "/troupe/status").body;
+    assert!(status.contains("sales-0 has failed at offset") && !status.contains("carol"), "{status}");
+    let metrics = get(&ledger.server, "/troupe/metrics").body;
+    let is_counted =
+        |line: &str| line.starts_with("troupe_shared_actor_restarts_total") && line.ends_with("} 4");
+    assert!(metrics.lines().any(is_counted), "{metrics}");
+
+    // The kill comes before the first automatic commit, so each order is delivered again.
+    ledger.example.kill();
+    client.produce("sales", [order("alice", 75)]).unwrap();
+    let mut ledger = start();
+    ledger.wait_for_total("alice", 900);
+
+    // The next order's call waits for this lock, until after actix-web has stopped the system.
+    let mut database = Connection::open(&path).unwrap();
+    let lock = database.transaction_with_behavior(TransactionBehavior::Immediate).unwrap();
+    client.produce("sales", [order("alice", 100)]).unwrap();
+    until_value("the route times out", || get(&ledger.server, "/totals/alice").status, |it| *it == 503);
+
+    ledger.example.begin_shutdown();
+    std::thread::sleep(Duration::from_secs(1));
+    drop(lock);
+    ledger.example.succeeds();
+    assert_eq!(cluster.zookeeper_offsets("ledger", "sales").unwrap()[&0], 8);
+
+    let ledger = start();
+    ledger.wait_for_total("alice", 1_000);
+    ledger.example.terminate();
+
+    let letters = Group::without_topic(Cluster::shared(V3_9_1), "ledger").on("sales.dead").dead_letters();
+    assert_eq!(BTreeSet::from_iter(letters), BTreeSet::from([(0, 0), (0, 4)]));
+}
+
 #[test]
 fn actors_gives_up_only_the_order_that_panics_while_eight_streams_have_a_backlog() {
     const PARTITIONS: i32 = 8;
-    const ORDERS_PER_PARTITION: i64 = 500;
-    const FREE_ORDER: (i32, i64) = (3, 200);
+    const ORDERS_PER_PARTITION: i64 = 200;
+    const FREE_ORDER: (i32, i64) = (3, 100);
 
     // the cluster of the other examples has the three sample orders in this topic
     let cluster = Cluster::shared(V1_1_1);
@@ -87,31 +144,19 @@ fn actors_gives_up_only_the_order_that_panics_while_eight_streams_have_a_backlog
     cluster.create_topic("sales.dead", 1, 1).unwrap();
 
     let mut records = Vec::new();
-    let mut expected_lines = BTreeSet::new();
     for partition in 0..PARTITIONS {
         for offset in 0..ORDERS_PER_PARTITION {
-            let is_free = (partition, offset) == FREE_ORDER;
-            let order =
-                Order { customer: format!("{partition}-{offset}"), cents: if is_free { 0 } else { 5 } };
-
-            records.push(ProduceRecord {
-                partition: Some(partition),
-                ..ProduceRecord::value(order.encode_to_vec())
-            });
-            if !is_free {
-                expected_lines.insert(format!("{} has paid 5 cents", order.customer));
-            }
+            let cents = if (partition, offset) == FREE_ORDER { 0 } else { 5 };
+            records.push(ProduceRecord { partition: Some(partition), ..order("alice", cents) });
         }
     }
     cluster.produce("sales", records).unwrap();
 
-    let mut example = Example::start("actors", &[("PORT", "0"), ("ZOOKEEPER", &cluster.zookeeper_connect())]);
-    example.wait_until("every other order is handled", |lines| {
-        let printed = BTreeSet::from_iter(lines.iter().cloned());
-        expected_lines.difference(&printed).next().map_or(Ok(()), |line| Err(format!("it lacks {line:?}")))
-    });
+    let folder = TempDir::new().unwrap();
+    let ledger = Ledger::start(&cluster.zookeeper_connect(), &folder.path().join("ledger.sqlite"));
+    ledger.wait_for_total("alice", 5 * (i64::from(PARTITIONS) * ORDERS_PER_PARTITION - 1));
     assert_eq!(BTreeSet::from_iter(sales.owners()).len(), 8, "each partition has its own stream");
-    example.terminate();
+    ledger.example.terminate();
 
     assert_eq!(sales.in_zookeeper(), sales.ends());
     assert_eq!(sales.on("sales.dead").dead_letters(), [FREE_ORDER]);

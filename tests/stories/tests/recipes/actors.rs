@@ -1,12 +1,13 @@
 //! actors.md, and "Stopping" in handlers.md: a ledger as each kind of actor.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::decoder::Json;
-use kafka_troupe::testkit::Run;
+use kafka_troupe::testkit::{Run, Simulation};
 use kafka_troupe::{
-    Attach, Builder, FailurePolicy, HandlerResult, MarkError as _, Record, Subscription, Then,
+    Attach, Builder, FailurePolicy, HandlerResult, MarkError as _, Record, SharedActor, Subscription, Then,
 };
 use tokio::time::sleep;
 use troupe_stories::{Connection, Store};
@@ -17,11 +18,14 @@ use crate::harness::{
     assert_none_lost, insert, insert_until_stored, mistake, recipe,
 };
 
+const BAD_MESSAGE: &str = "a bad message";
+
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     PerStream,
     StoringWhenStopped,
     StoringInBackground,
+    Supervised,
     Attached,
     AttachedInMemory,
     SentTo,
@@ -67,7 +71,7 @@ impl Handler<Record<u64>> for Ledger {
         let database = self.database.clone();
 
         match self.kind {
-            Kind::PerStream | Kind::Attached | Kind::SentTo => {
+            Kind::PerStream | Kind::Supervised | Kind::Attached | Kind::SentTo => {
                 return Box::pin(async move { Ok(insert(&database, vec![row]).await.transient()?) });
             }
             Kind::StoringInBackground => {
@@ -104,8 +108,20 @@ impl Handler<End> for Ledger {
     }
 }
 
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Panic;
+
+impl Handler<Panic> for Ledger {
+    type Result = ();
+
+    fn handle(&mut self, _: Panic, _: &mut Context<Self>) {
+        panic!("{BAD_MESSAGE}");
+    }
+}
+
 impl Kind {
-    fn is_started_by_troupe(self) -> bool {
+    fn is_per_stream(self) -> bool {
         matches!(self, Self::PerStream | Self::StoringWhenStopped | Self::StoringInBackground)
     }
 
@@ -120,8 +136,15 @@ impl Kind {
         let policy = FailurePolicy::retry(2).then(letters);
         let orders = Subscription::topic(TOPIC).streams(2).decoder(Json::<u64>::new()).on_failure(policy);
 
-        if self.is_started_by_troupe() {
+        if self.is_per_stream() {
             builder.subscription(orders.handle(move || ledger.clone())).spawn().await?;
+            return Ok(());
+        }
+
+        if self == Self::Supervised {
+            let shared = SharedActor::start(async move |_| Ok::<_, Infallible>(ledger.clone()));
+            ledgers.tables().push(shared.address());
+            builder.subscription(orders.handle_shared(&shared)).spawn().await?;
             return Ok(());
         }
 
@@ -141,16 +164,17 @@ impl Kind {
                     continue;
                 }
 
-                address = ledger.clone().start();
-                ledgers.tables().push(address.clone());
+                let successor = ledger.clone().start();
+                ledgers.tables().push(successor.clone());
                 let replaced = match self {
                     Self::SentTo => {
-                        member.replace_recipient(TOPIC, address.clone().recipient::<Record<u64>>()).await
+                        member.replace_recipient(TOPIC, successor.clone().recipient::<Record<u64>>()).await
                     }
-                    _ => member.replace_actor(TOPIC, address.clone()).await,
+                    _ => member.replace_actor(TOPIC, successor.clone()).await,
                 };
-                if replaced.is_err() {
-                    return;
+                // after an error, the next round tries again
+                if replaced.is_ok() {
+                    address = successor;
                 }
             }
         });
@@ -159,15 +183,25 @@ impl Kind {
 }
 
 impl Variant for Kind {
+    fn configure(self, simulation: Simulation) -> Simulation {
+        simulation.allow_panic(BAD_MESSAGE)
+    }
+
     async fn story(self, run: Run, group: Group) {
         let scene = Scene::<Rows>::new(run, group);
         let ledgers = Ledgers::default();
 
-        if matches!(self, Self::Attached | Self::SentTo) {
+        if matches!(self, Self::Supervised | Self::Attached | Self::SentTo) {
             let ledgers = ledgers.clone();
             scene
                 .run
                 .fault("end", async move |_| ledgers.tables().iter().for_each(|ledger| ledger.do_send(End)));
+        }
+
+        if self == Self::Supervised {
+            let ledgers = ledgers.clone();
+            let panic = async move |_| ledgers.tables().iter().for_each(|ledger| ledger.do_send(Panic));
+            scene.run.fault("panic", panic);
         }
 
         let started = ledgers.clone();
@@ -201,6 +235,16 @@ recipe! {
         simulation: |group| Kind::PerStream.simulation(group),
         usual_group: Group::Cooperative,
         groups: Group::has_owners,
+    }
+}
+
+recipe! {
+    /// actors.md: a `SharedActor` stores each order once, although messages stop it or make it panic.
+    supervised,
+    Recipe {
+        simulation: |group| Kind::Supervised.simulation(group),
+        usual_group: Group::ZooKeeper,
+        groups: |_| true,
     }
 }
 
