@@ -24,7 +24,7 @@ pub use kafka_troupe_proto::ConnectString;
 pub use kafka_troupe_proto::config::{
     AssignmentStrategy, Assignor, BootstrapServers, ConsumerConfigBuilder, Coordination, Credentials,
     GroupIds, GroupProtocol, InternalTopicsPeers, IsolationLevel, KerberosConfig, OAuthConfig, OAuthToken,
-    OffsetReset, OffsetsStorage, Parsed, ProducerConfig, ProducerConfigBuilder, PropertyNotice,
+    OffsetReset, OffsetsStorage, Parsed, ProducerConfig, ProducerConfigBuilder, Properties, PropertyNotice,
     RoundRobinPeers, SaslConfig, Secret, SecurityConfig, SecurityProtocol, ServerAddress, Store, StoreSource,
     TlsConfig, TlsVersion, TokenCallback, TokenEndpoint, TokenSource, TopicPartitioners, ZooKeeperSasl,
     ZooKeeperSecurity,

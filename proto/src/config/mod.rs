@@ -43,6 +43,7 @@ mod producer;
 mod property;
 mod providers;
 mod security;
+mod sources;
 mod strays;
 mod table;
 
@@ -76,6 +77,7 @@ pub use security::{
 };
 #[doc(hidden)]
 pub use security::{RegistryConfig, RegistryLogin, registry_properties};
+pub use sources::Properties;
 pub use table::{ConsumerConfig, ConsumerConfigBuilder};
 
 use crate::secrets;
@@ -141,12 +143,7 @@ impl ConsumerConfig {
     pub fn from_pairs<K: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Parsed, ConfigErrors> {
-        let mut builder = Self::builder();
-        for (key, value) in pairs {
-            builder = builder.property(key.as_ref(), value.as_ref());
-        }
-
-        builder.build_with_report()
+        Self::builder().properties(pairs).build_with_report()
     }
 }
 
@@ -223,8 +220,23 @@ impl ConsumerConfigBuilder {
         }
     }
 
-    /// Sets every property in the text of a Java `.properties` file.
-    pub fn properties(mut self, text: &str) -> Self {
+    /// Sets every property in the text of a Java `.properties` file, in a map, or in any other pairs of
+    /// strings. Each pair is set as by [`property`](Self::property), so it needs none of a file's escapes.
+    ///
+    /// ```
+    /// # extern crate kafka_troupe_proto as kafka_troupe;
+    /// use std::collections::HashMap;
+    /// use kafka_troupe::config::ConsumerConfig;
+    ///
+    /// let settings = HashMap::from([("bootstrap.servers", "kafka:9092"), ("group.id", "billing")]);
+    /// let config = ConsumerConfig::builder().properties(&settings).properties("client.id=one").build()?;
+    /// # Ok::<(), kafka_troupe_proto::config::ConfigErrors>(())
+    /// ```
+    pub fn properties<Item>(self, properties: impl Properties<Item>) -> Self {
+        properties.set_in(self)
+    }
+
+    fn properties_of_text(mut self, text: &str) -> Self {
         self.notices.extend(java_properties::lost_backslashes(text));
         if let Err(syntax) = java_properties::parse(text) {
             self.problems.push(syntax);

@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::ProducerConfig;
 use crate::ConnectString;
 use crate::config::{
-    BootstrapServers, ConfigErrors, ConsumerConfigBuilder, SaslConfig, TlsConfig, ZooKeeperSecurity,
+    BootstrapServers, ConfigErrors, ConsumerConfigBuilder, Properties, SaslConfig, TlsConfig,
+    ZooKeeperSecurity,
 };
 
 /// Builds a [`ProducerConfig`]. It needs only [`bootstrap_servers`](Self::bootstrap_servers) or
@@ -68,10 +69,10 @@ impl ProducerConfigBuilder {
         Self(self.0.property(key, value))
     }
 
-    /// Sets every property in the text of a Java `.properties` file. Those of a group are skipped, so a
-    /// member and a producer can share a file.
-    pub fn properties(self, text: &str) -> Self {
-        Self(self.0.properties(text))
+    /// Sets every property in the text of a Java `.properties` file, in a map, or in any other pairs of
+    /// strings. Those of a group are skipped, so a member and a producer can share their settings.
+    pub fn properties<Item>(self, properties: impl Properties<Item>) -> Self {
+        Self(self.0.properties(properties))
     }
 
     /// Sets properties from the environment, as [`ConsumerConfigBuilder::env`] does. With the prefix `KAFKA`,

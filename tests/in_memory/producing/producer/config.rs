@@ -1,5 +1,6 @@
 //! The properties of a producer.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use kafka_troupe::ConsumerConfig;
@@ -189,4 +190,34 @@ fn the_builder_of_a_producer_names_what_is_missing_or_unknown() {
     let misspelt = ProducerConfigBuilder::new().bootstrap_servers("b:9092").property("lingr.ms", "1");
     assert!(misspelt.clone().build().is_ok());
     assert!(misspelt.strict().build().unwrap_err().to_string().contains("lingr.ms"));
+}
+
+#[test]
+fn both_builders_take_properties_as_text_as_a_map_and_as_other_pairs() {
+    // A pair has no escapes, so its backslash stays.
+    let pairs = [("bootstrap.servers", "b:9092"), ("client.id", "billing"), ("client.rack", r"a\b")];
+    let owned = Vec::from_iter(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let map = HashMap::<_, _>::from_iter(owned.clone());
+    let text = "bootstrap.servers=b:9092\nclient.id=billing\nclient.rack=a\\\\b".to_owned();
+
+    for member in [
+        ConsumerConfig::builder().properties(&text),
+        ConsumerConfig::builder().properties(pairs),
+        ConsumerConfig::builder().properties(&owned),
+        ConsumerConfig::builder().properties(&map),
+    ] {
+        let config = member.group_id("g").strict().build().unwrap();
+        assert_eq!((&*config.client_id, config.client_rack.as_deref()), ("billing", Some(r"a\b")));
+    }
+
+    for producer in [
+        ProducerConfigBuilder::new().properties(text),
+        ProducerConfigBuilder::new().properties(&pairs[..2]),
+        ProducerConfigBuilder::new().properties(map),
+    ] {
+        assert_eq!(producer.build().unwrap().client().client_id, "billing");
+    }
+
+    let why = refused(with("").properties([("linger.ms", "5"), ("linger.ms", "soon")]));
+    assert!(why.contains("linger.ms"), "{why}");
 }
