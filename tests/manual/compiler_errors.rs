@@ -1,5 +1,6 @@
 //! Each slip on the page of compiler errors gets the message that the page quotes, and its fix compiles.
 
+use std::cmp::Reverse;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -8,11 +9,24 @@ use super::{Table, in_repository, read};
 
 /// What the page's examples use.
 const SURROUNDINGS: &str = "
+    use kafka_troupe::decoder::Utf8;
     use kafka_troupe::*;
 
     async fn insert(_row: &str) -> std::io::Result<u64> { Ok(1) }
     async fn store(_order: Record) -> std::io::Result<()> { Ok(()) }
     async fn flush() -> std::io::Result<()> { Ok(()) }
+
+    struct Ledger;
+
+    impl actix::Actor for Ledger {
+        type Context = actix::Context<Self>;
+    }
+
+    impl actix::Handler<Record<String>> for Ledger {
+        type Result = HandlerResult;
+
+        fn handle(&mut self, _: Record<String>, _: &mut Self::Context) -> HandlerResult { Ok(()) }
+    }
 ";
 
 /// A row of the page's table.
@@ -46,6 +60,7 @@ struct Compiler {
     dependencies: Vec<PathBuf>,
     troupe: PathBuf,
     anyhow: PathBuf,
+    actix: PathBuf,
 }
 
 impl Compiler {
@@ -54,11 +69,23 @@ impl Compiler {
         let test_program = std::env::current_exe().unwrap();
         let packages = test_program.ancestors().nth(4).unwrap();
 
-        Self {
+        let with_actix = |actix| Self {
             dependencies: entries(packages).flat_map(|package| outputs(&package)).collect(),
-            troupe: newest_library(&packages.join("kafka-troupe"), "testkit"),
-            anyhow: newest_library(&packages.join("anyhow"), "lib.rs"),
+            troupe: libraries(&packages.join("kafka-troupe"), "testkit").remove(0),
+            anyhow: libraries(&packages.join("anyhow"), "lib.rs").remove(0),
+            actix,
+        };
+
+        // Only the build of actix that Troupe was compiled with has the traits that Troupe asks for.
+        let mut messages = String::new();
+        for compiler in libraries(&packages.join("actix"), "lib.rs").into_iter().map(with_actix) {
+            let output = compiler.check("orders.decoder(Utf8).handle(|| Ledger)");
+            if output.status.success() {
+                return compiler;
+            }
+            messages += &String::from_utf8_lossy(&output.stderr);
         }
+        panic!("no build of actix fits Troupe:\n{messages}");
     }
 
     /// Checks a function that evaluates `expression`.
@@ -66,6 +93,8 @@ impl Compiler {
         let program = format!(
             "{SURROUNDINGS}
             async fn example(orders: Subscription, offsets: Offsets) -> anyhow::Result<()> {{
+                let ledger = SharedActor::start(async |_| anyhow::Ok(Ledger));
+                let address = ledger.address();
                 let _ = {expression};
                 Ok(())
             }}"
@@ -78,6 +107,7 @@ impl Compiler {
             .args(self.dependencies.iter().map(|folder| format!("-Ldependency={}", folder.display())))
             .arg(format!("--extern=kafka_troupe={}", self.troupe.display()))
             .arg(format!("--extern=anyhow={}", self.anyhow.display()))
+            .arg(format!("--extern=actix={}", self.actix.display()))
             .stdin(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
@@ -97,11 +127,12 @@ fn outputs(package: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     entries(package).map(|build| build.join("out"))
 }
 
-/// The metadata of the newest build of a package's library that has `source` in the path of one of its files.
+/// The metadata of the builds of a package's library that have `source` in the path of one of their files.
+/// There is at least one, and the newest is the first.
 ///
 /// A package can have builds with other features and of older code. Cargo has just brought one of them up to
 /// date, so the newest one has the current code.
-fn newest_library(package: &Path, source: &str) -> PathBuf {
+fn libraries(package: &Path, source: &str) -> Vec<PathBuf> {
     let has_source = |library: &PathBuf| {
         let file_name = library.file_name().unwrap().to_str().unwrap();
         let name = file_name.strip_prefix("lib").and_then(|rest| rest.strip_suffix(".rlib"));
@@ -109,9 +140,11 @@ fn newest_library(package: &Path, source: &str) -> PathBuf {
         name.is_some_and(|name| read(library.with_file_name(format!("{name}.d"))).contains(source))
     };
 
-    let libraries = outputs(package).flat_map(|output| entries(&output)).filter(has_source);
-    let newest = libraries.max_by_key(|library| library.metadata().unwrap().modified().unwrap());
-    newest.unwrap_or_else(|| panic!("no library in {}", package.display())).with_extension("rmeta")
+    let mut builds = Vec::from_iter(outputs(package).flat_map(|output| entries(&output)).filter(has_source));
+    assert!(!builds.is_empty(), "no library in {}", package.display());
+
+    builds.sort_by_key(|library| Reverse(library.metadata().unwrap().modified().unwrap()));
+    builds.iter().map(|library| library.with_extension("rmeta")).collect()
 }
 
 #[test]

@@ -9,7 +9,6 @@ use std::task::{Context, Poll, Waker};
 use actix::dev::RecipientRequest;
 use actix::{Message, Recipient};
 
-use super::relaying::{Relaying, Unsent};
 use crate::actors::stream_queue::outbound::{self, Destination};
 use crate::actors::stream_queue::{Current, Damage, Target};
 use crate::base::sync::lock;
@@ -34,7 +33,6 @@ pub(super) struct Mailer<M: Answered> {
     target: Arc<Target<Recipient<M>>>,
     /// The senders whose calls have ended. Reusing one saves five allocations.
     idle: Mutex<Vec<Sender<M>>>,
-    relaying: Arc<Relaying<SharedExchange<M>>>,
 }
 
 /// Sends one message at a time to one actor. Dropping it withdraws a message that the actor has not begun to
@@ -51,7 +49,6 @@ type SharedExchange<M> = Arc<Mutex<Exchange<M>>>;
 pub(super) struct Exchange<M: Answered> {
     /// A clone of its own, because a full mailbox parks each clone separately.
     mailbox: Recipient<M>,
-    generation: u64,
     damage: Damage,
     stage: Stage<M>,
     request: Pin<Box<Option<RecipientRequest<M>>>>,
@@ -71,7 +68,7 @@ enum Stage<M> {
 
 impl<M: Answered> Mailer<M> {
     pub(super) fn new(target: Arc<Target<Recipient<M>>>) -> Arc<Self> {
-        Arc::new(Self { target, idle: Mutex::default(), relaying: Relaying::new() })
+        Arc::new(Self { target, idle: Mutex::default() })
     }
 
     /// Returns a sender to the current actor, which may have ended.
@@ -84,7 +81,7 @@ impl<M: Answered> Mailer<M> {
         }
 
         let Current { mailbox, generation, damage } = self.target.current();
-        let exchange = Exchange { mailbox, generation, damage, stage: Stage::Idle, request: Box::pin(None) };
+        let exchange = Exchange { mailbox, damage, stage: Stage::Idle, request: Box::pin(None) };
         Sender { generation, exchange: Arc::new(Mutex::new(exchange)) }
     }
 
@@ -161,40 +158,34 @@ impl<M: Answered> Exchange<M> {
     }
 }
 
-impl<M: Answered> Unsent for SharedExchange<M> {
-    fn generation(&self) -> u64 {
-        lock(self).generation
-    }
+/// Puts the message of an exchange into the mailbox, unless its call has withdrawn it.
+fn post<M: Answered>(exchange: &SharedExchange<M>) {
+    let mut exchange = lock(exchange);
+    let Stage::Unsent { message, caller } = std::mem::replace(&mut exchange.stage, Stage::Sent) else {
+        return;
+    };
 
-    fn send(&self, waker_for: &dyn Fn(Waker) -> Waker) {
-        let mut exchange = lock(self);
-        let Stage::Unsent { message, caller } = std::mem::replace(&mut exchange.stage, Stage::Sent) else {
-            return;
-        };
+    let reply = if exchange.mailbox.connected() {
+        let request = exchange.mailbox.send(message);
+        exchange.request.set(Some(request));
 
-        let reply = if exchange.mailbox.connected() {
-            let request = exchange.mailbox.send(message);
-            exchange.request.set(Some(request));
+        // This poll makes the reply wake the caller. It also sends the message if the mailbox has parked this
+        // sender.
+        let Poll::Ready(reply) = exchange.poll_reply(&mut Context::from_waker(&caller)) else { return };
+        reply
+    } else {
+        Reply::NotSent
+    };
 
-            // This poll makes the reply wake the caller. It also sends the message if the mailbox has parked
-            // this sender.
-            let waker = waker_for(caller.clone());
-            let Poll::Ready(reply) = exchange.poll_reply(&mut Context::from_waker(&waker)) else { return };
-            reply
-        } else {
-            Reply::NotSent
-        };
-
-        exchange.stage = Stage::Replied(reply);
-        drop(exchange);
-        caller.wake();
-    }
+    exchange.stage = Stage::Replied(reply);
+    drop(exchange);
+    caller.wake();
 }
 
 impl<M: Answered> Destination for Mailer<M> {
     type Call = SharedExchange<M>;
 
     fn start_all(self: &Arc<Self>, calls: Vec<Self::Call>) {
-        self.relaying.send_all(calls);
+        calls.iter().for_each(post);
     }
 }

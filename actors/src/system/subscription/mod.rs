@@ -40,7 +40,6 @@ pub(crate) mod fed_topics;
 mod forward;
 mod mailing;
 mod per_partition;
-mod relaying;
 mod remote_call;
 mod replies;
 pub(crate) mod retry_topics;
@@ -135,8 +134,8 @@ impl Subscription {
 }
 
 // The compiler quotes the line of a bound that a call does not meet, so the comments on those lines are part
-// of its message. No `diagnostic` attribute applies to a type that cannot be inferred, or to a wrong
-// signature.
+// of its message. No `diagnostic` attribute applies to a type that cannot be inferred, to a wrong
+// signature, or to a trait of actix.
 impl<D: Decoder> Subscription<D> {
     /// Sets the number of streams (default 1). Each stream runs its handler on its own thread. Streams in
     /// excess of the number of partitions stay idle.
@@ -281,10 +280,14 @@ impl<D: Decoder> Subscription<D> {
     /// `troupe.handler.stuck.ms`, so that the cause is found.
     pub fn handle<H>(
         self,
-        make: impl Fn() -> H + Send + Sync + 'static, // creates an actor; for a function, use `handle_async`
+        make: impl Fn() -> H // for a function use `handle_async`, for an actor `handle_shared` or `attach_to`
+        + Send
+        + Sync
+        + 'static,
     ) -> Subscribed
     where
-        H: Actor<Context = Context<H>> + Handler<Record<D::Output>>,
+        H: Actor<Context = Context<H>>, // for an actor that is running, use `handle_shared` or `attach_to`
+        H: Handler<Record<D::Output>>,  // if the actor takes decoded records, call `.decoder(..)` first
         <H as Handler<Record<D::Output>>>::Result: 'static,
     {
         self.one_by_one(Actors(make))
@@ -299,7 +302,8 @@ impl<D: Decoder> Subscription<D> {
     /// transient error.
     pub fn handle_batches<H>(self, most: usize, make: impl Fn() -> H + Send + Sync + 'static) -> Subscribed
     where
-        H: Actor<Context = Context<H>> + Handler<RecordBatch<D::Output>>,
+        H: Actor<Context = Context<H>>,
+        H: Handler<RecordBatch<D::Output>>, // if the actor takes decoded records, call `.decoder(..)` first
         <H as Handler<RecordBatch<D::Output>>>::Result: 'static,
     {
         self.in_batches(most, Actors(make))
@@ -379,7 +383,8 @@ impl<D: Decoder> Subscription<D> {
         make: impl Fn() -> H + Send + Sync + 'static,
     ) -> Subscribed
     where
-        H: Actor<Context = Context<H>> + Handler<Gathered<D::Output>>,
+        H: Actor<Context = Context<H>>,
+        H: Handler<Gathered<D::Output>>, // if the actor takes decoded records, call `.decoder(..)` first
         <H as Handler<Gathered<D::Output>>>::Result: 'static,
     {
         self.gathered(gather, Actors(make))
@@ -471,7 +476,9 @@ impl<D: Decoder> Subscription<D> {
     /// work inside its response, where a panic reaches the failure policy.
     pub fn attach_to<A>(self, actor: Addr<A>) -> Subscribed
     where
-        A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
+        A: Actor<Context = Context<A>>,
+        A: Handler<Record<D::Output>>, // if the actor takes decoded records, call `.decoder(..)` first
+        A: Handler<Attach<A>>, // implement it with `attach.to(ctx)`, or use `handle_shared`, which needs none
         <A as Handler<Record<D::Output>>>::Result: 'static,
     {
         let target = Target::new(actor);

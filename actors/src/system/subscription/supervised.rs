@@ -11,6 +11,7 @@ use crate::data::record::decoder::Decoder;
 use crate::data::record::{Gathered, Record};
 use crate::system::shared_actor::SharedActor;
 
+// The compiler quotes the comments on the lines of bounds, as in the parent module.
 impl<D: Decoder> Subscription<D> {
     /// Handles each record with a [`SharedActor`], which all streams share with the application's own
     /// messages. Other subscriptions and members can use the same actor, also with other types of record.
@@ -29,7 +30,8 @@ impl<D: Decoder> Subscription<D> {
     /// The start refuses an actor that has been [stopped](SharedActor::stop).
     pub fn handle_shared<A>(mut self, actor: &SharedActor<A>) -> Subscribed
     where
-        A: Actor<Context = Context<A>> + Handler<Record<D::Output>>,
+        A: Actor<Context = Context<A>>,
+        A: Handler<Record<D::Output>>, // if the actor takes decoded records, call `.decoder(..)` first
         <A as Handler<Record<D::Output>>>::Result: 'static,
     {
         self.handling.supervision = Some(Arc::clone(&actor.0.supervision));
@@ -43,7 +45,8 @@ impl<D: Decoder> Subscription<D> {
     /// [`handle_gathered`](Self::handle_gathered) describes. Each stream gathers its own.
     pub fn handle_gathered_shared<A>(mut self, gather: Gather, actor: &SharedActor<A>) -> Subscribed
     where
-        A: Actor<Context = Context<A>> + Handler<Gathered<D::Output>>,
+        A: Actor<Context = Context<A>>,
+        A: Handler<Gathered<D::Output>>, // if the actor takes decoded records, call `.decoder(..)` first
         <A as Handler<Gathered<D::Output>>>::Result: 'static,
     {
         self.handling.supervision = Some(Arc::clone(&actor.0.supervision));
