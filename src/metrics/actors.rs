@@ -29,6 +29,13 @@ fn emit_shared(actor: &SharedActorMetrics, to: &Emitter) {
 
     to.gauge(catalog::SHARED_ACTOR_BUSY_SPENT_SECONDS, &labels, actor.busy_time.as_secs_f64());
     to.counter(catalog::SHARED_ACTOR_UNANSWERED_TOTAL, &labels, actor.unanswered);
+    to.counter(catalog::SHARED_ACTOR_RESTARTS_TOTAL, &labels, actor.restarts);
+
+    if let Some(own) = &actor.own_messages {
+        to.counter(catalog::SHARED_ACTOR_MESSAGES_TOTAL, &labels, own.handled);
+        to.gauge(catalog::SHARED_ACTOR_MESSAGES_SPENT_SECONDS, &labels, own.busy_time.as_secs_f64());
+        to.counter(catalog::SHARED_ACTOR_DROPPED_TOTAL, &labels, own.dropped);
+    }
 }
 
 fn emit_actor(actor: &ActorMetrics, to: &Emitter) {

@@ -242,10 +242,22 @@ catalog! {
         ACTOR_LAST_PANIC_TIMESTAMP_SECONDS: Gauge "troupe_actor_last_panic_timestamp_seconds" [actor]
             "When the last panic happened; the status has its message";
         SHARED_ACTOR_BUSY_SPENT_SECONDS: Gauge "troupe_shared_actor_busy_spent_seconds" [actor]
-            "Total time that an actor of the application has had a call of any stream in progress";
+            "Total time that an actor of the application has had a call of any stream in progress; for a \
+             SharedActor, also one of the application's own messages";
         SHARED_ACTOR_UNANSWERED_TOTAL: Counter "troupe_shared_actor_unanswered_total" [actor]
             "Messages of send_to or send_batches_to that such an actor has dropped without a reply, after a \
              panic or a stop";
+        SHARED_ACTOR_RESTARTS_TOTAL: Counter "troupe_shared_actor_restarts_total" [actor]
+            "Restarts and replacements of such an actor, each counted once; a failure of a SharedActor's \
+             factory counts too";
+        SHARED_ACTOR_MESSAGES_TOTAL: Counter "troupe_shared_actor_messages_total" [actor]
+            "The application's own messages that a SharedActor has taken from its mailbox; absent for other \
+             actors";
+        SHARED_ACTOR_MESSAGES_SPENT_SECONDS: Gauge "troupe_shared_actor_messages_spent_seconds" [actor]
+            "Total time that those messages have taken, including each ctx.wait and AtomicResponse";
+        SHARED_ACTOR_DROPPED_TOTAL: Counter "troupe_shared_actor_dropped_total" [actor]
+            "The application's own messages that were dropped, because 10,000 were waiting for a \
+             SharedActor to start";
         REBALANCE_EVENTS_TOTAL: Counter "troupe_rebalance_events_total" [cause]
             "Events that make the member rebalance; the cause is session_expired, members_changed, \
              partitions_changed, topics_changed or brokers_changed";

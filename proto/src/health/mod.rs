@@ -11,6 +11,8 @@ pub mod snapshot;
 use std::borrow::Cow;
 use std::time::Duration;
 
+use serde::ser::{Serialize, SerializeStruct as _, Serializer};
+
 use crate::schemas::status::v1::{HealthState, HealthStatus, SessionState, StatusSnapshot};
 pub use fault::Fault;
 use fault::Section;
@@ -37,6 +39,9 @@ const METADATA: &str = "topic-metadata";
 ///
 /// A producer is `Suspended` until a broker has responded, then `Healthy` or `Failing`, and `Ended` once it
 /// is closed.
+///
+/// It serializes as `{"state": "failing", "why": ["..."]}`, with the [name](Self::as_str) of its state. In
+/// any other state, `why` is empty. A fault can quote a record, so serve it only to operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Health {
@@ -141,6 +146,17 @@ impl Health {
         }
 
         HealthStatus { why, ..self.into() }
+    }
+}
+
+impl Serialize for Health {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let why = if let Self::Failing { why } = self { why.as_slice() } else { &[] };
+
+        let mut fields = serializer.serialize_struct("Health", 2)?;
+        fields.serialize_field("state", self.as_str())?;
+        fields.serialize_field("why", why)?;
+        fields.end()
     }
 }
 

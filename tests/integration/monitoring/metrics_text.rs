@@ -315,6 +315,7 @@ fn an_actor_that_streams_share_has_one_series_of_each_kind() {
         shared.name = actor.to_owned();
         shared.busy_time = Duration::from_millis(500 * count);
         shared.unanswered = count;
+        shared.restarts = 2 * count;
 
         let mut handler = ActorMetrics::default();
         handler.name = format!("handler/{stream}");
@@ -333,9 +334,12 @@ fn an_actor_that_streams_share_has_one_series_of_each_kind() {
     metrics::with_local_recorder(&recorder, || emit_status(&status));
     let text = Exposition::of(&recorder.handle().render());
 
-    for (name, of_orders) in
-        [("troupe_shared_actor_busy_spent_seconds", 1.5), ("troupe_shared_actor_unanswered_total", 3.0)]
-    {
+    assert!(text.find("troupe_shared_actor_messages_total", &[]).is_empty(), "neither actor is supervised");
+    for (name, of_orders) in [
+        ("troupe_shared_actor_busy_spent_seconds", 1.5),
+        ("troupe_shared_actor_unanswered_total", 3.0),
+        ("troupe_shared_actor_restarts_total", 6.0),
+    ] {
         assert_eq!(text.find(name, &[]).len(), 2, "{name}");
         assert_eq!(text.value(name, &[("actor", "actor/orders")]), of_orders, "{name}");
         assert_eq!(text.value(name, &[("actor", "actor/refunds")]), 0.0, "{name}");
