@@ -59,8 +59,11 @@ fn is_free_of_records(fault: &Fault, status: &Status) -> bool {
 
 /// Redacts what is neither a fault nor a part of the snapshot.
 fn redact_figures(status: &mut Status) {
-    for panic in status.actor_metrics.iter_mut().filter_map(|actor| actor.last_panic.as_mut()) {
-        hide(&mut panic.message);
+    for actor in &mut status.actor_metrics {
+        let of_shared_actor = actor.shared.as_mut().and_then(|shared| shared.last_panic.as_mut());
+        for panic in actor.last_panic.iter_mut().chain(of_shared_actor) {
+            hide(&mut panic.message);
+        }
     }
 
     // A blocked table waits for the record that it cannot decode.

@@ -14,6 +14,7 @@ import { count, counted, short } from './dom.js';
  * @property {string} name The actor or the server.
  * @property {string} member
  * @property {boolean} isBlocked The application's actor or handler is saturated, and its calls do not move.
+ * @property {boolean} isSupervised Troupe restarts this actor of the application, so it never needs a replacement.
  */
 /**
  * @typedef {object} Kind
@@ -27,6 +28,16 @@ const MOST_NAMES = 3;
 
 /** The advice that replaces that for a saturated handler or actor, if it gets through no call. */
 const BLOCKED_ADVICE = 'No call has ended lately: one hangs, blocks its thread or is very slow. Health names its record after troupe.handler.stuck.ms.';
+
+/** The same for a supervised actor, in which one of the application's own messages may hang too. */
+const BLOCKED_SUPERVISED_ADVICE = 'No call or message has ended lately: one hangs, blocks its thread or is very slow. The diagram shows whether the application\'s own messages take its time.';
+
+/** The advice for a supervised actor, where it differs from that of the kind. */
+const SUPERVISED_ADVICE = new Map([
+  ['restarting', 'It has panicked or stopped, or its factory has failed. Troupe starts it again, and the waiting messages reach the new instance. The table of actors has the message of a panic.'],
+  ['dropping', 'A panic or a stop has ended their calls, so those records run alone while the streams wait. With handle_shared instead of send_to, Troupe sees which record is the cause.'],
+  ['saturated_actor', 'Its streams and the application\'s own messages share it, and the diagram shows the part of those messages. Shorten what takes its time, use handle_gathered_shared, or add members. Raise in_flight only if its calls await.'],
+]);
 
 /** Each cause of a lasting lag, in the words of a table. */
 const CAUSES = new Map([
@@ -55,6 +66,7 @@ const ofActors = (state, advice) => ({
 const KINDS = new Map(Object.entries(/** @type {Record<string, Kind>} */ ({
   restarting: ofActors('restarting', 'It has panicked or stopped. The table of actors has the message of a panic.'),
   dropping: ofActors('dropping messages without a reply', 'A panic or a stop has ended their calls, so those records run alone while the streams wait. A SyncArbiter loses a thread to each panic: replace it with replace_recipient.'),
+  overflowing: ofActors('dropping the application\'s messages', '10,000 were waiting for its start, so later ones have failed. Troupe keeps starting it, and health names a start that fails or hangs.'),
   saturated_actor: ofActors('saturated', 'All its streams share it. Shorten its calls, send it batches, give each stream an actor of its own, or add members. More calls at once help only if they await, or if it is a pool.'),
   saturated_handler: ofActors('saturated', 'Add streams or members, raise in_flight, or use batches.'),
   saturated_fetcher: ofActors('saturated', 'Add members.'),
@@ -99,8 +111,7 @@ export function bottlenecksOf({ members, partitions }) {
 
     const lagging = laggingFrom(key);
     const effect = lagging.length > 0 ? `This causes ${lagOfAll(lagging)}. ` : '';
-    const advice = found.every(finding => finding.isBlocked) ? BLOCKED_ADVICE : kind.advice;
-    entries.push({ is: 'warn', key, words: describe(kind, found), to: '#actors', note: effect + advice });
+    entries.push({ is: 'warn', key, words: describe(kind, found), to: '#actors', note: effect + adviceFor(kind, found) });
   }
 
   const pulled = laggingFrom('slow_pulling');
@@ -119,6 +130,20 @@ export function bottlenecksOf({ members, partitions }) {
 }
 
 /**
+ * The advice for findings of one kind. It has two parts if only some of their actors are supervised.
+ * @param {Kind} kind
+ * @param {Finding[]} findings
+ */
+function adviceFor(kind, findings) {
+  const areBlocked = findings.every(finding => finding.isBlocked);
+  const adviceOf = (/** @type {Finding} */ finding) => {
+    if (areBlocked) return finding.isSupervised ? BLOCKED_SUPERVISED_ADVICE : BLOCKED_ADVICE;
+    return (finding.isSupervised && SUPERVISED_ADVICE.get(finding.kind)) || kind.advice;
+  };
+  return [...new Set(findings.map(adviceOf))].join(' ');
+}
+
+/**
  * @param {string} id
  * @param {Fields} member
  * @returns {Finding[]}
@@ -126,17 +151,21 @@ export function bottlenecksOf({ members, partitions }) {
 function findingsOf(id, member) {
   /** @type {Finding[]} */
   const findings = [];
-  const add = (/** @type {string} */ kind, /** @type {string} */ name, isBlocked = false) => findings.push({ kind, name, member: id, isBlocked });
 
   for (const [name, actor] of member.get('actors')) {
     // the actor that this stream shares with others stands for it
     if (actor.has('shared')) continue;
 
+    const isSupervised = actor.has('own');
+    const add = (/** @type {string} */ kind, /** @type {string} */ shown, isBlocked = false) => findings.push({ kind, name: shown, member: id, isBlocked, isSupervised });
+
     const load = actor.get('load');
+    const ownLoad = load?.get('own');
     const hasCalls = isSharedActor(name) || name.startsWith('handler/');
     if (load?.get('mark') === 'restarting') add('restarting', shownName(name));
-    if (load?.get('mark') === 'saturated') add(kindOfSaturated(name), shownName(name), hasCalls && load.get('rate') === 0);
+    if (load?.get('mark') === 'saturated') add(kindOfSaturated(name), shownName(name), hasCalls && load.get('rate') === 0 && !ownLoad?.get('rate'));
     if (load?.get('drops_messages')) add('dropping', name);
+    if (ownLoad?.get('overflows')) add('overflowing', name);
 
     if (throttles(member, name)) add('throttled', serverOf(name));
     else if (load?.get('has_slow_server')) add('slow_server', serverOf(name));

@@ -1,7 +1,7 @@
 // @ts-check
 // A member's actors as a diagram. Each arrow into an actor is its mailbox, and each arrow from or to a server is its requests.
 
-import { count, el, fine, keep, short, text } from './dom.js';
+import { count, counted, el, fine, keep, short, text } from './dom.js';
 
 /** @typedef {Map<string, any>} Fields */
 /**
@@ -162,7 +162,23 @@ function sink(member, name) {
 }
 
 /**
- * An actor of the application, after the queues of the streams that share it.
+ * The application, and the arrow of its own messages to a supervised actor.
+ * @param {Fields | undefined} load The load of those messages.
+ * @returns {Chain}
+ */
+function applicationAndMessages(load) {
+  const name = 'application';
+  const part = load ? `${load.get('busy_percent')}% of its time` : 'not measured yet';
+  const flow = [`${fine(load?.get('rate') ?? null)} own messages/s`, part];
+
+  return [
+    { kind: 'server', name, lines: [name], mark: '' },
+    { kind: 'arrow', name, lines: flow, mark: load?.get('overflows') ? 'dropping' : '' },
+  ];
+}
+
+/**
+ * An actor of the application, after the queues of the streams that share it. A supervised one has a second arrow.
  * @param {Fields} member
  * @param {string} name
  * @param {boolean} isShare
@@ -174,12 +190,18 @@ function sharedActor(member, name, isShare) {
   const chains = mostUrgent(queues.map(queue => mailboxAndActor(member, queue)), MOST_FEEDERS);
 
   const [mailbox, actor] = mailboxAndActor(member, name);
-  const unanswered = member.get('actors').get(name).get('unanswered');
+  const fields = member.get('actors').get(name);
+  const unanswered = fields.get('unanswered');
+  const dropped = fields.get('own')?.get('dropped');
   if (streams.length > 1) actor.lines.push(`shared by ${count(streams.length)} streams`);
   if (chains.length < queues.length) actor.lines.push(`${count(chains.length)} of their queues are shown`);
   if (unanswered > 0) actor.lines.push(`${count(unanswered)} unanswered`);
+  if (dropped > 0) actor.lines.push(`${counted(dropped, 'message')} dropped`);
 
-  return chains.length > 0 ? [{ kind: 'feeders', name, lines: [], mark: '', chains }, mailbox, actor] : [mailbox, actor];
+  /** @type {Chain} */
+  const feeders = chains.length > 0 ? [{ kind: 'feeders', name, lines: [], mark: '', chains }] : [];
+  const application = fields.has('own') ? applicationAndMessages(fields.get('load')?.get('own')) : [];
+  return [...feeders, mailbox, actor, ...application];
 }
 
 /**

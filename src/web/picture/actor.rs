@@ -27,11 +27,21 @@ pub(in crate::web) struct Actor {
     /// For an actor of the application, the messages that it has dropped without a reply.
     #[serde(skip_serializing_if = "Option::is_none")]
     unanswered: Option<u64>,
+    /// The application's own messages. Only a supervised actor has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    own: Option<OwnCounts>,
     /// Absent until the history has two samples of the totals.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) load: Option<Load>,
     #[serde(skip)]
     pub(in crate::web) totals: Option<ActorMetrics>,
+}
+
+/// The application's messages to a supervised actor, since its first start.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+struct OwnCounts {
+    handled: u64,
+    dropped: u64,
 }
 
 /// What an actor has done in the last few seconds.
@@ -53,6 +63,20 @@ pub(in crate::web) struct Load {
     pub(in crate::web) drops_messages: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) mark: Option<Mark>,
+    /// For a supervised actor. These messages count in `busy_percent`, but not in `rate`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) own: Option<OwnLoad>,
+}
+
+/// What the application's messages have asked of a supervised actor in the last few seconds.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+pub(in crate::web) struct OwnLoad {
+    /// Messages each second.
+    pub(in crate::web) rate: f64,
+    pub(in crate::web) busy_percent: u8,
+    /// Whether a message was dropped in the last minute, because too many were waiting for a start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::web) overflows: bool,
 }
 
 /// Why an actor needs attention.
@@ -97,7 +121,11 @@ pub(super) fn by_name(snapshot: &[ActorStatus], metrics: &[ActorMetrics]) -> BTr
 
     for (name, totals) in shared_totals(metrics) {
         let mut actor = Actor::of(&totals);
-        actor.unanswered = totals.shared.as_ref().map(|shared| shared.unanswered);
+        if let Some(shared) = &totals.shared {
+            let own = shared.own_messages.as_ref();
+            actor.unanswered = Some(shared.unanswered);
+            actor.own = own.map(|own| OwnCounts { handled: own.handled, dropped: own.dropped });
+        }
         actor.set_totals(totals);
         actors.insert(name, actor);
     }
@@ -121,10 +149,10 @@ fn shared_totals(metrics: &[ActorMetrics]) -> BTreeMap<String, ActorMetrics> {
         totals.mailbox_time += handler.mailbox_time;
         totals.busy_time = shared.busy_time;
         totals.shared = Some(shared.clone());
-        // each stream counts the same replacement of the actor
-        totals.restarts = totals.restarts.max(handler.restarts);
+        totals.restarts = shared.restarts;
 
-        let panics = totals.last_panic.iter().chain(&handler.last_panic);
+        // Only the streams see the panics of an actor that Troupe does not supervise.
+        let panics = totals.last_panic.iter().chain(&handler.last_panic).chain(&shared.last_panic);
         totals.last_panic = panics.max_by_key(|panic| panic.at).cloned();
     }
 

@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 use super::source::Observation;
 use crate::metrics::share::is_share_member;
 use crate::status::{Fault, Status, StatusSnapshot, TableStatus};
-pub(super) use actor::{Actor, Load, Mark};
+pub(super) use actor::{Actor, Load, Mark, OwnLoad};
 pub(super) use member::{Counts, Member};
 pub(super) use other_processes::{PeerAnswer, PeerState, with_other_processes};
 #[cfg(test)]

@@ -135,8 +135,13 @@ impl Collector<'_> {
         }
 
         for actor in &status.actor_metrics {
-            if let Some(panic) = &actor.last_panic {
-                self.add_past(format!("actor {}", actor.name), &format!("panicked: {}", panic.message));
+            // A supervised actor knows the panics of all its streams, and those of its own messages.
+            let (name, last_panic) = match &actor.shared {
+                Some(shared) if shared.last_panic.is_some() => (&shared.name, &shared.last_panic),
+                _ => (&actor.name, &actor.last_panic),
+            };
+            if let Some(panic) = last_panic {
+                self.add_past(format!("actor {name}"), &format!("panicked: {}", panic.message));
             }
         }
     }

@@ -126,6 +126,34 @@ fn a_panic_in_an_added_member_is_hidden() {
     });
 }
 
+struct Idle;
+
+impl actix::Actor for Idle {
+    type Context = actix::Context<Self>;
+}
+
+impl actix::Handler<Record> for Idle {
+    type Result = crate::HandlerResult;
+
+    fn handle(&mut self, _: Record, _: &mut Self::Context) -> crate::HandlerResult {
+        Ok(())
+    }
+}
+
+#[core::prelude::v1::test]
+fn a_panic_of_a_supervised_actor_is_hidden() {
+    run(async {
+        let cluster = cluster("kafka");
+        let actor = crate::SharedActor::start(async |_| -> anyhow::Result<Idle> { panic!("card {CARD}") });
+
+        let builder = cluster.builder(cluster.config("g").build().unwrap());
+        let orders = Subscription::topic("orders").handle_shared(&actor);
+        let member = builder.subscription(orders).start().await.unwrap();
+
+        assert_hidden(&member, "a supervised actor").await;
+    });
+}
+
 #[core::prelude::v1::test]
 fn the_error_that_blocks_a_table_is_hidden() {
     run(async {

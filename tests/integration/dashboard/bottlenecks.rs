@@ -15,20 +15,20 @@ use crate::dashboard::fixture::Fixture;
 use crate::dashboard::server::{Server, serve};
 use crate::support::now_ms;
 
-struct Screen {
-    name: &'static str,
-    width: u32,
-    height: u32,
+pub struct Screen {
+    pub name: &'static str,
+    pub width: u32,
+    pub height: u32,
 }
 
-const SCREENS: [Screen; 3] = [
+pub const SCREENS: [Screen; 3] = [
     Screen { name: "desktop", width: 1280, height: 800 },
     Screen { name: "tablet", width: 900, height: 800 },
     Screen { name: "phone", width: 390, height: 844 },
 ];
 
 /// Checks on each screen that the first one has all that needs attention, and that no box is out of view.
-async fn assert_fits(browser: &Browser, name: &str) {
+pub async fn assert_fits(browser: &Browser, name: &str) {
     let bottom = "return document.querySelector('#attention').getBoundingClientRect().bottom + scrollY";
     let out_of_view = "const isOut = box => box.getBoundingClientRect().right > box.closest('.diagram').getBoundingClientRect().right;
                        return [...document.querySelectorAll('.diagram :is(.actor, .server)')].filter(isOut).map(box => box.dataset.name)";
@@ -106,6 +106,7 @@ fn share_one_actor(details: &mut Status) {
     shared.name = "actor/orders".to_owned();
     shared.busy_time = elapsed;
     shared.unanswered = elapsed.as_secs() / 5 % 1_000_000;
+    shared.restarts = 2;
 
     details.actor_metrics = vec![actor("consumer-system"), actor("broker-fetcher/1")];
     for stream in 0..4 {
@@ -127,6 +128,8 @@ async fn an_actor_that_streams_share_is_one_box() {
     until_marked(&browser, &["actor/orders saturated"]).await;
     let diagram = browser.until_text(".diagram", &["100% busy", "shared by 4 streams", "unanswered"]).await;
     assert!(diagram.contains("2,000 waiting") && !diagram.contains("handler/"), "{diagram}");
+    assert!(!diagram.contains("own messages"), "{diagram}");
+    browser.until_text("#actor-tables summary", &[" 2 restarts"]).await;
 
     let lines = ["actor/orders of billing_a is saturated", "causes a lag of 15K", "without a reply"];
     let attention = browser.until_text("#attention", &lines).await;

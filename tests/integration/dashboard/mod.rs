@@ -7,6 +7,7 @@
 //! - [`replicas`]: three processes behind nginx, with and without peers.
 //! - [`diagram`]: the diagram of the actors points to a slow handler, broker or ZooKeeper.
 //! - [`bottlenecks`]: the causes of a lasting lag, and the first screen of a member with many streams.
+//! - [`supervised`]: the arrow of a supervised actor's own messages, and the advice while it is down.
 //! - [`silence`]: a process that sends no events, and members that do not respond.
 //! - [`share`]: the page and the actions of a share group, on a real cluster.
 //! - [`durable_state`]: the size of durable state, and the question before its partition is resumed.
@@ -27,5 +28,6 @@ mod served;
 mod server;
 mod share;
 mod silence;
+mod supervised;
 mod tables;
 mod walks;
