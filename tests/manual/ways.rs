@@ -32,7 +32,7 @@ const WAITING: &str = "Handlers that wait";
 const OTHER_THREAD: &str = "Calls on another thread";
 
 /// For each row of the table, the benchmark of each number in its cost: a heading, and the start of a contender's name.
-const BENCHMARKS: [&[(&str, &str)]; 13] = [
+const BENCHMARKS: [&[(&str, &str)]; 15] = [
     &[(SAME_THREAD, "`handle_async`, ready"), (WAITING, "`handle_async`")],
     &[(SAME_THREAD, "`handle`")],
     &[(SAME_THREAD, "`handle_partitions`")],
@@ -41,6 +41,8 @@ const BENCHMARKS: [&[(&str, &str)]; 13] = [
     &[(SAME_THREAD, "`handle_gathered`")],
     &[(SAME_THREAD, "gathered batches in any order")],
     &[(SAME_THREAD, "`handle_batches`")],
+    &[(SAME_THREAD, "`handle_shared`")],
+    &[(SAME_THREAD, "`handle_gathered_shared`")],
     &[(SAME_THREAD, "`attach_to`")],
     &[(OTHER_THREAD, "`send_to`, one record"), (OTHER_THREAD, "`send_to`, `by_key")],
     &[(OTHER_THREAD, "`send_batches_to`")],

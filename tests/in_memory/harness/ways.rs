@@ -14,7 +14,10 @@ pub fn handler_ways() -> impl Iterator<Item = Way> + Clone {
 
 /// Whether a call can have the records of several partitions.
 pub fn gathers(way: Way) -> bool {
-    matches!(way.method(), Method::HandleGathered | Method::HandleGatheredAsync)
+    matches!(
+        way.method(),
+        Method::HandleGathered | Method::HandleGatheredAsync | Method::HandleGatheredShared
+    )
 }
 
 /// Whether the records of one key are handled in the order of their offsets.
@@ -106,6 +109,11 @@ impl SyncWay {
             BatchActor => topic.handle_batches(self.batch_size, move || actor.clone()),
             GatheredActor => topic.handle_gathered(self.gather, move || actor.clone()),
             PartitionActor => topic.handle_partitions(async move |_| anyhow::Ok(actor.clone())),
+            Supervised => topic.handle_shared(&troupe_ways::supervised(actor)),
+            SupervisedWindow => topic
+                .in_flight(InFlight::window(self.in_flight))
+                .handle_shared(&troupe_ways::supervised(actor)),
+            SupervisedGathered => topic.handle_gathered_shared(self.gather, &troupe_ways::supervised(actor)),
             Attached => topic.attach_to(actor.start()),
             Mailbox => topic.send_to(actor.start().recipient()),
             MailboxByKey => {

@@ -33,7 +33,7 @@ fn a_failed_attempt_emits_nothing() {
             if !keeps_order(handler.way) {
                 output.sort_by_key(|text| values.iter().position(|value| value == text));
             }
-            if handler.way == Way::WindowActor {
+            if matches!(handler.way, Way::WindowActor | Way::SupervisedWindow) {
                 // The panic ends the actor while `error` waits for its retry, so 2 to 4 are delivered again.
                 output
                     .dedup_by(|next, previous| next == previous && ["2", "3", "4"].contains(&next.as_str()));

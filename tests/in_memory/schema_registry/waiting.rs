@@ -42,8 +42,9 @@ impl Reading {
             // it has no decoder
             PullBatches => Vec::new(),
             ByPartition | Window | WithTimeout | OnRuntime | OnRuntimeByKey | GatheredReordering | Actor
-            | AtomicActor | WindowActor | BatchActor | GatheredActor | State | Attached | Mailbox
-            | MailboxByKey | BatchMailbox | PullWithAcks | Replies => vec![Self::Checked(way)],
+            | AtomicActor | WindowActor | BatchActor | GatheredActor | State | Supervised
+            | SupervisedWindow | SupervisedGathered | Attached | Mailbox | MailboxByKey | BatchMailbox
+            | PullWithAcks | Replies => vec![Self::Checked(way)],
         }
     }
 

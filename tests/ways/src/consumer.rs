@@ -10,12 +10,13 @@ use kafka_troupe::error::StartError;
 use kafka_troupe::pull::{DecodedStream, KafkaStream};
 use kafka_troupe::state::{Changelog, State};
 use kafka_troupe::{
-    Builder, ConsumerHandle, Gather, HandlerError, InFlight, Record, Subscribed, Subscription, on_runtime,
+    Builder, ConsumerHandle, Gather, HandlerError, InFlight, Record, SharedActor, Subscribed, Subscription,
+    on_runtime,
 };
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use crate::worker::{AtomicWorker, StatefulWorker, Worker, call_with_batch};
+use crate::worker::{AtomicWorker, GatheringWorker, StatefulWorker, Worker, call_with_batch};
 use crate::{CHANGELOG, Concurrency, Way, Work};
 
 /// How long a pulling loop waits before it repeats a failed call.
@@ -146,6 +147,10 @@ impl Consumer {
                 let load = async move |state: State| StatefulWorker::new(Arc::clone(&work), &state);
                 topic.handle_state(Changelog::topic(self.changelog.clone()), load)
             }
+            Way::Supervised | Way::SupervisedWindow => topic.handle_shared(&supervised(worker)),
+            Way::SupervisedGathered => {
+                topic.handle_gathered_shared(gather, &supervised(GatheringWorker(work)))
+            }
             Way::Attached => topic.attach_to(worker.start()),
             Way::Mailbox | Way::MailboxByKey => topic.send_to(worker.start().recipient()),
             Way::BatchMailbox => topic.send_batches_to(self.batch_size, worker.start().recipient()),
@@ -162,6 +167,11 @@ impl Consumer {
             }
         }
     }
+}
+
+/// Starts a supervised actor whose instances are clones of `actor`.
+pub fn supervised<A: Actor<Context = Context<A>> + Clone + Send>(actor: A) -> SharedActor<A> {
+    SharedActor::start(async move |_| Ok::<_, HandlerError>(actor.clone()))
 }
 
 async fn pull_records(mut stream: KafkaStream, work: Work) {

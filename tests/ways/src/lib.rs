@@ -28,7 +28,7 @@ mod worker;
 
 use kafka_troupe::testkit::TestCluster;
 
-pub use consumer::Consumer;
+pub use consumer::{Consumer, supervised};
 pub use group::{Group, ZooKeeperSetup};
 pub use way::{CHANGELOG, Concurrency, Method, Way};
 pub use worker::Work;

@@ -44,6 +44,12 @@ listed_enum! {
         PartitionActor,
         /// `handle_state`, with an actor that writes to its state in each call.
         State,
+        /// `handle_shared`.
+        Supervised,
+        /// `handle_shared` with `InFlight::window`.
+        SupervisedWindow,
+        /// `handle_gathered_shared`.
+        SupervisedGathered,
         /// `attach_to`.
         Attached,
         /// `send_to`.
@@ -82,6 +88,10 @@ listed_enum! {
         HandlePartitions,
         /// `handle_state`.
         HandleState,
+        /// `handle_shared`.
+        HandleShared,
+        /// `handle_gathered_shared`.
+        HandleGatheredShared,
         /// `attach_to`.
         AttachTo,
         /// `send_to`.
@@ -124,6 +134,8 @@ impl Method {
             Self::HandleGathered => "handle_gathered",
             Self::HandlePartitions => "handle_partitions",
             Self::HandleState => "handle_state",
+            Self::HandleShared => "handle_shared",
+            Self::HandleGatheredShared => "handle_gathered_shared",
             Self::AttachTo => "attach_to",
             Self::SendTo => "send_to",
             Self::SendBatchesTo => "send_batches_to",
@@ -150,6 +162,8 @@ impl Way {
             GatheredActor => Method::HandleGathered,
             PartitionActor => Method::HandlePartitions,
             State => Method::HandleState,
+            Supervised | SupervisedWindow => Method::HandleShared,
+            SupervisedGathered => Method::HandleGatheredShared,
             Attached => Method::AttachTo,
             Mailbox | MailboxByKey => Method::SendTo,
             BatchMailbox => Method::SendBatchesTo,
@@ -165,11 +179,13 @@ impl Way {
 
         match self {
             Closure | WithTimeout | OnRuntime | Batches | GatheredClosure | Actor | AtomicActor
-            | BatchActor | GatheredActor | PartitionActor | State | Attached | Mailbox | BatchMailbox
-            | Pull | PullBatches | PullWithAcks | Replies => Concurrency::One,
+            | BatchActor | GatheredActor | PartitionActor | State | Supervised | SupervisedGathered
+            | Attached | Mailbox | BatchMailbox | Pull | PullBatches | PullWithAcks | Replies => {
+                Concurrency::One
+            }
             ByKey | OnRuntimeByKey | MailboxByKey => Concurrency::ByKey,
             ByPartition => Concurrency::ByPartition,
-            Window | WindowActor => Concurrency::Window,
+            Window | WindowActor | SupervisedWindow => Concurrency::Window,
             GatheredReordering => Concurrency::Reordering,
         }
     }
@@ -212,11 +228,11 @@ impl Way {
         use Way::*;
 
         match self {
-            Batches | GatheredClosure | GatheredReordering | BatchActor | GatheredActor | BatchMailbox
-            | PullBatches => true,
+            Batches | GatheredClosure | GatheredReordering | BatchActor | GatheredActor
+            | SupervisedGathered | BatchMailbox | PullBatches => true,
             Closure | ByKey | ByPartition | Window | WithTimeout | OnRuntime | OnRuntimeByKey | Actor
-            | AtomicActor | WindowActor | PartitionActor | State | Attached | Mailbox | MailboxByKey
-            | Pull | PullWithAcks | Replies => false,
+            | AtomicActor | WindowActor | PartitionActor | State | Supervised | SupervisedWindow
+            | Attached | Mailbox | MailboxByKey | Pull | PullWithAcks | Replies => false,
         }
     }
 
@@ -227,8 +243,8 @@ impl Way {
         match self.method() {
             HandleState => true,
             HandleAsync | HandleBatchesAsync | HandleGatheredAsync | Handle | HandleBatches
-            | HandleGathered | HandlePartitions | AttachTo | SendTo | SendBatchesTo | Pull | PullWithAcks
-            | PullWithReplies => false,
+            | HandleGathered | HandlePartitions | HandleShared | HandleGatheredShared | AttachTo | SendTo
+            | SendBatchesTo | Pull | PullWithAcks | PullWithReplies => false,
         }
     }
 
@@ -238,8 +254,8 @@ impl Way {
 
         match self.method() {
             HandleAsync | HandleBatchesAsync | HandleGatheredAsync | Handle | HandleBatches
-            | HandleGathered | HandlePartitions | HandleState | AttachTo | SendTo | SendBatchesTo
-            | PullWithReplies => true,
+            | HandleGathered | HandlePartitions | HandleState | HandleShared | HandleGatheredShared
+            | AttachTo | SendTo | SendBatchesTo | PullWithReplies => true,
             Pull | PullWithAcks => false,
         }
     }
@@ -250,7 +266,8 @@ impl Way {
 
         match self.method() {
             HandleAsync | HandleBatchesAsync | HandleGatheredAsync | Handle | HandleBatches
-            | HandleGathered | AttachTo | SendTo | SendBatchesTo | PullWithReplies => true,
+            | HandleGathered | HandleShared | HandleGatheredShared | AttachTo | SendTo | SendBatchesTo
+            | PullWithReplies => true,
             HandlePartitions | HandleState | Pull | PullWithAcks => false,
         }
     }
@@ -262,7 +279,8 @@ impl Way {
         match self.method() {
             SendTo | SendBatchesTo | Pull | PullWithAcks | PullWithReplies => true,
             HandleAsync | HandleBatchesAsync | HandleGatheredAsync | Handle | HandleBatches
-            | HandleGathered | HandlePartitions | HandleState | AttachTo => false,
+            | HandleGathered | HandlePartitions | HandleState | HandleShared | HandleGatheredShared
+            | AttachTo => false,
         }
     }
 
@@ -273,10 +291,14 @@ impl Way {
         match self.method() {
             AttachTo | SendTo | SendBatchesTo => true,
             HandleAsync | HandleBatchesAsync | HandleGatheredAsync | Handle | HandleBatches
-            | HandleGathered | HandlePartitions | HandleState | Pull | PullWithAcks | PullWithReplies => {
-                false
-            }
+            | HandleGathered | HandlePartitions | HandleState | HandleShared | HandleGatheredShared
+            | Pull | PullWithAcks | PullWithReplies => false,
         }
+    }
+
+    /// Whether the records go to a `SharedActor`, which Troupe restarts.
+    pub fn uses_supervised_actor(self) -> bool {
+        matches!(self.method(), Method::HandleShared | Method::HandleGatheredShared)
     }
 
     /// Whether a share group accepts the method that ends the subscription.
@@ -284,9 +306,9 @@ impl Way {
         use Method::*;
 
         match self.method() {
-            HandleAsync | Handle | AttachTo | SendTo | PullWithReplies => true,
+            HandleAsync | Handle | HandleShared | AttachTo | SendTo | PullWithReplies => true,
             HandleBatchesAsync | HandleGatheredAsync | HandleBatches | HandleGathered | HandlePartitions
-            | HandleState | SendBatchesTo | Pull | PullWithAcks => false,
+            | HandleState | HandleGatheredShared | SendBatchesTo | Pull | PullWithAcks => false,
         }
     }
 }

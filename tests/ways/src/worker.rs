@@ -84,6 +84,22 @@ impl Handler<Record> for AtomicWorker {
     }
 }
 
+/// Takes gathered batches with a response that Troupe polls, so that a timeout or a kill can cancel it.
+#[derive(Clone)]
+pub(crate) struct GatheringWorker(pub(crate) Work);
+
+impl Actor for GatheringWorker {
+    type Context = Context<Self>;
+}
+
+impl Handler<Gathered> for GatheringWorker {
+    type Result = ResponseActFuture<Self, HandlerResult>;
+
+    fn handle(&mut self, batch: Gathered, _: &mut Context<Self>) -> Self::Result {
+        Box::pin((self.0)(batch.to_vec()).into_actor(self))
+    }
+}
+
 /// Stores each record's offset before the call, so that there is a write to commit, undo and restore.
 pub(crate) struct StatefulWorker {
     work: Work,

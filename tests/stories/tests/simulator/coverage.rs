@@ -59,7 +59,8 @@ fn names_inputs(way: Way) -> bool {
         Mailbox | MailboxByKey | BatchMailbox | AtomicActor | GatheredActor => false,
         Closure | ByKey | ByPartition | Window | WithTimeout | OnRuntime | OnRuntimeByKey | Batches
         | GatheredClosure | GatheredReordering | Actor | WindowActor | BatchActor | PartitionActor
-        | State | Attached | Pull | PullBatches | PullWithAcks | Replies => true,
+        | State | Supervised | SupervisedWindow | SupervisedGathered | Attached | Pull | PullBatches
+        | PullWithAcks | Replies => true,
     }
 }
 
