@@ -1,7 +1,7 @@
 //! Simulates a whole group: real members run in one thread against in-memory ZooKeeper and brokers, on a
 //! paused clock. One seed determines all latencies, handler behaviour and faults, and so reproduces its run.
 //!
-//! Each seed belongs to a [`Family`]. The folders have the families, and the files beside them are shared.
+//! Each seed belongs to a [`Family`]. These folders have the families, and the other modules are shared.
 //!
 //! | Folder | Families | Checks |
 //! |---|---|---|
@@ -20,6 +20,7 @@ mod family;
 mod findings;
 mod member_log;
 mod run;
+mod shared_actor;
 mod sharing;
 mod storing;
 mod whole_group;

@@ -1,22 +1,22 @@
 //! One process of the application: its subscription, and calls that are slow, hang, fail and panic.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt as _;
+use futures_util::future::select_all;
 use kafka_troupe::testkit::Process;
 use kafka_troupe_actors::consumer_system::Builder;
 use kafka_troupe_actors::{AckToken, HandlerError, HandlerResult, KafkaStream, Output, Record, Subscription};
 use kafka_troupe_proto::{FailurePolicy, Outgoing, Then};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use troupe_ways::Way;
 
 use super::Choice::*;
 use super::journal::Excuse;
 use super::lookups::Prices;
-use super::plan::Response;
 use super::standstill::Stall;
 use super::subscribing::consume;
 use super::{
@@ -24,6 +24,7 @@ use super::{
     waits,
 };
 use crate::INJECTED_PANIC;
+use crate::shared_actor::Response;
 
 /// The size of a usual output record's value.
 pub const OUTPUT_BYTES: usize = 500;
@@ -37,6 +38,12 @@ pub const REJECTED_RECORD: i64 = 17;
 pub const REFUSED_RECORD: Id = Id(0, 13);
 /// The record whose calls end an actor that streams share.
 pub const FATAL_RECORD: Id = Id(2, 7);
+/// The error of a call that has stopped waiting, because its partition is leaving.
+const RELEASED: &str = "the partition is leaving";
+
+pub fn is_release(error: &HandlerError) -> bool {
+    error.to_string().contains(RELEASED)
+}
 
 pub fn has_rejected_output(Id(partition, offset): Id) -> bool {
     offset == REJECTED_RECORD && partition < 2
@@ -59,6 +66,8 @@ pub struct Attempt {
     pub closes_window: bool,
     began: Instant,
     records: Vec<Record>,
+    /// The call has failed only because its partition is leaving.
+    is_released: AtomicBool,
 }
 
 impl Attempt {
@@ -74,6 +83,7 @@ impl Attempt {
             closes_window: false,
             began: Instant::now(),
             records,
+            is_released: false.into(),
         }
     }
 
@@ -118,12 +128,31 @@ impl Attempt {
         }
     }
 
+    /// Waits as for room in a store, until a partition of the call begins to leave.
+    async fn await_room(&self) -> HandlerResult {
+        let scene = &self.app.scene;
+        if !scene.has(Backpressure) || !scene.strikes(Backpressure, 4) {
+            return Ok(());
+        }
+
+        let released = select_all(self.records.iter().map(|record| Box::pin(record.released())));
+        if timeout(scene.chance.millis(100, 1_500), released).await.is_err() {
+            return Ok(());
+        }
+
+        scene.trace.log(format_args!("attempt {} is released", self.number));
+        self.is_released.store(true, SeqCst);
+        // a policy that saw this error would give the record up at once
+        Err(HandlerError::permanent(RELEASED))
+    }
+
     /// Does the work. Three records always fail if the run has their choice.
     pub async fn work(&self, is_actor: bool) -> HandlerResult {
         let scene = &self.app.scene;
         let has = |id, fault| self.records.iter().any(|it| Id::of(it) == id) && scene.meets(fault);
         if scene.plan.response != Response::Direct {
             self.take_time().await;
+            self.await_room().await?;
         }
         if let Some(mirror) = scene.mirror.get() {
             mirror.send(self.number).await?;
@@ -196,7 +225,9 @@ impl Drop for Attempt {
         scene.trace.log(format_args!("attempt {} has failed", self.number));
         let mut journal = scene.journal();
         journal.failed_attempts.insert(self.number);
-        journal.failed.extend(self.records.iter().map(Id::of));
+        if !self.is_released.load(SeqCst) {
+            journal.failed.extend(self.records.iter().map(Id::of));
+        }
 
         if self.closes_window {
             journal.excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);

@@ -78,9 +78,15 @@ pub enum Choice {
     /// Several streams share an actor of the application, and one record always ends it.
     SharedActor,
     /// Actix's `Supervisor` restarts that actor after a stop.
-    Supervised,
+    ActixSupervisor,
     /// That actor also panics and stops outside any call.
     UnrelatedEnds,
+    /// Troupe supervises an actor, which also answers the application's requests.
+    SupervisedActor,
+    /// Some of those requests panic or stop the actor.
+    FatalRequests,
+    /// That actor ends, and cannot start for some seconds.
+    FailingFactory,
     /// The timers of durable state follow the timestamps of the records.
     RecordTime,
     /// Those timers wait for a further topic, whose handler is slow.
@@ -89,6 +95,8 @@ pub enum Choice {
     Delay,
     /// The policy holds no record while calls fail.
     GivesUpAtOnce,
+    /// Calls wait for room, and fail when `Record::released` completes first.
+    Backpressure,
 
     SlowCalls,
     HungCalls,
@@ -170,7 +178,9 @@ impl Choice {
             KeepRetrying => Some(StopPartition),
             Aborts => Some(Transactions),
             RecordTime | FedBy => Some(DurableState),
-            Supervised | UnrelatedEnds => Some(SharedActor),
+            ActixSupervisor | UnrelatedEnds => Some(SharedActor),
+            FatalRequests | FailingFactory => Some(SupervisedActor),
+            Backpressure => Some(HandOvers),
             _ => None,
         }
     }
@@ -196,7 +206,9 @@ impl Choice {
             // the retry topic has fewer partitions than the input, which the member reports
             (RetryTopics, CoPartitioned) => true,
             (DurableState, RetryTopics | NoGroup | Replies | RebalanceClosures | ByPartition) => true,
-            (Closure | GatheredBatches | PartitionActor | Pull | DurableState | Replies, SharedActor) => true,
+            (Closure | PartitionActor | Pull | DurableState | Replies, SharedActor | SupervisedActor) => true,
+            (Batches | ActixSupervisor, SupervisedActor) | (GatheredBatches, ActixSupervisor) => true,
+            (Pull, Backpressure) => true,
             (RecordTime, FedBy) | (Pull | DurableState, Delay) => true,
             (delivery, DurableState) => DELIVERIES.contains(&delivery),
             _ => {
@@ -279,6 +291,13 @@ pub fn add_waits(chosen: &mut BTreeSet<Choice>, seed: u64) {
     }
 }
 
+/// Adds backpressure, if the seed chooses that and it goes with the other choices.
+pub fn add_backpressure(chosen: &mut BTreeSet<Choice>, seed: u64) {
+    if Backpressure.fits(chosen) && chooses(seed, "Backpressure", 4) {
+        chosen.insert(Backpressure);
+    }
+}
+
 /// Adds a policy, features and faults to the choices of a way to consume. Each is drawn by its name.
 pub fn complete_by_name(chosen: &mut BTreeSet<Choice>, seed: u64, is_allowed: impl Fn(Choice) -> bool) {
     let policy = picks(seed, "Policy", POLICIES);
@@ -290,6 +309,8 @@ pub fn complete_by_name(chosen: &mut BTreeSet<Choice>, seed: u64, is_allowed: im
             Emits | Deferral => !once_in(4),
             SecondCluster | NarrowLink | Standstill => once_in(6),
             Job | Lookups => once_in(3),
+            // stored seeds have drawn it by this name
+            ActixSupervisor => chooses(seed, "Supervised", 2),
             _ => once_in(2),
         };
 

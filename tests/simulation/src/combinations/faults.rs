@@ -16,18 +16,21 @@ use tokio::time::{Instant, sleep_until};
 use troupe_ways::CHANGELOG;
 
 use super::Choice::{self, *};
-use super::existing::Ending;
 use super::journal::Excuse;
 use super::lookups::Prices;
 use super::standstill::Stall;
 use super::{DEAD_LETTERS, INPUT, PARTITIONS, REBALANCE, RETRIES, Scene, TROUBLED};
+use crate::shared_actor::Ending;
 
 /// A hand-over repeats nothing unless one of these leaves a record, its output or a flush unfinished.
-const DELAYS: [Choice; 11] = [
+const DELAYS: [Choice; 14] = [
     ByKey,
     StartAt,
     Timers,
     SharedActor,
+    FatalRequests,
+    FailingFactory,
+    Backpressure,
     HungCalls,
     FailingCalls,
     PanickingCalls,
@@ -59,10 +62,15 @@ pub fn add(run: &Run, scene: &Arc<Scene>) {
     }
     if scene.has(UnrelatedEnds) {
         repeat(run, scene, "actor-end", Duration::from_millis(1_200), async |scene, chance| {
-            let ending = chance.one_of(&Ending::ALL).expect("there are endings");
+            end_actors(scene, &chance);
+        });
+    }
+    if scene.has(FailingFactory) {
+        repeat(run, scene, "database-outage", Duration::from_secs(5), async |scene, chance| {
+            let symptom = scene.database.go_down(&chance, scene.calm_at);
 
-            // this fails if no actor is running
-            let _ = scene.unrelated_ends.send(ending);
+            scene.trace.log(format_args!("the actors' database is down: {symptom:?}"));
+            end_actors(scene, &chance);
         });
     }
     if scene.has(Retention) {
@@ -139,6 +147,14 @@ fn repeat(
 
 fn any_partition(chance: &Chance) -> TopicPartition {
     TopicPartition::new(INPUT, chance.draw(|rng| rng.i32(0..PARTITIONS as i32)))
+}
+
+/// Ends the application's actors outside any call.
+fn end_actors(scene: &Scene, chance: &Chance) {
+    let ending = chance.one_of(&Ending::ALL).expect("there are endings");
+
+    // this fails if no actor is running
+    let _ = scene.unrelated_ends.send(ending);
 }
 
 /// Deletes old records of a partition that the group reads, most often only committed ones.

@@ -14,7 +14,7 @@
 //! - with durable state, an input whose write, timer and output have not taken effect together and once;
 //! - with record time, a record that has overtaken a timer.
 //!
-//! `existing` has the further checks of an actor that the application has started.
+//! `existing` has the further checks of an actor that belongs to the application.
 
 mod application;
 mod choices;
@@ -53,9 +53,9 @@ use crate::GROUP;
 use crate::family::Family;
 use crate::findings::Findings;
 use crate::member_log::MemberLog;
+use crate::shared_actor::{Database, Ending};
 use Choice::*;
 pub use choices::{Choice, unmet_pairs};
-use existing::Ending;
 use journal::{Journal, Reports};
 use lookups::Prices;
 use mirror::Mirror;
@@ -122,6 +122,7 @@ pub struct Scene {
     newest_process: Mutex<Option<Process>>,
     /// Ends the running actors of the application.
     unrelated_ends: broadcast::Sender<Ending>,
+    database: Database,
 }
 
 /// The choices of a seed that combines features, without running it. Other seeds have none.
@@ -210,7 +211,7 @@ impl Scene {
         let chance = Chance::new(seed, 0);
         let plan = Plan::draw(seed, &chance);
         run.trace().log(format_args!("{:?}", plan.choices));
-        if plan.choices.contains(&SharedActor) {
+        if plan.choices.contains(&SharedActor) || plan.choices.contains(&SupervisedActor) {
             run.trace()
                 .log(format_args!("{} streams share an actor: Response::{:?}", plan.streams, plan.response));
         }
@@ -231,6 +232,7 @@ impl Scene {
             stall: Mutex::default(),
             newest_process: Mutex::default(),
             unrelated_ends: broadcast::Sender::new(1),
+            database: Database::default(),
         })
     }
 

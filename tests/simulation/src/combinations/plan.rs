@@ -11,6 +11,7 @@ use troupe_ways::{Group, Method, Way};
 use super::COMBINATION_SEEDS;
 use super::choices::Choice::{self, *};
 use super::choices::{self, ATTACHED_ACTOR};
+use crate::shared_actor::Response;
 
 /// Earlier seeds lack the choices that are drawn apart.
 const CHOICES_APART: u64 = COMBINATION_SEEDS + 5_000;
@@ -31,21 +32,8 @@ pub const ALL_CHOICES: u64 = 2_000_000_000;
 const CHOICES_OF_SHARED_ACTORS: u64 = COMBINATION_SEEDS + ALL_CHOICES + 30_000;
 /// Earlier seeds lack sources and delays.
 const CHOICES_OF_WAITS: u64 = COMBINATION_SEEDS + ALL_CHOICES + 40_000;
-
-/// What an actor of the application returns for a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Response {
-    /// `HandlerResult`.
-    Direct,
-    /// `ResponseFuture`.
-    Future,
-    /// `ResponseActFuture`.
-    ActFuture,
-    /// `ActorResponse`.
-    Spawned,
-    /// `AtomicResponse`.
-    Atomic,
-}
+/// Earlier seeds lack supervised actors and backpressure.
+const CHOICES_OF_SUPERVISION: u64 = COMBINATION_SEEDS + ALL_CHOICES + 80_000;
 
 pub struct Plan {
     pub choices: BTreeSet<Choice>,
@@ -62,11 +50,16 @@ impl Plan {
         if seed >= CHOICES_OF_WAITS {
             choices::add_waits(&mut plan.choices, seed);
         }
+        if seed >= CHOICES_OF_SUPERVISION {
+            choices::add_backpressure(&mut plan.choices, seed);
+        }
         plan
     }
 
     fn draw_without_waits(seed: u64, chance: &Chance) -> Self {
-        if seed >= CHOICES_OF_SHARED_ACTORS && chooses(seed, "SharedActor", 6) {
+        if seed >= CHOICES_OF_SUPERVISION && chooses(seed, "SupervisedFirst", 6) {
+            Self::draw_supervised_actor(seed)
+        } else if seed >= CHOICES_OF_SHARED_ACTORS && chooses(seed, "SharedActor", 6) {
             Self::draw_shared_actor(seed)
         } else if seed >= COMBINATION_SEEDS + ALL_CHOICES && chooses(seed, "WayFirst", 2) {
             Self::draw_way_first(seed)
@@ -83,12 +76,26 @@ impl Plan {
         let has_window = way == Way::Mailbox && chooses(seed, "Window", 3);
         let delivery = if has_window { &[Window] } else { choices_for(way) };
         // the backlog keeps every stream busy
-        let plan = Self::complete(seed, way, &[delivery, &[SharedActor, Backlog]].concat());
+        Self::complete(seed, way, &[delivery, &[SharedActor, Backlog]].concat()).with_shared_actor(seed)
+    }
 
-        let responses: &[_] = if plan.choices.contains(&Timeouts) {
+    fn draw_supervised_actor(seed: u64) -> Self {
+        let way = pick_by_name(seed, Way::ALL.into_iter().filter(|way| way.uses_supervised_actor()));
+
+        let has_keys = way == Way::Supervised && chooses(seed, "ByKey", 3);
+        let delivery = if has_keys { &[ByKey] } else { choices_for(way) };
+        // a record that always ends the actor would excuse most repeats
+        let sharing: &[_] = if chooses(seed, "NoFatalRecord", 4) { &[] } else { &[SharedActor, Backlog] };
+
+        Self::complete(seed, way, &[delivery, sharing, &[SupervisedActor]].concat()).with_shared_actor(seed)
+    }
+
+    /// Adds the type of an actor's responses, and the number of streams that share it.
+    fn with_shared_actor(self, seed: u64) -> Self {
+        let responses: &[_] = if self.choices.contains(&Timeouts) {
             // a timeout cannot cancel the others
             &[Response::Future, Response::ActFuture]
-        } else if plan.choices.contains(&SecondCluster) {
+        } else if self.choices.contains(&SecondCluster) {
             &[Response::Future, Response::ActFuture, Response::Spawned, Response::Atomic]
         } else {
             &[Response::Direct, Response::Future, Response::ActFuture, Response::Spawned, Response::Atomic]
@@ -98,12 +105,13 @@ impl Plan {
         Self {
             streams: picks(seed, "Streams", &[2, 3, 4]),
             response: picks(seed, "Response", responses),
-            ..plan
+            ..self
         }
     }
 
     fn draw_way_first(seed: u64) -> Self {
-        let way = if chooses(seed, "DurableState", 5) { Way::State } else { pick_by_name(seed, Way::ALL) };
+        let ways = Way::ALL.into_iter().filter(|way| !way.uses_supervised_actor());
+        let way = if chooses(seed, "DurableState", 5) { Way::State } else { pick_by_name(seed, ways) };
 
         Self::complete(seed, way, choices_for(way))
     }
@@ -168,11 +176,11 @@ fn choices_for(way: Way) -> &'static [Choice] {
         Way::ByPartition => &[Closure, ByPartition],
         Way::WithTimeout => &[Closure, Timeouts],
         Way::Replies => &[Closure, Replies],
-        Way::Actor | Way::AtomicActor | Way::Attached | Way::Mailbox => &[StreamActor],
+        Way::Actor | Way::AtomicActor | Way::Supervised | Way::Attached | Way::Mailbox => &[StreamActor],
         Way::ByKey | Way::OnRuntimeByKey | Way::MailboxByKey => &[ByKey],
-        Way::Window | Way::WindowActor => &[Window],
+        Way::Window | Way::WindowActor | Way::SupervisedWindow => &[Window],
         Way::Batches | Way::BatchActor | Way::BatchMailbox => &[Batches],
-        Way::GatheredClosure | Way::GatheredActor => &[GatheredBatches],
+        Way::GatheredClosure | Way::GatheredActor | Way::SupervisedGathered => &[GatheredBatches],
         Way::GatheredReordering => &[GatheredBatches, SeveralBatches, Reordering],
         Way::PartitionActor => &[PartitionActor],
         Way::State => &[DurableState, Transactions],
@@ -185,9 +193,9 @@ fn choices_for(way: Way) -> &'static [Choice] {
 fn may_add(choice: Choice, way: Way, group: Group) -> bool {
     match choice {
         // these stand for a way or a group
-        Replies | PullsWithAcks | SharedActor | NoGroup => false,
+        Replies | PullsWithAcks | SharedActor | SupervisedActor | NoGroup => false,
         // these are added last
-        FedBy | Delay => false,
+        FedBy | Delay | Backpressure => false,
         Transactions => group.is_broker_group(),
         CoPartitioned => group != Group::Bridge,
         // a timeout cannot cancel an `AtomicResponse`

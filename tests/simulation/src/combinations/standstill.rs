@@ -12,6 +12,7 @@ use super::Choice::*;
 use super::journal::Excuse;
 use super::program::{self, Started};
 use super::{INPUT, Scene, partitions};
+use crate::shared_actor::Database;
 
 /// The time between two looks at the members' health.
 const LOOK: Duration = Duration::from_secs(2);
@@ -58,6 +59,10 @@ pub async fn run(run: &Run, scene: &Scene) -> Result<(), String> {
     scene.finish(run).await?;
 
     let members = program::started(run).await?;
+    if scene.has(FailingFactory) {
+        // a member without partitions may still wait for its actor
+        sleep(Database::RESTART_DELAY).await;
+    }
     be_calm(scene, &members).await?;
     scene.finish(run).await?;
 

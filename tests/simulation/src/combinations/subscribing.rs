@@ -39,6 +39,8 @@ pub fn consume(app: Arc<Application>, topic: Subscription, member: PendingHandle
             .flush_after(scene.chance.millis(300, 5_000))
             .handle_partitions(async move |claim| summing::load(Arc::clone(&app), claim).await),
         Way::State => durable_state::subscribe(app, topic),
+        Way::Supervised | Way::SupervisedWindow => Existing::Supervised.subscribe(app, topic, member),
+        Way::SupervisedGathered => Existing::SupervisedGathered.subscribe(app, topic, member),
         Way::Attached => Existing::Attached.subscribe(app, topic, member),
         Way::Mailbox | Way::MailboxByKey => Existing::Mailbox.subscribe(app, topic, member),
         Way::BatchMailbox => Existing::BatchMailbox.subscribe(app, topic, member),
@@ -105,7 +107,7 @@ fn with_options(app: &Application, mut topic: Subscription) -> Subscription {
     }
 }
 
-fn gather(scene: &Scene) -> Gather {
+pub fn gather(scene: &Scene) -> Gather {
     let mut gather = Gather::records(WIDTH);
     if scene.has(SeveralBatches) {
         gather = gather.in_flight(PARTITIONS);

@@ -93,6 +93,9 @@ impl Faults {
         if scene.has(CoordinatorFaults) {
             self.repeat("eviction", seconds(19), async |faults, chance| faults.evict(chance));
         }
+        if scene.has(FailingFactory) {
+            self.repeat("database-outage", seconds(10), async |faults, chance| faults.stop_database(chance));
+        }
         if scene.has(Pauses) {
             self.repeat("pause", seconds(8), Self::pause);
         }
@@ -157,6 +160,7 @@ impl Faults {
         let mut processes = self.processes.borrow_mut();
         let process = processes.get_mut(name).expect("only a running process shuts down");
         process.leaving_since = Some(Instant::now());
+        self.scene.journal().shutdowns.insert(process.name_at_brokers.clone(), Instant::now());
     }
 
     fn note_kill(&self, name: &str) {
@@ -173,7 +177,7 @@ impl Faults {
         let process = self.processes.borrow_mut().remove(name).expect("a process ends once");
 
         match process.leaving_since {
-            // only a shutdown whose drain times out may return records
+            // only a shutdown whose drain times out may return records that have not failed
             Some(from) if from.elapsed() >= DRAIN => {
                 let fault = LockFault { process: Some(process.name_at_brokers), from, until: Instant::now() };
                 self.scene.journal().faults.push(fault);
@@ -200,6 +204,14 @@ impl Faults {
         }
 
         Fate::Respond
+    }
+
+    fn stop_database(&self, chance: &Chance) {
+        let scene = &self.scene;
+        let symptom = scene.database.go_down(chance, scene.calm_at);
+
+        self.count("database outages");
+        scene.trace.log(format_args!("the actors' database is down: {symptom:?}"));
     }
 
     fn move_leader(&self, chance: &Chance) {

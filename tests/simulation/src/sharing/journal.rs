@@ -31,6 +31,8 @@ pub struct Journal {
     /// By the call's number, which is also the value of its output.
     pub(super) calls: BTreeMap<u64, Call>,
     pub(super) faults: Vec<LockFault>,
+    /// When each process began to shut down, by its name at the brokers.
+    pub(super) shutdowns: BTreeMap<String, Instant>,
     /// The most calls that any subscription runs at once.
     most_places: usize,
     /// When the batch that begins at an offset was stored.
@@ -44,6 +46,8 @@ pub struct Call {
     pub delivery_count: Option<u16>,
     pub began: Instant,
     pub succeeded: Option<Instant>,
+    /// Whether the failure policy may count the call, unless it has succeeded.
+    pub may_count: bool,
 }
 
 /// An injected fault that may use up one delivery of each record.
@@ -132,7 +136,7 @@ impl Evidence<'_> {
         let is_done = |(call, output): &(&Call, _)| {
             is_in_time(call.succeeded) && (is_in_time(*output) || !self.scene.has(Feature::Output))
         };
-        let has_failed = self.calls.iter().any(|(call, _)| call.succeeded.is_none());
+        let has_failed = self.calls.iter().any(|(call, _)| call.succeeded.is_none() && call.may_count);
         let is_out_of_deliveries = self.keeps_last_deliveries() && self.has_had_last_delivery();
         match self.record.state {
             _ if !is_job && self.calls.is_empty() => Ok("gaps"),
@@ -156,18 +160,34 @@ impl Evidence<'_> {
         }
     }
 
-    /// Each delivery that was used up has a fault of its own, or is the record's one return.
-    fn check_locks(&self, faults: &[LockFault]) -> Result<(), &'static str> {
-        let mut unused = Vec::from_iter(faults);
+    /// Each delivery that was used up has a fault of its own, has failed at a shutdown, or is the record's one
+    /// return.
+    fn check_locks(&self, journal: &Journal) -> Result<(), &'static str> {
+        let mut unused = Vec::from_iter(&journal.faults);
         unused.sort_by_key(|it| it.until);
         for lock in &self.record.locks {
             let is_used_up = !matches!(lock.end, Some(LockEnd::Acknowledged | LockEnd::LeaderMoved));
-            if is_used_up && self.possible_return() != Some(lock) {
+            if is_used_up
+                && self.possible_return() != Some(lock)
+                && !self.has_failed_at_shutdown(lock, journal)
+            {
                 let fault = unused.iter().position(|it| it.explains(lock));
                 unused.remove(fault.ok_or("a delivery was used up without a fault")?);
             }
         }
         Ok(())
+    }
+
+    /// Whether a member has released a lock during its shutdown, after a call under it had failed.
+    fn has_failed_at_shutdown(&self, lock: &ShareLock, journal: &Journal) -> bool {
+        let is_leaving = journal.shutdowns.get(&*lock.process).is_some_and(|since| *since <= lock.until);
+        let is_failure = |call: &Call| {
+            call.process == *lock.process && call.began >= lock.from && call.succeeded.is_none()
+        };
+
+        is_leaving
+            && lock.end == Some(LockEnd::Released)
+            && self.calls.iter().any(|(call, _)| is_failure(call))
     }
 
     /// Whether a lock is that of a first delivery. A move of the leader undoes a delivery, so a record can have several.
@@ -223,8 +243,10 @@ impl Evidence<'_> {
             }
         }
         let successes = self.calls.iter().filter(|(call, _)| call.succeeded.is_some()).count();
-        // the crash of an actor can lose a result and keep the lock
-        if successes > locks.len() && !self.scene.has(Feature::Crashes) {
+        // The crash of an actor can lose a result and keep the lock. So can the end of a supervised actor,
+        // between the answer of a call that actix polls and the moment at which Troupe reads it.
+        let may_lose_results = self.scene.has(Feature::Crashes) || self.scene.plan.hides_calls();
+        if successes > locks.len() && !may_lose_results {
             return Err("one delivery was handled twice");
         }
         Ok(())
@@ -292,7 +314,7 @@ pub fn check(scene: &Scene) -> Result<(), String> {
             }
 
             events.push(evidence.check_state(job).map_err(explain)?);
-            evidence.check_locks(&journal.faults).map_err(explain)?;
+            evidence.check_locks(&journal).map_err(explain)?;
             evidence.check_calls().map_err(explain)?;
 
             let has_no_fault = |lock: &&ShareLock| !journal.faults.iter().any(|fault| fault.explains(lock));

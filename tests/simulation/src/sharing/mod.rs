@@ -3,9 +3,12 @@
 //! The brokers keep every lock of every record. After the run, `journal` compares those locks with the handlers' calls,
 //! the stored output and the injected faults.
 //!
-//! Each delivery that a record has used needs its own fault, or is a return that the member has earned. A
-//! record that ends its process may take no other with it, records that must run alone never overlap, and no
-//! member may hoard slow records.
+//! Each delivery that a record has used needs its own fault or a failed call during a shutdown, or is a
+//! return that the member has earned. A record that ends its process may take no other with it, records that
+//! must run alone never overlap, and no member may hoard slow records.
+//!
+//! One seed in four has a supervised actor. Its ends may give up only the record that causes them, and
+//! `shared_actor` checks the replies to the application's requests.
 
 mod application;
 mod fairness;
@@ -14,6 +17,7 @@ mod journal;
 mod load;
 mod plan;
 mod scene;
+mod supervised;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +47,7 @@ pub async fn run(run: &Run, seed: u64, log: MemberLog) -> Findings {
     let _reading = log.read(run, Identity::new(), LevelFilter::WARN);
 
     let chance = Chance::new(seed, 0);
-    let scene = Scene::new(run, Plan::draw(&chance, &Chance::new(seed, 2)));
+    let scene = Scene::new(run, Plan::draw(seed, &chance));
     journal::observe_writes(&scene);
     load::produce_backlogs(&scene, &chance);
 

@@ -3,9 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kafka_troupe::testkit::internals::Chance;
+use kafka_troupe::testkit::internals::{Chance, chooses, picks};
 
+use super::SHARE_SEEDS;
+use crate::shared_actor::Response;
 use Feature::*;
+
+/// Earlier seeds lack supervised actors and backpressure.
+const CHOICES_OF_SUPERVISION: u64 = SHARE_SEEDS + 1_100;
 
 /// A part of the application, of its load or of its faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +18,14 @@ pub enum Feature {
     Closures,
     Actors,
     Replies,
+    /// The subscriptions of a process share a supervised actor, which also answers requests.
+    SupervisedActor,
+    /// Some of those requests panic or stop the actor, at once or later in its context.
+    FatalRequests,
+    /// That actor sometimes cannot start for some seconds.
+    FailingFactory,
+    /// A slow call fails when `Record::released` completes.
+    Backpressure,
     /// Without this or dead letters, a record is retried until it succeeds.
     Skips,
     DeadLetters,
@@ -72,8 +85,17 @@ const HARMLESS: [Feature; 16] = [
 const LOCK_ENDING: [Feature; 7] =
     [Kills, Crashes, Cuts, LostResponses, StateOutages, LeaderMoves, BrokerRestarts];
 /// What can pause a partition, hold it back or delay its acknowledgements, without ending a lock.
-const RETURN_DELAYING: [Feature; 8] =
-    [Pauses, FailingCalls, PanickingCalls, HungCalls, SlowWrites, WriteOutages, Skips, DeadLetters];
+const RETURN_DELAYING: [Feature; 9] = [
+    SupervisedActor,
+    Pauses,
+    FailingCalls,
+    PanickingCalls,
+    HungCalls,
+    SlowWrites,
+    WriteOutages,
+    Skips,
+    DeadLetters,
+];
 
 #[derive(Debug)]
 pub struct Plan {
@@ -83,6 +105,8 @@ pub struct Plan {
     pub lock: Duration,
     pub delivery_limit: u32,
     pub lock_limit: u32,
+    /// What a supervised actor returns.
+    pub response: Response,
 }
 
 impl Plan {
@@ -110,8 +134,45 @@ impl Plan {
         delivery > 1 && u32::from(delivery) + 1 >= self.delivery_limit
     }
 
+    /// Whether an actor's end cancels calls in which Troupe cannot see a panic or a stop.
+    pub fn hides_calls(&self) -> bool {
+        matches!(self.response, Response::Spawned | Response::Atomic)
+    }
+
+    pub fn draw(seed: u64, chance: &Chance) -> Self {
+        let mut plan = Self::draw_by_chance(chance, &Chance::new(seed, 2));
+        if seed >= CHOICES_OF_SUPERVISION {
+            plan.add_by_name(seed);
+        }
+        plan
+    }
+
+    /// Adds the choices that come from a hash of the seed and their name.
+    fn add_by_name(&mut self, seed: u64) {
+        let is_chosen = |feature: &Feature, once_in| chooses(seed, &format!("{feature:?}"), once_in);
+
+        if is_chosen(&Backpressure, 4) {
+            self.features.insert(Backpressure);
+        }
+        if !is_chosen(&SupervisedActor, 4) {
+            return;
+        }
+
+        self.features.retain(|feature| !matches!(feature, Closures | Actors | Replies));
+        self.features.insert(SupervisedActor);
+        self.features.extend([FatalRequests, FailingFactory].into_iter().filter(|it| is_chosen(it, 2)));
+
+        let responses: &[_] = if self.features.contains(&HungCalls) {
+            // a timeout cannot cancel the others
+            &[Response::Future, Response::ActFuture]
+        } else {
+            &[Response::Future, Response::ActFuture, Response::Spawned, Response::Atomic]
+        };
+        self.response = picks(seed, "Response", responses);
+    }
+
     /// `loads` draws the kinds of load, so that adding one changes no seed's other choices.
-    pub fn draw(chance: &Chance, loads: &Chance) -> Self {
+    fn draw_by_chance(chance: &Chance, loads: &Chance) -> Self {
         let mut features = BTreeSet::from_iter(HARMLESS.into_iter().filter(|_| chance.once_in(2)));
         features.extend(chance.one_of(&[Closures, Actors, Replies]));
         features.extend(chance.one_of(&[Some(Skips), Some(DeadLetters), None]).flatten());
@@ -141,6 +202,7 @@ impl Plan {
             lock: Duration::from_secs(if rng.bool() { 6 } else { 15 }),
             delivery_limit: if rng.bool() { 2 } else { 5 },
             lock_limit: if rng.bool() { 100 } else { 2_000 },
+            response: Response::Future,
         })
     }
 }

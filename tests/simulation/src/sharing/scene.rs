@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::journal::Journal;
 use super::plan::{Feature, Plan};
 use crate::GROUP;
+use crate::shared_actor::Database;
 
 pub const INPUTS: [&str; 2] = ["jobs", "mails"];
 pub const OUTPUT: &str = "results";
@@ -25,6 +26,7 @@ pub struct Scene {
     pub trace: Trace,
     pub cluster: TestCluster,
     pub calm_at: Instant,
+    pub database: Database,
     journal: Mutex<Journal>,
 }
 
@@ -57,7 +59,14 @@ impl Scene {
         );
 
         let calm_at = Instant::now() + TROUBLED;
-        Arc::new(Self { plan, trace, cluster, calm_at, journal: Mutex::default() })
+        Arc::new(Self {
+            plan,
+            trace,
+            cluster,
+            calm_at,
+            database: Database::default(),
+            journal: Mutex::default(),
+        })
     }
 
     pub fn brokers(&self) -> &MemoryBrokers {

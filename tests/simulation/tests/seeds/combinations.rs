@@ -66,9 +66,13 @@ fn fixed_combinations_pass_and_meet_every_way_group_and_supported_pair() {
         50396, 51683, 56629, 58003, 60423, 61149, 61422, 61913, 61924, 61971, 62726, 63175, 63374, 63495,
         63505, 70016, 70042,
     ];
+    let with_supervised_actor_or_backpressure = [
+        80042, 80071, 80163, 80226, 80267, 80429, 80497, 80538, 80557, 80597, 80655, 80770, 80883, 80937,
+        81032, 81273, 81298, 81323,
+    ];
 
     let high = with_all_choices.into_iter().chain(with_shared_actor).chain(with_waits);
-    let high = high.map(|number| ALL_CHOICES + number);
+    let high = high.chain(with_supervised_actor_or_backpressure).map(|number| ALL_CHOICES + number);
     assert_all_meet(low.into_iter().chain(high));
 }
 
@@ -150,14 +154,15 @@ fn a_record_that_ends_a_shared_actor_takes_no_other_with_it() {
     let attached = ALL_CHOICES + 30_183;
     check_story(attached, Story::Line(NO_FAULTS), "replaces its Attached actor: Ok");
 
-    let attached_and_supervised = ALL_CHOICES + 30_121;
-    check_story(attached_and_supervised, Story::Line(NO_FAULTS), "2@7 ends the actor");
+    let attached_with_supervisor = ALL_CHOICES + 30_121;
+    check_story(attached_with_supervisor, Story::Line(NO_FAULTS), "2@7 ends the actor");
 
-    let supervised_mailbox = ALL_CHOICES + 30_190;
-    check_story(supervised_mailbox, Story::Line(NO_FAULTS), "the supervisor restarts the actor");
+    let mailbox_with_supervisor = ALL_CHOICES + 30_190;
+    check_story(mailbox_with_supervisor, Story::Line(NO_FAULTS), "the supervisor restarts the actor");
 }
 
-/// A supervised actor of `send_to` stops by itself three times during the calls of a record that has two retries.
+/// An actor of `send_to` under actix's `Supervisor` stops by itself three times during the calls of a
+/// record that has two retries.
 #[test]
 fn the_end_that_makes_a_record_one_of_several_suspects_uses_up_no_retry() {
     check(COMBINATION_SEEDS + ALL_CHOICES + 30_292);
@@ -167,6 +172,21 @@ fn the_end_that_makes_a_record_one_of_several_suspects_uses_up_no_retry() {
 #[test]
 fn the_failures_of_a_record_outlast_the_wait_for_a_new_actor() {
     check(COMBINATION_SEEDS + ALL_CHOICES + 32_273);
+}
+
+#[test]
+fn no_waiting_request_fails_when_a_supervised_actor_ends_or_cannot_start() {
+    for (number, event) in [(80_770, "a request ends the actor: Panic"), (80_042, "has failed to start")] {
+        let seed = ALL_CHOICES + number;
+        check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), event);
+    }
+}
+
+#[test]
+fn the_error_of_a_released_call_gives_up_no_record() {
+    for seed in [ALL_CHOICES + 80_071, ALL_CHOICES + 81_032] {
+        check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), "is released");
+    }
 }
 
 #[test]
@@ -214,7 +234,7 @@ fn a_start_offset_after_a_panic_neither_loses_output_nor_restarts_the_retries() 
 #[test]
 #[ignore = "long run: more seeds"]
 fn many_more_combinations_pass() {
-    let first = troupe_audit::seed(41_000) + ALL_CHOICES;
+    let first = troupe_audit::seed(81_000) + ALL_CHOICES;
     // these choices are too rare to meet every other one otherwise
     let with = |choice| {
         (first + 2_000..).filter(move |seed| choices_of(COMBINATION_SEEDS + seed).contains(&choice)).take(300)
@@ -224,6 +244,8 @@ fn many_more_combinations_pass() {
         Choice::Replies,
         Choice::DurableState,
         Choice::SharedActor,
+        Choice::SupervisedActor,
+        Choice::Backpressure,
         Choice::FedBy,
         Choice::Delay,
     ]

@@ -7,7 +7,7 @@ use crate::{assert_occurred, check, sum};
 
 #[test]
 fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
-    let counts = sum([11, 19, 23, 28, 41, 1004].map(|seed| check(SHARE_SEEDS + seed)));
+    let counts = sum([11, 19, 23, 28, 41, 1004, 1452].map(|seed| check(SHARE_SEEDS + seed)));
     let events = [
         "calm runs",
         "troubled runs",
@@ -50,6 +50,12 @@ fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
         "failing state writes",
         "leader moves",
         "broker restarts",
+        "requests",
+        "fatal requests",
+        "ends outside any call",
+        "ends by a bad record",
+        "database outages",
+        "released calls",
     ];
     assert_occurred(&counts, &events);
     assert_occurred(&counts, &Vec::from_iter(Method::ALL.into_iter().filter_map(event_of)));
@@ -62,12 +68,13 @@ fn event_of(method: Method) -> Option<&'static str> {
     match method {
         HandleAsync => Some("closures"),
         Handle => Some("actors"),
+        HandleShared => Some("supervised actors"),
         PullWithReplies => Some("replies"),
         // a share group accepts these, but no seed has an existing actor
         AttachTo | SendTo => None,
         // a share group refuses these
         HandleBatchesAsync | HandleGatheredAsync | HandleBatches | HandleGathered | HandlePartitions
-        | HandleState | SendBatchesTo | Pull | PullWithAcks => None,
+        | HandleState | HandleGatheredShared | SendBatchesTo | Pull | PullWithAcks => None,
     }
 }
 

@@ -1,18 +1,16 @@
-//! The application's actor. Its type of response decides who polls a call, and so what Troupe sees of an end.
+//! The application's actor, with any type of response.
 
-use std::future::pending;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use actix::dev::MessageResponse;
 use actix::prelude::*;
-use futures_util::FutureExt as _;
 use kafka_troupe::testkit::internals::chooses;
-use kafka_troupe_actors::{Attach, HandlerResult, Record, RecordBatch};
+use kafka_troupe::{Gathered, HandlerError, SharedActor};
+use kafka_troupe_actors::{Attach, Record, RecordBatch};
 
-use super::calls::{Call, Ending, Lineage, Outcome};
-use crate::INJECTED_PANIC;
+use super::calls::{Call, Lineage};
 use crate::combinations::Choice;
+use crate::shared_actor::{Ending, Request, Respond};
 
 pub struct ExistingActor<R> {
     lineage: Arc<Lineage>,
@@ -20,20 +18,35 @@ pub struct ExistingActor<R> {
 }
 
 impl<R: Respond> ExistingActor<R> {
-    pub fn launch(lineage: &Arc<Lineage>) -> Addr<Self> {
-        let actor = Self { lineage: Arc::clone(lineage), response: PhantomData };
+    fn new(lineage: &Arc<Lineage>) -> Self {
+        Self { lineage: Arc::clone(lineage), response: PhantomData }
+    }
 
-        if lineage.app.scene.has(Choice::Supervised) { Supervisor::start(|_| actor) } else { actor.start() }
+    /// Starts an actor that the application must replace.
+    pub fn launch(lineage: &Arc<Lineage>) -> Addr<Self> {
+        let actor = Self::new(lineage);
+
+        if lineage.app.scene.has(Choice::ActixSupervisor) {
+            Supervisor::start(|_| actor)
+        } else {
+            actor.start()
+        }
+    }
+
+    /// Starts an actor that Troupe restarts.
+    pub fn supervise(lineage: Arc<Lineage>) -> SharedActor<Self> {
+        SharedActor::start(async move |_| {
+            let scene = &lineage.app.scene;
+
+            scene.database.load(&scene.chance).await?;
+            Ok::<_, HandlerError>(Self::new(&lineage))
+        })
     }
 
     /// Ends the actor outside any call, while calls may be running.
     fn end(&self, ending: Ending, ctx: &mut Context<Self>) {
         self.lineage.note_unrelated_end();
-
-        match ending {
-            Ending::Panic => panic!("{INJECTED_PANIC}"),
-            Ending::Stop => ctx.stop(),
-        }
+        ending.apply(ctx);
     }
 }
 
@@ -42,7 +55,8 @@ impl<R: Respond> Actor for ExistingActor<R> {
 
     fn started(&mut self, ctx: &mut Context<Self>) {
         let scene = &self.lineage.app.scene;
-        if !scene.has(Choice::UnrelatedEnds) {
+        scene.database.connect();
+        if !scene.has(Choice::UnrelatedEnds) && !scene.has(Choice::FailingFactory) {
             return;
         }
 
@@ -84,18 +98,39 @@ impl<R: Respond> Handler<Attach<Self>> for ExistingActor<R> {
 }
 
 impl<R: Respond> Handler<Record> for ExistingActor<R> {
-    type Result = R::Response;
+    type Result = R::Response<Self>;
 
-    fn handle(&mut self, record: Record, ctx: &mut Context<Self>) -> R::Response {
-        R::respond(Call::begin(&self.lineage, vec![record]), ctx)
+    fn handle(&mut self, record: Record, ctx: &mut Context<Self>) -> Self::Result {
+        R::respond(Call::begin(&self.lineage, vec![record]).run(), ctx)
     }
 }
 
 impl<R: Respond> Handler<RecordBatch> for ExistingActor<R> {
-    type Result = R::Response;
+    type Result = R::Response<Self>;
 
-    fn handle(&mut self, batch: RecordBatch, ctx: &mut Context<Self>) -> R::Response {
-        R::respond(Call::begin(&self.lineage, batch.records().collect()), ctx)
+    fn handle(&mut self, batch: RecordBatch, ctx: &mut Context<Self>) -> Self::Result {
+        R::respond(Call::begin(&self.lineage, batch.records().collect()).run(), ctx)
+    }
+}
+
+impl<R: Respond> Handler<Gathered> for ExistingActor<R> {
+    type Result = R::Response<Self>;
+
+    fn handle(&mut self, batch: Gathered, ctx: &mut Context<Self>) -> Self::Result {
+        R::respond(Call::begin(&self.lineage, batch.to_vec()).run(), ctx)
+    }
+}
+
+impl<R: Respond> Handler<Request> for ExistingActor<R> {
+    type Result = ();
+
+    fn handle(&mut self, request: Request, ctx: &mut Context<Self>) {
+        if let Request::Fatal(ending) = request {
+            self.lineage.app.scene.trace.log(format_args!("a request ends the actor: {ending:?}"));
+            // Troupe sees this end, so it may not count even against a suspect that runs alone.
+            self.lineage.note_end();
+        }
+        request.serve(ctx);
     }
 }
 
@@ -110,92 +145,4 @@ impl<R: Respond> Handler<Stop> for ExistingActor<R> {
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
         self.end(Ending::Stop, ctx);
     }
-}
-
-/// Runs a call as one type of response.
-pub trait Respond: Sized + Unpin + 'static {
-    type Response: MessageResponse<ExistingActor<Self>, Record>
-        + MessageResponse<ExistingActor<Self>, RecordBatch>
-        + 'static;
-
-    fn respond(call: Call, ctx: &mut Context<ExistingActor<Self>>) -> Self::Response;
-}
-
-/// A type for each [`Response`](crate::combinations::plan::Response).
-pub mod responses {
-    pub struct Direct;
-    pub struct Future;
-    pub struct ActFuture;
-    pub struct Spawned;
-    pub struct Atomic;
-}
-
-impl Respond for responses::Direct {
-    type Response = HandlerResult;
-
-    fn respond(call: Call, ctx: &mut Context<ExistingActor<Self>>) -> HandlerResult {
-        match call.run().now_or_never().expect("a direct call awaits nothing") {
-            Outcome::Answer(result) => result,
-            Outcome::StopActor => {
-                ctx.stop();
-                Err("the call has stopped its actor".into())
-            }
-        }
-    }
-}
-
-impl Respond for responses::Future {
-    type Response = ResponseFuture<HandlerResult>;
-
-    fn respond(call: Call, _: &mut Context<ExistingActor<Self>>) -> Self::Response {
-        Box::pin(async {
-            match call.run().await {
-                Outcome::Answer(result) => result,
-                // this future has no context to stop
-                Outcome::StopActor => panic!("{INJECTED_PANIC}"),
-            }
-        })
-    }
-}
-
-impl Respond for responses::ActFuture {
-    type Response = ResponseActFuture<ExistingActor<Self>, HandlerResult>;
-
-    fn respond(call: Call, _: &mut Context<ExistingActor<Self>>) -> Self::Response {
-        in_context(call)
-    }
-}
-
-impl Respond for responses::Spawned {
-    type Response = ActorResponse<ExistingActor<Self>, HandlerResult>;
-
-    fn respond(call: Call, _: &mut Context<ExistingActor<Self>>) -> Self::Response {
-        ActorResponse::r#async(in_context(call))
-    }
-}
-
-impl Respond for responses::Atomic {
-    type Response = AtomicResponse<ExistingActor<Self>, HandlerResult>;
-
-    fn respond(call: Call, _: &mut Context<ExistingActor<Self>>) -> Self::Response {
-        AtomicResponse::new(in_context(call))
-    }
-}
-
-/// Runs a call in the actor's context. One that stops the actor never answers.
-fn in_context<R: Respond>(call: Call) -> ResponseActFuture<ExistingActor<R>, HandlerResult> {
-    let running = fut::wrap_future::<_, ExistingActor<R>>(call.run());
-
-    Box::pin(running.then(|outcome, _, ctx| {
-        if matches!(outcome, Outcome::StopActor) {
-            ctx.stop();
-        }
-
-        fut::wrap_future(async {
-            match outcome {
-                Outcome::Answer(result) => result,
-                Outcome::StopActor => pending().await,
-            }
-        })
-    }))
 }

@@ -19,20 +19,10 @@ use super::verdict;
 use crate::INJECTED_PANIC;
 use crate::combinations::Choice::*;
 use crate::combinations::Id;
-use crate::combinations::application::{Application, FATAL_RECORD};
+use crate::combinations::application::{Application, FATAL_RECORD, is_release};
 use crate::combinations::journal::Excuse;
 use crate::combinations::subscribing::TIMEOUT;
-
-/// How an actor ends. A `Supervisor` restarts it only after a stop.
-#[derive(Clone, Copy, Debug)]
-pub enum Ending {
-    Panic,
-    Stop,
-}
-
-impl Ending {
-    pub const ALL: [Self; 2] = [Self::Panic, Self::Stop];
-}
+use crate::shared_actor::{Ending, Outcome};
 
 /// What the actor of one process shares with its successors.
 pub struct Lineage {
@@ -57,7 +47,8 @@ impl Lineage {
         self.note_end();
     }
 
-    fn note_end(&self) {
+    /// Notes that the actor ends, and cancels its calls.
+    pub fn note_end(&self) {
         self.calls().suspect_all();
         self.app.scene.journal().excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);
     }
@@ -129,12 +120,6 @@ impl Calls {
     }
 }
 
-/// What the actor must do at the end of a call.
-pub enum Outcome {
-    Answer(HandlerResult),
-    StopActor,
-}
-
 /// One call, from the moment at which the actor receives its records.
 pub struct Call {
     lineage: Arc<Lineage>,
@@ -169,7 +154,8 @@ impl Call {
         self.has_finished = true;
 
         let scene = &self.lineage.app.scene;
-        if !matches!(finished, Ok(Ok(()))) {
+        let has_failed = !matches!(&finished, Ok(result) if result.as_ref().err().is_none_or(is_release));
+        if has_failed {
             verdict::note_failure(scene, &self.inputs);
         }
 
@@ -178,7 +164,9 @@ impl Call {
                 self.lineage.note_end();
                 resume_unwind(panic)
             }
-            Ok(Err(_)) if scene.has(SharedActor) && self.inputs.contains(&FATAL_RECORD) => self.end_actor(),
+            Ok(_) if has_failed && scene.has(SharedActor) && self.inputs.contains(&FATAL_RECORD) => {
+                self.end_actor()
+            }
             Ok(result) => self.answer(result),
         }
     }

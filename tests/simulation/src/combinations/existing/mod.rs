@@ -1,9 +1,14 @@
-//! A handler actor that the application starts itself, and replaces some time after it has ended.
+//! A handler actor that belongs to the application. Either Troupe supervises it, or the application starts it
+//! and replaces it some time after it has ended. The seed picks the actor's type of response.
 //!
-//! In one combination of six, two to four streams share it, through `attach_to`, `send_to` or
-//! `send_batches_to`. `cargo sim combinations --with SharedActor --seeds 1000` runs those. The seed picks the
-//! actor's type of response, a `Supervisor`, and whether an ended actor is replaced at once. One record
-//! always panics or stops the actor, and with `UnrelatedEnds` it also ends outside any call.
+//! With the choice `SharedActor`, two to four streams share the actor. One record always panics or stops it,
+//! and with `UnrelatedEnds` it also ends outside any call.
+//!
+//! - `cargo sim combinations --with SupervisedActor --seeds 1000` runs the seeds of `handle_shared` and
+//!   `handle_gathered_shared`. The application sends requests to that actor, whose replies `shared_actor`
+//!   checks. With `FatalRequests` some of them end it, and with `FailingFactory` it cannot always start.
+//! - With `attach_to`, `send_to` or `send_batches_to`, the seed also picks actix's `Supervisor`, and whether
+//!   an ended actor is replaced at once.
 //!
 //! | Check | Fails if |
 //! |---|---|
@@ -15,7 +20,7 @@
 //!
 //! | File | Has |
 //! |---|---|
-//! | `actor` | The actor, with each type of response |
+//! | `actor` | The actor |
 //! | `calls` | Its calls, and which of them may count as failed attempts |
 //! | `verdict` | The checks of the records that the failure policy has given up |
 
@@ -26,7 +31,7 @@ pub mod verdict;
 use std::sync::Arc;
 
 use actix::prelude::*;
-use kafka_troupe::testkit::internals::chooses;
+use kafka_troupe::testkit::internals::{Chance, chooses};
 use kafka_troupe_actors::consumer_system::{PendingHandle, Subscribed};
 use kafka_troupe_actors::{Record, RecordBatch, Subscription};
 use tokio::time::timeout;
@@ -35,15 +40,18 @@ use troupe_ways::Way;
 use super::Choice::*;
 use super::application::{Application, WIDTH};
 use super::choices::ATTACHED_ACTOR;
-use super::plan::{CHOICES_BY_NAME, Response};
+use super::plan::CHOICES_BY_NAME;
+use super::subscribing::gather;
 use super::{INPUT, Scene};
-use actor::{ExistingActor, Respond, Stop, responses};
-pub use calls::Ending;
+use crate::shared_actor::{Client, Respond, Response, responses};
+use actor::{ExistingActor, Stop};
 use calls::{Calls, Lineage};
 
 /// How records reach the application's actor.
 #[derive(Clone, Copy, Debug)]
 pub enum Existing {
+    Supervised,
+    SupervisedGathered,
     Attached,
     Mailbox,
     BatchMailbox,
@@ -82,7 +90,7 @@ impl Existing {
         match response {
             // a direct call is never pending, and the future of a message outlives the actor
             Response::Direct | Response::Future => false,
-            Response::ActFuture => !matches!(self, Self::Attached),
+            Response::ActFuture => matches!(self, Self::Mailbox | Self::BatchMailbox),
             Response::Spawned | Response::Atomic => true,
         }
     }
@@ -93,13 +101,20 @@ impl Existing {
         topic: Subscription,
         member: PendingHandle,
     ) -> Subscribed {
-        let actor = ExistingActor::<R>::launch(&lineage);
-        actix::spawn(self.keep_replacing(lineage, actor.clone(), member));
+        let launch = || {
+            let actor = ExistingActor::<R>::launch(&lineage);
+            actix::spawn(self.keep_replacing(Arc::clone(&lineage), actor.clone(), member));
+            actor
+        };
 
         match self {
-            Self::Attached => topic.attach_to(actor),
-            Self::Mailbox => topic.send_to(actor.recipient()),
-            Self::BatchMailbox => topic.send_batches_to(WIDTH, actor.recipient()),
+            Self::Supervised => topic.handle_shared(&supervise::<R>(&lineage)),
+            Self::SupervisedGathered => {
+                topic.handle_gathered_shared(gather(&lineage.app.scene), &supervise::<R>(&lineage))
+            }
+            Self::Attached => topic.attach_to(launch()),
+            Self::Mailbox => topic.send_to(launch().recipient()),
+            Self::BatchMailbox => topic.send_batches_to(WIDTH, launch().recipient()),
         }
     }
 
@@ -127,6 +142,7 @@ impl Existing {
 
             actor = ExistingActor::launch(&lineage);
             let replaced = match self {
+                Self::Supervised | Self::SupervisedGathered => unreachable!("Troupe restarts this actor"),
                 Self::Attached => member.replace_actor(INPUT, actor.clone()).await,
                 Self::Mailbox => member.replace_recipient(INPUT, actor.clone().recipient::<Record>()).await,
                 Self::BatchMailbox => {
@@ -136,4 +152,20 @@ impl Existing {
             scene.trace.log(format_args!("the application replaces its {self:?} actor: {replaced:?}"));
         }
     }
+}
+
+/// Starts a supervised actor, and the application's requests to it.
+fn supervise<R: Respond>(lineage: &Arc<Lineage>) -> kafka_troupe::SharedActor<ExistingActor<R>> {
+    let actor = ExistingActor::<R>::supervise(Arc::clone(lineage));
+    let scene = Arc::clone(&lineage.app.scene);
+    let calm_at = scene.calm_at;
+
+    let client = Client {
+        actor: actor.address().recipient(),
+        chance: Chance::new(lineage.app.process.random(), 0),
+        sends_fatal_requests: scene.has(FatalRequests),
+        violated: Box::new(move |what| scene.violated(what)),
+    };
+    actix::spawn(client.run_until(calm_at));
+    actor
 }

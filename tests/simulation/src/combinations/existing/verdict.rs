@@ -60,7 +60,7 @@ pub fn note_fatal_call(scene: &Scene, inputs: &[Id]) -> Result<(), String> {
 /// Checks each input that the policy has given up, if all processes have used an actor of the application.
 pub fn check(scene: &Scene) -> Result<(), String> {
     let journal = scene.journal();
-    if !journal.ways.iter().all(|way| way.uses_existing_actor()) {
+    if !journal.ways.iter().all(|way| way.uses_existing_actor() || way.uses_supervised_actor()) {
         return Ok(());
     }
 
