@@ -20,8 +20,8 @@ pub(crate) struct Application {
 }
 
 impl Application {
-    /// The runtime of the calling task, with the thread that runs its `System` if it had none. The caller must
-    /// stop that thread. Returns `None` without a runtime, or after `System::stop`.
+    /// The runtime of the calling task, with the thread that runs its `System` if it had none. The caller
+    /// must stop that thread. Returns `None` without a runtime, or after `System::stop`.
     pub(super) fn current() -> io::Result<Option<(Self, Option<Thread>)>> {
         // `try_current` also returns a `System` that has stopped
         if let Some(system) = System::try_current() {

@@ -63,7 +63,7 @@ use crate::data::record::HandlerError;
 ///
 /// # Time
 /// Records and messages each get about half of a busy actor's time, and all of it while the other side has no
-/// work. During a backlog, a message can wait for 100 ms plus one call. A slow message also delays each
+/// work. During a backlog, a message can wait for 10 ms plus one call. A slow message also delays each
 /// `await` of a record's call, whose [timeout](crate::Subscription::timeout) keeps running.
 ///
 /// # The end

@@ -298,10 +298,10 @@ impl<T> Record<T> {
 
     /// The number of this attempt at the record, from 1. Ask during the record's call.
     ///
-    /// Each failure that the [policy](kafka_troupe_proto::group::FailurePolicy) has retried in place adds one,
-    /// also a transient error or a panic. The count begins anew with each owner of the partition and in each
-    /// retry topic, for which see [`origin`](Self::origin). A batch's failure counts only if the record was
-    /// alone or named, or, for a transient error, the first of its partition.
+    /// Each failure that the [policy](kafka_troupe_proto::group::FailurePolicy) has retried in place adds
+    /// one, also a transient error or a panic. The count begins anew with each owner of the partition and in
+    /// each retry topic, for which see [`origin`](Self::origin). A batch's failure counts only if the record
+    /// was alone or named, or, for a transient error, the first of its partition.
     pub fn attempt(&self) -> u32 {
         let failures = match &self.batch.from {
             ReadFrom::Claim(claim, _) => claim.problems.failed_attempts(self.offset()),

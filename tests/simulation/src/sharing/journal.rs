@@ -243,10 +243,8 @@ impl Evidence<'_> {
             }
         }
         let successes = self.calls.iter().filter(|(call, _)| call.succeeded.is_some()).count();
-        // The crash of an actor can lose a result and keep the lock. So can the end of a supervised actor,
-        // between the answer of a call that actix polls and the moment at which Troupe reads it.
-        let may_lose_results = self.scene.has(Feature::Crashes) || self.scene.plan.hides_calls();
-        if successes > locks.len() && !may_lose_results {
+        // the crash of an actor can lose a result and keep the lock
+        if successes > locks.len() && !self.scene.has(Feature::Crashes) {
             return Err("one delivery was handled twice");
         }
         Ok(())

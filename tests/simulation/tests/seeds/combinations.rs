@@ -85,6 +85,13 @@ fn an_idle_actor_that_has_ended_twice_raises_no_alarm_while_its_successor_runs()
 }
 
 #[test]
+fn an_end_right_after_each_answer_gives_up_no_record() {
+    let line = "v1 seed=122000082230 members=1 inputs= own:actor-end/at/2190/7215 \
+                own:actor-end/at/2920/5317 own:actor-end/at/3767/1732";
+    check_story(2000082230, Story::Line(line), "restarting the actor");
+}
+
+#[test]
 #[ignore = "long run: more seeds"]
 fn further_fixed_combinations_pass() {
     let seeds = [

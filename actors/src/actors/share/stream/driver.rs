@@ -400,6 +400,10 @@ impl RecordDriver for Driver {
 /// three are reported as suspects, because the policy could otherwise skip a good record.
 impl Drop for Driver {
     fn drop(&mut self) {
+        for job in self.pending.take_successes() {
+            self.buffer.answered(&mut Some(job), Ok(()));
+        }
+
         let current = self.current.take().map(|job| Cancelled { records: job, blame: Blame::Cause });
         let calls = Vec::from_iter(current.into_iter().chain(self.pending.cancel()));
 

@@ -100,7 +100,7 @@ impl Supervision {
         }
     }
 
-    /// Adds a member, which `shut_down` asks to leave within its `shutdown_timeout` when the actor is stopped.
+    /// Adds a member. When the actor is stopped, `shut_down` asks it to leave within its `shutdown_timeout`.
     pub(crate) fn serve(
         self: &Arc<Self>,
         shutdown_timeout: Duration,

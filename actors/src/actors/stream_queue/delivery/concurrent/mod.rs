@@ -443,6 +443,10 @@ impl Drop for ConcurrentDriver {
     /// Tells the handler's next instance about the record that has ended this one, and those that have failed
     /// before.
     fn drop(&mut self) {
+        for taken in self.pending.take_successes() {
+            self.answered(taken, Ok(()));
+        }
+
         let mut failed = Vec::new();
         let mut note = |taken: Box<Taken>, is_cause: bool| {
             if is_cause || taken.attempts.failures > 0 {

@@ -223,6 +223,10 @@ impl GatheringDriver {
 
 impl Drop for GatheringDriver {
     fn drop(&mut self) {
+        for work in self.pending.take_successes() {
+            self.ended(work, PendingOutcome::Answer(Ok(())));
+        }
+
         let cancelled = self.pending.cancel();
         self.batches.close(&cancelled);
     }

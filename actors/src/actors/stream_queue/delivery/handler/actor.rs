@@ -1,7 +1,9 @@
 //! Runs a driver in the context of the application's actor.
 
 use std::any::{Any, TypeId};
+use std::cell::RefCell;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context as Task, Poll, ready};
 
 use actix::dev::{ContextFut, Envelope, EnvelopeProxy as _, MessageResponse};
@@ -198,15 +200,18 @@ where
         let is_polled = is_direct || is_cancellable::<H, H::Result>();
         let view = if is_polled { CallView::Polled } else { CallView::Hidden };
 
-        let call: ActorCall<H> = Some(Box::pin(Deferred { message: Some(Box::new(message)), answer: None }));
-        LazyCall { call: Later::Own(Box::new(call)), view }
+        let deferred = Deferred { message: Some(Box::new(message)), answer: Rc::default() };
+        let answer = Rc::downgrade(&deferred.answer);
+
+        let call: ActorCall<H> = Some(Box::pin(deferred));
+        LazyCall { call: Later::Own(Box::new(call)), view, answer }
     }
 }
 
 /// The future of a [`LazyCall`], which gives the actor its message at the first poll.
 struct Deferred<M> {
     message: Option<Box<M>>,
-    answer: Option<Later>,
+    answer: Rc<RefCell<Option<Later>>>,
 }
 
 impl<H, M> ActorFuture<H> for Deferred<M>
@@ -223,6 +228,7 @@ where
         task: &mut Task<'_>,
     ) -> Poll<HandlerResult> {
         let Self { message, answer } = self.get_mut();
+        let answer = &mut *answer.borrow_mut();
         let callee: &mut dyn Call<M> = &mut InContext { actor, ctx, spare: &mut None };
 
         if let Some(message) = message.take() {

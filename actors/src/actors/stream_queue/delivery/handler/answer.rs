@@ -126,6 +126,26 @@ impl Later {
         }
     }
 
+    /// Takes a success that has arrived since the last poll. Ask when the handler has ended, and drop the call.
+    ///
+    /// Suppose that an `AtomicResponse` has answered, and the actor's next message panics before the driver
+    /// runs again. That call is not cancelled, and must not become a suspect.
+    pub(crate) fn take_success(&mut self) -> bool {
+        match self {
+            Self::Future(_) | Self::Own(_) => false,
+            Self::Channel(result) => matches!(result.try_recv(), Ok(Ok(()))),
+            Self::InSpan(traced) => {
+                let has_succeeded = traced.later.take_success();
+                if has_succeeded {
+                    note(&traced.span, &Ok(()));
+                }
+                has_succeeded
+            }
+            Self::Limited(limited) => limited.later.take_success(),
+            Self::Isolated(call) => call.take_success(),
+        }
+    }
+
     /// Makes the call wake `waker` as soon as it has answered. Returns `false` unless a channel waits for
     /// that answer.
     pub(crate) fn wake_on_answer(&mut self, waker: &Waker) -> bool {

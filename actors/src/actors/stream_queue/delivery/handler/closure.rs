@@ -4,6 +4,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::rc::Weak;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll};
 
@@ -103,7 +104,8 @@ where
     }
 
     fn call_lazily(&mut self, message: M) -> LazyCall {
-        LazyCall { call: Later::Future(Box::pin((self.begin)(message))), view: CallView::Polled }
+        let call = Later::Future(Box::pin((self.begin)(message)));
+        LazyCall { call, view: CallView::Polled, answer: Weak::new() }
     }
 }
 

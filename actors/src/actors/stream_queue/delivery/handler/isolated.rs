@@ -1,5 +1,7 @@
 //! A call of an actor that has suspects. It waits for its admission, and then counts as running.
 
+use std::cell::RefCell;
+use std::rc::Weak;
 use std::task::{Context as Task, Poll, ready};
 use std::time::Duration;
 
@@ -18,6 +20,8 @@ use crate::data::record::HandlerResult;
 pub(crate) struct IsolatedCall {
     stage: Stage,
     view: CallView,
+    /// The actor's answer, once the call has begun.
+    answer: Weak<RefCell<Option<Later>>>,
     /// The call's time limit, which counts from its admission.
     timeout: Option<Duration>,
 }
@@ -31,7 +35,7 @@ enum Stage {
 impl IsolatedCall {
     /// Asks for the admission of a call with these records.
     pub(super) fn new(
-        LazyCall { call, view }: LazyCall,
+        LazyCall { call, view, answer }: LazyCall,
         first_record: CalledRecord,
         other_records: Vec<CalledRecord>,
         handling: &Handling,
@@ -44,7 +48,7 @@ impl IsolatedCall {
             }
         };
 
-        Self { stage, view, timeout }
+        Self { stage, view, answer, timeout }
     }
 
     pub(super) fn view(&self) -> CallView {
@@ -74,6 +78,17 @@ impl IsolatedCall {
             admitted.answered();
         }
         Poll::Ready(result)
+    }
+
+    /// See [`Later::take_success`]. A success clears the record of any suspicion.
+    pub(super) fn take_success(&mut self) -> bool {
+        let Some(answer) = self.answer.upgrade() else { return false };
+        let has_succeeded = answer.borrow_mut().as_mut().is_some_and(Later::take_success);
+
+        if has_succeeded && let Stage::Running { admitted, .. } = self.take_stage() {
+            admitted.answered();
+        }
+        has_succeeded
     }
 
     fn take_stage(&mut self) -> Stage {

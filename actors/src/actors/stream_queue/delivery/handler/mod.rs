@@ -19,6 +19,8 @@ mod isolated;
 pub(super) mod wrapping;
 
 use std::any::Any;
+use std::cell::RefCell;
+use std::rc::Weak;
 use std::task::{Context as Task, Poll};
 
 use crate::actors::stream_queue::shared_actor::blame::CallView;
@@ -70,6 +72,8 @@ pub(crate) struct LazyCall {
     call: Later,
     /// What Troupe will see of the call.
     view: CallView,
+    /// The actor's answer, from the first poll on.
+    answer: Weak<RefCell<Option<Later>>>,
 }
 
 /// A driver with the decoder that turns its records into a handler's messages.

@@ -363,6 +363,22 @@ impl<T> Pending<T> {
         Some(Poll::Ready((records, outcome)))
     }
 
+    /// Removes the calls that have succeeded unnoticed before their handler's end, and returns their records.
+    pub(crate) fn take_successes(&mut self) -> Vec<T> {
+        let mut succeeded = Vec::new();
+
+        for slot in Vec::from_iter(self.slots.iter().map(|(slot, _)| slot)) {
+            if let EntryState::Called { later, began } = &mut self.slots.get_mut(slot).0.state
+                && later.take_success()
+            {
+                self.timer.end(*began);
+                self.calls -= 1;
+                succeeded.push(self.slots.take(slot).records);
+            }
+        }
+        succeeded
+    }
+
     /// Cancels everything when the handler has ended. Returns the records, with their blame for that end.
     pub(crate) fn cancel(&mut self) -> Vec<Cancelled<T>> {
         let slots = std::mem::take(&mut self.slots);

@@ -176,7 +176,9 @@ impl Drop for ByPartitionDriver {
         let calls = places.iter().filter(|(_, driver)| driver.is_handling()).count();
 
         let mut failed = Vec::from_iter(self.failures.borrow().unresolved());
-        for (place, driver) in places.into_values() {
+        for (place, mut driver) in places.into_values() {
+            driver.note_last_success();
+
             let is_only_call = calls == 1 && self.witness.is_latest(place);
             let blame = driver.blame(self.witness.end_seen_by(place), is_only_call);
             let Some(failure) = driver.failure_at_end(blame) else { continue };

@@ -424,6 +424,17 @@ impl Driver {
         Poll::Ready(self.answered(result))
     }
 
+    /// Acknowledges the pending call's record, if that call has succeeded unnoticed before the handler's end.
+    fn note_last_success(&mut self) {
+        if let DriverState::Handling(later) = &mut self.state
+            && later.take_success()
+        {
+            self.stopwatch.answered();
+            self.state = DriverState::Reading;
+            self.answered(Ok(()));
+        }
+    }
+
     /// Waits for the next turn or for the lease.
     #[inline(never)]
     fn wait(&mut self, task: &mut Task<'_>) -> Poll<Flow> {
@@ -489,6 +500,11 @@ impl Drop for Driver {
     fn drop(&mut self) {
         if !self.reports_end {
             return self.release();
+        }
+
+        // The call of a partition's actor is finished only together with that actor's state.
+        if !matches!(self.consumer, Consumer::OfPartition { .. }) {
+            self.note_last_success();
         }
 
         let is_only_call = true;

@@ -5,6 +5,7 @@
 //! | `supervisor` | Calls the factory, and runs one instance after another |
 //! | `instance` | Passes messages and records to one instance, and sees in which of them it ends |
 //! | `time_sharing` | Decides whether messages or records come next |
+//! | `short_step` | Limits how long one stream keeps the actor |
 //! | `mailbox` | Keeps the application's messages across instances |
 //!
 //! An instance's end drops its drivers, as that of any handler does. Each stream then sends a new driver,
@@ -12,6 +13,7 @@
 
 mod instance;
 mod mailbox;
+mod short_step;
 mod supervisor;
 mod time_sharing;
 
@@ -70,7 +72,7 @@ impl<A: Actor<Context = Context<A>>> Supervised<A> {
             let mut driver = create();
             Box::new(move |actor, task| match Pin::new(&mut thread_ended).poll(task) {
                 Poll::Ready(_) => Poll::Ready(()),
-                Poll::Pending => driver.poll(actor, task),
+                Poll::Pending => short_step::poll(&mut driver, actor, task),
             })
         };
 
