@@ -158,7 +158,7 @@ fn an_actor_that_ignores_the_attach_message_is_reported() {
         produce(cluster, &["0"]);
         let handle = start(cluster, &[], topic().attach_to(Deaf.start())).await;
         sleep(secs(60)).await;
-        assert!(status(&handle).await.streams[0].handler_restarts > 1);
+        assert!(status(&handle).await.streams[0].handler_ending.is_some());
         assert!(!handle.health().await.is_ready());
         assert_eq!(shut_down(cluster, &handle).await, Some(0));
     });

@@ -8,6 +8,7 @@ mod pools;
 mod replacing;
 mod reports;
 mod restarts;
+mod supervised;
 mod threads;
 
 use kafka_troupe::status::ActorMetrics;

@@ -1,5 +1,6 @@
 //! Failure policies, retry topics and dead letters.
 
+mod attempt_numbers;
 mod blame;
 mod copied_letters;
 mod dead_letters;

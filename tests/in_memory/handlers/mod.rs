@@ -10,6 +10,7 @@ mod in_flight;
 mod pausing;
 mod pulling;
 pub mod rebalances;
+mod releasing;
 mod runtimes;
 mod seeking;
 mod sendable;

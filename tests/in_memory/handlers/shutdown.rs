@@ -235,3 +235,23 @@ fn the_default_shutdown_timeout_leaves_handlers_their_whole_drain_timeout() {
         });
     }
 }
+
+#[test]
+fn ended_waits_for_the_end_without_causing_it() {
+    run(async |cluster| {
+        produce(cluster, &["stuck"]);
+        let script = Script::always(Action::Block);
+        let member = start(cluster, &[], topic().handle(script.factory())).await;
+
+        timeout(secs(20), member.ended()).await.unwrap_err();
+        assert_eq!(group(cluster).members().len(), 1);
+
+        let (ended, _) = tokio::join!(member.ended(), member.shutdown_within(secs(2)));
+        assert_mentions(&ended.unwrap_err().to_string(), &["offset 0 is still being handled"]);
+
+        script.unblock();
+        let member = start(cluster, &[], topic().handle(script.factory())).await;
+        let outcome = member.shutdown().await;
+        assert_eq!(member.ended().await.unwrap(), outcome);
+    });
+}

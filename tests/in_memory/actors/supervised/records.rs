@@ -1,0 +1,87 @@
+//! Which records an end of the actor counts against.
+
+use kafka_troupe::Gather;
+
+use super::*;
+
+#[test]
+fn eight_bad_records_become_letters_within_five_seconds_and_fail_no_request() {
+    for kind in groups() {
+        run_with(kind, 8, async |cluster| {
+            for partition in 0..8 {
+                produce_to(cluster, partition, &["good", "bad"]);
+                cluster.brokers().append(&orders(partition), &["good"; 98]);
+            }
+
+            let books = Books::with_slow_records(millis(5));
+            let ledger = books.ledger();
+            let orders = topic().streams(8).on_failure(dead_letters(3));
+            let member = start(cluster, &[], orders.handle_shared(&ledger)).await;
+            books.called.reaches(1).await;
+
+            let began = Instant::now();
+            while letters(cluster).len() < 8 {
+                ledger.address().send(Query(millis(1))).await.unwrap();
+                assert!(began.elapsed() < secs(5), "{:?}", letters(cluster));
+            }
+
+            books.stored.reaches(8 * 99).await;
+            assert_eq!(books.stored.settled().await.len(), 8 * 99);
+            assert_eq!((letters(cluster), member.health().await), (vec![1; 8], Health::Healthy));
+        });
+    }
+}
+
+/// Each fatal message waits during a record's call, and so comes right after its answer.
+#[test]
+fn a_fatal_message_neither_blames_nor_repeats_a_record_that_has_answered() {
+    type Subscribe = fn(Subscription, &SharedActor<Ledger>) -> Subscribed;
+    let one: Subscribe = |orders, ledger| orders.handle_shared(ledger);
+    let window: Subscribe = |orders, ledger| orders.in_flight(InFlight::window(4)).handle_shared(ledger);
+    let by_partition: Subscribe =
+        |orders, ledger| orders.in_flight(InFlight::by_partition(4)).handle_shared(ledger);
+    let gathered: Subscribe = |orders, ledger| orders.handle_gathered_shared(Gather::records(1), ledger);
+
+    let in_zookeeper = [one, window, by_partition, gathered].map(|subscribe| (Group::ZooKeeper, subscribe));
+    for (kind, subscribe) in in_zookeeper.into_iter().chain([(Group::Share, one)]) {
+        run_with(kind, 1, async |cluster| {
+            let books = Books::with_slow_records(millis(200));
+            let ledger = books.ledger();
+            let _member = start(cluster, &[], subscribe(topic().on_failure(dead_letters(0)), &ledger)).await;
+
+            for value in ["0", "1", "2"] {
+                produce(cluster, &[value]);
+                assert_eq!(books.called.next().await, value);
+                ledger.address().send(fatal_message()).await.unwrap_err();
+            }
+
+            assert_eq!(books.stored.settled().await, ["0", "1", "2"]);
+            assert_eq!(letters(cluster), [0; 0]);
+        });
+    }
+}
+
+#[test]
+fn two_subscriptions_share_an_actor_and_a_panic_of_one_costs_the_other_nothing() {
+    run_with(Group::Cooperative, 1, async |cluster| {
+        cluster.create_topic("refunds", 1);
+        produce(cluster, &["bad", "order"]);
+        for _ in 0..50 {
+            cluster.produce("refunds", "refund");
+        }
+
+        let books = Books::with_slow_records(millis(100));
+        let ledger = books.ledger();
+        let refunds = Subscription::topic("refunds").on_failure(dead_letters(0));
+        let _member = builder(cluster, "a", &[EXACTLY_ONCE])
+            .subscription(topic().on_failure(dead_letters(3)).handle_shared(&ledger))
+            .subscription(refunds.handle_gathered_shared(Gather::records(2), &ledger))
+            .start()
+            .await
+            .unwrap();
+
+        group(cluster).until_committed("refunds").await;
+        group(cluster).until_committed("orders").await;
+        assert_eq!((books.stored.count(), letters(cluster)), (51, vec![0]));
+    });
+}
