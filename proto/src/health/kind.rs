@@ -65,7 +65,7 @@ fault_kinds! {
     /// The application's actor that handles a partition or a stream has ended, and needs a replacement. No
     /// record is at fault.
     ActorEnded = "actor_ended",
-    /// The handler of a stream cannot be created, or ends before it receives a record.
+    /// The handler of a stream or a `SharedActor` cannot be created, or ends before it receives a record.
     HandlerNotStarted = "handler_not_started",
     /// A call of the handler has not returned within `troupe.handler.stuck.ms`.
     HandlerStuck = "handler_stuck",
