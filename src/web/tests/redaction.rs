@@ -128,11 +128,11 @@ fn a_panic_in_an_added_member_is_hidden() {
 
 struct Idle;
 
-impl actix::Actor for Idle {
-    type Context = actix::Context<Self>;
+impl Actor for Idle {
+    type Context = Context<Self>;
 }
 
-impl actix::Handler<Record> for Idle {
+impl Handler<Record> for Idle {
     type Result = crate::HandlerResult;
 
     fn handle(&mut self, _: Record, _: &mut Self::Context) -> crate::HandlerResult {

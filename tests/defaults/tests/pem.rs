@@ -7,7 +7,7 @@ use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster};
 async fn produce(key: &str) -> anyhow::Result<()> {
     let (cluster, keys) = (SecureCluster::shared(), Keys::shared());
     let config = ProducerConfigBuilder::new()
-        .properties(&cluster.client_file(Listener::Ssl))
+        .properties(cluster.client_file(Listener::Ssl))
         .property("bootstrap.servers", &cluster.address(Listener::MutualTls))
         .property("ssl.keystore.location", &keys.path(key))
         .property("ssl.keystore.password", PASSWORD);

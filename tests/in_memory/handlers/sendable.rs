@@ -89,6 +89,8 @@ mod calls {
             member.run_to_end();
             member.job().run();
             member.run_until_terminated();
+            member.ended();
+            any::<kafka_troupe::SharedActor<Idle>>().stop();
             member.shutdown();
             member.shutdown_within(secs(1));
             metrics::scrape([member]);

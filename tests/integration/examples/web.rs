@@ -92,7 +92,7 @@ fn actors_has_the_right_totals_after_panics_a_kill_and_a_sigterm_during_a_call()
     let path = folder.path().join("ledger.sqlite");
     let cluster = cluster();
     let client = cluster.client().unwrap();
-    let start = || Ledger::start(&cluster.zookeeper(), &path);
+    let start = || Ledger::start(cluster.zookeeper(), &path);
 
     // The samples are a bad order, and 30 and 12 cents of Alice.
     client.produce("sales", [order("alice", 100), order("carol", 0), order("alice", 683)]).unwrap();

@@ -143,7 +143,7 @@ fn check_clients(name: &'static str, settings: &str) {
     cluster.create_topic(&target, 1, 1).unwrap();
 
     let file = cluster.client_file(Listener::Reauth);
-    let producer_config = ProducerConfigBuilder::new().properties(&format!(
+    let producer_config = ProducerConfigBuilder::new().properties(format!(
         "bootstrap.servers={}\nsecurity.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location={}",
         cluster.address(Listener::Reauth),
         Keys::shared().path("ca.pem")

@@ -268,7 +268,7 @@ fn references_are_resolved_in_any_property() {
     assert_eq!(password(declared), "hunter2");
 
     let builder =
-        ConsumerConfig::builder().properties(&file("fetch.min.bytes=${file:<data>/values.properties:n}"));
+        ConsumerConfig::builder().properties(file("fetch.min.bytes=${file:<data>/values.properties:n}"));
     assert_eq!(builder.clone().build().unwrap().fetch_min_bytes, 7);
     assert_eq!(builder.clone().fetch_min_bytes(8).build().unwrap().fetch_min_bytes, 8);
     assert_eq!(builder.property("fetch.min.bytes", "9").build().unwrap().fetch_min_bytes, 9);
@@ -358,7 +358,7 @@ fn typed_settings_replace_properties_but_turn_nothing_off() {
     let builder = ConsumerConfig::builder()
         .sasl(callback.clone())
         .zookeeper_security(ZooKeeperSecurity::default().digest("u", "p"))
-        .properties(&file(
+        .properties(file(
             "<oauth>;|sasl.login.callback.handler.class=com.x.Handler|zookeeper.client.secure=true",
         ));
     let security = keeps_its_traits(keeps_its_traits(builder).build().unwrap()).security;

@@ -107,10 +107,12 @@ impl Handler<Query> for Ledger {
     }
 }
 
+type InContext = dyn FnOnce(&mut Context<Ledger>) + Send;
+
 /// Runs a function as one of the application's messages.
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Run(Box<dyn FnOnce(&mut Context<Ledger>) + Send>);
+struct Run(Box<InContext>);
 
 impl Handler<Run> for Ledger {
     type Result = ();

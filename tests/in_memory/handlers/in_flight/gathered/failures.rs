@@ -189,7 +189,7 @@ fn a_bad_record_holds_back_only_the_later_records_of_its_partition() {
 }
 
 #[test]
-fn a_drain_splits_a_batch_but_delivers_nothing_past_a_record_that_waits_for_a_retry() {
+fn a_batch_that_fails_in_a_drain_is_not_split_and_is_left_to_the_next_owner() {
     run_filled(async |cluster, sink| {
         let gather = Gather::records(500).wait(HOUR);
         let handle = start(cluster, &[], topic().handle_gathered_async(gather, sink.handler(rejects))).await;
@@ -197,8 +197,8 @@ fn a_drain_splits_a_batch_but_delivers_nothing_past_a_record_that_waits_for_a_re
         let began = Instant::now();
         handle.shutdown().await;
         assert!(began.elapsed() < millis(200), "{:?}", began.elapsed());
-        assert_eq!([0, 1, 2].map(|it| sink.stored(it)), [upto(20), upto(7), upto(20)]);
-        assert_eq!([0, 1, 2].map(|it| committed(cluster, it)), [20, 7, 20].map(Some));
+        assert_eq!(sink.sizes(), [60]);
+        assert_eq!([0, 1, 2].map(|it| committed(cluster, it)), [Some(0); 3]);
     });
 }
 

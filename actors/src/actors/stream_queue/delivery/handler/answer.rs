@@ -126,7 +126,7 @@ impl Later {
         }
     }
 
-    /// Takes a success that has arrived since the last poll. Ask when the handler has ended, and drop the call.
+    /// Takes a success that has arrived since the last poll. Ask only when the handler has ended.
     ///
     /// Suppose that an `AtomicResponse` has answered, and the actor's next message panics before the driver
     /// runs again. That call is not cancelled, and must not become a suspect.
