@@ -12,7 +12,8 @@ use tokio::time::timeout;
 use super::application::Application;
 use super::threads::Thread;
 use crate::actors::stream_queue::{Supervised, Supervision};
-use crate::base::{clock, tasks};
+use crate::base::clock;
+use crate::base::tasks;
 use crate::data::record::HandlerError;
 
 /// An actor that serves both records and the application's messages, and that Troupe restarts after a panic
