@@ -245,3 +245,26 @@ fn a_record_that_is_sent_while_a_mailbox_closes_is_not_blamed() {
         member.shutdown().await;
     });
 }
+
+#[test]
+fn a_stream_keeps_a_supervised_actor_for_only_a_few_calls_in_a_row() {
+    run_on_real_clock(group_for(Way::Supervised), async |cluster| {
+        cluster.create_topic("orders", 2);
+        for partition in 0..2 {
+            cluster.brokers().append(&orders(partition), &["x"; 200]);
+        }
+
+        let (partitions, sink) = Recorder::pair();
+        let actor = troupe_ways::supervised(SyncWorker(Arc::new(move |record| {
+            sink.push(record.partition());
+            Blocking::default().work(record)
+        })));
+        let member = start(cluster, &[], topic().streams(2).handle_shared(&actor)).await;
+        partitions.reaches(400).await;
+        member.shutdown().await;
+
+        // A partition's whole turn would have 20 calls. A stream that waits for its next turn lengthens some.
+        let rows = partitions.all().chunk_by(PartialEq::eq).count();
+        assert!(rows > 40, "the partitions alternated {rows} times");
+    });
+}

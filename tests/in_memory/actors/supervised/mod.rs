@@ -20,6 +20,7 @@ struct Books {
     events: Recorder<&'static str>,
     /// How long a record keeps the actor to itself.
     record_time: Duration,
+    is_down: Arc<AtomicBool>,
 }
 
 impl Books {
@@ -27,12 +28,25 @@ impl Books {
         Self { record_time, ..Self::default() }
     }
 
+    /// Refuses the value `invalid`, and any other while the database is down.
+    fn insert(&self, values: Vec<String>) -> HandlerResult {
+        if self.is_down.load(SeqCst) {
+            return Err(HandlerError::transient("the connection is lost"));
+        }
+        if values.iter().any(|value| value == "invalid") {
+            return Err("a row is invalid".into());
+        }
+
+        values.into_iter().for_each(|value| self.stored.push(value));
+        Ok(())
+    }
+
     fn ledger(&self) -> SharedActor<Ledger> {
         troupe_ways::supervised(Ledger(self.clone()))
     }
 }
 
-/// Panics at the value `bad`.
+/// Panics at the value `bad`, and stops after an error of its books.
 #[derive(Clone)]
 struct Ledger(Books);
 
@@ -44,11 +58,10 @@ impl Ledger {
             assert!(value != "bad", "a bad record");
         }
 
-        AtomicResponse::new(Box::pin(fut::wrap_future(async move {
-            sleep(books.record_time).await;
-            values.into_iter().for_each(|value| books.stored.push(value));
-            Ok(())
-        })))
+        let work = sleep(books.record_time)
+            .into_actor(self)
+            .map(move |(), _, ctx| books.insert(values).inspect_err(|_| ctx.stop()));
+        AtomicResponse::new(Box::pin(work))
     }
 }
 

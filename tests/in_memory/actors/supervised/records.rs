@@ -32,18 +32,44 @@ fn eight_bad_records_become_letters_within_five_seconds_and_fail_no_request() {
     }
 }
 
-/// Each fatal message waits during a record's call, and so comes right after its answer.
-#[test]
-fn a_fatal_message_neither_blames_nor_repeats_a_record_that_has_answered() {
-    type Subscribe = fn(Subscription, &SharedActor<Ledger>) -> Subscribed;
+type Subscribe = fn(Subscription, &SharedActor<Ledger>) -> Subscribed;
+
+fn each_driver() -> impl Iterator<Item = (Group, Subscribe)> {
     let one: Subscribe = |orders, ledger| orders.handle_shared(ledger);
     let window: Subscribe = |orders, ledger| orders.in_flight(InFlight::window(4)).handle_shared(ledger);
     let by_partition: Subscribe =
         |orders, ledger| orders.in_flight(InFlight::by_partition(4)).handle_shared(ledger);
-    let gathered: Subscribe = |orders, ledger| orders.handle_gathered_shared(Gather::records(1), ledger);
+    let gathered: Subscribe = |orders, ledger| orders.handle_gathered_shared(Gather::records(4), ledger);
 
     let in_zookeeper = [one, window, by_partition, gathered].map(|subscribe| (Group::ZooKeeper, subscribe));
-    for (kind, subscribe) in in_zookeeper.into_iter().chain([(Group::Share, one)]) {
+    in_zookeeper.into_iter().chain([(Group::Share, one)])
+}
+
+#[test]
+fn an_error_keeps_its_mark_if_its_call_also_stops_the_actor() {
+    for (kind, subscribe) in each_driver() {
+        run_with(kind, 1, async |cluster| {
+            produce_batch(cluster, &["0", "1", "invalid", "3"]);
+            let books = Books::default();
+            books.is_down.store(true, SeqCst);
+
+            let orders = topic().on_failure(dead_letters(0));
+            let member = start(cluster, &[], subscribe(orders, &books.ledger())).await;
+            fault_with(&member, "the connection is lost").await;
+            assert_eq!(letters(cluster), [0; 0]);
+            assert!(books.called.count() < 200, "{} calls", books.called.count());
+
+            books.is_down.store(false, SeqCst);
+            books.stored.reaches(3).await;
+            assert_eq!((books.stored.settled().await.len(), letters(cluster)), (3, vec![2]));
+        });
+    }
+}
+
+/// Each fatal message waits during a record's call, and so comes right after its answer.
+#[test]
+fn a_fatal_message_neither_blames_nor_repeats_a_record_that_has_answered() {
+    for (kind, subscribe) in each_driver() {
         run_with(kind, 1, async |cluster| {
             let books = Books::with_slow_records(millis(200));
             let ledger = books.ledger();

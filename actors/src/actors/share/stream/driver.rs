@@ -400,8 +400,8 @@ impl RecordDriver for Driver {
 /// three are reported as suspects, because the policy could otherwise skip a good record.
 impl Drop for Driver {
     fn drop(&mut self) {
-        for job in self.pending.take_successes() {
-            self.buffer.answered(&mut Some(job), Ok(()));
+        for (job, result) in self.pending.take_last_results() {
+            self.buffer.answered(&mut Some(job), result);
         }
 
         let current = self.current.take().map(|job| Cancelled { records: job, blame: Blame::Cause });

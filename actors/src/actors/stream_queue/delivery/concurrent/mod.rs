@@ -443,8 +443,8 @@ impl Drop for ConcurrentDriver {
     /// Tells the handler's next instance about the record that has ended this one, and those that have failed
     /// before.
     fn drop(&mut self) {
-        for taken in self.pending.take_successes() {
-            self.answered(taken, Ok(()));
+        for (taken, result) in self.pending.take_last_results() {
+            self.answered(taken, result);
         }
 
         let mut failed = Vec::new();

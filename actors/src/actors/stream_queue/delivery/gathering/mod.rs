@@ -223,8 +223,8 @@ impl GatheringDriver {
 
 impl Drop for GatheringDriver {
     fn drop(&mut self) {
-        for work in self.pending.take_successes() {
-            self.ended(work, PendingOutcome::Answer(Ok(())));
+        for (work, result) in self.pending.take_last_results() {
+            self.ended(work, PendingOutcome::Answer(result));
         }
 
         let cancelled = self.pending.cancel();

@@ -6,6 +6,7 @@ use std::task::{Context as Task, Poll, Waker, ready};
 use std::time::Duration;
 
 use actix::ResponseFuture;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 use tracing::Span;
@@ -126,23 +127,23 @@ impl Later {
         }
     }
 
-    /// Takes a success that has arrived since the last poll. Ask only when the handler has ended.
+    /// Takes a result that has arrived since the last poll. Ask only when the handler has ended.
     ///
     /// Suppose that an `AtomicResponse` has answered, and the actor's next message panics before the driver
     /// runs again. That call is not cancelled, and must not become a suspect.
-    pub(crate) fn take_success(&mut self) -> bool {
+    pub(crate) fn take_last_result(&mut self) -> Option<HandlerResult> {
         match self {
-            Self::Future(_) | Self::Own(_) => false,
-            Self::Channel(result) => matches!(result.try_recv(), Ok(Ok(()))),
-            Self::InSpan(traced) => {
-                let has_succeeded = traced.later.take_success();
-                if has_succeeded {
-                    note(&traced.span, &Ok(()));
-                }
-                has_succeeded
+            Self::Future(_) | Self::Own(_) => None,
+            Self::Channel(result) => {
+                // A thread that ends has no runtime left, which an error needs for its backoff.
+                let has_runtime = Handle::try_current().is_ok();
+                result.try_recv().ok().filter(|result| result.is_ok() || has_runtime)
             }
-            Self::Limited(limited) => limited.later.take_success(),
-            Self::Isolated(call) => call.take_success(),
+            Self::InSpan(traced) => {
+                traced.later.take_last_result().inspect(|result| note(&traced.span, result))
+            }
+            Self::Limited(limited) => limited.later.take_last_result(),
+            Self::Isolated(call) => call.take_last_result(),
         }
     }
 

@@ -80,15 +80,16 @@ impl IsolatedCall {
         Poll::Ready(result)
     }
 
-    /// See [`Later::take_success`]. A success clears the record of any suspicion.
-    pub(super) fn take_success(&mut self) -> bool {
-        let Some(answer) = self.answer.upgrade() else { return false };
-        let has_succeeded = answer.borrow_mut().as_mut().is_some_and(Later::take_success);
+    /// See [`Later::take_last_result`]. Only a success clears the record of suspicion.
+    pub(super) fn take_last_result(&mut self) -> Option<HandlerResult> {
+        let result = self.answer.upgrade()?.borrow_mut().as_mut()?.take_last_result()?;
 
-        if has_succeeded && let Stage::Running { admitted, .. } = self.take_stage() {
+        if let Stage::Running { admitted, .. } = self.take_stage()
+            && result.is_ok()
+        {
             admitted.answered();
         }
-        has_succeeded
+        Some(result)
     }
 
     fn take_stage(&mut self) -> Stage {

@@ -363,20 +363,20 @@ impl<T> Pending<T> {
         Some(Poll::Ready((records, outcome)))
     }
 
-    /// Removes the calls that have succeeded unnoticed before their handler's end, and returns their records.
-    pub(crate) fn take_successes(&mut self) -> Vec<T> {
-        let mut succeeded = Vec::new();
+    /// Removes the calls that have answered unnoticed before their handler's end, and returns their results.
+    pub(crate) fn take_last_results(&mut self) -> Vec<(T, HandlerResult)> {
+        let mut results = Vec::new();
 
         for slot in Vec::from_iter(self.slots.iter().map(|(slot, _)| slot)) {
             if let EntryState::Called { later, began } = &mut self.slots.get_mut(slot).0.state
-                && later.take_success()
+                && let Some(result) = later.take_last_result()
             {
                 self.timer.end(*began);
                 self.calls -= 1;
-                succeeded.push(self.slots.take(slot).records);
+                results.push((self.slots.take(slot).records, result));
             }
         }
-        succeeded
+        results
     }
 
     /// Cancels everything when the handler has ended. Returns the records, with their blame for that end.

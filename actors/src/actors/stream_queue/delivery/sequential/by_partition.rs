@@ -172,13 +172,15 @@ impl Drop for ByPartitionDriver {
     /// Tells the handler's next instance about the record that has ended this one, and those that have failed
     /// before. The cancelled calls of other partitions count as no attempts.
     fn drop(&mut self) {
+        for place in Vec::from_iter(self.places.iter().map(|(place, _)| place)) {
+            self.places.get_mut(place).0.apply_last_result();
+        }
+
         let places = take(&mut self.places);
         let calls = places.iter().filter(|(_, driver)| driver.is_handling()).count();
 
         let mut failed = Vec::from_iter(self.failures.borrow().unresolved());
-        for (place, mut driver) in places.into_values() {
-            driver.note_last_success();
-
+        for (place, driver) in places.into_values() {
             let is_only_call = calls == 1 && self.witness.is_latest(place);
             let blame = driver.blame(self.witness.end_seen_by(place), is_only_call);
             let Some(failure) = driver.failure_at_end(blame) else { continue };

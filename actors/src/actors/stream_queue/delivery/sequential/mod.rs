@@ -424,14 +424,14 @@ impl Driver {
         Poll::Ready(self.answered(result))
     }
 
-    /// Acknowledges the pending call's record, if that call has succeeded unnoticed before the handler's end.
-    fn note_last_success(&mut self) {
+    /// Applies the pending call's result, if that has arrived unnoticed before the handler's end.
+    fn apply_last_result(&mut self) {
         if let DriverState::Handling(later) = &mut self.state
-            && later.take_success()
+            && let Some(result) = later.take_last_result()
         {
             self.stopwatch.answered();
             self.state = DriverState::Reading;
-            self.answered(Ok(()));
+            self.answered(result);
         }
     }
 
@@ -504,7 +504,7 @@ impl Drop for Driver {
 
         // The call of a partition's actor is finished only together with that actor's state.
         if !matches!(self.consumer, Consumer::OfPartition { .. }) {
-            self.note_last_success();
+            self.apply_last_result();
         }
 
         let is_only_call = true;
