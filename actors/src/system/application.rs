@@ -1,16 +1,45 @@
 //! The runtime in which the application starts a member or an actor: an actix `System`, or tokio alone.
 
 use std::io;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use actix::System;
-use tokio::runtime::Handle;
+use tokio::runtime::{self, Handle};
 
 use super::threads::{HOST, Thread};
+use crate::actors::stream_queue::Supervision;
+use crate::base::sync::lock;
 use crate::base::tasks;
 
 /// How often to check for `System::stop`, of which actix sends no notice.
 const STOP_CHECK: Duration = Duration::from_millis(100);
+
+/// The running members of all applications in this process.
+static MEMBERS: Mutex<Vec<(ApplicationId, Weak<DependOn>)>> = Mutex::new(Vec::new());
+
+/// Makes the stop of a supervised actor shut one member down, and wait for its end.
+pub(crate) type DependOn = dyn Fn(&Arc<Supervision>) + Send + Sync;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ApplicationId {
+    System(usize),
+    Tokio(runtime::Id),
+}
+
+impl ApplicationId {
+    /// Stops an actor at the application's end, after all its members. Even one without a subscription of
+    /// that actor may send it the results of its last records. Returns how long that may take.
+    pub(super) fn stop_actor(self, actor: &Arc<Supervision>) -> Duration {
+        let members = lock(&MEMBERS).clone();
+        let own_members = members.iter().filter(|(application, _)| *application == self);
+
+        for depend_on in own_members.filter_map(|(_, member)| member.upgrade()) {
+            depend_on(actor);
+        }
+        actor.stop()
+    }
+}
 
 pub(crate) struct Application {
     /// What handlers see as `System::current()`. The member leaves its group when this stops.
@@ -33,6 +62,20 @@ impl Application {
         let host = Thread::own(HOST, at_end)?;
 
         Ok(host.system().map(|system| (Self { system, tokio: Some(tokio) }, Some(host))))
+    }
+
+    pub(super) fn id(&self) -> ApplicationId {
+        match &self.tokio {
+            Some(tokio) => ApplicationId::Tokio(tokio.id()),
+            None => ApplicationId::System(self.system.id()),
+        }
+    }
+
+    /// Adds a member, for as long as `member` lives.
+    pub(super) fn add_member(&self, member: &Arc<DependOn>) {
+        let mut members = lock(&MEMBERS);
+        members.retain(|(_, member)| member.strong_count() > 0);
+        members.push((self.id(), Arc::downgrade(member)));
     }
 
     /// Waits for `System::stop`. A `block_on` outlives that, and so do the tasks of [`spawn`](Self::spawn).

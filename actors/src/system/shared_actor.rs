@@ -9,7 +9,7 @@ use actix::{Actor, Addr, Arbiter, ArbiterHandle, Context};
 use futures_util::FutureExt as _;
 use tokio::time::timeout;
 
-use super::application::Application;
+use super::application::{Application, ApplicationId};
 use super::threads::Thread;
 use crate::actors::stream_queue::{Supervised, Supervision};
 use crate::base::clock;
@@ -53,9 +53,10 @@ use crate::data::record::HandlerError;
 ///
 /// | What has happened | The next start follows | Health fails |
 /// |---|---|---|
-/// | An end in a message or a record, or more than 5 s after the start | At once | No |
+/// | An end in a message or a record | At once | No |
 /// | The factory has failed, or the instance has ended before it received anything | After 100 ms, and then up to 5 s | At once |
-/// | Any other end, as in a future of the context | After 100 ms | If that goes on for 15 s |
+/// | Any other end, as in a future of the context | After 100 ms, if the instance has run for less than 1 s | If that goes on for 15 s, and no record succeeds |
+/// | 100 instances in a row have each ended in a new message within 100 ms | After 100 ms | The same |
 ///
 /// Troupe never gives up. Health also reports a factory that has run for `troupe.handler.stuck.ms`.
 ///
@@ -68,9 +69,13 @@ use crate::data::record::HandlerError;
 /// `await` of a record's call, whose [timeout](crate::Subscription::timeout) keeps running.
 ///
 /// # The end
-/// The actor ends at [`stop`](Self::stop), at `System::stop()`, or when `main` returns. Each of these first
-/// shuts down the members that use it. It never ends because a member has ended, or because its handles and
-/// addresses were dropped.
+/// The actor ends at [`stop`](Self::stop), after the members that use it. It also ends at `System::stop()` or
+/// when `main` returns, after all members of the application. It never ends because a member has ended, or
+/// because its handles and addresses were dropped.
+///
+/// It then has 10 s for its waiting messages, and for `Actor::stopping` to agree. As with any actor, the end
+/// cancels the futures that still run. So if a message of `do_send` must finish its work, reply with an
+/// `AtomicResponse`.
 pub struct SharedActor<A: Actor<Context = Context<A>>>(pub(super) Arc<Supervised<A>>);
 
 impl<A: Actor<Context = Context<A>>> SharedActor<A> {
@@ -139,7 +144,9 @@ fn arbiter_for(supervision: &Arc<Supervision>) -> io::Result<ArbiterHandle> {
     let no_runtime =
         "call SharedActor::start under #[actix::main] or #[tokio::main], and not after System::stop";
     let (application, host) = Application::current()?.ok_or_else(|| io::Error::other(no_runtime))?;
-    let mut guard = RuntimeGuard { supervision: Arc::clone(supervision), host, thread: None };
+    let id = application.id();
+    let mut guard =
+        RuntimeGuard { supervision: Arc::clone(supervision), application: id, host, thread: None };
 
     let thread = Thread::of_handler(supervision.name.to_owned(), application.system.clone(), None)?;
     let arbiter = guard.thread.insert(thread).arbiter();
@@ -148,7 +155,7 @@ fn arbiter_for(supervision: &Arc<Supervision>) -> io::Result<ArbiterHandle> {
     let supervision = Arc::clone(supervision);
     arbiter.spawn(async move {
         tokio::select! {
-            () = stopped => drop(supervision.stop()),
+            () = stopped => drop(id.stop_actor(&supervision)),
             () = supervision.ended() => {}
         }
         supervision.ended().await;
@@ -167,6 +174,7 @@ fn arbiter_for(supervision: &Arc<Supervision>) -> io::Result<ArbiterHandle> {
 /// the process may exit next.
 struct RuntimeGuard {
     supervision: Arc<Supervision>,
+    application: ApplicationId,
     /// Runs the actor's `System`, if the application has none.
     host: Option<Thread>,
     thread: Option<Thread>,
@@ -179,7 +187,7 @@ impl Drop for RuntimeGuard {
         }
 
         let Some(thread) = self.thread.take().filter(|_| !self.supervision.has_ended()) else { return };
-        let deadline = Instant::now() + self.supervision.stop();
+        let deadline = Instant::now() + self.application.stop_actor(&self.supervision);
         if thread.join(|| deadline).is_err() {
             log_late_end(&self.supervision);
         }

@@ -125,6 +125,34 @@ fn a_gathered_batch_is_released_with_either_partition_and_the_other_returns() {
     );
 }
 
+#[test]
+fn a_revocation_does_not_wait_for_a_gathered_batch_of_other_partitions() {
+    let cluster = || cluster_in(Group::Cooperative, 1).topic("orders", 2).topic("refunds", 1);
+
+    run_on(cluster, async |cluster| {
+        cluster.produce("refunds", "waits for room");
+        let (calls, sink) = Recorder::pair();
+        let topics = Subscription::topics(["orders", "refunds"]);
+        let subscribed = topics.handle_gathered_async(Gather::records(10), async move |batch| {
+            sink.push(());
+            batch.released().await;
+            HandlerResult::Err("leaving".into())
+        });
+        let _first = start(cluster, &[], subscribed).await;
+        calls.reaches(1).await;
+
+        produce_to(cluster, 0, &["order"]);
+        produce_to(cluster, 1, &["order"]);
+        sleep(secs(2)).await;
+
+        let began = Instant::now();
+        let (seen, make) = recording();
+        let _second = builder(cluster, "b", &[]).subscription(topic().handle(make)).start().await.unwrap();
+        seen.reaches(1).await;
+        assert!(began.elapsed() < secs(14), "{:?}", began.elapsed());
+    });
+}
+
 /// A call that fails, times out or panics during a shutdown, as one does whose helper has ended first.
 #[test]
 fn a_shutdown_gives_up_no_record_for_an_unmarked_failure() {

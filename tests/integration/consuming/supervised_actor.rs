@@ -155,6 +155,39 @@ impl Handler<Query> for Blocking {
     }
 }
 
+/// The member has no subscription of the actor, and its last call sends it a message late in the drain.
+#[test]
+fn the_actor_outlasts_a_member_that_only_sends_it_messages() {
+    let group = Group::shared(V3_9_1, "supervised-helper", 1).with_records(1);
+    let events = Events::default();
+    let (builder, topic, of_main) = (group.builder("m", &[]), group.topic.clone(), events.clone());
+
+    let main = async move {
+        let (of_actor, of_handler) = (of_main.clone(), of_main.clone());
+        let address =
+            SharedActor::start(async move |_| Ok::<_, Infallible>(Blocking(of_actor.clone()))).address();
+        let subscription = Subscription::topic(&*topic).handle_async(async move |record| {
+            of_handler.push(Event::Began);
+            record.released().await;
+            sleep(SLOW_CALL).await;
+
+            address.do_send(Query);
+            HandlerResult::Ok(())
+        });
+        builder.subscription(subscription).start().await.unwrap();
+
+        while of_main.count(Event::Began) == 0 {
+            sleep(Duration::from_millis(5)).await;
+        }
+        System::current().stop();
+    };
+    let main = thread::spawn(move || System::new().block_on(main));
+    until("the application has ended", || main.is_finished());
+    main.join().unwrap();
+
+    assert_eq!(events.all(), [Event::Began, Event::Answered]);
+}
+
 #[test]
 fn a_backlog_and_blocking_queries_each_get_a_part_of_the_actors_time() {
     const CLIENTS: usize = 6;

@@ -250,6 +250,8 @@ pub(crate) struct StreamQueue {
     failed: Option<Failure>,
     /// Why the last instance of the handler has ended.
     last_ending: Ending,
+    /// How many records had been handled at the handler's last restart.
+    delivered_at_restart: u64,
     /// The number of the current handler instance.
     instance: u64,
     budget: RestartBudget,
@@ -279,6 +281,7 @@ impl StreamQueue {
             known: KnownFailures::default(),
             failed: None,
             last_ending: Ending::Unknown,
+            delivered_at_restart: 0,
             instance: 0,
             budget: RestartBudget::default(),
             stopped: false,

@@ -19,7 +19,7 @@ use super::{ConsumerSystem, Shutdown};
 use crate::actors::stream_queue::{ServedMember, Stop, Streams, Supervision};
 use crate::base::deadline::Deadline;
 use crate::base::sync::lock;
-use crate::system::application::Application;
+use crate::system::application::{Application, DependOn};
 use crate::system::threads::{Thread, has_ended};
 
 /// The result of a member's shutdown.
@@ -100,6 +100,9 @@ struct State {
     threads: Vec<Thread>,
     /// Keep the member's supervised actors running until its end.
     served_by: Vec<ServedMember>,
+    /// Keeps the member in its application's list.
+    in_application: Option<Arc<DependOn>>,
+    has_ended: bool,
     /// The outcome so far. [`Life::end`] publishes it.
     outcome: ShutdownOutcome,
     /// Whether the member runs as a job.
@@ -151,7 +154,19 @@ impl Life {
         let shutdown = Shutdown { within: Some(self.limit), why: "its SharedActor is being stopped" };
         let served = actor.serve(self.limit, Box::new(move || system.do_send(shutdown.clone())));
 
-        self.state().served_by.push(served);
+        let mut state = self.state();
+        if !state.has_ended {
+            state.served_by.push(served);
+        }
+    }
+
+    /// Makes all supervised actors of the application outlast this member, when that application ends.
+    fn join_application(self: &Arc<Self>, application: &Application, system: Addr<ConsumerSystem>) {
+        let life = Arc::clone(self);
+        let depend_on: Arc<DependOn> = Arc::new(move |actor| life.depend_on(actor, system.clone()));
+
+        application.add_member(&depend_on);
+        self.state().in_application = Some(depend_on);
     }
 
     /// Records a shutdown step that did not finish.
@@ -217,7 +232,11 @@ impl Life {
 
         let outcome = std::mem::take(&mut self.state().outcome);
         self.final_outcome.send_replace(Some(outcome));
-        self.state().served_by.clear();
+
+        let mut state = self.state();
+        state.has_ended = true;
+        state.in_application = None;
+        state.served_by.clear();
     }
 }
 
@@ -305,6 +324,8 @@ impl RuntimeGuard {
             stopped.await;
             member.do_send(Shutdown { within: Some(limit), why: SYSTEM_ENDED });
         });
+
+        self.life.join_application(application, system.clone());
 
         guarded().push(Guarded { application: application.system.id(), system, limit });
 

@@ -21,8 +21,9 @@ impl<D: Decoder> Subscription<D> {
     /// overlap while they await, because all run on the actor's thread.
     ///
     /// A panic or a stop inside a call is a failed attempt at that record alone. The other running calls are
-    /// repeated, as they are after a panic in one of the application's messages. With an `AtomicResponse` or
-    /// an `ActorResponse`, Troupe searches for the record as for [`send_to`](Self::send_to).
+    /// repeated, as they are after a panic in one of the application's messages. If such panics repeat, the
+    /// cancelled records get a backoff, but use up no retry. With an `AtomicResponse` or an `ActorResponse`,
+    /// Troupe searches for the record as for [`send_to`](Self::send_to).
     ///
     /// An end outside all calls, as in `ctx.spawn`, counts against no record. So keep a record's work inside
     /// its response, where a panic reaches the failure policy.

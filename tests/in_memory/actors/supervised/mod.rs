@@ -1,6 +1,7 @@
 //! A `SharedActor`, which Troupe restarts behind one address.
 
 mod ends;
+mod own_panics;
 mod records;
 mod restarts;
 mod time;

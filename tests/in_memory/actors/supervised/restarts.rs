@@ -135,6 +135,70 @@ fn only_the_requests_beyond_the_bound_fail_and_the_log_says_so() {
     });
 }
 
+/// The factory's own messages stand for those that arrive while it blocks its thread.
+#[test]
+fn the_bound_also_holds_for_a_factory_that_never_awaits() {
+    run(async |_| {
+        let (handled, sink) = Recorder::pair();
+        let mut failures = 0..3;
+        let ledger = SharedActor::start(async move |address: Addr<Ledger>| {
+            if failures.next().is_none() {
+                return Ok(Ledger(Books::default()));
+            }
+
+            for _ in 0..6_000 {
+                let sink = sink.clone();
+                address.do_send(message(move |_| sink.push(())));
+            }
+            anyhow::bail!("connection refused")
+        });
+
+        sleep(secs(5)).await;
+        ledger.address().send(Query(Duration::ZERO)).await.unwrap();
+        assert_eq!(handled.count(), 10_000);
+    });
+}
+
+#[test]
+fn an_actor_that_sends_itself_a_fatal_message_slows_down_and_health_names_it() {
+    for kind in [Group::ZooKeeper, Group::Share] {
+        run_with(kind, 1, async |cluster| {
+            let books = Books::default();
+            books.is_down.store(true, SeqCst);
+            let of_factory = books.clone();
+            let ledger = SharedActor::start(async move |address: Addr<Ledger>| {
+                // Without a delay, the paused clock would never advance.
+                if of_factory.is_down.load(SeqCst) && of_factory.events.count() < 4_000 {
+                    address.do_send(message(ActorContext::stop));
+                }
+                anyhow::Ok(Ledger(of_factory.clone()))
+            });
+
+            produce(cluster, &["0"]);
+            let member = start(cluster, &[], topic().handle_shared(&ledger)).await;
+            fault_with(&member, "ended soon after its start").await;
+            sleep(secs(20)).await;
+            assert_kinds(&member, &[FaultKind::HandlerNotStarted]).await;
+
+            books.is_down.store(false, SeqCst);
+            assert_eq!(books.stored.next().await, "0");
+            recovers(&member).await;
+        });
+    }
+}
+
+#[test]
+fn a_thousand_fatal_messages_do_not_delay_the_request_behind_them() {
+    run(async |_| {
+        let address = Books::default().ledger().address();
+        (0..1_000).for_each(|_| address.do_send(message(ActorContext::stop)));
+
+        let began = Instant::now();
+        address.send(Query(Duration::ZERO)).await.unwrap();
+        assert_eq!(began.elapsed(), Duration::ZERO);
+    });
+}
+
 #[test]
 fn each_replacement_of_an_attached_actor_counts_once_for_all_streams() {
     run_with(Group::ZooKeeper, 4, async |cluster| {

@@ -175,6 +175,8 @@ pub(crate) struct ShareStream {
     handler: Option<oneshot::Sender<()>>,
     /// The timer of the next launch, while no handler runs.
     relaunch: Option<SpawnHandle>,
+    /// How many calls had ended at the last restart of a supervised actor.
+    handled_at_restart: u64,
     /// Why the last running handler has ended.
     last_ending: Ending,
 }
@@ -187,6 +189,7 @@ impl ShareStream {
             budget: RestartBudget::default(),
             handler: None,
             relaunch: None,
+            handled_at_restart: 0,
             last_ending: Ending::Unknown,
         }
     }
@@ -264,6 +267,11 @@ impl Handler<HandlerGone> for ShareStream {
 
         // The actor's own supervisor delays, logs and reports its restart.
         if let Some(supervision) = &stream.handling.supervision {
+            let handled = stream.handled();
+            if std::mem::replace(&mut self.handled_at_restart, handled) != handled {
+                supervision.note_progress();
+            }
+
             if !supervision.has_ended() {
                 self.launch(ctx);
             }

@@ -11,6 +11,7 @@ use crate::actors::stream_queue::failure::messages::{
     DeadLettered, GivenUp, HaltsChanged, PartitionFailed, Skipped, StreamFailed,
 };
 use crate::actors::stream_queue::failure::policy::PARTITION_STOPPED;
+use crate::actors::stream_queue::shared_actor::supervision::Supervision;
 use crate::actors::stream_queue::{FailedWith, FetchedChunk, HandlerGone, KnownFailures, StreamQueue};
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::supervise::RestartBudget;
@@ -25,9 +26,9 @@ impl StreamQueue {
         self.parts.handler.as_ref().map(|handler| handler.handling().log.clone()).unwrap_or_default()
     }
 
-    /// Whether the handler's own supervisor delays, logs and reports its restarts.
-    fn has_supervised_actor(&self) -> bool {
-        self.parts.handler.as_ref().is_some_and(|handler| handler.handling().supervision.is_some())
+    /// The life of a supervised actor, whose own supervisor delays, logs and reports its restarts.
+    fn supervision(&self) -> Option<&Supervision> {
+        self.parts.handler.as_ref()?.handling().supervision.as_deref()
     }
 
     /// The member's group, if the stream has a handler.
@@ -63,14 +64,22 @@ impl StreamQueue {
         self.report.lock().status.handler_restarts += 1;
 
         let blamed = self.known.blames(&failed);
+        let delivered = self.delivered();
         if blamed.is_some() {
             self.report.lock().endings.ended_by_record();
         } else if !is_explained {
-            let delivered = self.delivered();
             self.report.lock().endings.ended(delivered, &self.last_ending);
         }
 
-        if blamed.is_some() || !self.has_supervised_actor() {
+        // The failure policy slows down a record that is blamed.
+        let has_delivered = std::mem::replace(&mut self.delivered_at_restart, delivered) != delivered;
+        if let Some(supervision) = self.supervision()
+            && (has_delivered || blamed.is_some())
+        {
+            supervision.note_progress();
+        }
+
+        if blamed.is_some() || self.supervision().is_none() {
             self.log_restart(blamed, delay);
         }
 
@@ -276,7 +285,7 @@ impl Handler<HandlerGone> for StreamQueue {
         self.instance += 1;
         self.forget_consumer();
 
-        let is_explained = self.last_ending.is_of_other_stream() || self.has_supervised_actor();
+        let is_explained = self.last_ending.is_of_other_stream() || self.supervision().is_some();
         let delay =
             if is_explained { Duration::ZERO } else { restart_delay(&self.known, &failed, &mut self.budget) };
         self.note_restart(failed, delay, is_explained);

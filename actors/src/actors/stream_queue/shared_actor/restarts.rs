@@ -1,13 +1,16 @@
 //! Decides when a supervised actor is started again, and when health reports it. Reads no clock.
 //!
-//! | What has happened | The next start | Health fails |
-//! |---|---|---|
-//! | The instance has ended in a message or a record, or after [`STABLE`] | At once | No |
-//! | The factory has failed, or the instance has ended before it received anything | After a backoff | At once |
-//! | Any other end | After [`FIRST_DELAY`] | If that goes on for [`GRACE`] |
+//! An end is *early* if the instance has not reached its [`End::good_life`]. After any other end, the next
+//! start follows at once. Early ends in a row are a *streak*, which any progress breaks.
 //!
-//! The last row has no growing backoff, because its cause may be a call that Troupe cannot see into. A
-//! request that panics in its `ResponseActFuture` would otherwise keep all others waiting for seconds.
+//! | The early end | The next start | Health fails |
+//! |---|---|---|
+//! | The factory has failed, or the instance has received nothing | After a backoff | At once |
+//! | In a message or a record | At once, and beyond [`FREE_ENDS`] after [`FIRST_DELAY`] | After [`GRACE`] |
+//! | Outside any call | After [`FIRST_DELAY`] | After [`GRACE`] |
+//!
+//! The last two rows have no growing backoff, because one client's requests may be their cause, and would
+//! keep all others waiting for seconds.
 
 use std::time::Duration;
 
@@ -18,8 +21,11 @@ use crate::base::retry::backoff;
 
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 const LONGEST_DELAY: Duration = Duration::from_secs(5);
-/// An instance that has run for this long has started well.
-const STABLE: Duration = Duration::from_secs(5);
+/// How many ends in calls a streak may have without a delay. An actor that sends itself a fatal message from
+/// `started` would otherwise keep a core busy.
+const FREE_ENDS: u32 = 100;
+/// For how long an end may explain why records make no progress.
+const RECENT: Duration = Duration::from_secs(30);
 
 /// Where an instance has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,6 +36,17 @@ pub(crate) enum End {
     /// In one of the application's messages, or in a record.
     InCall,
     OutsideCalls,
+}
+
+impl End {
+    /// For how long an instance must have run, so that such an end is not early.
+    fn good_life(self) -> Duration {
+        match self {
+            Self::AtStart => LONGEST_DELAY,
+            Self::InCall => FIRST_DELAY,
+            Self::OutsideCalls => Duration::from_secs(1),
+        }
+    }
 }
 
 /// Why an actor does not serve its messages and records.
@@ -48,12 +65,14 @@ enum Stage {
     BackingOff,
 }
 
-/// Ends in a row, each soon after its start.
 struct Streak {
     first: Instant,
-    last: Instant,
     count: u32,
-    last_end: End,
+}
+
+struct LastEnd {
+    end: End,
+    at: Instant,
     why: String,
 }
 
@@ -61,11 +80,12 @@ struct Streak {
 pub(super) struct Restarts {
     stage: Stage,
     streak: Option<Streak>,
+    last: Option<LastEnd>,
 }
 
 impl Restarts {
     pub(super) fn new() -> Self {
-        Self { stage: Stage::BackingOff, streak: None }
+        Self { stage: Stage::BackingOff, streak: None, last: None }
     }
 
     pub(super) fn note_factory_call(&mut self, now: Instant) {
@@ -81,25 +101,45 @@ impl Restarts {
         matches!(self.stage, Stage::Running(_))
     }
 
-    fn is_stable(&self, now: Instant) -> bool {
-        matches!(self.stage, Stage::Running(started) if now - started >= STABLE)
+    fn has_lived_for(&self, life: Duration, now: Instant) -> bool {
+        matches!(self.stage, Stage::Running(started) if now - started >= life)
+    }
+
+    /// Notes that the instances get work done, although they end.
+    pub(super) fn note_progress(&mut self) {
+        if self.last.as_ref().is_some_and(|last| last.end != End::AtStart) {
+            self.streak = None;
+        }
     }
 
     /// Notes the end of an instance or the failure of the factory. Returns the delay of the next start.
     pub(super) fn note_end(&mut self, end: End, why: String, now: Instant) -> Duration {
-        let has_started_well = end == End::InCall || self.is_stable(now);
+        let is_early = !self.has_lived_for(end.good_life(), now);
         self.stage = Stage::BackingOff;
 
-        let earlier = self.streak.take();
-        if has_started_well {
+        // The backoff of failed starts must begin short, whatever has preceded them.
+        let before = self.last.replace(LastEnd { end, at: now, why });
+        let begins_to_fail = end == End::AtStart && before.is_some_and(|before| before.end == End::InCall);
+        if !is_early || begins_to_fail {
+            self.streak = None;
+        }
+        if !is_early {
             return Duration::ZERO;
         }
 
-        let (first, count) =
-            earlier.map_or((now, 1), |streak| (streak.first, streak.count.saturating_add(1)));
-        self.streak = Some(Streak { first, last: now, count, last_end: end, why });
+        let streak = self.streak.get_or_insert(Streak { first: now, count: 0 });
+        streak.count = streak.count.saturating_add(1);
 
-        if end == End::AtStart { backoff(FIRST_DELAY, count, LONGEST_DELAY) } else { FIRST_DELAY }
+        match end {
+            End::AtStart => backoff(FIRST_DELAY, streak.count, LONGEST_DELAY),
+            End::InCall if streak.count <= FREE_ENDS => Duration::ZERO,
+            End::InCall | End::OutsideCalls => FIRST_DELAY,
+        }
+    }
+
+    /// Why the last instance has ended, if that was recently.
+    pub(super) fn recent_end(&self, now: Instant) -> Option<&str> {
+        self.last.as_ref().filter(|last| now - last.at < RECENT).map(|last| last.why.as_str())
     }
 
     /// What health must report. A factory may run for `stuck_after`, or for any time if that is zero.
@@ -113,10 +153,13 @@ impl Restarts {
             return Some(Outage { kind: FaultKind::FactoryStuck, lasted, predicate });
         }
 
-        let Streak { first, last, count, last_end, why } = self.streak.as_ref()?;
-        let what = match last_end {
+        let Streak { first, count } = self.streak.as_ref()?;
+        let LastEnd { end, at, why } = self.last.as_ref()?;
+        let keeps_ending = *at - *first >= GRACE && !self.has_lived_for(end.good_life(), now);
+
+        let what = match end {
             End::AtStart if !matches!(self.stage, Stage::Running(_)) => "failed to start",
-            End::OutsideCalls if *last - *first >= GRACE && !self.is_stable(now) => "ended outside its calls",
+            End::InCall | End::OutsideCalls if keeps_ending => "ended soon after its start",
             _ => return None,
         };
 

@@ -176,6 +176,16 @@ impl Supervision {
         lock(&self.state).restarts.note_end(end, why.to_owned(), Instant::now())
     }
 
+    /// Notes that the instances get work done, although they end.
+    pub(crate) fn note_progress(&self) {
+        lock(&self.state).restarts.note_progress();
+    }
+
+    /// Why the last instance has ended, if that was recently.
+    pub(crate) fn recent_end(&self) -> Option<String> {
+        lock(&self.state).restarts.recent_end(Instant::now()).map(str::to_owned)
+    }
+
     /// The fault of each member that uses the actor, while that does not run. `stuck_after` is
     /// `troupe.handler.stuck.ms`.
     pub(crate) fn fault(&self, stuck_after: Duration) -> Option<Fault> {

@@ -103,6 +103,9 @@ impl GatheringDriver {
         }
 
         self.batches.poll_waits(task);
+        if !has_place && self.batches.poll_round_ends(task) {
+            self.release_undelivered();
+        }
 
         // This step goes on even if it has polled a call. Otherwise a call that keeps waking itself would
         // keep other batches from being read and begun.
@@ -117,6 +120,16 @@ impl GatheringDriver {
 
         // Further calls may have been woken.
         if polled.is_some() { Poll::Ready(0) } else { Poll::Pending }
+    }
+
+    /// Leaves the gathered records of revoked partitions to their next owner, if they would have to wait for
+    /// the batches of other partitions. Those are not released, and may wait for room for any time.
+    fn release_undelivered(&mut self) {
+        let mut running = self.pending.running().flat_map(|(work, _began)| work.runs());
+
+        if !running.any(|queued| queued.run.claim.gate.is_released()) {
+            self.batches.forget_ended();
+        }
     }
 
     /// Forms the next batch and calls the handler, unless the batch is empty. Returns its number of records.

@@ -12,6 +12,7 @@ use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
 use super::answer::{Answer, Later};
+use super::spawned::{SpawnedCall, drop_actor};
 use super::{Call, Callee, Drive, Host, LazyCall, OwnCall};
 use crate::actors::stream_queue::errors::panicking::spawn_handler;
 use crate::actors::stream_queue::shared_actor::blame::CallView;
@@ -59,12 +60,13 @@ pub(crate) fn start_actor<H: Actor<Context = Context<H>>>(
     });
 
     // `Context::run` would compile tokio's task again for each type of actor.
-    spawn_handler(Box::pin(UntilDeadline { actor: ctx.into_future(make()), deadline }));
+    spawn_handler(Box::pin(UntilDeadline { actor: Some(ctx.into_future(make())), deadline }));
 }
 
 /// The task of an actor that Troupe has created.
 struct UntilDeadline<H: Actor<Context = Context<H>>> {
-    actor: ContextFut<H, Context<H>>,
+    /// `None` only while this is dropped.
+    actor: Option<ContextFut<H, Context<H>>>,
     deadline: LocalBoxFuture<'static, ()>,
 }
 
@@ -72,7 +74,7 @@ impl<H: Actor<Context = Context<H>>> Future for UntilDeadline<H> {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, task: &mut Task<'_>) -> Poll<()> {
-        let Self { actor, deadline } = self.get_mut();
+        let Self { actor: Some(actor), deadline } = self.get_mut() else { return Poll::Ready(()) };
         if Pin::new(&mut *actor).poll(task).is_ready() {
             return Poll::Ready(());
         }
@@ -85,6 +87,14 @@ impl<H: Actor<Context = Context<H>>> Future for UntilDeadline<H> {
         ctx.stop();
         ctx.wait(fut::ready(()).map(|(), _: &mut H, ctx: &mut Context<H>| ctx.terminate()));
         Pin::new(actor).poll(task)
+    }
+}
+
+impl<H: Actor<Context = Context<H>>> Drop for UntilDeadline<H> {
+    fn drop(&mut self) {
+        let Some(mut actor) = self.actor.take() else { return };
+        let polled = actor.ctx().handle();
+        drop_actor(actor, polled);
     }
 }
 
@@ -192,7 +202,10 @@ where
         if let Some(response) = response {
             response.handle(self.ctx, Some(sender));
         }
-        Answer::Later(Later::Channel(receiver))
+
+        let is_actor_response = TypeId::of::<H::Result>() == TypeId::of::<ActorResponse<H, HandlerResult>>();
+        let spawned = (is_actor_response && receiver.is_empty()).then(|| SpawnedCall::latest(self.ctx));
+        Answer::Later(Later::Channel(receiver, spawned))
     }
 
     fn call_lazily(&mut self, message: M) -> LazyCall {

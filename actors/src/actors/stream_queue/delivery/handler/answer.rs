@@ -12,6 +12,7 @@ use tokio::time::{Sleep, sleep};
 use tracing::Span;
 
 use super::isolated::IsolatedCall;
+use super::spawned::SpawnedCall;
 use super::{Callee, OwnCall};
 use crate::actors::stream_queue::delivery::cancelling::cancel;
 use crate::actors::stream_queue::delivery::outbound::StartTime;
@@ -37,7 +38,7 @@ pub(crate) enum Later {
     /// one's memory.
     Own(OwnCall),
     /// Any other response, such as `AtomicResponse`.
-    Channel(oneshot::Receiver<HandlerResult>),
+    Channel(oneshot::Receiver<HandlerResult>, Option<SpawnedCall>),
     /// A pending result with its span. The span is entered for each poll, because other records run between
     /// polls.
     InSpan(Box<Traced>),
@@ -104,7 +105,7 @@ impl Later {
                 Self::InSpan(Box::new(Traced { span, call, running, later }))
             }
             // Dropping the channel would not end the call, which would keep running beside its retry.
-            Self::Channel(_) => self,
+            Self::Channel(..) => self,
             // The call sets its own limit, when its wait is over.
             Self::Isolated(_) => self,
             _ => {
@@ -120,7 +121,8 @@ impl Later {
     pub(crate) fn view(&self) -> CallView {
         match self {
             Self::Future(_) | Self::Own(_) => CallView::Polled,
-            Self::Channel(_) => CallView::Hidden,
+            Self::Channel(_, Some(spawned)) if spawned.is_cleared() => CallView::Polled,
+            Self::Channel(..) => CallView::Hidden,
             Self::InSpan(traced) => traced.later.view(),
             Self::Limited(limited) => limited.later.view(),
             Self::Isolated(call) => call.view(),
@@ -134,7 +136,7 @@ impl Later {
     pub(crate) fn take_last_result(&mut self) -> Option<HandlerResult> {
         match self {
             Self::Future(_) | Self::Own(_) => None,
-            Self::Channel(result) => {
+            Self::Channel(result, _) => {
                 // A thread that ends has no runtime left, which an error needs for its backoff.
                 let has_runtime = Handle::try_current().is_ok();
                 result.try_recv().ok().filter(|result| result.is_ok() || has_runtime)
@@ -152,7 +154,7 @@ impl Later {
     pub(crate) fn wake_on_answer(&mut self, waker: &Waker) -> bool {
         match self {
             Self::InSpan(traced) => traced.later.wake_on_answer(waker),
-            Self::Channel(result) if result.is_empty() => {
+            Self::Channel(result, _) if result.is_empty() => {
                 let mut result = tokio::task::unconstrained(result);
                 Pin::new(&mut result).poll(&mut Task::from_waker(waker)).is_pending()
             }
@@ -210,7 +212,7 @@ impl Later {
                 self.poll(callee, task)
             }
             Self::Isolated(call) => call.poll(callee.as_callee(), task),
-            Self::Channel(result) => Pin::new(result).poll(task).map(|answer| {
+            Self::Channel(result, _) => Pin::new(result).poll(task).map(|answer| {
                 answer.unwrap_or_else(|_| Err("the handler dropped its response without a result".into()))
             }),
         }

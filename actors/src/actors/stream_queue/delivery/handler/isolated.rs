@@ -54,7 +54,11 @@ impl IsolatedCall {
     pub(super) fn view(&self) -> CallView {
         match &self.stage {
             Stage::Waiting { .. } | Stage::Ended => CallView::NotBegun,
-            Stage::Running { admitted, .. } => admitted.view_or(self.view),
+            Stage::Running { admitted, .. } => {
+                let of_answer =
+                    self.answer.upgrade().and_then(|answer| answer.borrow().as_ref().map(Later::view));
+                admitted.view_or(of_answer.unwrap_or(self.view))
+            }
         }
     }
 

@@ -16,6 +16,7 @@ pub(super) mod answer;
 mod closure;
 mod decoding;
 mod isolated;
+mod spawned;
 pub(super) mod wrapping;
 
 use std::any::Any;

@@ -203,7 +203,6 @@ impl<T> Pending<T> {
     }
 
     /// The records of each unanswered call, and when it began.
-    #[cfg(feature = "share")]
     pub(crate) fn running(&self) -> impl Iterator<Item = (&T, u64)> {
         self.slots.iter().filter_map(|(_, entry)| match entry.state {
             EntryState::Called { began, .. } => Some((&entry.records, began)),

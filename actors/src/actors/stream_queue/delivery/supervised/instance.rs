@@ -26,6 +26,8 @@ use crate::base::occupancy::Stay;
 const MESSAGES_PER_STEP: usize = 256;
 /// How often a busy actor lets its thread look at timers and sockets.
 const YIELD_EVERY: Duration = Duration::from_millis(10);
+/// A message's panic is a repeat if it follows another within this time.
+const REPEATED_WITHIN: Duration = Duration::from_secs(15);
 
 /// Polls a stream's driver in the actor's context. Ready when the stream has ended.
 pub(super) type HostedDriver<A> = Box<dyn FnMut(&mut InContext<'_, A>, &mut Task<'_>) -> Poll<()>>;
@@ -39,6 +41,8 @@ pub(super) struct Inheritance<A: Actor<Context = Context<A>>> {
     pub(super) arrivals: RefCell<UnboundedReceiver<Arrival<A>>>,
     /// Where the last instance has ended.
     pub(super) last_end: Cell<End>,
+    /// When one of the application's messages has last panicked.
+    pub(super) last_fatal_message: Cell<Option<Tick>>,
 }
 
 /// Whose code runs in the actor.
@@ -189,6 +193,17 @@ impl<A: Actor<Context = Context<A>>> Instance<A> {
         }
     }
 
+    /// Notes the panic of a message, and returns whether it is a repeat.
+    ///
+    /// Suppose that the call of record 5 sends the actor a message that panics. If 5 always came again at
+    /// once, it would cancel the other calls for ever. So a repeat counts as an end outside all calls. That
+    /// uses up no retry either, but the cancelled records get a backoff, and the status names them.
+    fn note_fatal_message(&self) -> bool {
+        let now = clock::tick();
+        let before = self.inheritance.last_fatal_message.replace(Some(now));
+        before.is_some_and(|before| now.since(before) < REPEATED_WITHIN)
+    }
+
     /// Whether the records keep their turn although no driver can continue. A timer then ends that wait.
     fn awaits_records(&mut self, now: Tick, task: &mut Task<'_>) -> bool {
         let patience = self.time.patience(now);
@@ -213,13 +228,15 @@ impl<A: Actor<Context = Context<A>>> Drop for Instance<A> {
         self.inheritance.last_end.set(end);
 
         let panic = Ending::current().panic().map(Arc::<str>::from);
+        let is_repeat = panic.is_some() && self.caller == Some(Caller::Message) && self.note_fatal_message();
+
         for (slot, driver) in std::mem::take(&mut self.drivers).into_values() {
             let ending = match self.caller {
                 Some(Caller::Driver(caller)) if caller == slot => {
                     panic.clone().map_or(Ending::Stop, Ending::Panic)
                 }
-                Some(_) => Ending::InOtherStream { panic: panic.clone() },
-                None => Ending::Unknown,
+                Some(_) if !is_repeat => Ending::InOtherStream { panic: panic.clone() },
+                Some(_) | None => Ending::Unknown,
             };
             ending.explain_drop_of(driver);
         }

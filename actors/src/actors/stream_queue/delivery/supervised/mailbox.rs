@@ -67,8 +67,8 @@ impl<A: Actor<Context = Context<A>>> LastingMailbox<A> {
         polled
     }
 
-    /// Keeps all messages that are waiting now, however many they are.
-    pub(super) fn keep_waiting(&mut self) {
+    /// Keeps all messages that are waiting now, and returns how many they are.
+    pub(super) fn keep_waiting(&mut self) -> usize {
         let task = &mut Task::from_waker(Waker::noop());
 
         while !self.is_closed
@@ -76,6 +76,7 @@ impl<A: Actor<Context = Context<A>>> LastingMailbox<A> {
         {
             self.kept.push_back(message);
         }
+        self.kept.len()
     }
 
     /// Keeps the messages that arrive while no instance runs, and drops those beyond [`MOST_KEPT`].

@@ -50,8 +50,15 @@ impl<A: Actor<Context = Context<A>>> Unstarted<A> {
             mailbox: RefCell::new(LastingMailbox::new(messages, Arc::clone(&supervision))),
             arrivals: RefCell::new(arrivals),
             last_end: Cell::default(),
+            last_fatal_message: Cell::default(),
         });
-        Supervisor { inheritance, supervision, log: FailureLog::default() }.run(factory).await;
+        let supervisor = Supervisor {
+            inheritance,
+            supervision,
+            log: FailureLog::default(),
+            waiting_at_last_end: Cell::new(0),
+        };
+        supervisor.run(factory).await;
     }
 }
 
@@ -59,6 +66,8 @@ struct Supervisor<A: Actor<Context = Context<A>>> {
     inheritance: Rc<Inheritance<A>>,
     supervision: Arc<Supervision>,
     log: FailureLog,
+    /// How many messages the last instance has left in the mailbox.
+    waiting_at_last_end: Cell<usize>,
 }
 
 impl<A: Actor<Context = Context<A>>> Supervisor<A> {
@@ -70,6 +79,8 @@ impl<A: Actor<Context = Context<A>>> Supervisor<A> {
                 Err(why) => (End::AtStart, why),
             };
 
+            self.keep_messages_after(end);
+
             // A closing actor restarts only for its waiting messages, and only if that needs no delay.
             let delay = self.supervision.note_end(end, &why);
             if self.is_closed() && !(delay.is_zero() && self.has_messages()) {
@@ -80,7 +91,6 @@ impl<A: Actor<Context = Context<A>>> Supervisor<A> {
             self.supervision.shared.meter.restarts.add(1);
             log_failure!(self.log, error, "restarting the actor", &why, actor, ?delay, why);
 
-            self.inheritance.mailbox.borrow_mut().keep_waiting();
             if !delay.is_zero() {
                 tokio::select! {
                     biased;
@@ -88,6 +98,21 @@ impl<A: Actor<Context = Context<A>>> Supervisor<A> {
                     () = self.keeping_messages(sleep(delay)) => {}
                 }
             }
+        }
+    }
+
+    /// Keeps all messages that have waited for a running instance. Those that have arrived during a failed
+    /// start are subject to the mailbox's bound, also if that start has blocked the thread.
+    fn keep_messages_after(&self, end: End) {
+        if end == End::AtStart {
+            return;
+        }
+
+        let waiting = self.inheritance.mailbox.borrow_mut().keep_waiting();
+
+        // A thousand fatal messages in the mailbox are no loop, and must not delay those behind them.
+        if waiting < self.waiting_at_last_end.replace(waiting) {
+            self.supervision.note_progress();
         }
     }
 

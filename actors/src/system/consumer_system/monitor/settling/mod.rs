@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::stalls::Stalls;
 use super::stuck::is_with_handler;
 use super::{Ctx, Monitor};
-use crate::actors::stream_queue::{Handling, Mode};
+use crate::actors::stream_queue::{Handling, Mode, Supervision};
 use crate::base::clock;
 use crate::base::sync::lock;
 use crate::clients::brokers::RETRY_QUIET_PERIOD;
@@ -217,8 +217,11 @@ impl Parts {
 
     /// Whether the claim's actor does not run, which health reports by itself.
     fn awaits_supervised_actor(&self, claim: &OwnedPartition) -> bool {
-        let actor = self.handling_of(claim).and_then(|handling| handling.supervision.as_ref());
-        actor.is_some_and(|actor| actor.fault(self.config.handler_stuck).is_some())
+        self.supervision_of(claim).is_some_and(|actor| actor.fault(self.config.handler_stuck).is_some())
+    }
+
+    fn supervision_of(&self, claim: &OwnedPartition) -> Option<&Supervision> {
+        self.handling_of(claim)?.supervision.as_deref()
     }
 
     fn stream_name(&self, claim: &OwnedPartition) -> &str {
@@ -331,6 +334,8 @@ impl TrackedPartition {
             format!("the last cause: {cause}")
         } else if self.watch.last().is_writing {
             "its output or its transaction is not complete".to_owned()
+        } else if let Some(why) = parts.supervision_of(claim).and_then(Supervision::recent_end) {
+            format!("its actor was restarted, because {why}")
         } else if restarts > 1 {
             format!("its claim or its actor has restarted {}", times(restarts))
         } else {

@@ -163,11 +163,20 @@ impl Batches {
         }));
     }
 
+    /// Returns whether the round of a queued record has just ended. That cuts the next batch's delay short,
+    /// because a drain may be waiting.
+    pub(super) fn poll_round_ends(&mut self, task: &mut Task<'_>) -> bool {
+        let has_round_ended = self.backlog.poll_ends(task);
+        if has_round_ended {
+            self.delay = None;
+        }
+        has_round_ended
+    }
+
     /// Ready when the next batch may be formed.
     pub(super) fn poll_due(&mut self, task: &mut Task<'_>) -> Poll<()> {
-        // The end of a round cuts the delay short, because a drain may be waiting.
-        let has_round_ended = self.backlog.poll_ends(task);
-        if !has_round_ended && let Some(delay) = &mut self.delay {
+        self.poll_round_ends(task);
+        if let Some(delay) = &mut self.delay {
             ready!(delay.as_mut().poll(task));
         }
         self.delay = None;

@@ -192,7 +192,7 @@ impl Batches {
     }
 
     /// Drops the queued records whose rounds have ended, which a drain would otherwise deliver.
-    fn forget_ended(&mut self) {
+    pub(in super::super) fn forget_ended(&mut self) {
         for ended in &self.backlog.take_ended() {
             self.intake.forget(ended.run.extent());
         }

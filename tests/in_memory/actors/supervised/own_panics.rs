@@ -1,0 +1,119 @@
+//! Panics in the application's own messages, while the calls of records await.
+
+use super::*;
+
+/// Awaits for 300 ms in each call. For the value `bad` it then sends itself a fatal message.
+#[derive(Clone, Default)]
+struct Relay {
+    stored: Recorder,
+}
+
+impl Actor for Relay {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Relay {
+    type Result = ActorResponse<Self, HandlerResult>;
+
+    fn handle(&mut self, record: Record, ctx: &mut Context<Self>) -> Self::Result {
+        let (address, stored) = (ctx.address(), self.stored.clone());
+
+        let call = async move {
+            let value = record.text().into_owned();
+            if value == "bad" {
+                sleep(millis(100)).await;
+                address.send(Panic).await?;
+            }
+
+            sleep(millis(300)).await;
+            assert_ne!(value, "fatal");
+            stored.push(value);
+            Ok(())
+        };
+        ActorResponse::r#async(call.into_actor(self))
+    }
+}
+
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Panic;
+
+impl Handler<Panic> for Relay {
+    type Result = ();
+
+    fn handle(&mut self, _: Panic, _: &mut Context<Self>) {
+        panic!("the books do not balance");
+    }
+}
+
+#[derive(Message)]
+#[rtype(result = "()")]
+struct PanicInFuture;
+
+impl Handler<PanicInFuture> for Relay {
+    type Result = ResponseActFuture<Self, ()>;
+
+    fn handle(&mut self, _: PanicInFuture, _: &mut Context<Self>) -> Self::Result {
+        Box::pin(sleep(millis(10)).into_actor(self).map(|(), _, _| panic!("no such customer")))
+    }
+}
+
+/// Repeats a request that panics in its future, with `pause` between, for a minute.
+async fn keep_asking(relay: &SharedActor<Relay>, pause: Duration) {
+    let began = Instant::now();
+
+    while began.elapsed() < secs(60) {
+        relay.address().send(PanicInFuture).await.unwrap_err();
+        sleep(pause).await;
+    }
+}
+
+#[test]
+fn a_record_that_sends_a_fatal_message_is_named_and_lets_other_partitions_continue() {
+    run_with(Group::ZooKeeper, 2, async |cluster| {
+        produce_to(cluster, 0, &["bad", "behind"]);
+        produce_to(cluster, 1, &["good"; 20]);
+
+        let relay = Relay::default();
+        let orders = topic().streams(2).on_failure(dead_letters(1));
+        let subscribed = orders.handle_shared(&troupe_ways::supervised(relay.clone()));
+        let member = start(cluster, &[], subscribed).await;
+
+        assert_eq!(relay.stored.take(20).await, ["good"; 20]);
+        assert_mentions(&fault_with(&member, "inside the response").await, &["orders-0"]);
+
+        member.skip("orders", 0, 0).await.unwrap();
+        assert_eq!(relay.stored.next().await, "behind");
+    });
+}
+
+#[test]
+fn a_request_that_keeps_panicking_in_its_future_costs_no_record() {
+    for kind in [Group::ZooKeeper, Group::Share] {
+        run_with(kind, 1, async |cluster| {
+            produce(cluster, &["0", "fatal", "2"]);
+            let relay = Relay::default();
+            let actor = troupe_ways::supervised(relay.clone());
+            let _member =
+                start(cluster, &[], topic().on_failure(dead_letters(1)).handle_shared(&actor)).await;
+
+            keep_asking(&actor, millis(200)).await;
+            assert_eq!(letters(cluster), [0; 0]);
+
+            relay.stored.reaches(2).await;
+            until("the bad record has its letter", || letters(cluster) == [1]).await;
+        });
+    }
+}
+
+#[test]
+fn such_a_request_leaves_the_member_healthy_while_records_succeed() {
+    run_with(Group::ZooKeeper, 1, async |cluster| {
+        produce_batch(cluster, &["good"; 500]);
+        let actor = troupe_ways::supervised(Relay::default());
+        let member = start(cluster, &[], topic().handle_shared(&actor)).await;
+
+        keep_asking(&actor, millis(900)).await;
+        assert_eq!(member.health().await, Health::Healthy);
+    });
+}
