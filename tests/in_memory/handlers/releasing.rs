@@ -8,6 +8,12 @@ fn gives_up_at_once() -> Subscription {
     topic().on_failure(FailurePolicy::retry(0).then(Then::DeadLetter(DEAD.into())))
 }
 
+/// Each way in a consumer group, and again in a share group if that accepts it.
+fn each_way_and_share_group() -> impl Iterator<Item = (Group, Way)> {
+    let in_share_group = handler_ways().filter(|way| way.works_in(Group::Share));
+    handler_ways().map(|way| (group_for(way), way)).chain(in_share_group.map(|way| (Group::Share, way)))
+}
+
 /// A consumer whose calls wait for their first record's release, and then fail with an unmarked error.
 fn waiting(way: Way, calls: &Recorder<(i32, u32)>) -> Subscribed {
     let calls = calls.clone();
@@ -26,10 +32,7 @@ fn waiting(way: Way, calls: &Recorder<(i32, u32)>) -> Subscribed {
 
 #[test]
 fn a_shutdown_ends_the_wait_and_leaves_the_record_to_the_next_owner() {
-    let in_share_group = handler_ways().filter(|way| way.works_in(Group::Share));
-    let cases = handler_ways().map(|way| (group_for(way), way));
-
-    for (kind, way) in cases.chain(in_share_group.map(|way| (Group::Share, way))) {
+    for (kind, way) in each_way_and_share_group() {
         run_way_in(kind, way, async |cluster| {
             produce(cluster, &["order"]);
             let (log, _guard) = Log::begin();
@@ -158,8 +161,8 @@ fn a_revocation_does_not_wait_for_a_gathered_batch_of_other_partitions() {
 fn a_shutdown_gives_up_no_record_for_an_unmarked_failure() {
     let failures: [fn() -> HandlerResult; 2] = [|| Err("mailbox has closed".into()), || panic!("no pool")];
 
-    for (way, fail) in handler_ways().flat_map(|way| failures.map(|fail| (way, fail))) {
-        run_way(way, async |cluster| {
+    for ((kind, way), fail) in each_way_and_share_group().flat_map(|case| failures.map(|fail| (case, fail))) {
+        run_way_in(kind, way, async |cluster| {
             produce(cluster, &["order"]);
             let (calls, sink) = Recorder::pair();
             let work: troupe_ways::Work = Arc::new(move |_| {
