@@ -1,5 +1,7 @@
 //! Panics in the application's own messages, while the calls of records await.
 
+use kafka_troupe::Gather;
+
 use super::*;
 
 /// Awaits for 300 ms in each call. For the value `bad` it then sends itself a fatal message.
@@ -31,6 +33,14 @@ impl Handler<Record> for Relay {
             Ok(())
         };
         ActorResponse::r#async(call.into_actor(self))
+    }
+}
+
+impl Handler<Gathered> for Relay {
+    type Result = ActorResponse<Self, HandlerResult>;
+
+    fn handle(&mut self, batch: Gathered, ctx: &mut Context<Self>) -> Self::Result {
+        Handler::<Record>::handle(self, batch[0].clone(), ctx)
     }
 }
 
@@ -70,20 +80,34 @@ async fn keep_asking(relay: &SharedActor<Relay>, pause: Duration) {
 
 #[test]
 fn a_record_that_sends_a_fatal_message_is_named_and_lets_other_partitions_continue() {
-    run_with(Group::ZooKeeper, 2, async |cluster| {
-        produce_to(cluster, 0, &["bad", "behind"]);
-        produce_to(cluster, 1, &["good"; 20]);
+    for in_flight in [InFlight::one(), InFlight::by_key(8)] {
+        run_with(Group::ZooKeeper, 2, async |cluster| {
+            produce_to(cluster, 0, &["bad"]);
+            produce_to(cluster, 1, &["good"; 20]);
 
-        let relay = Relay::default();
-        let orders = topic().streams(2).on_failure(dead_letters(1));
-        let subscribed = orders.handle_shared(&troupe_ways::supervised(relay.clone()));
-        let member = start(cluster, &[], subscribed).await;
+            let relay = Relay::default();
+            let orders = topic().streams(2).in_flight(in_flight).on_failure(dead_letters(1));
+            let subscribed = orders.handle_shared(&troupe_ways::supervised(relay.clone()));
+            let member = start(cluster, &[], subscribed).await;
 
-        assert_eq!(relay.stored.take(20).await, ["good"; 20]);
-        assert_mentions(&fault_with(&member, "inside the response").await, &["orders-0"]);
+            assert_eq!(relay.stored.take(20).await, ["good"; 20]);
+            assert_mentions(&fault_with(&member, "inside the response").await, &["orders-0"]);
 
-        member.skip("orders", 0, 0).await.unwrap();
-        assert_eq!(relay.stored.next().await, "behind");
+            member.skip("orders", 0, 0).await.unwrap();
+            recovers(&member).await;
+        });
+    }
+}
+
+#[test]
+fn health_names_the_restarts_if_a_gathered_batch_keeps_sending_a_fatal_message() {
+    run_with(Group::ZooKeeper, 1, async |cluster| {
+        produce(cluster, &["bad"]);
+        let actor = troupe_ways::supervised(Relay::default());
+        let member = start(cluster, &[], topic().handle_gathered_shared(Gather::records(4), &actor)).await;
+
+        let why = fault_with(&member, "the books do not balance").await;
+        assert!(!why.contains("the broker"), "{why}");
     });
 }
 

@@ -307,6 +307,11 @@ impl Marks {
         self.last = Some(MarkedAttempt::Transient(attempt));
     }
 
+    /// Whether this attempt has failed transiently.
+    pub(crate) fn is_transient(&self, attempt: u32) -> bool {
+        matches!(self.last, Some(MarkedAttempt::Transient(marked)) if marked == attempt)
+    }
+
     /// Whether [`decide`](Self::decide) is expected to retry the record, whose last error is already added.
     pub(crate) fn would_retry(&self, handling: &Handling, attempts: u32) -> bool {
         let decision = match self.decide_by_mark(handling, attempts) {

@@ -209,7 +209,7 @@ impl Stalls {
     fn check(&mut self, parts: &Parts, ctx: &mut Ctx) {
         let limit = stall_limit(parts);
         self.waiting.retain(|_, waiting| {
-            let continues = waiting.continues();
+            let continues = waiting.continues() && !has_restarted_actor(parts, &waiting.claim);
             let stall = waiting.diagnose(limit);
             waiting.report(if continues { stall } else { None });
             continues
@@ -217,7 +217,9 @@ impl Stalls {
 
         let mut asked_topics = BTreeSet::new();
         let now = Instant::now();
-        for claim in parts.registry.matching(|claim| waits_at(claim).is_some()) {
+        let is_waiting =
+            |claim: &OwnedPartition| waits_at(claim).is_some() && !has_restarted_actor(parts, claim);
+        for claim in parts.registry.matching(is_waiting) {
             let Some(new_wait) = FetchWait::of(claim) else { continue };
             let key = new_wait.claim.topic_partition.clone();
             let waiting = self.waiting.entry(key.clone()).or_insert(new_wait);
@@ -258,4 +260,10 @@ impl Stalls {
             }
         }));
     }
+}
+
+/// Whether the claim's supervised actor has ended recently. Each of its restarts empties the queue.
+fn has_restarted_actor(parts: &Parts, claim: &OwnedPartition) -> bool {
+    let actor = parts.handling_of(claim).and_then(|handling| handling.supervision.as_ref());
+    actor.is_some_and(|actor| actor.recent_end().is_some())
 }

@@ -23,7 +23,8 @@ use super::outbound;
 use super::parts::DriverParts;
 use super::sequential::records::{RecordCallee, RecordDriver};
 use crate::actors::stream_queue::doubt::CallStart;
-use crate::actors::stream_queue::shared_actor::blame::Blame;
+use crate::actors::stream_queue::failure::known_failures::FailedWith;
+use crate::actors::stream_queue::shared_actor::blame::{Blame, INTERRUPTED};
 use crate::actors::stream_queue::shared_actor::suspects::Called as _;
 use crate::actors::stream_queue::turns::gate_guard::FENCED_RETRY;
 use crate::actors::stream_queue::turns::output_room::{lacks_room, room_for_output};
@@ -448,21 +449,29 @@ impl Drop for ConcurrentDriver {
         }
 
         let mut failed = Vec::new();
-        let mut note = |taken: Box<Taken>, is_cause: bool| {
-            if is_cause || taken.attempts.failures > 0 {
-                failed.push(taken.attempts.for_next_instance(taken.claim(), taken.record.offset(), is_cause));
-            }
-        };
-
         for Cancelled { records: taken, blame } in self.pending.cancel() {
-            self.intake.handling.isolation.note_cancelled(&taken.record.first_record(), blame);
-            note(taken, blame == Blame::Cause);
+            let blame = self.intake.handling.isolation.note_cancelled(&taken.record.first_record(), blame);
+            failed.extend(failure_at_end(&taken, blame));
         }
         while let Some(taken) = self.windows.next_ready() {
-            let is_cause = false;
-            note(taken, is_cause);
+            failed.extend(failure_at_end(&taken, Blame::NotCause));
         }
 
         self.intake.close(failed);
+    }
+}
+
+/// What the handler's next instance must know of a record.
+fn failure_at_end(taken: &Taken, blame: Blame) -> Option<FailedWith> {
+    let history = |has_ended_handler| {
+        taken.attempts.for_next_instance(taken.claim(), taken.record.offset(), has_ended_handler)
+    };
+
+    match blame {
+        Blame::Cause => Some(history(true)),
+        Blame::InterruptedAgain => Some(history(true).interrupted(INTERRUPTED)),
+        Blame::Interrupted | Blame::Suspect | Blame::IndirectSuspect | Blame::NotCause => {
+            (taken.attempts.failures > 0).then(|| history(false))
+        }
     }
 }

@@ -15,7 +15,6 @@ use super::answer::{Answer, Later};
 use super::spawned::{SpawnedCall, drop_actor};
 use super::{Call, Callee, Drive, Host, LazyCall, OwnCall};
 use crate::actors::stream_queue::errors::panicking::spawn_handler;
-use crate::actors::stream_queue::shared_actor::blame::CallView;
 use crate::data::record::HandlerResult;
 
 /// The application's function that creates an actor for each instance of the handler.
@@ -209,15 +208,11 @@ where
     }
 
     fn call_lazily(&mut self, message: M) -> LazyCall {
-        let is_direct = TypeId::of::<H::Result>() == TypeId::of::<HandlerResult>();
-        let is_polled = is_direct || is_cancellable::<H, H::Result>();
-        let view = if is_polled { CallView::Polled } else { CallView::Hidden };
-
         let deferred = Deferred { message: Some(Box::new(message)), answer: Rc::default() };
         let answer = Rc::downgrade(&deferred.answer);
 
         let call: ActorCall<H> = Some(Box::pin(deferred));
-        LazyCall { call: Later::Own(Box::new(call)), view, answer }
+        LazyCall { call: Later::Own(Box::new(call)), answer }
     }
 }
 

@@ -14,7 +14,6 @@ use super::answer::{Answer, Later};
 use super::{Call, Callee, Drive, Host, LazyCall, OwnCall};
 use crate::actors::stream_queue::errors::panicking::spawn_handler;
 use crate::actors::stream_queue::panic_error;
-use crate::actors::stream_queue::shared_actor::blame::CallView;
 use crate::data::record::{HandlerError, HandlerResult};
 
 /// An async closure that all streams of a subscription share.
@@ -105,7 +104,7 @@ where
 
     fn call_lazily(&mut self, message: M) -> LazyCall {
         let call = Later::Future(Box::pin((self.begin)(message)));
-        LazyCall { call, view: CallView::Polled, answer: Weak::new() }
+        LazyCall { call, answer: Weak::new() }
     }
 }
 

@@ -19,7 +19,6 @@ use crate::data::record::HandlerResult;
 /// A pending call that goes through its actor's isolation.
 pub(crate) struct IsolatedCall {
     stage: Stage,
-    view: CallView,
     /// The actor's answer, once the call has begun.
     answer: Weak<RefCell<Option<Later>>>,
     /// The call's time limit, which counts from its admission.
@@ -35,7 +34,7 @@ enum Stage {
 impl IsolatedCall {
     /// Asks for the admission of a call with these records.
     pub(super) fn new(
-        LazyCall { call, view, answer }: LazyCall,
+        LazyCall { call, answer }: LazyCall,
         first_record: CalledRecord,
         other_records: Vec<CalledRecord>,
         handling: &Handling,
@@ -48,7 +47,7 @@ impl IsolatedCall {
             }
         };
 
-        Self { stage, view, answer, timeout }
+        Self { stage, answer, timeout }
     }
 
     pub(super) fn view(&self) -> CallView {
@@ -57,7 +56,9 @@ impl IsolatedCall {
             Stage::Running { admitted, .. } => {
                 let of_answer =
                     self.answer.upgrade().and_then(|answer| answer.borrow().as_ref().map(Later::view));
-                admitted.view_or(of_answer.unwrap_or(self.view))
+
+                // Until the actor has returned a response, it hides nothing of the call.
+                admitted.view_or(of_answer.unwrap_or(CallView::Polled))
             }
         }
     }

@@ -24,7 +24,6 @@ use std::cell::RefCell;
 use std::rc::Weak;
 use std::task::{Context as Task, Poll};
 
-use crate::actors::stream_queue::shared_actor::blame::CallView;
 use crate::data::record::HandlerResult;
 pub(crate) use actor::Actors;
 pub(super) use actor::{InContext, is_cancellable, spawn_in, start_actor};
@@ -71,8 +70,6 @@ pub(crate) trait Call<M>: Callee {
 /// A call that begins with its first poll.
 pub(crate) struct LazyCall {
     call: Later,
-    /// What Troupe will see of the call.
-    view: CallView,
     /// The actor's answer, from the first poll on.
     answer: Weak<RefCell<Option<Later>>>,
 }

@@ -13,6 +13,7 @@ use crate::actors::stream_queue::failure::known_failures::Backoff;
 use crate::actors::stream_queue::failure::lost_actor::halt_for_ended_actor;
 use crate::actors::stream_queue::failure::not_ready::until_ready;
 use crate::actors::stream_queue::failure::policy::{FailureOutcome, Marks};
+use crate::actors::stream_queue::shared_actor::blame::INTERRUPTED;
 use crate::actors::stream_queue::{Ending, FailedWith, Failure, Mode};
 use crate::data::record::{HandlerError, Record};
 use crate::data::registry::{Halt, HaltReason, OwnedPartition};
@@ -113,6 +114,7 @@ impl Intake {
 
         let why = match error {
             Some(error) => format!("{error:#}"),
+            None if attempts.marks.is_transient(attempts.failures) => INTERRUPTED.to_owned(),
             None => ending.reason(),
         };
         let failure = Failure { partition: Arc::clone(claim), offset, why, attempts: attempts.failures };

@@ -151,6 +151,8 @@ pub(crate) struct Pending<T> {
     /// How many calls the handler has not answered yet.
     calls: usize,
     witness: Witness,
+    /// Calls have answered just before the handler's end, which they may have caused.
+    has_last_results: bool,
     /// Counts the handler as busy while it has a call, or the driver has work.
     busy: Option<Stay>,
 }
@@ -164,6 +166,7 @@ impl<T> Pending<T> {
             timer,
             calls: 0,
             witness: Witness::default(),
+            has_last_results: false,
             busy: None,
         }
     }
@@ -372,6 +375,7 @@ impl<T> Pending<T> {
             {
                 self.timer.end(*began);
                 self.calls -= 1;
+                self.has_last_results = true;
                 results.push((self.slots.take(slot).records, result));
             }
         }
@@ -381,7 +385,7 @@ impl<T> Pending<T> {
     /// Cancels everything when the handler has ended. Returns the records, with their blame for that end.
     pub(crate) fn cancel(&mut self) -> Vec<Cancelled<T>> {
         let slots = std::mem::take(&mut self.slots);
-        let has_one_slot = slots.len() == 1;
+        let has_one_slot = slots.len() == 1 && !self.has_last_results;
 
         let mut cancelled = Vec::with_capacity(slots.len());
         for (slot, Entry { records, state }) in slots.into_values() {

@@ -172,12 +172,13 @@ impl Drop for ByPartitionDriver {
     /// Tells the handler's next instance about the record that has ended this one, and those that have failed
     /// before. The cancelled calls of other partitions count as no attempts.
     fn drop(&mut self) {
+        // A call that has answered just before the end may have caused it, and so counts here.
+        let calls = self.places.iter().filter(|(_, driver)| driver.is_handling()).count();
         for place in Vec::from_iter(self.places.iter().map(|(place, _)| place)) {
             self.places.get_mut(place).0.apply_last_result();
         }
 
         let places = take(&mut self.places);
-        let calls = places.iter().filter(|(_, driver)| driver.is_handling()).count();
 
         let mut failed = Vec::from_iter(self.failures.borrow().unresolved());
         for (place, driver) in places.into_values() {

@@ -24,6 +24,9 @@ use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::panics::message_of;
 use crate::data::record::HandlerError;
 
+/// Fewer waiting messages come and go with ordinary traffic.
+const LONG_BACKLOG: usize = 100;
+
 /// The receiving ends of a supervised actor, on their way to its thread.
 pub(crate) struct Unstarted<A: Actor<Context = Context<A>>> {
     pub(super) messages: AddressReceiver<A>,
@@ -111,7 +114,8 @@ impl<A: Actor<Context = Context<A>>> Supervisor<A> {
         let waiting = self.inheritance.mailbox.borrow_mut().keep_waiting();
 
         // A thousand fatal messages in the mailbox are no loop, and must not delay those behind them.
-        if waiting < self.waiting_at_last_end.replace(waiting) {
+        let has_shrunk = waiting < self.waiting_at_last_end.replace(waiting);
+        if has_shrunk && waiting >= LONG_BACKLOG {
             self.supervision.note_progress();
         }
     }
