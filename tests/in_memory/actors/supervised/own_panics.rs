@@ -100,13 +100,13 @@ fn a_record_that_sends_a_fatal_message_is_named_and_lets_other_partitions_contin
 }
 
 #[test]
-fn health_names_the_restarts_if_a_gathered_batch_keeps_sending_a_fatal_message() {
+fn health_names_a_gathered_batch_that_keeps_sending_a_fatal_message() {
     run_with(Group::ZooKeeper, 1, async |cluster| {
         produce(cluster, &["bad"]);
         let actor = troupe_ways::supervised(Relay::default());
         let member = start(cluster, &[], topic().handle_gathered_shared(Gather::records(4), &actor)).await;
 
-        let why = fault_with(&member, "the books do not balance").await;
+        let why = fault_with(&member, "offset 0").await;
         assert!(!why.contains("the broker"), "{why}");
     });
 }
