@@ -26,7 +26,8 @@ impl<D: Decoder> Subscription<D> {
     /// Troupe searches for the record as for [`send_to`](Self::send_to).
     ///
     /// An end outside all calls, as in `ctx.spawn`, counts against no record. So keep a record's work inside
-    /// its response, where a panic reaches the failure policy.
+    /// its response, where a panic reaches the failure policy. A `ctx.stop()` in the future of an
+    /// `ActorResponse` looks like such an end, so return an error with it.
     ///
     /// The start refuses an actor that has been [stopped](SharedActor::stop).
     pub fn handle_shared<A>(mut self, actor: &SharedActor<A>) -> Subscribed

@@ -90,3 +90,17 @@ fn a_kill_of_its_process_ends_the_actor_for_good() {
         assert_eq!(books.events.all().iter().filter(|event| **event == "started").count(), 1);
     });
 }
+
+#[test]
+fn a_stop_lets_the_atomic_response_of_a_waiting_message_finish() {
+    run(async |_| {
+        let books = Books::default();
+        let ledger = books.ledger();
+        ledger.address().do_send(Query(secs(2)));
+        ledger.address().do_send(Query(secs(3)));
+
+        let began = Instant::now();
+        ledger.stop().await;
+        assert_eq!(began.elapsed().as_secs(), 5);
+    });
+}

@@ -1,4 +1,4 @@
-//! Panics in the application's own messages, while the calls of records await.
+//! Panics and stops in the application's own messages, while the calls of records await.
 
 use kafka_troupe::Gather;
 
@@ -56,24 +56,32 @@ impl Handler<Panic> for Relay {
     }
 }
 
-#[derive(Message)]
+/// A request whose future ends the actor.
+#[derive(Clone, Copy, Message)]
 #[rtype(result = "()")]
-struct PanicInFuture;
+enum EndInFuture {
+    Panic,
+    Stop,
+}
 
-impl Handler<PanicInFuture> for Relay {
+impl Handler<EndInFuture> for Relay {
     type Result = ResponseActFuture<Self, ()>;
 
-    fn handle(&mut self, _: PanicInFuture, _: &mut Context<Self>) -> Self::Result {
-        Box::pin(sleep(millis(10)).into_actor(self).map(|(), _, _| panic!("no such customer")))
+    fn handle(&mut self, end: EndInFuture, _: &mut Context<Self>) -> Self::Result {
+        Box::pin(sleep(millis(10)).into_actor(self).map(move |(), _, ctx| match end {
+            EndInFuture::Panic => panic!("no such customer"),
+            EndInFuture::Stop => ctx.stop(),
+        }))
     }
 }
 
-/// Repeats a request that panics in its future, with `pause` between, for a minute.
-async fn keep_asking(relay: &SharedActor<Relay>, pause: Duration) {
+/// Repeats a request for a minute, with `pause` between.
+async fn keep_asking(relay: &SharedActor<Relay>, request: EndInFuture, pause: Duration) {
     let began = Instant::now();
 
     while began.elapsed() < secs(60) {
-        relay.address().send(PanicInFuture).await.unwrap_err();
+        // A stop lets the request answer, and a panic does not.
+        let _ = relay.address().send(request).await;
         sleep(pause).await;
     }
 }
@@ -112,8 +120,12 @@ fn health_names_a_gathered_batch_that_keeps_sending_a_fatal_message() {
 }
 
 #[test]
-fn a_request_that_keeps_panicking_in_its_future_costs_no_record() {
-    for kind in [Group::ZooKeeper, Group::Share] {
+fn a_request_that_keeps_ending_the_actor_in_its_future_costs_no_record() {
+    let requests = [EndInFuture::Panic, EndInFuture::Stop];
+
+    for (kind, request) in
+        [Group::ZooKeeper, Group::Share].into_iter().flat_map(|kind| requests.map(|it| (kind, it)))
+    {
         run_with(kind, 1, async |cluster| {
             produce(cluster, &["0", "fatal", "2"]);
             let relay = Relay::default();
@@ -121,7 +133,7 @@ fn a_request_that_keeps_panicking_in_its_future_costs_no_record() {
             let _member =
                 start(cluster, &[], topic().on_failure(dead_letters(1)).handle_shared(&actor)).await;
 
-            keep_asking(&actor, millis(200)).await;
+            keep_asking(&actor, request, millis(200)).await;
             assert_eq!(letters(cluster), [0; 0]);
 
             relay.stored.reaches(2).await;
@@ -137,7 +149,7 @@ fn such_a_request_leaves_the_member_healthy_while_records_succeed() {
         let actor = troupe_ways::supervised(Relay::default());
         let member = start(cluster, &[], topic().handle_shared(&actor)).await;
 
-        keep_asking(&actor, millis(900)).await;
+        keep_asking(&actor, EndInFuture::Panic, millis(900)).await;
         assert_eq!(member.health().await, Health::Healthy);
     });
 }

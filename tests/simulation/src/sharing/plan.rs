@@ -134,9 +134,9 @@ impl Plan {
         delivery > 1 && u32::from(delivery) + 1 >= self.delivery_limit
     }
 
-    /// Whether an actor's end cancels calls in which Troupe cannot see a panic or a stop.
+    /// Whether a supervised actor's end cancels calls in which Troupe cannot see a panic or a stop.
     pub fn hides_calls(&self) -> bool {
-        matches!(self.response, Response::Spawned | Response::Atomic)
+        matches!(self.response, Response::Atomic)
     }
 
     pub fn draw(seed: u64, chance: &Chance) -> Self {

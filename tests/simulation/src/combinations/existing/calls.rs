@@ -29,11 +29,13 @@ pub struct Lineage {
     pub app: Arc<Application>,
     pub replace_at_once: Notify,
     calls: Mutex<Calls>,
+    /// How the fatal record may end the actor.
+    fatal_endings: &'static [Ending],
 }
 
 impl Lineage {
-    pub fn new(app: Arc<Application>, calls: Calls) -> Self {
-        Self { app, replace_at_once: Notify::new(), calls: calls.into() }
+    pub fn new(app: Arc<Application>, calls: Calls, fatal_endings: &'static [Ending]) -> Self {
+        Self { app, replace_at_once: Notify::new(), calls: calls.into(), fatal_endings }
     }
 
     /// Notes that the actor ends outside any call.
@@ -188,7 +190,7 @@ impl Call {
             return self.answer(Ok(()));
         }
 
-        let ending = picks(scene.seed, "FatalEnding", &Ending::ALL);
+        let ending = picks(scene.seed, "FatalEnding", self.lineage.fatal_endings);
         scene.trace.log(format_args!("{FATAL_RECORD} ends the actor: {ending:?}"));
         self.lineage.note_end();
 

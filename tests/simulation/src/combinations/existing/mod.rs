@@ -43,7 +43,7 @@ use super::choices::ATTACHED_ACTOR;
 use super::plan::CHOICES_BY_NAME;
 use super::subscribing::gather;
 use super::{INPUT, Scene};
-use crate::shared_actor::{Client, Respond, Response, responses};
+use crate::shared_actor::{Client, Ending, Respond, Response, responses};
 use actor::{ExistingActor, Stop};
 use calls::{Calls, Lineage};
 
@@ -74,7 +74,8 @@ impl Existing {
 
     pub fn subscribe(self, app: Arc<Application>, topic: Subscription, member: PendingHandle) -> Subscribed {
         let response = app.scene.plan.response;
-        let lineage = Arc::new(Lineage::new(app, Calls::new(self.hides_calls(response))));
+        let calls = Calls::new(self.hides_calls(response));
+        let lineage = Arc::new(Lineage::new(app, calls, self.fatal_endings(response)));
 
         match response {
             Response::Direct => self.subscribe_as::<responses::Direct>(lineage, topic, member),
@@ -91,8 +92,19 @@ impl Existing {
             // a direct call is never pending, and the future of a message outlives the actor
             Response::Direct | Response::Future => false,
             Response::ActFuture => matches!(self, Self::Mailbox | Self::BatchMailbox),
-            Response::Spawned | Response::Atomic => true,
+            Response::Spawned => !self.is_supervised(),
+            Response::Atomic => true,
         }
+    }
+
+    /// How a call can end the actor without an answer, so that it counts against its record.
+    fn fatal_endings(self, response: Response) -> &'static [Ending] {
+        let hides_stops = self.is_supervised() && matches!(response, Response::Spawned);
+        if hides_stops { &[Ending::Panic] } else { &Ending::ALL }
+    }
+
+    fn is_supervised(self) -> bool {
+        matches!(self, Self::Supervised | Self::SupervisedGathered)
     }
 
     fn subscribe_as<R: Respond>(

@@ -12,9 +12,9 @@ use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
 use super::answer::{Answer, Later};
-use super::spawned::{SpawnedCall, drop_actor};
+use super::spawned::{SpawnedCall, blaming_only};
 use super::{Call, Callee, Drive, Host, LazyCall, OwnCall};
-use crate::actors::stream_queue::errors::panicking::spawn_handler;
+use crate::actors::stream_queue::errors::panicking::{Ending, spawn_handler};
 use crate::data::record::HandlerResult;
 
 /// The application's function that creates an actor for each instance of the handler.
@@ -91,9 +91,12 @@ impl<H: Actor<Context = Context<H>>> Future for UntilDeadline<H> {
 
 impl<H: Actor<Context = Context<H>>> Drop for UntilDeadline<H> {
     fn drop(&mut self) {
-        let Some(mut actor) = self.actor.take() else { return };
-        let polled = actor.ctx().handle();
-        drop_actor(actor, polled);
+        if Ending::current().panic().is_some()
+            && let Some(mut actor) = self.actor.take()
+        {
+            let panicked = actor.ctx().handle();
+            blaming_only(Some(panicked), || drop(actor));
+        }
     }
 }
 

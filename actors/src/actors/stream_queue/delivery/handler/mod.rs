@@ -30,6 +30,7 @@ pub(super) use actor::{InContext, is_cancellable, spawn_in, start_actor};
 use answer::{Answer, Later};
 pub(crate) use closure::SharedClosure;
 pub(super) use decoding::{Decoding, decode};
+pub(super) use spawned::blaming_only;
 
 /// A pending call that only its [`Callee`] can poll, because it needs the handler's state.
 pub(crate) type OwnCall = Box<dyn Any>;

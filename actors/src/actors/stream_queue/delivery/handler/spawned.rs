@@ -1,16 +1,14 @@
-//! Clears the call of an `ActorResponse` if the actor has panicked in another future of its context.
+//! Clears the call of an `ActorResponse` of the blame for its actor's end.
 //!
-//! Actix polls such a call, so Troupe cannot see into it. But the context still knows which of its futures it
-//! was polling. Without that, a request that keeps panicking in its `ResponseActFuture` would count against
-//! each good record that runs meanwhile.
+//! Actix polls such a call, so Troupe cannot see into it. But after a panic, the context still knows which of
+//! its futures it was polling. Without that, a request that keeps panicking in its `ResponseActFuture` would
+//! count against each good record that runs meanwhile.
 
 use actix::{Actor, AsyncContext as _, Context, SpawnHandle, fut};
 
-use crate::actors::stream_queue::errors::panicking::Ending;
-
 tokio::task_local! {
-    /// Set while an actor is dropped after a panic.
-    static PANICKED: SpawnHandle;
+    /// While an actor is dropped, the only future of its context that may be blamed, if there is one.
+    static BLAMED: Option<SpawnHandle>;
 }
 
 /// The future that an actor's context has spawned for a call.
@@ -26,15 +24,14 @@ impl SpawnedCall {
         Self { next: ctx.spawn(fut::ready(())) }
     }
 
-    /// Whether the actor that is being dropped has panicked outside this call.
+    /// Whether the end of the actor that is being dropped must not count against this call.
     pub(super) fn is_cleared(self) -> bool {
-        PANICKED.try_with(|panicked| panicked.next() != self.next).unwrap_or(false)
+        let is_other = |blamed: &Option<SpawnHandle>| blamed.map(SpawnHandle::next) != Some(self.next);
+        BLAMED.try_with(is_other).unwrap_or(false)
     }
 }
 
-/// Drops an actor whose context has last polled the future `polled`.
-pub(super) fn drop_actor<T>(actor: T, polled: SpawnHandle) {
-    if Ending::current().panic().is_some() {
-        PANICKED.sync_scope(polled, || drop(actor));
-    }
+/// Runs `drop_calls`, which clears all calls but that of the future `blamed`.
+pub(crate) fn blaming_only(blamed: Option<SpawnHandle>, drop_calls: impl FnOnce()) {
+    BLAMED.sync_scope(blamed, drop_calls);
 }

@@ -13,7 +13,7 @@ use tokio::time::{Sleep, sleep};
 
 use super::mailbox::LastingMailbox;
 use super::time_sharing::{Activity, Side, TimeSharing};
-use crate::actors::stream_queue::delivery::handler::{Callee as _, InContext};
+use crate::actors::stream_queue::delivery::handler::{Callee as _, InContext, blaming_only};
 use crate::actors::stream_queue::delivery::in_flight::Slots;
 use crate::actors::stream_queue::errors::panicking::Ending;
 use crate::actors::stream_queue::shared_actor::restarts::End;
@@ -193,6 +193,21 @@ impl<A: Actor<Context = Context<A>>> Instance<A> {
         }
     }
 
+    /// Drops the drivers, and tells each whether the instance has ended in its call.
+    fn drop_drivers(&mut self, panic: Option<&Arc<str>>) {
+        let is_repeat = panic.is_some() && self.caller == Some(Caller::Message) && self.note_fatal_message();
+
+        for (slot, driver) in std::mem::take(&mut self.drivers).into_values() {
+            let panic = panic.cloned();
+            let ending = match self.caller {
+                Some(Caller::Driver(caller)) if caller == slot => panic.map_or(Ending::Stop, Ending::Panic),
+                Some(_) if !is_repeat => Ending::InOtherStream { panic },
+                Some(_) | None => Ending::Unknown,
+            };
+            ending.explain_drop_of(driver);
+        }
+    }
+
     /// Notes the panic of a message, and returns whether it is a repeat.
     ///
     /// Suppose that the call of record 5 sends the actor a message that panics. If 5 always came again at
@@ -227,18 +242,10 @@ impl<A: Actor<Context = Context<A>>> Drop for Instance<A> {
         };
         self.inheritance.last_end.set(end);
 
-        let panic = Ending::current().panic().map(Arc::<str>::from);
-        let is_repeat = panic.is_some() && self.caller == Some(Caller::Message) && self.note_fatal_message();
-
-        for (slot, driver) in std::mem::take(&mut self.drivers).into_values() {
-            let ending = match self.caller {
-                Some(Caller::Driver(caller)) if caller == slot => {
-                    panic.clone().map_or(Ending::Stop, Ending::Panic)
-                }
-                Some(_) if !is_repeat => Ending::InOtherStream { panic: panic.clone() },
-                Some(_) | None => Ending::Unknown,
-            };
-            ending.explain_drop_of(driver);
+        match Ending::current().panic() {
+            Some(panic) => self.drop_drivers(Some(&panic.into())),
+            // Actix forgets which future has called `ctx.stop()`, and it may be one of the application's own.
+            None => blaming_only(None, || self.drop_drivers(None)),
         }
     }
 }
