@@ -377,3 +377,28 @@ fn an_anyhow_closure_names_the_failed_record_and_keeps_its_mark() {
         assert_eq!(skipped(&member).await, (1, 1, 1));
     });
 }
+
+#[test]
+fn the_backoff_of_a_transient_error_outlasts_the_stop_of_its_actor() {
+    run(async |cluster| {
+        produce_batch(cluster, &["0", "1", "2"]);
+        let (calls, sink) = Recorder::pair();
+        let repaired = Instant::now() + secs(120);
+        let make = sync(move |batch: RecordBatch, ctx| {
+            sink.push(batch.len());
+            if Instant::now() >= repaired {
+                return Ok(());
+            }
+
+            ctx.stop();
+            Err(HandlerError::transient("the connection is lost"))
+        });
+
+        let policy = FailurePolicy::retry(0).backoff(secs(10), secs(60));
+        let _member = start(cluster, &[], topic().on_failure(policy).handle_batches(10, make)).await;
+        group(cluster).until_committed("orders").await;
+
+        // Without the backoff, only the delay of each restart would separate about 30 calls.
+        assert!(calls.count() < 10, "{:?}", calls.all());
+    });
+}

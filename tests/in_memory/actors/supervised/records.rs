@@ -57,6 +57,7 @@ fn an_error_keeps_its_mark_if_its_call_also_stops_the_actor() {
             let member = start(cluster, &[], subscribe(orders, &books.ledger())).await;
             fault_with(&member, "the connection is lost").await;
             assert_eq!(letters(cluster), [0; 0]);
+            assert!(books.called.count() < 100, "{} calls, so the backoff is lost", books.called.count());
 
             books.is_down.store(false, SeqCst);
             books.stored.reaches(3).await;

@@ -39,8 +39,10 @@ pub(crate) struct FailedWith {
     /// The last failure, once the policy has seen it. A handler restart must change neither its reason nor
     /// its time.
     pub(crate) last: Option<LastFailure>,
-    /// The wait for the next attempt, if the record was one of several in flight.
+    /// The wait for the next attempt, if the record was one of several in flight or in a batch.
     pub(crate) backoff: Option<Backoff>,
+    /// How many of the record's batches in a row have had a transient error.
+    pub(crate) transient_batches: u32,
     /// The only attempt was interrupted, which a replacement of the actor makes void.
     pub(crate) is_first_interruption: bool,
 }
@@ -78,6 +80,7 @@ impl FailedWith {
             ending: Ending::Unknown,
             last: None,
             backoff: None,
+            transient_batches: 0,
             is_first_interruption: false,
         }
     }

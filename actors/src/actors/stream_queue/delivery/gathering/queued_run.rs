@@ -86,6 +86,7 @@ impl QueuedRun {
     pub(super) fn inherit(&mut self, known: &FailedWith) {
         self.limit = known.records.div_ceil(2) as usize;
         self.attempts = Attempts::inherit(known);
+        self.transient_failures = known.transient_batches;
         self.deadline = None;
     }
 
@@ -105,6 +106,7 @@ impl QueuedRun {
 
         self.run.offsets().take(reported).map(move |offset| FailedWith {
             records: u32::try_from(records).unwrap_or(u32::MAX),
+            transient_batches: self.transient_failures,
             ..self.attempts.for_next_instance(&self.run.claim, offset, fatal_batch.is_some())
         })
     }

@@ -37,14 +37,18 @@ impl Attempts {
     /// Continues with what an earlier handler instance has left. The end of a handler during a batch of
     /// several records counts against none of them.
     pub(crate) fn inherit(known: &FailedWith) -> Self {
+        let backoff = known.backoff.map(Box::new);
         if known.records != 1 {
-            return Self::default();
+            return Self { backoff, ..Self::default() };
         }
 
         let FailedWith { failures, marks, ended_handler, .. } = *known;
         let ending = ended_handler.then(|| Box::new(known.ending.clone()));
-        let backoff = known.backoff.map(Box::new);
         Self { failures, marks, ended_handler, ending, backoff }
+    }
+
+    pub(crate) fn begin_backoff(&mut self, length: Duration) {
+        self.backoff = Some(Box::new(Backoff { began: Instant::now(), length }));
     }
 
     /// What remains of the last backoff. That is zero unless the backoff has begun under an earlier handler
@@ -126,7 +130,7 @@ impl Intake {
 
         match self.policy.execute(failure, Cause::of(error), &mut attempts.marks, &mut records) {
             FailureOutcome::RetryAfter(delay) => {
-                attempts.backoff = Some(Box::new(Backoff { began: Instant::now(), length: delay }));
+                attempts.begin_backoff(delay);
                 return Some(Awaited::after(delay, claim, round));
             }
             FailureOutcome::GivenUp => {

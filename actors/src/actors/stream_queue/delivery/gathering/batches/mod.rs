@@ -140,6 +140,12 @@ impl Batches {
         let mut queued = QueuedRun::new(run, deadline);
         if let Some(known) = known {
             queued.inherit(&known);
+
+            // The backoff of a batch outlasts the end of its handler.
+            let delay = queued.attempts.backoff_left();
+            if queued.transient_failures > 0 && !delay.is_zero() {
+                self.back_off(delay, Arc::clone(&queued.run.claim), queued.run.origin.round);
+            }
         }
 
         self.backlog.push(queued);

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
@@ -22,6 +23,7 @@ use crate::actors::stream_queue::shared_actor::blame::Blame;
 use crate::actors::stream_queue::shared_actor::suspects::CalledRecord;
 use crate::base::failure_log::log_failure;
 use crate::data::record::{Detached, ErrorKind, HandlerError, HandlerResult};
+use crate::data::registry::{OwnedPartition, Round};
 
 /// Where a record is in a batch.
 struct RecordIndex {
@@ -174,14 +176,25 @@ impl Batches {
             &mut Marks::default(),
             &mut no_records_to_give_up,
         );
+        let FailureOutcome::RetryAfter(delay) = outcome else {
+            self.backlog.put_back(batch.into_iter());
+            return self.forget_ended();
+        };
+
+        for queued in &mut batch {
+            queued.attempts.begin_backoff(delay);
+        }
         let claim = Arc::clone(&batch[0].run.claim);
         let round = batch[0].run.origin.round;
         self.backlog.put_back(batch.into_iter());
 
         // A drain does not wait for a backoff.
         self.forget_ended();
+        self.back_off(delay, claim, round);
+    }
 
-        let FailureOutcome::RetryAfter(delay) = outcome else { return };
+    /// Delays the next batch. If each batch has one partition, only that of `claim` waits.
+    pub(super) fn back_off(&mut self, delay: Duration, claim: Arc<OwnedPartition>, round: Round) {
         if self.is_of_one_partition {
             self.block_until(Arc::clone(&claim), async move {
                 let _ = timeout(delay, claim.gate.round_ended(round)).await;
