@@ -158,3 +158,33 @@ fn a_long_fetch_wait_and_an_expired_lease_are_not_stalls() {
         });
     }
 }
+
+#[test]
+fn one_restart_of_a_supervised_actor_does_not_hide_a_stall() {
+    run_timed(async |cluster| {
+        let script = Script::default();
+        let actor = troupe_ways::supervised(script.clone());
+        let handle = start(cluster, &[], topic().handle_shared(&actor)).await;
+        sleep(MAX_AGE).await;
+
+        ignore(cluster, |request| request.api == ApiKey::Fetch.code());
+        sleep(secs(1)).await;
+        produce(cluster, &["record"]);
+
+        actor.address().send(Restart).await.unwrap();
+        fault_with(&handle, "no fetch completes").await;
+        assert_eq!(script.stopped.count(), 1);
+    });
+}
+
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Restart;
+
+impl Handler<Restart> for Script {
+    type Result = ();
+
+    fn handle(&mut self, _: Restart, ctx: &mut Context<Self>) {
+        ctx.stop();
+    }
+}

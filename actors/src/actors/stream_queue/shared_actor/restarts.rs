@@ -24,8 +24,6 @@ const LONGEST_DELAY: Duration = Duration::from_secs(5);
 /// How many ends in calls a streak may have without a delay. An actor that sends itself a fatal message from
 /// `started` would otherwise keep a core busy.
 const FREE_ENDS: u32 = 100;
-/// For how long an end may explain why records make no progress.
-const RECENT: Duration = Duration::from_secs(30);
 
 /// Where an instance has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -137,9 +135,9 @@ impl Restarts {
         }
     }
 
-    /// Why the last instance has ended, if that was recently.
+    /// Why the last instance has ended, if that was within [`LONGEST_DELAY`].
     pub(super) fn recent_end(&self, now: Instant) -> Option<&str> {
-        self.last.as_ref().filter(|last| now - last.at < RECENT).map(|last| last.why.as_str())
+        self.last.as_ref().filter(|last| now - last.at < LONGEST_DELAY).map(|last| last.why.as_str())
     }
 
     /// What health must report. A factory may run for `stuck_after`, or for any time if that is zero.

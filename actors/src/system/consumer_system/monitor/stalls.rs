@@ -5,6 +5,7 @@
 //! * A slow handler: its partition has records queued or in transit, or waits for a retry or for its stream's
 //!   memory.
 //! * A slow link: the records of other partitions are arriving, and this partition's turn has not come.
+//! * A supervised actor that keeps ending: each of its restarts empties the queue.
 //! * A halted partition, or an expired lease: nothing is meant to be delivered.
 //! * An open transaction under `read_committed`: the end offset is the last stable offset.
 //! * A compacted tail. A batch keeps its last offset, so the position normally reaches the end. If the
@@ -209,7 +210,7 @@ impl Stalls {
     fn check(&mut self, parts: &Parts, ctx: &mut Ctx) {
         let limit = stall_limit(parts);
         self.waiting.retain(|_, waiting| {
-            let continues = waiting.continues() && !has_restarted_actor(parts, &waiting.claim);
+            let continues = waiting.continues() && parts.recent_restart(&waiting.claim).is_none();
             let stall = waiting.diagnose(limit);
             waiting.report(if continues { stall } else { None });
             continues
@@ -218,7 +219,7 @@ impl Stalls {
         let mut asked_topics = BTreeSet::new();
         let now = Instant::now();
         let is_waiting =
-            |claim: &OwnedPartition| waits_at(claim).is_some() && !has_restarted_actor(parts, claim);
+            |claim: &OwnedPartition| waits_at(claim).is_some() && parts.recent_restart(claim).is_none();
         for claim in parts.registry.matching(is_waiting) {
             let Some(new_wait) = FetchWait::of(claim) else { continue };
             let key = new_wait.claim.topic_partition.clone();
@@ -260,10 +261,4 @@ impl Stalls {
             }
         }));
     }
-}
-
-/// Whether the claim's supervised actor has ended recently. Each of its restarts empties the queue.
-fn has_restarted_actor(parts: &Parts, claim: &OwnedPartition) -> bool {
-    let actor = parts.handling_of(claim).and_then(|handling| handling.supervision.as_ref());
-    actor.is_some_and(|actor| actor.recent_end().is_some())
 }

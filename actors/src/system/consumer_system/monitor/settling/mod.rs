@@ -220,6 +220,11 @@ impl Parts {
         self.supervision_of(claim).is_some_and(|actor| actor.fault(self.config.handler_stuck).is_some())
     }
 
+    /// Why the claim's supervised actor has ended, if it has just done so.
+    pub(super) fn recent_restart(&self, claim: &OwnedPartition) -> Option<String> {
+        self.supervision_of(claim)?.recent_end()
+    }
+
     fn supervision_of(&self, claim: &OwnedPartition) -> Option<&Supervision> {
         self.handling_of(claim)?.supervision.as_deref()
     }
@@ -334,7 +339,7 @@ impl TrackedPartition {
             format!("the last cause: {cause}")
         } else if self.watch.last().is_writing {
             "its output or its transaction is not complete".to_owned()
-        } else if let Some(why) = parts.supervision_of(claim).and_then(Supervision::recent_end) {
+        } else if let Some(why) = parts.recent_restart(claim) {
             format!("its actor was restarted, because {why}")
         } else if restarts > 1 {
             format!("its claim or its actor has restarted {}", times(restarts))
