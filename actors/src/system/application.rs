@@ -16,10 +16,16 @@ use crate::base::tasks;
 const STOP_CHECK: Duration = Duration::from_millis(100);
 
 /// The running members of all applications in this process.
-static MEMBERS: Mutex<Vec<(ApplicationId, Weak<DependOn>)>> = Mutex::new(Vec::new());
+static MEMBERS: Mutex<Vec<(ApplicationId, Weak<dyn Member>)>> = Mutex::new(Vec::new());
 
-/// Makes the stop of a supervised actor shut one member down, and wait for its end.
-pub(crate) type DependOn = dyn Fn(&Arc<Supervision>) + Send + Sync;
+/// A member, as the end of its application sees it.
+pub(super) trait Member: Send + Sync {
+    /// Begins the member's shutdown.
+    fn shut_down(&self);
+
+    /// Makes the stop of a supervised actor shut the member down, and wait for its end.
+    fn depend_on(&self, actor: &Arc<Supervision>);
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ApplicationId {
@@ -31,13 +37,16 @@ impl ApplicationId {
     /// Stops an actor at the application's end, after all its members. Even one without a subscription of
     /// that actor may send it the results of its last records. Returns how long that may take.
     pub(super) fn stop_actor(self, actor: &Arc<Supervision>) -> Duration {
-        let members = lock(&MEMBERS).clone();
-        let own_members = members.iter().filter(|(application, _)| *application == self);
-
-        for depend_on in own_members.filter_map(|(_, member)| member.upgrade()) {
-            depend_on(actor);
+        for member in self.members() {
+            member.depend_on(actor);
         }
         actor.stop()
+    }
+
+    pub(super) fn members(self) -> Vec<Arc<dyn Member>> {
+        let all = lock(&MEMBERS);
+        let own = all.iter().filter(|(application, _)| *application == self);
+        own.filter_map(|(_, member)| member.upgrade()).collect()
     }
 }
 
@@ -72,7 +81,7 @@ impl Application {
     }
 
     /// Adds a member, for as long as `member` lives.
-    pub(super) fn add_member(&self, member: &Arc<DependOn>) {
+    pub(super) fn add_member(&self, member: &Arc<dyn Member>) {
         let mut members = lock(&MEMBERS);
         members.retain(|(_, member)| member.strong_count() > 0);
         members.push((self.id(), Arc::downgrade(member)));

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::Receiver;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use actix::{Addr, ArbiterHandle, System};
@@ -19,7 +19,7 @@ use super::{ConsumerSystem, Shutdown};
 use crate::actors::stream_queue::{ServedMember, Stop, Streams, Supervision};
 use crate::base::deadline::Deadline;
 use crate::base::sync::lock;
-use crate::system::application::{Application, DependOn};
+use crate::system::application::{Application, ApplicationId, Member};
 use crate::system::threads::{Thread, has_ended};
 
 /// The result of a member's shutdown.
@@ -101,7 +101,7 @@ struct State {
     /// Keep the member's supervised actors running until its end.
     served_by: Vec<ServedMember>,
     /// Keeps the member in its application's list.
-    in_application: Option<Arc<DependOn>>,
+    in_application: Option<Arc<dyn Member>>,
     has_ended: bool,
     /// The outcome so far. [`Life::end`] publishes it.
     outcome: ShutdownOutcome,
@@ -158,15 +158,6 @@ impl Life {
         if !state.has_ended {
             state.served_by.push(served);
         }
-    }
-
-    /// Makes all supervised actors of the application outlast this member, when that application ends.
-    fn join_application(self: &Arc<Self>, application: &Application, system: Addr<ConsumerSystem>) {
-        let life = Arc::clone(self);
-        let depend_on: Arc<DependOn> = Arc::new(move |actor| life.depend_on(actor, system.clone()));
-
-        application.add_member(&depend_on);
-        self.state().in_application = Some(depend_on);
     }
 
     /// Records a shutdown step that did not finish.
@@ -289,6 +280,7 @@ impl Drop for StopGuard {
 pub(super) struct RuntimeGuard {
     pub(super) system: Addr<ConsumerSystem>,
     pub(super) life: Arc<Life>,
+    pub(super) application: ApplicationId,
     /// Disconnects when the control thread ends.
     pub(super) control_alive: Receiver<()>,
     /// `troupe.shutdown.timeout.ms`.
@@ -297,62 +289,42 @@ pub(super) struct RuntimeGuard {
     pub(super) host: Option<System>,
 }
 
-/// All members that have a guard, with the id of the `System` that started them.
-static GUARDED: Mutex<Vec<Guarded>> = Mutex::new(Vec::new());
-
-struct Guarded {
-    /// The id of the application's `System`.
-    application: usize,
+/// A member in its application's list.
+struct Listed {
     system: Addr<ConsumerSystem>,
-    limit: Duration,
+    life: Arc<Life>,
 }
 
-fn guarded() -> MutexGuard<'static, Vec<Guarded>> {
-    GUARDED.lock().unwrap_or_else(PoisonError::into_inner)
+impl Member for Listed {
+    fn shut_down(&self) {
+        self.system.do_send(Shutdown { within: Some(self.life.limit), why: SYSTEM_ENDED });
+    }
+
+    fn depend_on(&self, actor: &Arc<Supervision>) {
+        self.life.depend_on(actor, self.system.clone());
+    }
 }
 
 impl RuntimeGuard {
     /// Makes the member leave its group when the application's `System` stops, or when its runtime drops this
     /// guard.
     pub(super) fn watch(self, application: &Application, control: &ArbiterHandle) {
-        let system = self.system.clone();
-        let limit = self.limit;
+        let member: Arc<dyn Member> =
+            Arc::new(Listed { system: self.system.clone(), life: Arc::clone(&self.life) });
+        application.add_member(&member);
+        self.life.state().in_application = Some(Arc::clone(&member));
 
         let stopped = application.stopped();
-        let member = system.clone();
         control.spawn(async move {
             stopped.await;
-            member.do_send(Shutdown { within: Some(limit), why: SYSTEM_ENDED });
+            member.shut_down();
         });
-
-        self.life.join_application(application, system.clone());
-
-        guarded().push(Guarded { application: application.system.id(), system, limit });
 
         application.spawn(async move {
             // moves the whole guard into the task
             let guard = self;
             guard.life.over().await;
         });
-    }
-
-    /// Starts the shutdown of every member of this `System` at once, because their guards drop and block one
-    /// by one.
-    fn shut_down_all(&self) {
-        let mut guarded = guarded();
-        let Some(index) = guarded.iter().position(|member| member.system == self.system) else { return };
-        let application = guarded.swap_remove(index).application;
-
-        // the guard of a member that has ended is dropped although the runtime continues
-        if self.life.outcome().is_some() {
-            return;
-        }
-
-        let shutdown = |limit| Shutdown { within: Some(limit), why: SYSTEM_ENDED };
-        self.system.do_send(shutdown(self.limit));
-        for member in guarded.iter().filter(|member| member.application == application) {
-            member.system.do_send(shutdown(member.limit));
-        }
     }
 }
 
@@ -363,9 +335,14 @@ impl Drop for RuntimeGuard {
             host.stop();
         }
 
-        self.shut_down_all();
+        // the guard of a member that has ended is dropped although the runtime continues
         if self.life.outcome().is_some() {
             return;
+        }
+
+        // all members begin at once, because their guards drop and block one by one
+        for member in self.application.members() {
+            member.shut_down();
         }
 
         // the margin lets the threads end after the shutdown

@@ -530,6 +530,7 @@ impl Builder {
             let guard = RuntimeGuard {
                 system: system.uncounted().clone(),
                 life: Arc::clone(&life),
+                application: application.id(),
                 control_alive: control_thread.alive,
                 limit: config.shutdown_timeout,
                 host: application.tokio.is_some().then(|| application.system.clone()),
