@@ -153,3 +153,48 @@ fn such_a_request_leaves_the_member_healthy_while_records_succeed() {
         assert_eq!(member.health().await, Health::Healthy);
     });
 }
+
+/// Stops in the future of each call, which then fails or never answers.
+#[derive(Clone)]
+struct Stopping {
+    returns_error: bool,
+}
+
+impl Actor for Stopping {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Stopping {
+    type Result = ActorResponse<Self, HandlerResult>;
+
+    fn handle(&mut self, _: Record, _: &mut Context<Self>) -> Self::Result {
+        let returns_error = self.returns_error;
+        let answer = async move {
+            if returns_error { Err("the order is invalid".into()) } else { std::future::pending().await }
+        };
+
+        let stop = sleep(millis(10)).into_actor(self).map(|(), _, ctx| ctx.stop());
+        ActorResponse::r#async(stop.then(|(), actor, _| answer.into_actor(actor)))
+    }
+}
+
+#[test]
+fn a_stop_in_an_actor_response_reaches_the_policy_only_with_an_error() {
+    for kind in [Group::ZooKeeper, Group::Share] {
+        for returns_error in [false, true] {
+            run_with(kind, 1, async |cluster| {
+                produce(cluster, &["order"]);
+                let actor = troupe_ways::supervised(Stopping { returns_error });
+                let orders = topic().on_failure(dead_letters(1));
+                let member = start(cluster, &[], orders.handle_shared(&actor)).await;
+
+                if returns_error {
+                    until("the record has its letter", || letters(cluster) == [0]).await;
+                } else {
+                    assert_mentions(&fault_with(&member, "inside the response").await, &["orders-0"]);
+                    assert_eq!(letters(cluster), [0; 0]);
+                }
+            });
+        }
+    }
+}
