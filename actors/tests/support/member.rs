@@ -179,7 +179,7 @@ impl Member {
         };
         let lease = lease.unwrap_or_else(|| self.lease.clone());
         let credit = credit.unwrap_or_else(|| Arc::new(Credit::new(2, 1 << 20)));
-        let claimed = Arc::new(OwnedPartition::new(claim, credit, lease));
+        let claimed = Arc::new(OwnedPartition::new(claim, credit, Arc::default(), lease));
         self.registry.insert(claimed.clone());
         claimed
     }

@@ -76,7 +76,7 @@ fn claim_under(
         appeared: false,
         position: Position { offset: committed, ..Position::NONE },
     };
-    Arc::new(OwnedPartition::new(claim, Arc::clone(credit), lease))
+    Arc::new(OwnedPartition::new(claim, Arc::clone(credit), Arc::default(), lease))
 }
 
 /// Pairs a claim with a stream.

@@ -258,7 +258,8 @@ impl Core {
             appeared: start.appeared || matches!(decided.origin, Origin::Added | Origin::Recreated),
             position,
         };
-        let claim = OwnedPartition::new(terms, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
+        let (credit, settings) = (Arc::clone(&stream.credit), Arc::clone(&stream.settings));
+        let claim = OwnedPartition::new(terms, credit, settings, Arc::clone(&self.parts.lease));
         let mut claim = claim.starting_as(&decided);
         if claim.has_state() {
             claim.positions.progress(|progress| progress.continue_seals(ready.seal));

@@ -1,10 +1,10 @@
 //! The settings that a subscription gives to the handlers of its streams.
 
 use std::iter;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::config::{ConsumerConfig, GroupIds};
 use kafka_troupe_proto::group::FailurePolicy;
 use kafka_troupe_proto::letters::{self, LetterFormat};
 use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
@@ -23,7 +23,7 @@ use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
 use crate::base::signal::Signal;
 use crate::data::record::{ErrorKind, HandlerError, Record};
-use crate::data::registry::{GiveUpCounts, GiveUpLimit, OwnedPartition};
+use crate::data::registry::{GiveUpCounts, GiveUpLimit, OwnedPartition, StreamSettings};
 
 /// The delivery settings of a subscription.
 #[derive(Clone, Debug, Default)]
@@ -53,44 +53,55 @@ pub(crate) struct Handling {
     pub(crate) supervision: Option<Arc<Supervision>>,
     /// Why the start must refuse the mode.
     pub(crate) refusal: Option<&'static str>,
-    /// The group for spans, set when the stream starts.
-    pub(crate) group: Arc<str>,
-    /// The group's earlier names, set when the stream starts.
-    pub(crate) former_groups: GroupIds,
     pub(crate) log: FailureLog,
-    /// The counters of the stream, set when it starts.
+}
+
+/// The [`Handling`] of a subscription, with what one of its streams adds. Each driver has this.
+pub(crate) struct StreamHandling {
+    of_subscription: Handling,
+    pub(crate) settings: Arc<StreamSettings>,
+    /// The counters of the stream.
     pub(crate) meter: Meter,
-    /// Admits the calls that the stream's driver makes in an actor's context. Set when the stream starts.
+    /// Admits the calls that the stream's driver makes in an actor's context.
     pub(crate) isolation: Arc<Isolation>,
-    /// `troupe.drain.timeout.ms`, set when the stream starts.
-    pub(crate) drain_timeout: Duration,
-    /// The beginning of the member's shutdown, set when the stream starts.
+    /// The beginning of the member's shutdown.
     pub(crate) shutdown: Signal,
 }
 
+impl Deref for StreamHandling {
+    type Target = Handling;
+
+    #[inline]
+    fn deref(&self) -> &Handling {
+        &self.of_subscription
+    }
+}
+
 impl Handling {
-    /// The settings for one stream of a member with this configuration, whose handlers count their calls in
-    /// `meter`.
-    pub(crate) fn for_stream(&self, config: &ConsumerConfig, shutdown: &Signal, meter: &Meter) -> Self {
+    /// Adds what belongs to one stream, whose handlers count their calls in `meter`.
+    pub(crate) fn for_stream(
+        &self,
+        settings: &Arc<StreamSettings>,
+        shutdown: &Signal,
+        meter: &Meter,
+    ) -> StreamHandling {
         // With `send_to`, the handler is a closure, which asks the actor's isolation itself.
         let isolation = match self.shared_actor() {
             Some(actor) if self.shares_context() => Arc::clone(&actor.isolation),
             _ => Arc::default(),
         };
 
-        isolation.set_stuck_after(config.handler_stuck);
+        isolation.set_stuck_after(settings.handler_stuck);
         if let Some(actor) = self.mailed_actor() {
-            actor.isolation.set_stuck_after(config.handler_stuck);
+            actor.isolation.set_stuck_after(settings.handler_stuck);
         }
 
-        Self {
-            group: config.group_id.as_str().into(),
-            former_groups: config.former_group_ids.clone(),
+        StreamHandling {
+            of_subscription: self.clone(),
+            settings: Arc::clone(settings),
             meter: meter.clone(),
             isolation,
-            drain_timeout: config.drain_timeout,
             shutdown: shutdown.clone(),
-            ..self.clone()
         }
     }
 

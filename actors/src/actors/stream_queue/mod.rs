@@ -86,7 +86,7 @@ pub use crate::data::registry::{Credit, FetchedChunk};
 pub(crate) use delivery::cancelling::leave_to_driver;
 pub(crate) use delivery::commit_after::CommitAfter;
 pub(crate) use delivery::commit_after::{CommitDue, Tally};
-pub(crate) use delivery::factory::HandlerFactory;
+pub(crate) use delivery::factory::{HandlerFactory, StreamHandler};
 pub(crate) use delivery::handler::{Actors, Host, SharedClosure};
 pub(crate) use delivery::outbound;
 pub use delivery::partition_actors::{Flush, PartitionClaim, Receipt};
@@ -109,7 +109,7 @@ pub(crate) use failure::lost_actor::ActorReplaced;
 pub(crate) use failure::messages::{
     ChunkFailed, DeadLettered, HaltsChanged, HandlerGone, PartitionFailed, Skipped, StreamFailed,
 };
-pub(crate) use handling::Handling;
+pub(crate) use handling::{Handling, StreamHandling};
 pub(crate) use mode::Mode;
 pub(crate) use queue::foreign_retries::{Reach, ReachOfGroup};
 pub(crate) use queue::partition_actors::Claimed;
@@ -178,7 +178,7 @@ pub(crate) struct StreamParts {
     /// How chunks are turned into records.
     pub(crate) options: ReadOptions,
     /// The handler factory; `None` for a pulled stream.
-    pub(crate) handler: Option<HandlerFactory>,
+    pub(crate) handler: Option<StreamHandler>,
     /// The counter of acknowledged records, if `commit_after` is enabled.
     pub(crate) commit_after: Option<Arc<CommitAfter>>,
     /// The handle to the dead-letter writer, if a subscription names a dead-letter topic.
@@ -199,7 +199,7 @@ impl StreamParts {
     fn for_driver(
         &self,
         queue: Address<StreamQueue>,
-        factory: &HandlerFactory,
+        factory: &StreamHandler,
         instance: u64,
         known_failures: KnownFailures,
     ) -> DriverParts {
@@ -210,7 +210,7 @@ impl StreamParts {
             instance,
             known_failures,
             dead_letters: self.letters.clone(),
-            handling: factory.shared_handling(),
+            handling: Arc::clone(factory.handling()),
             running: Arc::default(),
             credit: Arc::clone(&self.credit),
             registry: Arc::clone(&self.registry),

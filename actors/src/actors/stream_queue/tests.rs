@@ -8,10 +8,14 @@ use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
 
 use super::*;
 use crate::actors::broker_fetcher::test_claims::{Sink, claim, live_claim};
+use crate::base::signal::Signal;
 use crate::data::record::{HandlerResult, Record};
 use crate::system::subscription::Subscription;
 
 fn stream(credit: &Arc<Credit>, handler: Option<HandlerFactory>) -> Addr<StreamQueue> {
+    let report = StreamReport::default();
+    let handler =
+        handler.map(|handler| handler.for_stream(&Arc::default(), &Signal::default(), &report.meter));
     let parts = StreamParts {
         name: "topic-0".to_owned(),
         credit: Arc::clone(credit),
@@ -24,7 +28,7 @@ fn stream(credit: &Arc<Credit>, handler: Option<HandlerFactory>) -> Addr<StreamQ
         other_groups: None,
         guard: ExitGuard::new("stream", 1, Sink.start().recipient()),
     };
-    StreamQueue::new(parts, StreamReport::default(), Slot::default()).start()
+    StreamQueue::new(parts, report, Slot::default()).start()
 }
 
 fn chunk(partition: &Arc<OwnedPartition>, from: i64) -> FetchedChunk {

@@ -285,7 +285,7 @@ impl<T> Record<T> {
 
     fn is_in_retry_topic(&self) -> bool {
         let Some((claim, _)) = self.source() else { return false };
-        claim.credit.failure_policy.stages().iter().any(|(topic, _)| **topic == *self.topic())
+        claim.settings.failure_policy.stages().iter().any(|(topic, _)| **topic == *self.topic())
     }
 
     /// Where the record was first consumed, if it has come through a retry topic or has the headers of a

@@ -1,18 +1,15 @@
 //! Backpressure: a slow handler limits the fetches for its own stream only.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::*};
-use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::sync::{Mutex, OnceLock};
 
 use actix::Message;
-use kafka_troupe_proto::FailurePolicy;
 
 use super::Puller;
 use super::unit_limit::UnitLimit;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Outlet;
 use crate::base::sync::lock;
-use crate::data::start_offset::Declaration;
 
 /// The share of a partition that does not compete with others for its stream's bytes.
 const UNLIMITED_SHARE: usize = usize::MAX;
@@ -30,8 +27,6 @@ pub(crate) struct CreditGranted;
 ///
 /// A partition's *share* is the part of the stream's bytes that it may queue. It is unrelated to share
 /// groups.
-///
-/// The credit also holds what all claims of the stream need to know of it, such as its failure policy.
 pub struct Credit {
     max_chunks: usize,
     max_bytes: usize,
@@ -49,28 +44,6 @@ pub struct Credit {
     open_records: AtomicUsize,
     /// Set if the stream is pulled with explicit acknowledgements.
     pub(crate) puller: OnceLock<Puller>,
-    /// The member's group, for the spans of pulled records.
-    pub(crate) group: Option<Arc<str>>,
-    /// The stream calls a handler. Otherwise the application pulls its records.
-    pub(crate) has_handler: bool,
-    /// Each of the stream's partitions has its own actor.
-    pub(crate) has_partition_actors: bool,
-    /// A record may finish before an earlier one of its partition.
-    pub(crate) has_overtaking_calls: bool,
-    /// What the application has said about its start offsets.
-    pub(crate) declaration: Declaration,
-    /// This member stores offsets, or the one that it was added to does.
-    pub(crate) stores_offsets: bool,
-    /// The stream's handler may store offsets, although nothing has declared or shown that.
-    pub(crate) may_store_offsets: bool,
-    /// A stored offset could pass any output that the stream's handler emits.
-    pub(crate) forbids_emit: bool,
-    /// The changelog of those actors, if they have durable state.
-    pub(crate) changelog: Option<Arc<str>>,
-    /// How old a record must be before the stream delivers it.
-    pub(crate) delay: Option<Duration>,
-    /// The policy of the stream's handler, which the writer applies to totals.
-    pub(crate) failure_policy: FailurePolicy,
     /// The stream's handler is an actor of the application, which has ended.
     has_lost_actor: AtomicBool,
     /// With transactions: limits the batches and the deferred output, so that they fit a transaction.
@@ -104,17 +77,6 @@ impl Credit {
             output_bytes: AtomicUsize::new(0),
             open_records: AtomicUsize::new(0),
             puller: OnceLock::new(),
-            group: None,
-            has_handler: false,
-            has_partition_actors: false,
-            has_overtaking_calls: false,
-            declaration: Declaration::None,
-            stores_offsets: false,
-            may_store_offsets: false,
-            forbids_emit: false,
-            changelog: None,
-            delay: None,
-            failure_policy: FailurePolicy::default(),
             has_lost_actor: AtomicBool::new(false),
             unit_limit: UnitLimit::default(),
             waiting: Mutex::default(),

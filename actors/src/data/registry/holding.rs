@@ -107,7 +107,7 @@ impl OwnedPartition {
     /// Finishes the held records before `offset`, although the program has not dropped them. Returns their
     /// number.
     pub(crate) fn finish_held_before(&self, offset: i64) -> usize {
-        if self.credit.has_handler {
+        if self.settings.has_handler {
             return 0;
         }
 
@@ -124,7 +124,7 @@ impl OwnedPartition {
 
     /// The report on the first held record.
     pub(crate) fn first_held(&self) -> Option<Retried> {
-        if self.credit.has_handler {
+        if self.settings.has_handler {
             return None;
         }
 

@@ -19,6 +19,7 @@ mod holding;
 mod partition;
 mod pausing;
 mod puller;
+mod stream_settings;
 mod unit_limit;
 
 use std::num::NonZeroU32;
@@ -58,6 +59,7 @@ use partition::{NamedInputs, SkippedByReset};
 pub(crate) use pausing::BY_OPERATOR;
 use pausing::Pauses;
 pub(crate) use puller::Puller;
+pub use stream_settings::StreamSettings;
 
 /// The number of shards of the maps that periodic checks scan. A scan locks each shard, even an empty one,
 /// and dashmap's default is four shards for each core. These maps change only when a claim begins or ends, so

@@ -105,7 +105,7 @@ impl OwnedPartition {
     /// Whether the record at `offset` is committed, in a stream without transactions whose pulls acknowledge.
     #[inline]
     pub(crate) fn is_pulled_and_committed(&self, offset: i64) -> bool {
-        let is_acknowledged_by_pull = !self.credit.has_handler && self.credit.puller.get().is_none();
+        let is_acknowledged_by_pull = !self.settings.has_handler && self.credit.puller.get().is_none();
         is_acknowledged_by_pull && !self.is_transactional() && offset < self.commits.committed()
     }
 
@@ -122,7 +122,7 @@ impl OwnedPartition {
         let acked = self.positions.acked();
         let delivered = self.positions.delivered();
 
-        !self.credit.has_handler && acked < delivered && self.commits.committed() == delivered
+        !self.settings.has_handler && acked < delivered && self.commits.committed() == delivered
     }
 
     /// The first open record, unless it waits for a loop with `ack()` to collect more records.

@@ -28,7 +28,7 @@ fn claim(offset: Option<i64>) -> (Arc<OwnedPartition>, Arc<Lease>) {
         position: Position { offset, in_zookeeper: offset, ..Position::NONE },
     };
     let credit = Arc::new(Credit::new(2, 1 << 20));
-    (Arc::new(OwnedPartition::new(claim, credit, Arc::clone(&lease))), lease)
+    (Arc::new(OwnedPartition::new(claim, credit, Arc::default(), Arc::clone(&lease))), lease)
 }
 
 #[test]

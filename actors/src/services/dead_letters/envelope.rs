@@ -80,7 +80,7 @@ impl DeadLetters {
         let is_awaited = claim.waits_for_letters();
 
         // The record is given up as usual, but its first delivery has decided whether it has a letter.
-        if claim.is_replayed(input) && !claim.credit.has_partition_actors {
+        if claim.is_replayed(input) && !claim.settings.has_partition_actors {
             tracing::warn!(
                 partition = %claim.topic_partition,
                 offset = input,

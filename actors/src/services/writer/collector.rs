@@ -247,7 +247,7 @@ impl Source for Collector {
             });
 
             // A restore after an abort begins behind these records.
-            if claim.credit.changelog.as_ref() == Some(&partition.topic)
+            if claim.settings.changelog.as_ref() == Some(&partition.topic)
                 && let Some(base) = base_offset
             {
                 let end = base.saturating_add(batch.tickets().len() as i64);

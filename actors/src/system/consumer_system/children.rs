@@ -351,7 +351,7 @@ impl ConsumerSystem {
             credit: Arc::clone(&stream.credit),
             options,
             handler: handler.map(|handler| {
-                handler.for_stream(&self.parts.config, &self.parts.registry.shutdown, &report.meter)
+                handler.for_stream(&stream.settings, &self.parts.registry.shutdown, &report.meter)
             }),
             commit_after: self.parts.commit_after.clone(),
             letters: handler.and_then(|_| self.parts.dead_letters()),

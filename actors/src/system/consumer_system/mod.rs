@@ -207,11 +207,12 @@ impl Parts {
         let mut delays = OrderedMap::new();
 
         for (topic, _) in self.streams.named() {
-            let delay = self.streams.of(&topic, 0).and_then(|stream| stream.credit.delay);
+            let delay = self.streams.of(&topic, 0).and_then(|stream| stream.settings.delay);
             delays.extend(delay.map(|delay| (topic, delay)));
         }
-        for claim in self.registry.matching(|claim| claim.credit.delay.is_some()) {
-            delays.extend(claim.credit.delay.map(|delay| (Arc::clone(&claim.topic_partition.topic), delay)));
+        for claim in self.registry.matching(|claim| claim.settings.delay.is_some()) {
+            delays
+                .extend(claim.settings.delay.map(|delay| (Arc::clone(&claim.topic_partition.topic), delay)));
         }
         delays
     }

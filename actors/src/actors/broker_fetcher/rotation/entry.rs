@@ -170,7 +170,7 @@ impl Entry {
         let whole_batches = &fetched.records[..bytes];
         // The claim notes the leader epochs and the timestamps of these batches.
         claim.evidence.fetched(whole_batches, fetch_offset, next_offset, leader_epoch);
-        let delay = claim.credit.delay.unwrap_or_default();
+        let delay = claim.settings.delay.unwrap_or_default();
         claim.log.note_times(whole_batches, fetch_offset, claim.positions.acked(), delay);
 
         // A partial batch at the end stays in memory with the chunk, so it is cut off only after it has been

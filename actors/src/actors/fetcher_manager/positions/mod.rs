@@ -459,7 +459,7 @@ fn shorten_replay(claim: &OwnedPartition, old: i64, start: i64) -> Result<Positi
         return Err(ResolveError::retry(MOVED.to_owned()));
     }
 
-    let (why, lacking) = if claim.credit.has_partition_actors {
+    let (why, lacking) = if claim.settings.has_partition_actors {
         ("start_at", "the state of the partition's actor")
     } else {
         ("emits_for_repeats", "the application's store")

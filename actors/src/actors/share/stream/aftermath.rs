@@ -305,7 +305,7 @@ impl FollowUp {
     fn stop(&mut self, stop: Stop, until_retry: Duration) -> Step {
         let handling = &self.stream.handling;
         let partition = &self.job.locked().lock.partition;
-        let advice = Advice { group: &handling.group, partition, offsets: self.job.offsets() };
+        let advice = Advice { group: &handling.settings.group, partition, offsets: self.job.offsets() };
         let effect = "the record stays locked, which soon blocks its partition for the whole share group";
         log_failure!(
             handling.log,

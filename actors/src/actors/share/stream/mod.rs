@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 use super::member::Subject;
 use super::{Member, Phase};
 use crate::actors::stream_queue::{
-    ActorReplaced, Ending, ExistingActor, Handling, PassedOver, RecordHost, StreamReport, StreamStatus,
+    ActorReplaced, Ending, ExistingActor, PassedOver, RecordHost, StreamHandling, StreamReport, StreamStatus,
     why_stopped,
 };
 use crate::base::failure_log::log_failure;
@@ -76,7 +76,7 @@ pub(crate) struct Stream {
     pub(crate) name: String,
     pub(crate) index: u32,
     pub(crate) member: Arc<Member>,
-    pub(crate) handling: Arc<Handling>,
+    pub(crate) handling: Arc<StreamHandling>,
     pub(crate) launch: Launch,
     pub(crate) letters: DeadLetters,
     pub(crate) report: StreamReport,
@@ -107,7 +107,7 @@ impl Stream {
     /// Reports an actor that runs, but leaves no time for the stream's driver. A stuck call and an actor that
     /// does not run have their own reports.
     fn probe_actor(&self) {
-        let Handling { target, supervision, .. } = &*self.handling;
+        let StreamHandling { target, supervision, .. } = &*self.handling;
         let is_running = target.as_ref().is_none_or(|target| target.is_open())
             && supervision.as_ref().is_none_or(|supervision| supervision.has_instance());
         let has_calls = self.handling.shared_actor().is_some_and(|actor| actor.meter.has_record_calls());

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::FutureExt as _;
-use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::Gather;
 
 use super::concurrent::ConcurrentDriver;
@@ -28,12 +27,13 @@ use super::sequential::records::{RecordDriver, RecordHost};
 use super::supervised::Supervised;
 use crate::actors::stream_queue::mode::Mode;
 use crate::actors::stream_queue::telemetry::meter::Meter;
-use crate::actors::stream_queue::{Flush, Handling, PartitionClaim};
+use crate::actors::stream_queue::{Flush, Handling, PartitionClaim, StreamHandling};
 use crate::base::signal::Signal;
 use crate::base::tasks;
 use crate::data::record::batch::{MAX_BATCH_BYTES, RecordBatch};
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{Gathered, HandlerError, HandlerResult, Record};
+use crate::data::registry::StreamSettings;
 #[cfg(feature = "state")]
 use crate::services::state::{State, StateSetup, Timer};
 
@@ -209,10 +209,15 @@ impl HandlerFactory {
         Self { launch, handling: Arc::new(handling) }
     }
 
-    /// A factory for one stream of a member; see [`Handling::for_stream`].
-    pub(crate) fn for_stream(&self, config: &ConsumerConfig, shutdown: &Signal, meter: &Meter) -> Self {
-        let handling = self.handling.for_stream(config, shutdown, meter);
-        Self { handling: Arc::new(handling), ..self.clone() }
+    /// The handler of one stream; see [`Handling::for_stream`].
+    pub(crate) fn for_stream(
+        &self,
+        settings: &Arc<StreamSettings>,
+        shutdown: &Signal,
+        meter: &Meter,
+    ) -> StreamHandler {
+        let handling = Arc::new(self.handling.for_stream(settings, shutdown, meter));
+        StreamHandler { launch: Arc::clone(&self.launch), handling }
     }
 
     /// A factory for the streams of one of the subscription's retry topics. `stage` is that topic's number,
@@ -225,9 +230,18 @@ impl HandlerFactory {
     pub(crate) fn handling(&self) -> &Handling {
         &self.handling
     }
+}
 
-    pub(crate) fn shared_handling(&self) -> Arc<Handling> {
-        Arc::clone(&self.handling)
+/// Starts the instances of one stream's handler.
+#[derive(Clone)]
+pub(crate) struct StreamHandler {
+    launch: Arc<Launch>,
+    handling: Arc<StreamHandling>,
+}
+
+impl StreamHandler {
+    pub(crate) fn handling(&self) -> &Arc<StreamHandling> {
+        &self.handling
     }
 
     /// Starts one instance of the handler with its driver.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
 use crate::actors::stream_queue::failure::policy::Executor;
-use crate::actors::stream_queue::{Handling, KnownFailures, StreamQueue, Tally};
+use crate::actors::stream_queue::{KnownFailures, StreamHandling, StreamQueue, Tally};
 use crate::base::mailbox::Address;
 use crate::data::record::ReadOptions;
 use crate::data::registry::{Credit, OwnedPartition, TopicRegistry};
@@ -28,7 +28,7 @@ pub(crate) struct DriverParts {
     pub(crate) known_failures: KnownFailures,
     /// Set if a subscription names a dead-letter topic.
     pub(crate) dead_letters: Option<DeadLetters>,
-    pub(crate) handling: Arc<Handling>,
+    pub(crate) handling: Arc<StreamHandling>,
     /// The number of records being handled. The sequential driver leaves it at zero.
     pub(crate) running: Arc<AtomicU32>,
     pub(crate) credit: Arc<Credit>,

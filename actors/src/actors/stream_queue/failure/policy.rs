@@ -11,7 +11,9 @@ use super::letters::Destination;
 use super::lost_actor::ActorEnded;
 use crate::actors::stream_queue::doubt::{Ruling, Standing};
 use crate::actors::stream_queue::errors::cause::Cause;
-use crate::actors::stream_queue::{Failure, Handling, PartitionFailed, Skipped, StreamFailed, StreamQueue};
+use crate::actors::stream_queue::{
+    Failure, PartitionFailed, Skipped, StreamFailed, StreamHandling, StreamQueue,
+};
 use crate::base::failure_log::log_failure;
 use crate::base::mailbox::Address;
 use crate::data::record::{Detached, ErrorKind, HandlerError, Record};
@@ -101,7 +103,7 @@ pub(crate) enum FailureOutcome {
 
 /// Applies a subscription's failure policy in one stream.
 pub(crate) struct Executor {
-    handling: Arc<Handling>,
+    handling: Arc<StreamHandling>,
     queue: Address<StreamQueue>,
     /// Set if a subscription names a dead-letter topic.
     letters: Option<DeadLetters>,
@@ -109,7 +111,7 @@ pub(crate) struct Executor {
 
 impl Executor {
     pub(crate) fn new(
-        handling: Arc<Handling>,
+        handling: Arc<StreamHandling>,
         queue: Address<StreamQueue>,
         letters: Option<DeadLetters>,
     ) -> Self {
@@ -252,7 +254,7 @@ impl Executor {
 
         let reports_stop = report == RetryReport::Stopped;
         if reports_stop && failure.partition.reported_stop().is_none() {
-            let advice = failure.advice(&self.handling.group);
+            let advice = failure.advice(&self.handling.settings.group);
             log_failure!(
                 self.handling.log,
                 error,
@@ -283,7 +285,7 @@ impl Marks {
     /// Adds the error of a record's attempt with this number.
     pub(crate) fn add(
         &mut self,
-        handling: &Handling,
+        handling: &StreamHandling,
         partition: &TopicPartition,
         offset: i64,
         attempt: u32,
@@ -313,7 +315,7 @@ impl Marks {
     }
 
     /// Whether [`decide`](Self::decide) is expected to retry the record, whose last error is already added.
-    pub(crate) fn would_retry(&self, handling: &Handling, attempts: u32) -> bool {
+    pub(crate) fn would_retry(&self, handling: &StreamHandling, attempts: u32) -> bool {
         let decision = match self.decide_by_mark(handling, attempts) {
             Some(decision) => decision,
             None if handling.doubt.is_open() && self.is_at_last_resort(handling, attempts) => return true,
@@ -328,7 +330,7 @@ impl Marks {
     /// Without an error, the attempt has ended the handler, or its error was added before that.
     pub(crate) fn decide(
         &mut self,
-        handling: &Handling,
+        handling: &StreamHandling,
         partition: &TopicPartition,
         offset: i64,
         attempts: u32,
@@ -378,7 +380,7 @@ impl Marks {
     }
 
     /// Decides on the last of the `attempts`, if its error has a mark or is the record's decode error.
-    fn decide_by_mark(&self, handling: &Handling, attempts: u32) -> Option<Decision> {
+    fn decide_by_mark(&self, handling: &StreamHandling, attempts: u32) -> Option<Decision> {
         let policy = &handling.on_failure;
 
         // A mark applies only to its own attempt. If attempt 2 was transient and attempt 3 has ended the
@@ -401,7 +403,7 @@ impl Marks {
 
     /// Whether a record without a mark would now be skipped or dead-lettered, by a policy that heeds the
     /// doubt. A retry topic and a stop give nothing up.
-    fn is_at_last_resort(&self, handling: &Handling, attempts: u32) -> bool {
+    fn is_at_last_resort(&self, handling: &StreamHandling, attempts: u32) -> bool {
         let policy = &handling.on_failure;
         let decision = policy.decide_failed(self.counted(attempts));
         let has_retry_topic = handling.stage < policy.stages().len();
@@ -414,7 +416,7 @@ impl Marks {
     /// Whether the policy would give up on the record in the end, if each attempt failed like the last of its
     /// `attempts`.
     #[cfg(feature = "share")]
-    pub(crate) fn limits_retries(&self, handling: &Handling, attempts: u32) -> bool {
+    pub(crate) fn limits_retries(&self, handling: &StreamHandling, attempts: u32) -> bool {
         let is_transient =
             matches!(self.last, Some(MarkedAttempt::Transient(attempt)) if attempt == attempts);
         let final_decision = handling.on_failure.decide_failed(u32::MAX);
@@ -427,7 +429,7 @@ impl Marks {
 
 /// Decides on a record without a mark: the retries in place come first, then the next retry topic, then the
 /// policy's end.
-fn decide_by_count(handling: &Handling, counted_attempts: u32) -> MarkedDecision {
+fn decide_by_count(handling: &StreamHandling, counted_attempts: u32) -> MarkedDecision {
     let policy = &handling.on_failure;
     let decision = policy.decide_failed(counted_attempts);
     if matches!(decision, Decision::RetryAfter(_)) {

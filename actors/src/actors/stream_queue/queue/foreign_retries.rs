@@ -84,8 +84,8 @@ impl StreamQueue {
     /// names in `troupe.former.group.ids` count as this group.
     fn first_foreign_retries(&self, chunk: &FetchedChunk) -> Option<ForeignRetries> {
         let handling = self.parts.handler.as_ref()?.handling();
-        let mut own_names = vec![&*handling.group];
-        own_names.extend(handling.former_groups.iter());
+        let mut own_names = vec![&*handling.settings.group];
+        own_names.extend(handling.settings.former_groups.iter());
 
         let claim = &chunk.partition;
         let options = &self.parts.options;

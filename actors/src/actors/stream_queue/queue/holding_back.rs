@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::actors::stream_queue::failure::not_ready::{AwaitDecoder, until_ready};
 use crate::actors::stream_queue::turns::output_room::room_for_output;
 use crate::actors::stream_queue::turns::turn::Wait;
-use crate::actors::stream_queue::{FetchedChunk, HandlerFactory, StreamQueue};
+use crate::actors::stream_queue::{FetchedChunk, StreamHandler, StreamQueue};
 use crate::base::clock;
 use crate::base::mailbox::Address;
 use crate::base::tasks;
@@ -40,7 +40,7 @@ impl StreamQueue {
             chunk.partition.stage_replacements(chunk.fetch_offset..chunk.next_offset);
         }
 
-        let Some(handling) = self.parts.handler.as_ref().map(HandlerFactory::handling) else {
+        let Some(handling) = self.parts.handler.as_ref().map(StreamHandler::handling) else {
             return Some(chunk);
         };
         let Some(delay) = handling.delay() else { return Some(chunk) };

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::actors::stream_queue::turns::messages::{Consumer, NextTurn, Request, TurnEnded, WaitEnded};
 use crate::actors::stream_queue::turns::turn::TURN;
 use crate::actors::stream_queue::{
-    FetchedChunk, HandlerFactory, Handling, Mode, NextChunk, PartitionActorEntry, Queues, StreamQueue,
+    FetchedChunk, Mode, NextChunk, PartitionActorEntry, Queues, StreamHandler, StreamQueue,
 };
 use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
@@ -141,7 +141,7 @@ impl StreamQueue {
 
     /// Drops the largest queue of a slow partition, if a partition without any chunk needs the room.
     fn evict(&mut self, ctx: &mut Context<Self>) {
-        let handling = self.parts.handler.as_ref().map(HandlerFactory::handling);
+        let handling = self.parts.handler.as_ref().map(StreamHandler::handling);
         let is_sequential = handling.is_none_or(|handling| !handling.mode.outlasts_turns());
 
         // A partition is slow if its first chunk was returned unfinished or held back. Such a chunk at the
@@ -210,9 +210,10 @@ impl Handler<NextTurn> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, NextTurn { consumer, request }: NextTurn, ctx: &mut Self::Context) {
-        let handling = self.parts.handler.as_ref().map(HandlerFactory::handling);
-        let must_wait =
-            handling.and_then(Handling::mailed_actor).is_some_and(|actor| actor.probe.is_overdue());
+        let handling = self.parts.handler.as_ref().map(StreamHandler::handling);
+        let must_wait = handling
+            .and_then(|handling| handling.mailed_actor())
+            .is_some_and(|actor| actor.probe.is_overdue());
 
         if self.queues.is_empty() && !must_wait {
             self.enqueue(consumer, request, ctx);
@@ -242,8 +243,8 @@ impl StreamQueue {
             self.yielded = Instant::now();
         }
 
-        let handling = self.parts.handler.as_ref().map(HandlerFactory::handling);
-        let mailed_actor = handling.and_then(Handling::mailed_actor).cloned();
+        let handling = self.parts.handler.as_ref().map(StreamHandler::handling);
+        let mailed_actor = handling.and_then(|handling| handling.mailed_actor()).cloned();
 
         async move {
             if yields {

@@ -33,7 +33,7 @@ impl StreamQueue {
 
     /// The member's group, if the stream has a handler.
     pub(crate) fn group(&self) -> &str {
-        self.parts.handler.as_ref().map_or("", |handler| &handler.handling().group)
+        self.parts.handler.as_ref().map_or("", |handler| &handler.handling().settings.group)
     }
 
     /// The partitions assigned to this stream, including those that have sent no chunk yet.

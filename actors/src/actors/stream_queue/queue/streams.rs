@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::actors::stream_queue::telemetry::meter::Meter;
-use crate::actors::stream_queue::{Credit, HandlerStatus, StreamQueue, StreamReport, StreamStatus};
+use crate::actors::stream_queue::{
+    Credit, HandlerStatus, StreamQueue, StreamReport, StreamSettings, StreamStatus,
+};
 use crate::base::actor_meter::ActorMetrics;
 use crate::base::supervise::Slot;
 use crate::data::registry::TopicRegistry;
@@ -15,6 +17,7 @@ pub(crate) struct StreamHandle {
     pub(crate) name: String,
     /// The stream's queue limits and usage.
     pub(crate) credit: Arc<Credit>,
+    pub(crate) settings: Arc<StreamSettings>,
     /// The address of the stream's actor.
     pub(crate) queue: Slot<StreamQueue>,
 }
@@ -55,10 +58,17 @@ pub(crate) struct Streams {
 
 impl Streams {
     /// Adds a stream and returns its name.
-    pub(crate) fn add(&mut self, topic: Option<&str>, index: u32, credit: Credit) -> String {
+    pub(crate) fn add(
+        &mut self,
+        topic: Option<&str>,
+        index: u32,
+        credit: Credit,
+        settings: Arc<StreamSettings>,
+    ) -> String {
         let name = Self::name(topic, index);
         let report = StreamReport::with(Meter::of(credit.handler_meter.clone()));
-        let handle = StreamHandle { name: name.clone(), credit: Arc::new(credit), queue: Slot::default() };
+        let handle =
+            StreamHandle { name: name.clone(), credit: Arc::new(credit), settings, queue: Slot::default() };
 
         self.by_key.insert(StreamKey::new(topic, index), StreamEntry { handle, report });
         name
@@ -111,7 +121,7 @@ impl Streams {
 
     /// The figures of the handlers of each stream that has any.
     pub(crate) fn describe_handler_actors(&self) -> impl Iterator<Item = ActorMetrics> {
-        let handled = self.by_key.values().filter(|stream| stream.handle.credit.has_handler);
+        let handled = self.by_key.values().filter(|stream| stream.handle.settings.has_handler);
         handled.map(|stream| stream.report.describe_handler_actor(&stream.handle.name))
     }
 

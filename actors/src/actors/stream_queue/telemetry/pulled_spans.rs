@@ -62,7 +62,7 @@ fn process_span(message: &dyn Spanned, claim: Option<&Arc<OwnedPartition>>) -> S
     }
 
     let span = message.span();
-    messaging::process(&span, claim.and_then(|claim| claim.credit.group.as_deref()));
+    messaging::process(&span, claim.and_then(|claim| claim.settings.named_group()));
     message.follow_conventions(&span);
     span
 }
@@ -113,7 +113,7 @@ fn receive_span(claim: &OwnedPartition, offset: i64) -> Span {
     expect_layer(&span);
     messaging::name(&span, "receive", Some(topic));
     attributes::operation(&span, "receive");
-    if let Some(group) = &claim.credit.group {
+    if let Some(group) = claim.settings.named_group() {
         attributes::group(&span, group);
     }
     span

@@ -63,7 +63,7 @@ impl OwnedPartition {
 
     /// Notes that the call with these records has ended.
     pub(crate) fn leave_batch(&self, offsets: Range<i64>) {
-        if self.credit.has_overtaking_calls
+        if self.settings.has_overtaking_calls
             && let Some(declared) = &mut *lock(&self.declared)
         {
             declared.batches.retain(|part| part.offsets != offsets);

@@ -39,7 +39,7 @@ fn handling(is_transactional: bool) -> Positions {
     if is_transactional {
         progress.transact();
     }
-    let positions = Positions::new(Outbox::new(progress, Arc::new(Credit::new(1, 1))));
+    let positions = Positions::new(Outbox::new(progress, Arc::new(Credit::new(1, 1)), Arc::default()));
     positions.advance_delivered(1);
     positions
 }

@@ -82,7 +82,7 @@ pub(crate) use problems::UnwrittenLetter;
 pub(crate) use problems::{DecoderWait, Problems, Retried, SkippedByReset};
 pub(crate) use starting::ClaimStart;
 
-use super::{Claim, Credit, QueueLoad};
+use super::{Claim, Credit, QueueLoad, StreamSettings};
 use crate::base::clock;
 use crate::data::lease::{Lease, SessionEpoch};
 
@@ -111,6 +111,8 @@ pub struct OwnedPartition {
     pub owned_since: SystemTime,
     /// The free capacity of the partition's stream.
     pub credit: Arc<Credit>,
+    /// What never changes about that stream.
+    pub(crate) settings: Arc<StreamSettings>,
     /// What this partition holds of `credit`.
     pub(crate) queue: QueueLoad,
     /// Decides whether a record may be delivered now.
@@ -160,9 +162,9 @@ enum OldFailures {
 
 impl OwnedPartition {
     /// Creates a newly claimed partition at its committed offset.
-    pub fn new(claim: Claim, credit: Arc<Credit>, lease: Arc<Lease>) -> Self {
+    pub fn new(claim: Claim, credit: Arc<Credit>, settings: Arc<StreamSettings>, lease: Arc<Lease>) -> Self {
         let offset = claim.position.offset.unwrap_or(NO_OFFSET);
-        let outbox = Outbox::new(Progress::at(offset), Arc::clone(&credit));
+        let outbox = Outbox::new(Progress::at(offset), Arc::clone(&credit), Arc::clone(&settings));
 
         Self {
             topic_partition: claim.topic_partition,
@@ -172,6 +174,7 @@ impl OwnedPartition {
             thread: claim.thread,
             owned_since: clock::now(),
             credit,
+            settings,
             queue: QueueLoad::default(),
             gate: DeliveryGate::new(lease, claim.epoch),
             positions: Positions::new(outbox),
@@ -269,7 +272,7 @@ impl OwnedPartition {
             // `on_assigned` has asked for 70, the committed offset is 100, and a transaction aborts at 85. A
             // new actor would ask again, but the closure is not called. So the copy continues with 85 to 99.
             let finished = outbox.progress.finished();
-            if finished < outbox.progress.replayed() && !self.credit.has_partition_actors {
+            if finished < outbox.progress.replayed() && !self.settings.has_partition_actors {
                 renewed.progress.replay(finished);
             }
             renewed
@@ -283,6 +286,7 @@ impl OwnedPartition {
             topic_partition: self.topic_partition.clone(),
             thread: self.thread.clone(),
             credit: Arc::clone(&self.credit),
+            settings: Arc::clone(&self.settings),
             queue: QueueLoad::default(),
             positions,
             overtakers: OnceLock::new(),
@@ -325,7 +329,7 @@ impl OwnedPartition {
         // The copy counts as sought if the original is still at the target of a seek. The offset of a
         // listener overrules that of the partition's actor in the same way.
         let was_sought = self.actor.is_sought(self.positions.finished());
-        let overrules_actor = self.is_starting() && self.credit.has_partition_actors;
+        let overrules_actor = self.is_starting() && self.settings.has_partition_actors;
         moved.actor.set_sought((was_sought || overrules_actor).then_some(offset));
 
         // In a recreated topic, the same offsets hold other records. A starting claim has read nothing.
@@ -612,7 +616,11 @@ impl OwnedPartition {
         let age = self.log.time_lag(acked)?;
 
         let is_due = self.problems.due_wait().is_none_or(|wait| acked < wait.offset);
-        Some(if is_due { age.saturating_sub(self.credit.delay.unwrap_or_default()) } else { Duration::ZERO })
+        Some(if is_due {
+            age.saturating_sub(self.settings.delay.unwrap_or_default())
+        } else {
+            Duration::ZERO
+        })
     }
 
     /// Waits up to `limit` until the output that is released now is stored, or will not be.
@@ -671,7 +679,7 @@ impl OwnedPartition {
     /// Waits up to `limit` until the application holds no uncommitted record of this closed claim. Returns
     /// whether it holds none.
     async fn deliveries_finished_or_committed(&self, limit: Duration) -> bool {
-        if self.credit.has_handler {
+        if self.settings.has_handler {
             return self.gate.drained(limit).await;
         }
 

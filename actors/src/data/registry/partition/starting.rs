@@ -64,7 +64,7 @@ impl OwnedPartition {
     pub(crate) fn decide_start(&self, offset: i64, source: Source) -> Start {
         let facts = Facts {
             source,
-            declaration: self.credit.declaration,
+            declaration: self.settings.declaration,
             is_transactional: self.is_transactional(),
             has_state: self.has_state(),
             position: Some(self.positions.delivered()).filter(|position| *position != NO_OFFSET),
@@ -91,7 +91,7 @@ impl OwnedPartition {
         }
 
         // A partition's actor stores its offset in a flush, which waits for its output.
-        let may_emit = self.credit.has_partition_actors
+        let may_emit = self.settings.has_partition_actors
             || matches!(facts.declaration, Declaration::OnlyRewinds | Declaration::EmitsForRepeats);
         self.start.forbids_emit.store(!may_emit, SeqCst);
     }
@@ -127,7 +127,7 @@ impl OwnedPartition {
     /// Stops the partition after an emit, if an offset that the application stores could pass that output.
     #[inline]
     pub(crate) fn check_emit(&self) {
-        if self.credit.forbids_emit || self.start.forbids_emit.load(SeqCst) {
+        if self.settings.forbids_emit || self.start.forbids_emit.load(SeqCst) {
             self.stop_for_emit();
         }
     }
@@ -143,15 +143,16 @@ impl OwnedPartition {
     /// Whether later records wait for a dead letter or a retry. With transactions that costs a commit, so
     /// they wait only if the application may store an offset that would pass the letter.
     pub(crate) fn waits_for_letters(&self) -> bool {
-        let may_store_offsets =
-            self.credit.stores_offsets || self.credit.may_store_offsets || self.start.has_supplied_offset();
+        let may_store_offsets = self.settings.stores_offsets
+            || self.settings.may_store_offsets
+            || self.start.has_supplied_offset();
         !self.is_transactional() || may_store_offsets
     }
 
     /// The offset from which no input has had output. Only transactions with `emits_for_repeats` keep track
     /// of it.
     pub(crate) fn output_end(&self) -> Option<i64> {
-        let is_tracked = self.credit.declaration == Declaration::EmitsForRepeats && self.is_transactional();
+        let is_tracked = self.settings.declaration == Declaration::EmitsForRepeats && self.is_transactional();
         is_tracked
             .then(|| self.start.output_end.load(SeqCst).max(self.positions.with(|outbox| outbox.output_end)))
     }

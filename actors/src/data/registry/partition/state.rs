@@ -199,7 +199,7 @@ pub(crate) fn describe_lost_changelog(changelog: &str) -> String {
 
 impl OwnedPartition {
     pub(crate) fn has_state(&self) -> bool {
-        self.credit.changelog.is_some()
+        self.settings.changelog.is_some()
     }
 
     /// Locks the report of a claim that [has state](Self::has_state).
@@ -231,7 +231,7 @@ impl OwnedPartition {
         }
 
         report.changelog_lost = is_lost.then(clock::now);
-        self.credit.changelog.as_deref().filter(|_| is_lost).map(describe_lost_changelog)
+        self.settings.changelog.as_deref().filter(|_| is_lost).map(describe_lost_changelog)
     }
 
     /// The number of the last seal that a commit of this claim includes, or 0.

@@ -41,7 +41,7 @@ impl OwnedPartition {
     /// chose 40. The records 40 to 99 would count as a replay, and their output would be dropped although it
     /// was never written.
     pub(crate) fn awaits_start_offset(&self) -> bool {
-        let is_loading = self.credit.has_partition_actors && !self.actor.has_loaded();
+        let is_loading = self.settings.has_partition_actors && !self.actor.has_loaded();
         let may_choose = self.is_starting() || (is_loading && self.is_transactional());
 
         may_choose

@@ -118,7 +118,7 @@ impl Offsets {
         let offsets = self.clone();
         let partition = TopicPartition::new(record.topic(), record.partition());
         let offset = record.offset();
-        let overtaking = record.claim().filter(|claim| claim.credit.has_overtaking_calls).cloned();
+        let overtaking = record.claim().filter(|claim| claim.settings.has_overtaking_calls).cloned();
 
         Box::pin(async move {
             let next = match overtaking {

@@ -81,7 +81,7 @@ impl Uncommitted {
 }
 
 fn stores_own_offset(claim: &OwnedPartition) -> bool {
-    claim.credit.declaration.stores_offsets() || claim.start.has_supplied_offset()
+    claim.settings.declaration.stores_offsets() || claim.start.has_supplied_offset()
 }
 
 fn has_acknowledged(claim: &OwnedPartition) -> bool {

@@ -148,11 +148,12 @@ fn new_stream(
     handling: &Handling,
     launch: &Launch,
 ) -> Option<Stream> {
-    let name = parts.streams.get(Some(member.parts.name.as_str()), index)?.name.clone();
+    let handle = parts.streams.get(Some(member.parts.name.as_str()), index)?;
+    let name = handle.name.clone();
     let report = parts.streams.report_of(&name);
 
     let group = parts.config.group_id.as_str();
-    let handling = handling.for_stream(&parts.config, &parts.registry.shutdown, &report.meter);
+    let handling = handling.for_stream(&handle.settings, &parts.registry.shutdown, &report.meter);
     let letters = DeadLetters::new(&parts.writing.output, group, parts.consumer_id.as_str());
 
     Some(Stream {

@@ -9,9 +9,9 @@ use kafka_troupe_proto::config::ConsumerConfig;
 
 use super::ports::Ports;
 use super::stored_offsets::with_partition_actors;
-use crate::actors::stream_queue::{HandlerFactory, Streams};
+use crate::actors::stream_queue::{HandlerFactory, Handling, Streams};
 use crate::base::actor_meter::ActorMeter;
-use crate::data::registry::Credit;
+use crate::data::registry::{Credit, StreamSettings};
 use crate::data::start_offset::Declaration;
 use crate::system::consumer_system::children::STREAM;
 use crate::system::consumer_system::life::Life;
@@ -50,14 +50,16 @@ impl StreamPlan<'_> {
         for subscribed @ Subscribed { topics, streams: count, handler, .. } in self.subscribed {
             // the topics of one subscription use the same streams
             streams.share(topics.names(), *count);
+            let settings = Arc::new(self.settings_of(handler.as_ref()));
 
             for index in 0..*count {
-                let mut credit = self.new_credit(handler.as_ref());
+                let chunks = self.config.queued_max_message_chunks as usize;
+                let mut credit = Credit::new(chunks, self.config.queued_max_bytes as usize);
                 credit.queue_meter = meter.child(&format!("{STREAM}{}", Streams::name(topics.name(), index)));
                 if let Some(actor) = subscribed::shared_actor_of(self.subscribed, subscribed, index) {
                     credit.handler_meter.make_part_of(actor);
                 }
-                let name = streams.add(topics.name(), index, credit);
+                let name = streams.add(topics.name(), index, credit, Arc::clone(&settings));
 
                 let arbiter = match handler {
                     Some(handler) => {
@@ -75,32 +77,31 @@ impl StreamPlan<'_> {
         Ok(StreamLayout { streams: Arc::new(streams), handlers, stream_arbiters })
     }
 
-    /// The credit of one stream. `handler` is `None` if the stream is pulled.
-    fn new_credit(&self, handler: Option<&HandlerFactory>) -> Credit {
-        let chunks = self.config.queued_max_message_chunks as usize;
-        let bytes = self.config.queued_max_bytes as usize;
-        let mut credit = Credit::new(chunks, bytes);
-        credit.group = Some(self.config.group_id.as_str()).filter(|group| !group.is_empty()).map(Arc::from);
-        credit.declaration = self.declaration;
-        credit.stores_offsets = self.stores_offsets;
-        credit.may_store_offsets = self.may_store_offsets(handler);
-        credit.forbids_emit = match self.declaration {
+    /// The settings of a subscription's streams. `handler` is `None` if they are pulled.
+    fn settings_of(&self, handler: Option<&HandlerFactory>) -> StreamSettings {
+        let handling = handler.map(HandlerFactory::handling);
+        let forbids_emit = match self.declaration {
             Declaration::StoresOffsets => with_partition_actors(self.subscribed).is_none(),
             Declaration::OnlySends => true,
             Declaration::None | Declaration::OnlyRewinds | Declaration::EmitsForRepeats => false,
         };
 
-        credit.has_partition_actors =
-            handler.is_some_and(|handler| handler.handling().mode.is_per_partition());
-        if let Some(handler) = handler {
-            credit.has_handler = true;
-            credit.has_overtaking_calls = handler.handling().mode.lets_records_overtake();
-            credit.changelog.clone_from(&handler.handling().changelog);
-            credit.delay = handler.handling().delay();
-            credit.failure_policy = handler.handling().on_failure.clone();
+        StreamSettings {
+            group: self.config.group_id.as_str().into(),
+            former_groups: self.config.former_group_ids.clone(),
+            drain_timeout: self.config.drain_timeout,
+            handler_stuck: self.config.handler_stuck,
+            has_handler: handling.is_some(),
+            has_partition_actors: handling.is_some_and(|handling| handling.mode.is_per_partition()),
+            changelog: handling.and_then(|handling| handling.changelog.clone()),
+            has_overtaking_calls: handling.is_some_and(|handling| handling.mode.lets_records_overtake()),
+            delay: handling.and_then(Handling::delay),
+            failure_policy: handling.map(|handling| handling.on_failure.clone()).unwrap_or_default(),
+            declaration: self.declaration,
+            stores_offsets: self.stores_offsets,
+            may_store_offsets: self.may_store_offsets(handler),
+            forbids_emit,
         }
-
-        credit
     }
 
     /// A listener seeks only once its store has an offset, so not in a partition's first run. Calls by key

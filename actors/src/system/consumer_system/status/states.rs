@@ -91,7 +91,7 @@ impl TimerWait {
 
 /// Adds the claim's durable state to the status, if it has any.
 pub(super) fn add_state(status: &mut Status, claim: &OwnedPartition) {
-    let Some(changelog) = &claim.credit.changelog else { return };
+    let Some(changelog) = &claim.settings.changelog else { return };
     let report = claim.state_report().clone();
 
     let state = StateStatus {

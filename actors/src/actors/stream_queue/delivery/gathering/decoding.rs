@@ -7,7 +7,7 @@ use std::task::{Context as Task, Poll};
 use super::GatheringDriver;
 use super::batches::Decoded;
 use super::queued_run::QueuedRun;
-use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::StreamHandling;
 use crate::actors::stream_queue::delivery::handler::answer::Answer;
 use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive, decode, wrapping};
 use crate::actors::stream_queue::delivery::in_flight::RecordRun;
@@ -23,7 +23,7 @@ pub(super) trait GatheredCallee: Callee {
 
     /// Begins the call of the latest batch, which consists of `runs`. `wrapped` is the result of
     /// [`wrapping::if_wanted`].
-    fn call_with_batch(&mut self, runs: &[QueuedRun], wrapped: Option<&Handling>) -> Answer;
+    fn call_with_batch(&mut self, runs: &[QueuedRun], wrapped: Option<&StreamHandling>) -> Answer;
 }
 
 /// A driver of gathered batches, with their decoder.
@@ -47,7 +47,7 @@ impl<D: Decoder, H: Call<Gathered<D::Output>>> GatheredCallee for Decoding<'_, N
         &mut self.decoder
     }
 
-    fn call_with_batch(&mut self, _: &[QueuedRun], wrapped: Option<&Handling>) -> Answer {
+    fn call_with_batch(&mut self, _: &[QueuedRun], wrapped: Option<&StreamHandling>) -> Answer {
         let batch = Gathered::new(std::mem::take(&mut self.decoder.records));
         wrapping::call(self.handler, batch, wrapped)
     }
@@ -100,7 +100,7 @@ impl<D: Decoder, H: Call<RecordBatch<D::Output>>> GatheredCallee for Decoding<'_
         &mut self.decoder
     }
 
-    fn call_with_batch(&mut self, runs: &[QueuedRun], wrapped: Option<&Handling>) -> Answer {
+    fn call_with_batch(&mut self, runs: &[QueuedRun], wrapped: Option<&StreamHandling>) -> Answer {
         let segments = runs.iter().map(|queued| queued.run.segment().clone()).collect();
         let values = std::mem::take(&mut self.decoder.values);
         let decoder = Arc::clone(self.decoder.decoder);

@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::answer::Later;
 use super::{Callee, LazyCall};
-use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::StreamHandling;
 use crate::actors::stream_queue::errors::cause::Postponed;
 use crate::actors::stream_queue::shared_actor::blame::CallView;
 use crate::actors::stream_queue::shared_actor::isolation::{Admission, AdmittedCall};
@@ -37,7 +37,7 @@ impl IsolatedCall {
         LazyCall { call, answer }: LazyCall,
         first_record: CalledRecord,
         other_records: Vec<CalledRecord>,
-        handling: &Handling,
+        handling: &StreamHandling,
     ) -> Self {
         let timeout = handling.timeout;
         let stage = match handling.isolation.admit(first_record) {

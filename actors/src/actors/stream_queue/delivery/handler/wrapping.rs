@@ -3,14 +3,14 @@
 use super::Call;
 use super::answer::{Answer, Later, Traced};
 use super::isolated::IsolatedCall;
-use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::StreamHandling;
 use crate::actors::stream_queue::shared_actor::suspects::Called;
 use crate::actors::stream_queue::telemetry::handler_span::{self, Spanned, describe, note};
 use crate::data::observed::ObservedCall;
 
 /// Returns the settings that [`call`] needs, if calls are to have a span or their actor has suspects.
 #[inline(always)]
-pub(crate) fn if_wanted(handling: &Handling) -> Option<&Handling> {
+pub(crate) fn if_wanted(handling: &StreamHandling) -> Option<&StreamHandling> {
     (handler_span::is_wanted() || handling.isolation.is_active()).then_some(handling)
 }
 
@@ -19,7 +19,7 @@ pub(crate) fn if_wanted(handling: &Handling) -> Option<&Handling> {
 pub(crate) fn call<M: Spanned + Called>(
     handler: &mut impl Call<M>,
     message: M,
-    wrapped: Option<&Handling>,
+    wrapped: Option<&StreamHandling>,
 ) -> Answer {
     match wrapped {
         Some(handling) => call_in_span(handler, message, handling),
@@ -29,13 +29,17 @@ pub(crate) fn call<M: Spanned + Called>(
 
 #[cold]
 #[inline(never)]
-fn call_in_span<M: Spanned + Called>(handler: &mut dyn Call<M>, message: M, handling: &Handling) -> Answer {
+fn call_in_span<M: Spanned + Called>(
+    handler: &mut dyn Call<M>,
+    message: M,
+    handling: &StreamHandling,
+) -> Answer {
     if !handler_span::is_wanted() {
         return call_in_isolation(handler, message, handling);
     }
 
     let span = message.span();
-    let running = describe(&span, &message, &handling.group);
+    let running = describe(&span, &message, &handling.settings.group);
     let call = ObservedCall::begin(|| message.ids());
 
     match span.in_scope(|| call.in_scope(|| call_in_isolation(handler, message, handling))) {
@@ -47,7 +51,7 @@ fn call_in_span<M: Spanned + Called>(handler: &mut dyn Call<M>, message: M, hand
     }
 }
 
-fn call_in_isolation<M: Called>(handler: &mut dyn Call<M>, message: M, handling: &Handling) -> Answer {
+fn call_in_isolation<M: Called>(handler: &mut dyn Call<M>, message: M, handling: &StreamHandling) -> Answer {
     if !handling.isolation.is_active() {
         return handler.call(message);
     }

@@ -178,7 +178,7 @@ impl TrackedClaim {
     #[inline(always)]
     fn note_gap_before(&self, next: i64) {
         let reached = self.tracker.reached();
-        if reached < next && self.tracker.acked() < reached && self.claim.credit.has_overtaking_calls {
+        if reached < next && self.tracker.acked() < reached && self.claim.settings.has_overtaking_calls {
             self.claim.overtook(reached..next);
         }
     }

@@ -28,8 +28,8 @@ use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::turns::messages::TurnEnded;
 use crate::actors::stream_queue::turns::turn::Wait;
 use crate::actors::stream_queue::{
-    FailedWith, FetchedChunk, HandlerGone, Handling, KnownFailures, NextChunk, ReadOptions, StreamQueue,
-    Tally,
+    FailedWith, FetchedChunk, HandlerGone, KnownFailures, NextChunk, ReadOptions, StreamHandling,
+    StreamQueue, Tally,
 };
 use crate::base::clock;
 use crate::base::mailbox::{Address, Reply};
@@ -46,7 +46,7 @@ pub(super) use slots::Slots;
 
 /// Takes a stream's records from its chunks, one turn at a time, and settles them.
 pub(super) struct Intake {
-    pub(super) handling: Arc<Handling>,
+    pub(super) handling: Arc<StreamHandling>,
     pub(super) claims: Claims,
     /// Failures inherited from earlier instances of the handler.
     pub(super) known_failures: KnownFailures,

@@ -8,7 +8,7 @@ use futures_util::future::LocalBoxFuture;
 use tokio::time::sleep;
 
 use super::slots::Slots;
-use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::StreamHandling;
 use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::handler::{Callee, wrapping};
 use crate::actors::stream_queue::delivery::outbound;
@@ -144,7 +144,7 @@ enum EntryState {
 /// Calls and waits, each with a `T` that holds its records. Only those that were woken are polled.
 pub(crate) struct Pending<T> {
     slots: Slots<Entry<T>>,
-    handling: Arc<Handling>,
+    handling: Arc<StreamHandling>,
     /// Measures the calls for the stream's meter. A driver interrupts it when other work may precede the next
     /// call.
     pub(crate) timer: CallTimer,
@@ -158,7 +158,7 @@ pub(crate) struct Pending<T> {
 }
 
 impl<T> Pending<T> {
-    pub(crate) fn new(handling: &Arc<Handling>) -> Self {
+    pub(crate) fn new(handling: &Arc<StreamHandling>) -> Self {
         let timer = CallTimer::new(&handling.meter);
         Self {
             slots: Slots::default(),
@@ -228,7 +228,7 @@ impl<T> Pending<T> {
         &mut self,
         records: T,
         callee: &mut C,
-        begin: impl FnOnce(&mut C, &T, Option<&Handling>) -> Result<Answer, HandlerError>,
+        begin: impl FnOnce(&mut C, &T, Option<&StreamHandling>) -> Result<Answer, HandlerError>,
     ) -> Option<(T, HandlerResult)> {
         // The records enter their slot first, so that `cancel` finds them if the handler panics.
         let slot = self.slots.insert(Entry { records, state: EntryState::Calling });
@@ -310,7 +310,7 @@ impl<T> Pending<T> {
     /// [`wrapping::if_wanted`].
     #[cfg(feature = "share")]
     #[inline(always)]
-    pub(crate) fn begin_in_place(&mut self) -> Option<&Handling> {
+    pub(crate) fn begin_in_place(&mut self) -> Option<&StreamHandling> {
         self.witness.enter(None);
         wrapping::if_wanted(&self.handling)
     }

@@ -59,7 +59,7 @@ impl PartitionHost {
     /// refuse to stop, or hang in `ctx.wait`. Its partition's release waits for neither.
     pub(super) fn deadline(&self) -> LocalBoxFuture<'static, ()> {
         let claim = Arc::clone(&self.claim);
-        let limit = self.driver.handling().drain_timeout;
+        let limit = self.driver.handling().settings.drain_timeout;
 
         Box::pin(async move {
             claim.gate.drain_ended().await;

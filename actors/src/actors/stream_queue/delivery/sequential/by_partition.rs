@@ -23,7 +23,7 @@ use crate::actors::stream_queue::delivery::parts::DriverParts;
 use crate::actors::stream_queue::delivery::reader::{ChunkReader, ReadStep};
 use crate::actors::stream_queue::shared_actor::blame::{Blame, Witness};
 use crate::actors::stream_queue::turns::turn::OwnTurns;
-use crate::actors::stream_queue::{HandlerGone, Handling};
+use crate::actors::stream_queue::{HandlerGone, StreamHandling};
 use crate::data::record::HandlerResult;
 
 /// Delivers a stream's records to one instance of its handler, which has records of up to `max_places`
@@ -220,7 +220,7 @@ impl ChunkCallee for SurvivingDecoder<'_> {
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        wrapped: Option<&Handling>,
+        wrapped: Option<&StreamHandling>,
     ) -> ReadStep<CallOrDecodeError> {
         step_record(reader, decompressor, &mut |record| self.0.call_with(&record, wrapped))
     }

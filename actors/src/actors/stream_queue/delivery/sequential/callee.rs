@@ -5,7 +5,7 @@ use std::task::{Context as Task, Poll};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
 use super::Driver;
-use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::StreamHandling;
 use crate::actors::stream_queue::delivery::handler::answer::Answer;
 use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, wrapping};
 use crate::actors::stream_queue::delivery::reader::{ChunkReader, ReadStep};
@@ -22,7 +22,7 @@ pub(crate) trait ChunkCallee: Callee {
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        wrapped: Option<&Handling>,
+        wrapped: Option<&StreamHandling>,
     ) -> ReadStep<CallOrDecodeError>;
 
     /// Delivers up to `left` records that need none of the rarer work of [`step`](Self::step), and counts
@@ -35,7 +35,7 @@ impl<D: Decoder, H: Call<Record<D::Output>>> ChunkCallee for Decoding<'_, &D, H>
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        wrapped: Option<&Handling>,
+        wrapped: Option<&StreamHandling>,
     ) -> ReadStep<CallOrDecodeError> {
         step_record(reader, decompressor, &mut |record| {
             let decoded = record.decode_with(self.decoder)?;

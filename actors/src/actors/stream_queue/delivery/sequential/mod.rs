@@ -32,7 +32,7 @@ use crate::actors::stream_queue::telemetry::meter::Stopwatch;
 use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::turns::messages::{Consumer, NextTurn, TurnEnded};
 use crate::actors::stream_queue::{
-    ChunkFailed, FetchedChunk, HandlerGone, Handling, Mode, ReadOptions, StreamQueue, Tally,
+    ChunkFailed, FetchedChunk, HandlerGone, Mode, ReadOptions, StreamHandling, StreamQueue, Tally,
 };
 use crate::base::mailbox::Address;
 use crate::base::occupancy::Stay;
@@ -84,7 +84,7 @@ pub(crate) struct Driver {
     /// Tells the queue whether the driver wants the turns of the whole stream, or of one partition.
     consumer: Consumer,
     options: ReadOptions,
-    handling: Arc<Handling>,
+    handling: Arc<StreamHandling>,
     /// The start of the last call outside the fast path.
     call_start: CallStart,
     /// The chunk of the current turn. `None` between turns.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context as Task, Poll};
 
 use super::callee::ChunkCallee;
-use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::StreamHandling;
 use crate::actors::stream_queue::delivery::handler::answer::Answer;
 use crate::actors::stream_queue::delivery::handler::{Call, Decoding, Drive, Host, decode, wrapping};
 use crate::data::record::decoder::Decoder;
@@ -20,7 +20,11 @@ pub(crate) trait RecordCallee: ChunkCallee {
     ///
     /// # Errors
     /// The error or the panic of the decoder. The handler has then not been called.
-    fn call_with(&mut self, record: &Record, wrapped: Option<&Handling>) -> Result<Answer, HandlerError>;
+    fn call_with(
+        &mut self,
+        record: &Record,
+        wrapped: Option<&StreamHandling>,
+    ) -> Result<Answer, HandlerError>;
 }
 
 /// A driver that delivers single records.
@@ -70,7 +74,11 @@ impl<D: Decoder> Drive for Records<D> {
 }
 
 impl<D: Decoder, H: Call<Record<D::Output>>> RecordCallee for Decoding<'_, &D, H> {
-    fn call_with(&mut self, record: &Record, wrapped: Option<&Handling>) -> Result<Answer, HandlerError> {
+    fn call_with(
+        &mut self,
+        record: &Record,
+        wrapped: Option<&StreamHandling>,
+    ) -> Result<Answer, HandlerError> {
         let decoded = decode_clone(record, self.decoder)?;
         Ok(wrapping::call(self.handler, decoded, wrapped))
     }

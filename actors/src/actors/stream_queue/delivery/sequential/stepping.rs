@@ -7,7 +7,7 @@ use kafka_troupe_proto::kafka::compression::Decompressor;
 
 use super::callee::ChunkCallee;
 use super::{Driver, DriverState};
-use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::StreamHandling;
 #[cfg(feature = "state")]
 use crate::actors::stream_queue::StreamQueue;
 use crate::actors::stream_queue::delivery::handler::answer::Later;
@@ -17,7 +17,7 @@ use crate::base::mailbox::Address;
 use crate::base::sync::lock;
 
 impl Driver {
-    pub(crate) fn handling(&self) -> &Handling {
+    pub(crate) fn handling(&self) -> &StreamHandling {
         &self.handling
     }
 

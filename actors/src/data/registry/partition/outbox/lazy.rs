@@ -7,11 +7,11 @@ use std::sync::Arc;
 use kafka_troupe_proto::progress::Progress;
 
 use super::{LetterWaits, Outbox};
-use crate::data::registry::{Credit, Usage};
+use crate::data::registry::{Credit, StreamSettings, Usage};
 
 /// An [`Outbox`], or all that is needed to recreate a blank one.
 pub(crate) enum LazyOutbox {
-    Blank { acked: i64, credit: Arc<Credit> },
+    Blank { acked: i64, credit: Arc<Credit>, settings: Arc<StreamSettings> },
     Allocated(Box<Outbox>),
 }
 
@@ -21,7 +21,11 @@ impl LazyOutbox {
     }
 
     fn blank_like(outbox: &Outbox) -> Option<Self> {
-        let blank = || Self::Blank { acked: outbox.progress.acked(), credit: Arc::clone(&outbox.credit) };
+        let blank = || Self::Blank {
+            acked: outbox.progress.acked(),
+            credit: Arc::clone(&outbox.credit),
+            settings: Arc::clone(&outbox.settings),
+        };
         outbox.is_blank().then(blank)
     }
 
@@ -49,8 +53,8 @@ impl LazyOutbox {
 
     #[inline(never)]
     fn allocate(&mut self) {
-        if let Self::Blank { acked, credit } = self {
-            let outbox = Outbox::new(Progress::at(*acked), Arc::clone(credit));
+        if let Self::Blank { acked, credit, settings } = self {
+            let outbox = Outbox::new(Progress::at(*acked), Arc::clone(credit), Arc::clone(settings));
             *self = Self::Allocated(Box::new(outbox));
         }
     }
@@ -84,6 +88,7 @@ impl Outbox {
             is_out_of_room: false,
             replacements,
             credit: _,
+            settings: _,
             charged: Some(Usage { output_bytes: 0, open_records: 0 }),
             announced_bytes: 0,
             first_unstored: None,

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use super::letter_waits::LetterWaits;
 use super::{OwnedPartition, Retried, UnwrittenLetter};
 use crate::base::retry::backoff;
-use crate::data::registry::{Credit, Usage};
+use crate::data::registry::{Credit, StreamSettings, Usage};
 use crate::data::traces::OutputSpans;
 
 /// The linger ends once a claim has released this much, which the writer can still read from the processor's
@@ -95,6 +95,7 @@ pub(crate) struct Outbox {
     /// outlive aborts.
     pub(super) replacements: OrderedMap<i64, Replacement>,
     credit: Arc<Credit>,
+    settings: Arc<StreamSettings>,
     /// What is charged to the stream; `None` once the claim has ended.
     charged: Option<Usage>,
     /// The memory of the untaken records at the last [`publish`](Self::publish). While this is 0, the next
@@ -195,7 +196,7 @@ struct AbortCause {
 }
 
 impl Outbox {
-    pub(super) fn new(progress: Progress, credit: Arc<Credit>) -> Self {
+    pub(super) fn new(progress: Progress, credit: Arc<Credit>, settings: Arc<StreamSettings>) -> Self {
         Self {
             progress,
             output_binding: None,
@@ -209,6 +210,7 @@ impl Outbox {
             is_out_of_room: false,
             replacements: OrderedMap::new(),
             credit,
+            settings,
             charged: Some(Usage::default()),
             announced_bytes: 0,
             first_unstored: None,
@@ -221,7 +223,8 @@ impl Outbox {
 
     /// See [`Progress::renewed`].
     pub(super) fn renewed(&self, committed: i64) -> Self {
-        let mut renewed = Self::new(self.progress.renewed(committed), Arc::clone(&self.credit));
+        let mut renewed =
+            Self::new(self.progress.renewed(committed), Arc::clone(&self.credit), Arc::clone(&self.settings));
         renewed.abort_cause.clone_from(&self.abort_cause);
         renewed.replacements.clone_from(&self.replacements);
         renewed.totals_discarded_up_to = self.totals_discarded_up_to;
@@ -340,7 +343,7 @@ impl Outbox {
         let Some(input) = self.letter_waits.barrier() else { return false };
 
         // A flush closes windows early, which only the application may choose.
-        let may_flush = self.credit.stores_offsets && self.credit.has_partition_actors;
+        let may_flush = self.settings.stores_offsets && self.settings.has_partition_actors;
         let deferred = self.progress.finished()..self.progress.acked();
         let is_behind_deferred = deferred.contains(&input);
         may_flush && self.is_transactional() && is_behind_deferred
@@ -408,7 +411,9 @@ impl Outbox {
         let left_in_stream = binding.max_bytes.saturating_sub(credit.output_bytes());
         self.is_out_of_room = own_bytes > left_in_stream
             || self.lasting_failure().is_some_and(|failure| !failure.is_discarded_total())
-            || (counts_staged && credit.has_partition_actors && staged_bytes > credit.unit_limit.bytes());
+            || (counts_staged
+                && self.settings.has_partition_actors
+                && staged_bytes > credit.unit_limit.bytes());
 
         self.is_out_of_room || self.awaits_letter()
     }
@@ -529,7 +534,7 @@ impl Outbox {
         let Some(input) = self.progress.released().input_of(number) else { return letter_error };
 
         let earlier = self.failure.take().filter(|earlier| earlier.report.offset == input);
-        let is_of_state = self.credit.changelog.as_ref() == Some(topic);
+        let is_of_state = self.settings.changelog.as_ref() == Some(topic);
         let total_from =
             if is_of_state { self.progress.released().position_of(number) } else { self.total_from(number) };
         let is_total = total_from.is_some();
@@ -582,7 +587,7 @@ impl Outbox {
 
         let by_operator =
             can_be_dropped(problem) && self.totals_discarded_up_to.is_some_and(|last| from <= last);
-        by_operator || self.credit.failure_policy.remedy(Unstored::Total, problem) == Remedy::DiscardOutput
+        by_operator || self.settings.failure_policy.remedy(Unstored::Total, problem) == Remedy::DiscardOutput
     }
 
     /// The failure of a total that has aborted a transaction, until a cut has passed its input.
@@ -613,7 +618,7 @@ impl Outbox {
 
         // A durable timer fires again at a later position, so that decision lasts until a commit has carried
         // it out.
-        let has_timers = self.credit.changelog.is_some();
+        let has_timers = self.settings.changelog.is_some();
         self.totals_discarded_up_to = Some(if has_timers { i64::MAX } else { offset });
         self.forget_abort_cause();
 
@@ -665,7 +670,7 @@ impl Outbox {
         self.progress.committed();
         self.credit.unit_limit.review();
 
-        if std::mem::take(&mut self.has_discarded_total) && self.credit.changelog.is_some() {
+        if std::mem::take(&mut self.has_discarded_total) && self.settings.changelog.is_some() {
             self.totals_discarded_up_to = None;
         }
 

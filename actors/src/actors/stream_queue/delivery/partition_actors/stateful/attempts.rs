@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, Waker, ready};
 
-use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::StreamHandling;
 use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, LazyCall, OwnCall, wrapping};
 use crate::actors::stream_queue::delivery::partition_actors::host::EndOfCall;
@@ -19,7 +19,7 @@ pub(super) trait StateCallee: ChunkCallee {
     fn fire(&mut self, timer: Timer) -> Answer;
 
     /// Decodes a record, and begins its call. `wrapped` is the result of [`wrapping::if_wanted`].
-    fn deliver(&mut self, record: Record, wrapped: Option<&Handling>) -> CallOrDecodeError;
+    fn deliver(&mut self, record: Record, wrapped: Option<&StreamHandling>) -> CallOrDecodeError;
 }
 
 impl<D: Decoder, H: Call<Record<D::Output>> + Call<Timer>> StateCallee for Decoding<'_, &D, H> {
@@ -27,7 +27,7 @@ impl<D: Decoder, H: Call<Record<D::Output>> + Call<Timer>> StateCallee for Decod
         self.handler.call(timer)
     }
 
-    fn deliver(&mut self, record: Record, wrapped: Option<&Handling>) -> CallOrDecodeError {
+    fn deliver(&mut self, record: Record, wrapped: Option<&StreamHandling>) -> CallOrDecodeError {
         let decoded = record.decode_with(self.decoder)?;
         Ok(wrapping::call(self.handler, decoded, wrapped))
     }

@@ -5,7 +5,7 @@ use std::task::{Context as Task, Poll};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
 use super::attempts::StateCallee;
-use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::StreamHandling;
 use crate::actors::stream_queue::delivery::handler::{Callee, OwnCall};
 use crate::actors::stream_queue::delivery::reader::{ChunkReader, ReadStep};
 use crate::actors::stream_queue::delivery::sequential::Driver;
@@ -47,7 +47,7 @@ impl ChunkCallee for InRecordTime<'_> {
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        wrapped: Option<&Handling>,
+        wrapped: Option<&StreamHandling>,
     ) -> ReadStep<CallOrDecodeError> {
         let mut admit = |timestamp| {
             self.awaited_timers = self.session.timers_before_record(timestamp);
