@@ -10,7 +10,7 @@ use kafka_troupe_proto::{LetterFormat, OutputProblem};
 use super::messages::GivenUp;
 use crate::actors::stream_queue::turns::gate_guard::GateGuard;
 use crate::actors::stream_queue::turns::turn::Wait;
-use crate::actors::stream_queue::{DeadLettered, Failure, StreamHandling, StreamQueue};
+use crate::actors::stream_queue::{DeadLettered, Failure, Handling, StreamQueue};
 use crate::base::clock;
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::mailbox::{Address, WeakAddress};
@@ -33,7 +33,7 @@ pub(crate) struct Destination {
 }
 
 impl Destination {
-    pub(crate) fn new(handling: &StreamHandling, letters: &DeadLetters, topic: Arc<str>) -> Self {
+    pub(crate) fn new(handling: &Handling, letters: &DeadLetters, topic: Arc<str>) -> Self {
         let stages = handling.on_failure.stages();
         let delay = stages.iter().find(|(retry_topic, _)| *retry_topic == topic).map(|(_, delay)| *delay);
         let format = if delay.is_some() { LetterFormat::Spring } else { handling.on_failure.letter_format() };
