@@ -107,7 +107,7 @@ impl Stream {
     /// Reports an actor that runs, but leaves no time for the stream's driver. A stuck call and an actor that
     /// does not run have their own reports.
     fn probe_actor(&self) {
-        let StreamHandling { target, supervision, .. } = &*self.handling;
+        let (target, supervision) = (&self.handling.target, &self.handling.supervision);
         let is_running = target.as_ref().is_none_or(|target| target.is_open())
             && supervision.as_ref().is_none_or(|supervision| supervision.has_instance());
         let has_calls = self.handling.shared_actor().is_some_and(|actor| actor.meter.has_record_calls());

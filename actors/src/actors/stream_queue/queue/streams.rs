@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::actors::stream_queue::telemetry::meter::Meter;
-use crate::actors::stream_queue::{
-    Credit, HandlerStatus, StreamQueue, StreamReport, StreamSettings, StreamStatus,
-};
+use crate::actors::stream_queue::{Credit, HandlerStatus, StreamQueue, StreamReport, StreamStatus};
 use crate::base::actor_meter::ActorMetrics;
 use crate::base::supervise::Slot;
+use crate::data::registry::StreamSettings;
 use crate::data::registry::TopicRegistry;
 
 /// The handle through which other actors reach a stream.
