@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
 
-use super::MemoryStore;
-use super::totals::Totals;
+use super::memory_store::MemoryStore;
+use super::status::Totals;
 use crate::base::sync::lock;
 use crate::clients::brokers::Cluster;
 

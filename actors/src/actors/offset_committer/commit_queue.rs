@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use actix::Message;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::group::commit::{self, Refusal};
@@ -12,16 +13,28 @@ use tracing::Instrument;
 
 use super::commit_lock::{CommitLock, Inherited};
 use super::commit_span;
+use super::error::CommitError;
 use super::kafka_store::Refresh;
-use super::sink::WriteOutcome;
-use super::stores::{ClaimOffset, ClaimOutcome, Stores};
-use super::{CommitError, CommitOutcome, CommittedOffset, CommitterStatus, FailingCommit, PartitionsLost};
+use super::outcome::{CommitOutcome, CommittedOffset};
+use super::sink::{ClaimOffset, WriteOutcome};
+use super::status::{CommitterStatus, FailingCommit};
+use super::stores::{ClaimOutcome, Stores};
 use crate::base::clock;
 use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
 use crate::base::tasks;
 use crate::clients::brokers::OUTAGE_QUIET_PERIOD;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
+
+/// Notifies the rebalance coordinator that a commit found a partition no longer owned by this member.
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "()")]
+pub struct PartitionsLost {
+    /// The lost partition.
+    pub(crate) partition: TopicPartition,
+    /// A description of the current owner.
+    pub(crate) why: String,
+}
 
 /// The offset stores, with the commit lock and statistics.
 pub(super) struct CommitQueue {

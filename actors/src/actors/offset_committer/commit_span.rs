@@ -4,8 +4,8 @@ use std::fmt;
 
 use tracing::{Span, field};
 
-use super::CommitOutcome;
-use super::stores::ClaimOffset;
+use super::outcome::CommitOutcome;
+use super::sink::ClaimOffset;
 
 /// Opens the span, unless there is nothing to commit.
 pub(super) fn committing(offsets: &[ClaimOffset], why: &str) -> Span {

@@ -4,10 +4,9 @@
 
 use std::sync::Arc;
 
+use super::error::CommitError;
 use super::offsets_channel::Commit;
-use super::sink::{Sink, Write, WriteOutcome};
-use super::stores::Purpose;
-use super::{CommitError, CommitReset};
+use super::sink::{CommitReset, Purpose, Sink, Write, WriteOutcome};
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
 
 /// Takes an offset to the group coordinator, or to the memory that stands in for it.

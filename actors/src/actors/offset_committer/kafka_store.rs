@@ -9,12 +9,11 @@ use std::sync::Arc;
 
 use futures_util::TryFutureExt as _;
 
-use super::CommitError;
+use super::error::CommitError;
 use super::kafka_sink::CommitTransport;
 use super::offsets_channel::{Commit, OffsetsChannel};
-use super::sink::WriteOutcome;
-use super::stores::Purpose;
-use super::totals::Totals;
+use super::sink::{Purpose, WriteOutcome};
+use super::status::Totals;
 use crate::data::registry::OwnedPartition;
 
 /// Which offsets a refresh writes.

@@ -7,12 +7,11 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::group::start::InKafka;
 
-use super::CommitError;
+use super::error::CommitError;
 use super::kafka_sink::CommitTransport;
 use super::member::Role;
 use super::offsets_channel::Commit;
-use super::sink::WriteOutcome;
-use super::stores::Purpose;
+use super::sink::{Purpose, WriteOutcome};
 use crate::base::sync::lock;
 
 /// What a group coordinator would store for each partition, including the stamp and the leader epoch.

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
 
-use super::{CommitError, Marks};
+use super::error::CommitError;
+use super::marks::Marks;
 
 /// Which offsets to commit.
 #[derive(Clone, Debug, PartialEq, Eq)]

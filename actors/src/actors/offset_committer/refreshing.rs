@@ -12,12 +12,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::prelude::*;
 use futures_util::future::join_all;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::OffsetCommitter;
 use super::commit_queue::CommitQueue;
 use super::kafka_store::Refresh;
 use super::offsets_channel::proof_offset;
@@ -26,11 +24,6 @@ use crate::data::registry::{OwnedPartition, TopicRegistry};
 
 /// How often offsets are rewritten: half of the shortest possible `offsets.retention.minutes`.
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Reports that a partition has started under KIP-848, so that its offset is rewritten at once.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct RefreshOffsets;
 
 /// The state of the background task.
 pub(super) struct Refresher {
@@ -42,6 +35,11 @@ pub(super) struct Refresher {
 impl Refresher {
     pub(super) fn new(queue: Arc<CommitQueue>, registry: Arc<TopicRegistry>) -> Self {
         Self { queue, registry, requested: Notify::new() }
+    }
+
+    /// Ends the wait for the next refresh.
+    pub(super) fn refresh_now(&self) {
+        self.requested.notify_one();
     }
 
     /// Refreshes the offsets with plain commits.
@@ -79,12 +77,4 @@ fn has_old_offset(claim: &OwnedPartition) -> bool {
     let is_recent = claim.commits.committed_ms().is_some_and(|committed| committed > recent_from);
 
     !is_recent && proof_offset(claim).is_some_and(|offset| offset >= 0)
-}
-
-impl Handler<RefreshOffsets> for OffsetCommitter {
-    type Result = ();
-
-    fn handle(&mut self, _: RefreshOffsets, _: &mut Self::Context) {
-        self.refresher.requested.notify_one();
-    }
 }

@@ -10,27 +10,11 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 
+use super::actor::OffsetCommitter;
 use super::commit_queue::CommitQueue;
-use super::{CommitError, OffsetCommitter};
+use super::error::CommitError;
+use super::sink::CommitReset;
 use crate::data::registry::OwnedPartition;
-
-/// Applies a position chosen by `auto.offset.reset`. With automatic commit, it is stored before any record is
-/// delivered (rule 8). Returns the effective position: `offset`, an offset stored since the claim, or the
-/// result of a concurrent reset.
-#[derive(Message)]
-#[rtype(result = "Result<i64, CommitError>")]
-pub struct CommitReset {
-    /// The claim.
-    pub partition: Arc<OwnedPartition>,
-    /// The position to replace, or [`NO_OFFSET`](crate::registry::NO_OFFSET). If the partition has moved on,
-    /// an earlier reset has already succeeded, unless the position still belongs to a deleted topic.
-    pub instead_of: i64,
-    /// The incarnation of the topic for which `offset` was chosen: how often the claim has seen the topic
-    /// recreated. Checked before each write.
-    pub topic: u64,
-    /// The new position.
-    pub offset: i64,
-}
 
 impl Handler<CommitReset> for OffsetCommitter {
     type Result = ResponseFuture<Result<i64, CommitError>>;

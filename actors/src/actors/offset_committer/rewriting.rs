@@ -10,15 +10,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::prelude::*;
 use futures_util::future::select_ok;
 use tokio::select;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::commit_queue::CommitQueue;
+use super::error::CommitError;
 use super::offsets_channel::proof_offset;
-use super::{CommitError, OffsetCommitter};
 use crate::data::membership::Membership;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
@@ -26,18 +25,6 @@ use crate::data::registry::{OwnedPartition, TopicRegistry};
 /// checker notices.
 #[cfg(feature = "chaos")]
 pub(crate) static PLAIN_PROOFS: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
-
-/// Reports a new claim. The committer proves the membership if the lease needs that, and a bridge tags the
-/// offset.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct ProveMembership;
-
-/// Makes a bridge rewrite the stored positions that Kafka lacks, or holds without the tag. Succeeds if none
-/// is left.
-#[derive(Message)]
-#[rtype(result = "Result<(), CommitError>")]
-pub(crate) struct TagOffsets;
 
 /// The state of the two background tasks: one proves the membership, and the other tags offsets.
 pub(super) struct Rewriter {
@@ -50,6 +37,12 @@ pub(super) struct Rewriter {
 impl Rewriter {
     pub(super) fn new(queue: Arc<CommitQueue>, registry: Arc<TopicRegistry>) -> Self {
         Self { queue, registry, to_prove: Notify::new(), to_tag: Notify::new() }
+    }
+
+    /// Makes both tasks look at the claims now.
+    pub(super) fn wake(&self) {
+        self.to_prove.notify_one();
+        self.to_tag.notify_one();
     }
 
     /// Sends a proof whenever a sixth of the session timeout has passed without an accepted commit.
@@ -145,7 +138,8 @@ impl Rewriter {
         }
     }
 
-    async fn tag(&self) -> Result<(), CommitError> {
+    /// Tags the offsets that Kafka lacks, or holds without the tag. Succeeds if none is left.
+    pub(super) async fn tag(&self) -> Result<(), CommitError> {
         let untagged = || {
             let mut claims = self.registry.all();
             claims.retain(|claim| claim.commits.is_kafka_behind());
@@ -167,23 +161,5 @@ impl Rewriter {
                 why: "stored in ZooKeeper, but not yet in Kafka".to_owned(),
             }),
         }
-    }
-}
-
-impl Handler<ProveMembership> for OffsetCommitter {
-    type Result = ();
-
-    fn handle(&mut self, _: ProveMembership, _: &mut Self::Context) {
-        self.rewriter.to_prove.notify_one();
-        self.rewriter.to_tag.notify_one();
-    }
-}
-
-impl Handler<TagOffsets> for OffsetCommitter {
-    type Result = ResponseFuture<Result<(), CommitError>>;
-
-    fn handle(&mut self, _: TagOffsets, _: &mut Self::Context) -> Self::Result {
-        let rewriter = Arc::clone(&self.rewriter);
-        Box::pin(async move { rewriter.tag().await })
     }
 }

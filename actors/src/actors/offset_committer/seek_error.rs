@@ -2,7 +2,7 @@
 
 use kafka_troupe_proto::TopicPartition;
 
-use super::CommitError;
+use super::error::CommitError;
 
 /// Why a seek failed. The partition keeps its position.
 #[derive(Debug, thiserror::Error)]

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 
+use super::actor::OffsetCommitter;
 use super::commit_queue::CommitQueue;
-use super::{CommitError, OffsetCommitter};
+use super::error::CommitError;
 use crate::base::tasks;
 use crate::data::registry::{BlockingInput, OwnedPartition, TopicRegistry, Unanswered};
 

@@ -17,39 +17,17 @@ use std::sync::Arc;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::{self, Evidence, InKafka, InZookeeper, Stamp, Survey};
 
-use super::kafka_sink::KafkaSink;
+use super::error::CommitError;
+use super::kafka_sink::{CommitTransport, KafkaSink};
 use super::kafka_store::KafkaStore;
 use super::memory_store::MemoryStore;
 use super::offsets_channel::OffsetsChannel;
-use super::sink::{Sink, WriteOutcome};
-use super::totals::Totals;
-use super::transactor::TransactorHandle;
+use super::sink::{ClaimOffset, CommitReset, Sink, WriteOutcome};
+use super::status::Totals;
+use super::stored::{Found, Stored, TopicNodes};
 use super::zookeeper_store::{ZookeeperStore, has_no_position};
-use super::{CommitError, CommitReset, Found, Stored, TopicNodes};
 use crate::base::pacing;
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Position};
-
-/// The reason for a write, which determines how a conflicting stored value is handled.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
-    /// Writes the larger of the two values.
-    Commit,
-    /// Keeps the stored value if it is our own unconfirmed reset, because choosing again could skip records
-    /// (rule 8). While we have no position, also keeps a late commit of the previous owner. Overwrites
-    /// anything else.
-    Reset {
-        /// The position that the reset replaces.
-        instead_of: i64,
-    },
-    /// Overwrites any stored value.
-    Seek,
-    /// Renews the retention of the offset that Kafka already holds.
-    Refresh,
-    /// Repeats the stored offset. An accepted commit proves the membership, and so renews the lease.
-    Proof,
-    /// Stores a stamp without an offset, which tells the next owner that the topic was recreated.
-    Recreation,
-}
 
 /// The stores in use.
 pub(super) struct Stores {
@@ -65,12 +43,6 @@ pub(super) struct Stores {
     sinks: Vec<Arc<dyn Sink>>,
 }
 
-/// An offset to commit, and the claim to commit it under.
-pub(super) struct ClaimOffset {
-    pub(super) claim: Arc<OwnedPartition>,
-    pub(super) offset: i64,
-}
-
 /// A claim and the result of its commit.
 pub(super) struct ClaimOutcome {
     pub(super) claim: Arc<OwnedPartition>,
@@ -83,7 +55,7 @@ impl Stores {
     pub(super) fn new(
         zookeeper: Option<ZookeeperStore>,
         channel: Option<OffsetsChannel>,
-        transactor: Option<TransactorHandle>,
+        transactor: Option<impl CommitTransport + 'static>,
         dual: bool,
         totals: &Arc<Totals>,
     ) -> Self {

@@ -7,10 +7,10 @@ use kafka_troupe_proto::group::commit::{self, Resolution};
 use kafka_troupe_proto::group::{Owner, SessionNumber};
 use kafka_troupe_proto::zk::{offset, paths, paths::GroupPaths, topic_ids};
 
-use super::sink::{Sink, Write, WriteOutcome};
-use super::stores::Purpose;
-use super::totals::Totals;
-use super::{CommitError, CommitReset, Stored, TopicNodes};
+use super::error::CommitError;
+use super::sink::{CommitReset, Purpose, Sink, Write, WriteOutcome};
+use super::status::Totals;
+use super::stored::{Stored, TopicNodes};
 use crate::actors::zk_session::{CreatePersistent, ReadData, ReadStat, SetData, ZkSession};
 use crate::base::supervise::Slot;
 use crate::clients::brokers::{Cluster, OffsetAccess};

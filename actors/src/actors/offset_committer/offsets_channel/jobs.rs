@@ -11,10 +11,9 @@ use kafka_troupe_proto::kafka::transactions::TxnProducer;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::actors::offset_committer::CommitError;
+use crate::actors::offset_committer::error::CommitError;
 use crate::actors::offset_committer::member::Role;
-use crate::actors::offset_committer::sink::WriteOutcome;
-use crate::actors::offset_committer::stores::Purpose;
+use crate::actors::offset_committer::sink::{Purpose, WriteOutcome};
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
 
 /// A commit is not sent with less lease left than this, because its response would probably come too late.

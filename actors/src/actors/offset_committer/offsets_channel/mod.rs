@@ -55,8 +55,9 @@ use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::error::CommitError;
+use super::member::GroupMember;
 use super::sink::WriteOutcome;
-use super::{CommitError, GroupMember};
 use crate::base::sync::lock;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::Cluster;

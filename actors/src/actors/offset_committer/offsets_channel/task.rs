@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::group_coordinator::GroupCoordinator;
 use super::jobs::{Commit, FailedAttempt, Queue, Retry, RetryPolicy};
 use super::{AcceptedCommit, ChannelSettings, Command, OffsetsChannel, requests};
-use crate::actors::offset_committer::GroupMember;
+use crate::actors::offset_committer::member::GroupMember;
 use crate::actors::offset_committer::sink::WriteOutcome;
 use crate::clients::brokers::{BrokerAddress, Cluster, OffsetAccess};
 use crate::data::membership::MemberIdentity;

@@ -35,10 +35,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::commit_queue::CommitQueue;
+use super::error::CommitError;
 use super::kafka_sink::CommitTransport;
+use super::member::GroupMember;
 use super::offsets_channel::{Commit, OffsetsChannel};
 use super::sink::WriteOutcome;
-use super::{CommitError, GroupMember};
 use crate::base::failure_log::FailureLog;
 use crate::base::supervise::Inbox;
 use crate::clients::brokers::{ClusterClient, RETRY_QUIET_PERIOD};

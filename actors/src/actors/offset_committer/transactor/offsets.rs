@@ -7,10 +7,9 @@ use kafka_troupe_proto::producer::transaction::Setback;
 use tokio::time::{Instant, timeout_at};
 
 use super::{CommitRequest, OpenTransaction, Reply, StepError, Transactor};
-use crate::actors::offset_committer::CommitError;
+use crate::actors::offset_committer::error::CommitError;
 use crate::actors::offset_committer::offsets_channel::{Commit, InTransaction};
-use crate::actors::offset_committer::sink::WriteOutcome;
-use crate::actors::offset_committer::stores::Purpose;
+use crate::actors::offset_committer::sink::{Purpose, WriteOutcome};
 use crate::base::failure_log::log_failure;
 use crate::base::tasks;
 use crate::data::registry::OwnedPartition;
