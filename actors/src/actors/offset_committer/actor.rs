@@ -7,6 +7,7 @@ use actix::prelude::*;
 use futures_util::future::{FutureExt, LocalBoxFuture};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::group::start::Stores;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ use super::outcome::{CommitOutcome, ToCommit};
 use super::refreshing::{REFRESH_INTERVAL, Refresher};
 use super::rewriting::Rewriter;
 use super::status::CommitterStatus;
-use super::stores::Stores;
+use super::stores::OffsetStores;
 use super::transactor::{Transactor, TransactorHandle, TransactorSetup};
 use super::zookeeper_store::ZookeeperStore;
 use crate::actors::zk_session::ZkSession;
@@ -143,15 +144,19 @@ impl OffsetCommitter {
             )
         });
 
-        let dual = setup.kafka.as_ref().is_some_and(|settings| settings.dual);
+        let commits_to = match &setup.kafka {
+            None => Stores::Zookeeper,
+            Some(settings) if settings.dual => Stores::Both,
+            Some(_) => Stores::Kafka,
+        };
         let new_channel = |settings| OffsetsChannel::new(settings, &inherited.cluster, setup.member.clone());
         let (channel, channel_task) = setup.kafka.clone().map(new_channel).unzip();
         let (transactor_handle, transactor_inbox) =
             setup.transactions.as_ref().map(TransactorHandle::new).unzip();
 
         let stores = match &inherited.memory {
-            Some(memory) => Stores::in_memory(memory),
-            None => Stores::new(zookeeper, channel.clone(), transactor_handle, dual, totals),
+            Some(memory) => OffsetStores::in_memory(memory),
+            None => OffsetStores::new(commits_to, zookeeper, channel.clone(), transactor_handle, totals),
         };
         let queue = Arc::new(CommitQueue::new(
             stores,

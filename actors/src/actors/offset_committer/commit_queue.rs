@@ -18,7 +18,7 @@ use super::kafka_store::Refresh;
 use super::outcome::{CommitOutcome, CommittedOffset};
 use super::sink::{ClaimOffset, WriteOutcome};
 use super::status::{CommitterStatus, FailingCommit};
-use super::stores::{ClaimOutcome, Stores};
+use super::stores::{ClaimOutcome, OffsetStores};
 use crate::base::clock;
 use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
@@ -38,7 +38,7 @@ pub struct PartitionsLost {
 
 /// The offset stores, with the commit lock and statistics.
 pub(super) struct CommitQueue {
-    pub(super) stores: Stores,
+    pub(super) stores: OffsetStores,
     inherited: Arc<Inherited>,
     registry: Arc<TopicRegistry>,
     lost: Inbox<PartitionsLost>,
@@ -49,7 +49,7 @@ pub(super) struct CommitQueue {
 
 impl CommitQueue {
     pub(super) fn new(
-        stores: Stores,
+        stores: OffsetStores,
         registry: Arc<TopicRegistry>,
         lost: Inbox<PartitionsLost>,
         inherited: Arc<Inherited>,

@@ -1,21 +1,28 @@
-//! Where offsets are stored: in ZooKeeper, in Kafka, or in both (`offsets.storage`, `dual.commit.enabled`).
-//! Without a group, memory takes the place of Kafka.
+//! Reads and writes a partition's offset in all the stores that the member uses.
 //!
-//! A dual commit writes ZooKeeper first, because it is the fence: a member that has lost the partition then
-//! writes nothing to Kafka. (The old consumer writes Kafka first. Readers use the larger offset, so the order
-//! is invisible.) If one store fails, the error names it and the other is not rolled back. Each store's
-//! offset is tracked separately, so a commit updates a store that is behind even if nothing was consumed.
+//! | Member | Commits to |
+//! |---|---|
+//! | `offsets.storage=zookeeper` | ZooKeeper |
+//! | `offsets.storage=kafka`, or in a broker group | Kafka |
+//! | With `dual.commit.enabled`, or a bridge between the two kinds of group | ZooKeeper, and then Kafka |
+//! | Without a group | Memory, under the rules of Kafka |
 //!
-//! A reset or seek to a lower offset takes effect only once both stores hold it: with 10 in ZooKeeper and 90
-//! in Kafka, the next owner starts at 90. While a reset from 90 to 10 is incomplete, no commit restores 90.
+//! With both stores:
 //!
-//! Brokers refuse a bridge's commit while it is outside a broker group that has members. An ordinary commit
-//! succeeds nevertheless, because ZooKeeper has the offset.
+//! - **The next owner starts at the larger offset.** With 10 in ZooKeeper and 90 in Kafka, that is 90. So a
+//!   reset or a seek from 90 to 10 takes effect only once both hold 10. While such a reset is incomplete, no
+//!   commit restores 90.
+//! - **ZooKeeper is written first**, because only it can refuse a member that has lost the partition. That
+//!   member then writes nothing to Kafka. The old consumer writes Kafka first, which no reader can tell.
+//! - **A failure of one store does not roll back the other.** The error names the store. The claim remembers
+//!   the offset of each, so the next commit updates the one that is behind, even if nothing was consumed.
+//! - Brokers refuse a bridge's commit while it is outside a broker group that has members. An ordinary commit
+//!   succeeds nevertheless, because ZooKeeper has the offset.
 
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::start::{self, Evidence, InKafka, InZookeeper, Stamp, Survey};
+use kafka_troupe_proto::group::start::{Evidence, InKafka, InZookeeper, Stamp, Stores, Survey};
 
 use super::error::CommitError;
 use super::kafka_sink::{CommitTransport, KafkaSink};
@@ -29,17 +36,21 @@ use super::zookeeper_store::{ZookeeperStore, has_no_position};
 use crate::base::pacing;
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Position};
 
-/// The stores in use.
-pub(super) struct Stores {
-    /// None in a broker group.
-    pub(super) zookeeper: Option<Arc<ZookeeperStore>>,
-    /// None with `offsets.storage=zookeeper`.
+/// The result of a read that asks ZooKeeper nothing.
+const NOTHING: Stored = Stored { position: Position::NONE, since: None };
+
+/// The stores of a member's offsets.
+pub(super) struct OffsetStores {
+    /// It is never `Granted`, which depends on the claim.
+    commits_to: Stores,
+    /// `None` in a broker group. A member that commits only to Kafka still reads ZooKeeper.
+    zookeeper: Option<Arc<ZookeeperStore>>,
+    /// `None` with `offsets.storage=zookeeper`, and without a group.
     pub(super) kafka: Option<Arc<KafkaStore>>,
-    /// Set without a group.
+    /// Takes the place of `kafka` without a group.
     memory: Option<Arc<MemoryStore>>,
-    /// Whether offsets are stored in ZooKeeper. Topic nodes are read from it in either case.
-    in_zookeeper: bool,
-    /// Where offsets are written, in this order. An offset that one sink refuses does not reach the next.
+    /// The write side of each store of `commits_to`, in order. An offset that one sink refuses does not reach
+    /// the next.
     sinks: Vec<Arc<dyn Sink>>,
 }
 
@@ -50,56 +61,56 @@ pub(super) struct ClaimOutcome {
     pub(super) result: Result<WriteOutcome, CommitError>,
 }
 
-impl Stores {
-    /// Stores offsets in ZooKeeper if there is no `channel` to Kafka, and with `dual` in both.
+impl OffsetStores {
+    /// The stores of a group's member. With a `transactor`, Kafka gets the offsets in transactions instead of
+    /// through the `channel`.
     pub(super) fn new(
+        commits_to: Stores,
         zookeeper: Option<ZookeeperStore>,
         channel: Option<OffsetsChannel>,
         transactor: Option<impl CommitTransport + 'static>,
-        dual: bool,
         totals: &Arc<Totals>,
     ) -> Self {
-        let in_zookeeper = dual || channel.is_none();
         let zookeeper = zookeeper.map(Arc::new);
         let kafka = channel.map(|channel| KafkaStore::new(channel, Arc::clone(totals)));
+        let is_only_store = commits_to == Stores::Kafka;
 
         let mut sinks = Vec::<Arc<dyn Sink>>::new();
-        if in_zookeeper && let Some(zookeeper) = zookeeper.clone() {
+        if commits_to != Stores::Kafka
+            && let Some(zookeeper) = zookeeper.clone()
+        {
             sinks.push(zookeeper);
         }
-
-        let is_only_store = !in_zookeeper;
         if let Some(transport) = transactor {
             sinks.push(Arc::new(KafkaSink { transport, is_only_store }));
         } else if let Some(transport) = kafka.clone() {
             sinks.push(Arc::new(KafkaSink { transport, is_only_store }));
         }
 
-        Self { zookeeper, kafka, memory: None, in_zookeeper, sinks }
+        Self { commits_to, zookeeper, kafka, memory: None, sinks }
     }
 
+    /// The store of a member without a group.
     pub(super) fn in_memory(store: &Arc<MemoryStore>) -> Self {
         let sink = Arc::new(KafkaSink { transport: Arc::clone(store), is_only_store: true });
-        Self {
-            zookeeper: None,
-            kafka: None,
-            memory: Some(Arc::clone(store)),
-            in_zookeeper: false,
-            sinks: vec![sink],
-        }
+        let memory = Some(Arc::clone(store));
+
+        Self { commits_to: Stores::Kafka, zookeeper: None, kafka: None, memory, sinks: vec![sink] }
     }
 
-    /// Reads the stores. ZooKeeper's offset is read even where it is no longer written, if Kafka has none.
+    /// Reads what decides where a claim starts.
     ///
-    /// `is_granted` says whether a bridge claims the partition under a grant.
+    /// `is_granted` says whether the broker group has assigned the partition to this bridge.
     pub(super) async fn read(
         &self,
         partition: &TopicPartition,
         topics: Option<TopicNodes>,
         is_granted: bool,
     ) -> Result<Found, CommitError> {
-        let Stored { mut position, since } =
-            self.read_zookeeper(partition, topics, self.in_zookeeper).await?;
+        let Stored { mut position, since } = match self.commits_to {
+            Stores::Kafka => self.read_topic_node(partition, topics).await?,
+            _ => self.read_offset_node(partition, topics).await?,
+        };
         let version = position.version;
 
         // Kafka is read second, so that a topic recreated between the reads is detected as newer.
@@ -107,16 +118,15 @@ impl Stores {
             Some(kafka) => kafka.channel.read(partition).await?,
             None => self.memory.as_ref().map(|memory| memory.read(partition)).unwrap_or_default(),
         };
-        if !self.in_zookeeper && in_kafka.offset.is_none() {
-            let with_offset = true;
-            position = self.read_zookeeper(partition, topics, with_offset).await?.position;
+
+        // A group that has just switched to Kafka continues from its last offset in ZooKeeper.
+        if self.commits_to == Stores::Kafka && in_kafka.offset.is_none() {
+            position = self.read_offset_node(partition, topics).await?.position;
         }
 
-        let stores = match (&self.kafka, self.in_zookeeper) {
-            (_, false) => start::Stores::Kafka,
-            (None, true) => start::Stores::Zookeeper,
-            (Some(_), true) if is_granted => start::Stores::Granted,
-            (Some(_), true) => start::Stores::Both,
+        let stores = match self.commits_to {
+            Stores::Both if is_granted => Stores::Granted,
+            stores => stores,
         };
         let in_zookeeper =
             position.offset.map(|offset| InZookeeper { offset, predates_topic: position.earlier_topic });
@@ -132,25 +142,30 @@ impl Stores {
         Ok(Found { evidence, version, since })
     }
 
-    /// Reads the offset node if `with_offset` is set, and when the topic was recorded if `topics` is.
-    async fn read_zookeeper(
+    /// Reads the offset in ZooKeeper and, with `topics`, when the topic was recorded there.
+    async fn read_offset_node(
         &self,
         partition: &TopicPartition,
         topics: Option<TopicNodes>,
-        with_offset: bool,
     ) -> Result<Stored, CommitError> {
-        let nothing = Stored { position: Position::NONE, since: None };
-        let Some(zookeeper) = &self.zookeeper else { return Ok(nothing) };
+        let Some(zookeeper) = &self.zookeeper else { return Ok(NOTHING) };
 
-        match (with_offset, topics) {
-            (true, Some(nodes)) => zookeeper.read_with_topic(partition, nodes).await,
-            (true, None) => Ok(Stored { position: zookeeper.read(partition).await?, since: None }),
-            (false, Some(nodes)) => {
-                let since = zookeeper.topic_zxid(partition, nodes).await?;
-                Ok(Stored { position: Position::NONE, since: Some(since) })
-            }
-            (false, None) => Ok(nothing),
+        match topics {
+            Some(nodes) => zookeeper.read_with_topic(partition, nodes).await,
+            None => Ok(Stored { position: zookeeper.read(partition).await?, since: None }),
         }
+    }
+
+    /// Reads only when the topic was recorded in ZooKeeper.
+    async fn read_topic_node(
+        &self,
+        partition: &TopicPartition,
+        topics: Option<TopicNodes>,
+    ) -> Result<Stored, CommitError> {
+        let (Some(zookeeper), Some(nodes)) = (&self.zookeeper, topics) else { return Ok(NOTHING) };
+
+        let since = zookeeper.topic_zxid(partition, nodes).await?;
+        Ok(Stored { position: Position::NONE, since: Some(since) })
     }
 
     /// Commits `offsets`. ZooKeeper is written only where the offset advanced; Kafka also where it is
@@ -179,7 +194,7 @@ impl Stores {
         outcomes
     }
 
-    /// Rewrites the claim's stored offset to prove the membership.
+    /// Commits the claim's stored offset again. Only a member's commit is accepted, so that renews the lease.
     pub(super) async fn prove(&self, claim: &Arc<OwnedPartition>) -> Result<(), CommitError> {
         for sink in &self.sinks {
             sink.prove(claim).await?;
@@ -210,10 +225,12 @@ impl Stores {
     /// Stores a position chosen by `auto.offset.reset`, possibly below the stored one. Returns the effective
     /// position.
     ///
-    /// A late commit of the previous owner takes precedence. So does an unanswered reset from the same
-    /// position in the same topic, which may still be applied (rule 8). If that reset chose 100, a new choice
-    /// of 120 would skip the records appended since, so 100 is kept. A new choice of 80 overrides it, because
-    /// the log was truncated again.
+    /// Two offsets take precedence over the chosen one, in this order:
+    ///
+    /// 1. The [`late_commit`](Self::late_commit) of the previous owner.
+    /// 2. That of an earlier attempt at this reset, which got no response and may still be applied (rule 8).
+    ///    If it chose 100, a new choice of 120 would skip the records appended since, so 100 is kept. A new
+    ///    choice of 80 overrides it, because the log was truncated again.
     pub(super) async fn reset(
         &self,
         reset: &CommitReset,
@@ -223,7 +240,7 @@ impl Stores {
         let earlier_reset = claim.commits.unanswered_reset(*instead_of).filter(|earlier| earlier < offset);
         let mut position = late_commit.or(earlier_reset).unwrap_or(*offset);
 
-        // A commit in between has found that the earlier reset was stored.
+        // A commit in between has found the earlier attempt in ZooKeeper, and no other store needs it.
         if self.kafka.is_none() && earlier_reset == Some(claim.commits.in_zookeeper()) {
             return Ok(position);
         }
