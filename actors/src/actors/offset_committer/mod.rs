@@ -30,7 +30,7 @@
 //!
 //! | Files | Job |
 //! |---|---|
-//! | `error`, `seek_error`, `marks`, `outcome`, `status`, `stored`, `member` | The values that requests take and return |
+//! | `error`, `seek_error`, `flush_marks`, `outcome`, `status`, `stored`, `member` | The values that requests take and return |
 //! | `sink`, `offsets_channel`, `kafka_sink`, `kafka_store`, `memory_store`, `zookeeper_store` | Read and write one store |
 //! | `stores` | Combines the stores |
 //! | `commit_lock`, `commit_span`, `commit_queue` | Run one commit at a time |
@@ -42,9 +42,9 @@ mod commit_lock;
 mod commit_queue;
 mod commit_span;
 mod error;
+mod flush_marks;
 mod kafka_sink;
 mod kafka_store;
-mod marks;
 mod member;
 mod memory_store;
 mod offsets_channel;
@@ -67,7 +67,7 @@ pub(crate) use actor::{ProveMembership, RefreshOffsets, Stop, TagOffsets};
 pub use commit_lock::Inherited;
 pub use commit_queue::PartitionsLost;
 pub use error::CommitError;
-pub(crate) use marks::{Mark, Marks};
+pub(crate) use flush_marks::{FlushMark, FlushMarks};
 pub(crate) use member::GroupMember;
 pub(crate) use memory_store::MemoryStore;
 pub use offsets_channel::ChannelSettings;

@@ -6,7 +6,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
 
 use super::error::CommitError;
-use super::marks::Marks;
+use super::flush_marks::FlushMarks;
 
 /// Which offsets to commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub enum ToCommit {
     Offsets(BTreeMap<TopicPartition, i64>),
     /// The positions from before a flush of the application's buffer.
     #[doc(hidden)]
-    Flushed(Marks),
+    Flushed(FlushMarks),
 }
 
 /// The result of a successful commit for one partition.

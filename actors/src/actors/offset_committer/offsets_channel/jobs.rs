@@ -198,7 +198,7 @@ pub(in crate::actors::offset_committer) fn proof_offset(claim: &OwnedPartition) 
 
 /// A pending read or commit for one partition. `D` is what its request needs besides the partition, and `T`
 /// its result.
-pub(super) struct Job<D, T> {
+pub(super) struct OffsetJob<D, T> {
     pub(super) partition: TopicPartition,
     pub(super) detail: D,
     reply: oneshot::Sender<Result<T, CommitError>>,
@@ -274,7 +274,7 @@ pub(super) struct RetryPolicy {
 
 /// A job passes through several lists, and a commit has one for each partition. So the lists hold only
 /// pointers.
-type Boxed<D, T> = Box<Job<D, T>>;
+type Boxed<D, T> = Box<OffsetJob<D, T>>;
 
 /// Reads an offset.
 pub(super) type ReadJob = Boxed<(), InKafka>;
@@ -282,7 +282,7 @@ pub(super) type ReadJob = Boxed<(), InKafka>;
 /// Stores an offset. The write counts as skipped if a bridge leaves the offset to ZooKeeper.
 pub(super) type CommitJob = Boxed<Commit, WriteOutcome>;
 
-impl<D, T> Job<D, T> {
+impl<D, T> OffsetJob<D, T> {
     pub(super) fn new(
         partition: TopicPartition,
         detail: D,
@@ -373,7 +373,7 @@ impl<D, T> Queue<D, T> {
         &mut self,
         jobs: Vec<Boxed<D, T>>,
         policy: RetryPolicy,
-        mut result_of: impl FnMut(&Job<D, T>) -> Result<T, FailedAttempt>,
+        mut result_of: impl FnMut(&OffsetJob<D, T>) -> Result<T, FailedAttempt>,
     ) {
         let now = Instant::now();
         for job in jobs {

@@ -63,7 +63,7 @@ use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::Cluster;
 use crate::data::lease::SessionEpoch;
 pub(super) use jobs::{Commit, InTransaction, proof_offset};
-use jobs::{CommitJob, Job, ReadJob};
+use jobs::{CommitJob, OffsetJob, ReadJob};
 use task::Task;
 
 /// How offsets are stored in Kafka.
@@ -164,7 +164,7 @@ impl OffsetsChannel {
     /// Reads the stored offset. A negative one, as the old consumer may store it, counts as missing.
     pub(super) async fn read(&self, partition: &TopicPartition) -> Result<InKafka, CommitError> {
         let (reply, replied) = oneshot::channel();
-        self.send(Command::Read(Job::new(partition.clone(), (), reply)));
+        self.send(Command::Read(OffsetJob::new(partition.clone(), (), reply)));
         replied.await.unwrap_or(Err(CommitError::NotRunning))
     }
 
@@ -176,7 +176,7 @@ impl OffsetsChannel {
     ) -> impl Future<Output = Result<WriteOutcome, CommitError>> + use<> {
         let partition = commit.claim.topic_partition.clone();
         let (reply, replied) = oneshot::channel();
-        self.send(Command::Commit(Job::new(partition, commit, reply)));
+        self.send(Command::Commit(OffsetJob::new(partition, commit, reply)));
         replied.unwrap_or_else(|_| Err(CommitError::NotRunning))
     }
 

@@ -12,7 +12,7 @@ use kafka_troupe_proto::kafka::offset_commit::{
 };
 use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 
-use super::jobs::{CommitJob, FailedAttempt, Job, ReadJob, Retry};
+use super::jobs::{CommitJob, FailedAttempt, OffsetJob, ReadJob, Retry};
 use crate::actors::offset_committer::member::Role;
 use crate::clients::brokers::{Acl, hint};
 
@@ -159,7 +159,7 @@ pub(super) fn commit(
 
     let mut topics: OrderedMap<Arc<str>, Vec<CommitPartition>> = OrderedMap::new();
     for job in jobs {
-        let Job { partition: TopicPartition { topic, partition }, detail, .. } = &**job;
+        let OffsetJob { partition: TopicPartition { topic, partition }, detail, .. } = &**job;
         let metadata = match (&detail.unchanged, detail.stamp) {
             (Some(stored), _) => Arc::clone(&stored.metadata),
             (None, Some(stamp)) if sends_stamps => match detail.claim.output_end() {

@@ -13,7 +13,7 @@ use actix::prelude::*;
 
 use super::flushing::FlushTurns;
 use super::unflushed::Unflushed;
-use crate::actors::offset_committer::{CommitOutcome, Mark};
+use crate::actors::offset_committer::{CommitOutcome, FlushMark};
 use crate::base::sync::lock;
 use crate::data::record::{HandlerError, Record};
 use crate::data::registry::OwnedPartition;
@@ -144,7 +144,7 @@ impl Buffers {
     /// buffers need.
     ///
     /// The mark must have been taken before, so that each record before it has been added to its buffer.
-    fn limit(&self, mark: &mut Mark) -> Option<Redeliver> {
+    fn limit(&self, mark: &mut FlushMark) -> Option<Redeliver> {
         let marked = mark.offset;
         let mut redeliver =
             Redeliver { claim: Arc::clone(&mark.claim), offset: marked, passed: 0..0, buffers: Vec::new() };

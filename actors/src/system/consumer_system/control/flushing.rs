@@ -7,7 +7,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::config::ConsumerConfig;
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::actors::offset_committer::{CommitError, CommitOutcome, Mark, Marks, ToCommit};
+use crate::actors::offset_committer::{CommitError, CommitOutcome, FlushMark, FlushMarks, ToCommit};
 use crate::base::supervise::Slot;
 use crate::data::record::HandlerError;
 use crate::system::consumer_system::{ConsumerSystem, Offsets, Shutdown};
@@ -107,13 +107,13 @@ impl Offsets {
     }
 
     /// Begins a flush. Keep the inner result until the buffer is stored, because a refusal ends the member.
-    pub(super) async fn mark_positions(&self) -> Result<Result<Vec<Mark>, RefusedFlush>, CommitError> {
+    pub(super) async fn mark_positions(&self) -> Result<Result<Vec<FlushMark>, RefusedFlush>, CommitError> {
         self.system().send(MarkPositions).await.map_err(|_| CommitError::NotRunning)
     }
 
     /// Commits the marks of those claims that have only moved forward since.
-    pub(super) async fn commit_marks(&self, marks: Vec<Mark>) -> Result<CommitOutcome, CommitError> {
-        self.commit_these(ToCommit::Flushed(Marks::new(marks))).await
+    pub(super) async fn commit_marks(&self, marks: Vec<FlushMark>) -> Result<CommitOutcome, CommitError> {
+        self.commit_these(ToCommit::Flushed(FlushMarks::new(marks))).await
     }
 
     /// Returns the handle for a member that is added to this one.
@@ -144,7 +144,7 @@ impl Drop for RefusedFlush {
 
 /// Asks for the offset that each claim of the member and of its added members could commit now.
 #[derive(Message)]
-#[rtype(result = "Result<Vec<Mark>, RefusedFlush>")]
+#[rtype(result = "Result<Vec<FlushMark>, RefusedFlush>")]
 struct MarkPositions;
 
 impl Handler<MarkPositions> for ConsumerSystem {
@@ -167,6 +167,6 @@ impl Handler<MarkPositions> for ConsumerSystem {
             claims.extend(member.registry.committable());
         }
 
-        MessageResult(Ok(claims.into_iter().map(Mark::of).collect()))
+        MessageResult(Ok(claims.into_iter().map(FlushMark::of).collect()))
     }
 }

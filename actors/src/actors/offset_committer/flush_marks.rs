@@ -8,14 +8,14 @@ use crate::data::registry::{OwnedPartition, TopicRegistry};
 
 /// The offset that a claim could commit at one moment.
 #[derive(Clone)]
-pub(crate) struct Mark {
+pub(crate) struct FlushMark {
     pub(crate) claim: Arc<OwnedPartition>,
     pub(crate) offset: i64,
     /// After a further reset, `offset` may lie behind other records.
     resets: u64,
 }
 
-impl Mark {
+impl FlushMark {
     pub(crate) fn of(claim: Arc<OwnedPartition>) -> Self {
         // In this order, a reset between the two reads invalidates the mark.
         let resets = claim.positions.resets();
@@ -41,15 +41,15 @@ impl Mark {
     }
 }
 
-impl PartialEq for Mark {
+impl PartialEq for FlushMark {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.claim, &other.claim) && self.offset == other.offset && self.resets == other.resets
     }
 }
 
-impl Eq for Mark {}
+impl Eq for FlushMark {}
 
-impl fmt::Debug for Mark {
+impl fmt::Debug for FlushMark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.claim.topic_partition, self.offset)
     }
@@ -57,15 +57,15 @@ impl fmt::Debug for Mark {
 
 /// The marks of one flush.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Marks(Vec<Mark>);
+pub struct FlushMarks(Vec<FlushMark>);
 
 // `ToCommit` has always been unwind-safe. A mark is only compared with its claim, which a panic cannot make
 // unsafe.
-impl UnwindSafe for Marks {}
-impl RefUnwindSafe for Marks {}
+impl UnwindSafe for FlushMarks {}
+impl RefUnwindSafe for FlushMarks {}
 
-impl Marks {
-    pub(crate) fn new(marks: Vec<Mark>) -> Self {
+impl FlushMarks {
+    pub(crate) fn new(marks: Vec<FlushMark>) -> Self {
         Self(marks)
     }
 
@@ -74,7 +74,7 @@ impl Marks {
     }
 
     /// The marks that this registry's member can still commit.
-    pub(super) fn valid_in(&self, registry: &TopicRegistry) -> impl Iterator<Item = &Mark> {
+    pub(super) fn valid_in(&self, registry: &TopicRegistry) -> impl Iterator<Item = &FlushMark> {
         self.0.iter().filter(|mark| mark.is_ahead() && mark.is_continued_in(registry))
     }
 }
