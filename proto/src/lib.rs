@@ -19,6 +19,7 @@
 #[cfg(feature = "avro")]
 #[doc(hidden)]
 pub mod avro;
+mod backoff;
 #[doc(hidden)]
 pub mod collections;
 pub mod config;
@@ -60,6 +61,8 @@ mod topic_partition;
 #[doc(hidden)]
 pub mod zk;
 
+#[doc(hidden)]
+pub use backoff::backoff;
 #[doc(hidden)]
 pub use group::Decision;
 pub use group::assignor::Plan;

@@ -4,17 +4,12 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
+pub(crate) use kafka_troupe_proto::backoff;
 use tokio::time::timeout;
 
 /// How long a server or an address may be silent before others are tried too. RFC 8305 suggests this for
 /// addresses.
 pub(crate) const SHORT_WAIT: Duration = Duration::from_millis(250);
-
-/// The pause after `failures` failures in a row: `first` after one, and then twice as long each time, up to
-/// `limit`.
-pub(crate) fn backoff(first: Duration, failures: u32, limit: Duration) -> Duration {
-    first.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(limit)
-}
 
 /// Tries `candidates` in order and returns the first success. A failure starts the next attempt at once.
 /// Whenever `patience` passes without an outcome, the number of attempts in flight doubles, so that many

@@ -14,6 +14,7 @@ use actix::{Actor, Addr, Context, Handler, MailboxError, Message, Recipient};
 use tokio::time::Instant;
 
 use crate::base::mailbox::{Address, Outlet};
+use crate::base::retry::backoff;
 
 /// A child actor exited unexpectedly: it panicked, or its arbiter stopped.
 #[derive(Message, Clone, Debug)]
@@ -69,7 +70,7 @@ pub(crate) struct RestartBudget {
 impl RestartBudget {
     const WINDOW: Duration = Duration::from_secs(60);
     const MOST: usize = 10;
-    const FIRST_DELAY_MS: u64 = 100;
+    const FIRST_DELAY: Duration = Duration::from_millis(100);
     const MAX_DELAY: Duration = Duration::from_secs(5);
 
     /// Counts a restart and returns its delay, or `None` if the budget is exhausted.
@@ -79,14 +80,13 @@ impl RestartBudget {
             self.recent.pop_front();
         }
 
-        let so_far = self.recent.len();
-        if so_far >= Self::MOST {
+        if self.recent.len() >= Self::MOST {
             return None;
         }
 
         self.recent.push_back(now);
         self.restarts += 1;
-        Some(Duration::from_millis(Self::FIRST_DELAY_MS << so_far).min(Self::MAX_DELAY))
+        Some(backoff(Self::FIRST_DELAY, self.recent.len() as u32, Self::MAX_DELAY))
     }
 }
 

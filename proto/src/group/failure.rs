@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{LetterFormat, OutputProblem};
+use crate::{LetterFormat, OutputProblem, backoff};
 
 /// The default delay before the first retry.
 const DEFAULT_FIRST_DELAY: Duration = Duration::from_millis(100);
@@ -333,8 +333,7 @@ impl FailurePolicy {
     /// The delay after `failures` consecutive failures to handle a record.
     #[doc(hidden)]
     pub fn pause_after(&self, failures: u32) -> Duration {
-        let doubled = 2u32.saturating_pow(failures.saturating_sub(1));
-        self.first.saturating_mul(doubled).min(self.most)
+        backoff(self.first, failures, self.most)
     }
 
     /// The policy's dead-letter topics, possibly with duplicates.

@@ -33,6 +33,7 @@ pub mod transaction;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use batch::Queued;
 pub use batch::{Batch, RecordSet, TRACE_HEADERS};
@@ -45,7 +46,7 @@ pub use problem::OutputProblem;
 use topic::Topic;
 
 use crate::kafka::records::Sequence;
-use crate::{Compression, Partitioner, TopicPartition};
+use crate::{Compression, Partitioner, TopicPartition, backoff};
 
 /// A larger record could overflow the lengths of the protocol.
 pub const LARGEST_RECORD: usize = 1 << 30;
@@ -56,7 +57,7 @@ const IN_FLIGHT: usize = 5;
 pub const BATCH_BYTES: usize = 512 << 10;
 /// A request takes no further batch at this size.
 const REQUEST_BYTES: usize = 4 << 20;
-const LONGEST_BACKOFF_MS: u64 = 2_000;
+const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
 /// How long after the cluster has refused a producer id the producer does without one, before it may ask
 /// again.
 const ID_REFUSAL_MS: u64 = 60_000;
@@ -247,11 +248,11 @@ struct Backoff {
 
 impl Backoff {
     fn failed(&mut self, shared: &Shared) {
-        let doubled_ms = shared.first_backoff_ms << self.failures.min(16);
-        let delay_ms = doubled_ms.min(LONGEST_BACKOFF_MS).max(shared.first_backoff_ms);
-
-        self.until = shared.now + delay_ms;
         self.failures = self.failures.saturating_add(1);
+
+        let first = Duration::from_millis(shared.first_backoff_ms);
+        let delay = backoff(first, self.failures, LONGEST_BACKOFF.max(first));
+        self.until = shared.now + delay.as_millis() as u64;
     }
 }
 

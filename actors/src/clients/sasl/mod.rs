@@ -27,6 +27,7 @@ use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::{Credentials, SaslConfig, Secret};
 use tokio::time::Instant;
 
+use crate::base::retry::backoff;
 use crate::base::sync::lock;
 use mechanisms::{Login, ScramKeys};
 pub(crate) use token_endpoint::NO_TOKEN;
@@ -39,10 +40,6 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The most characters of a broker's reason that an error repeats.
 const MAX_REASON_CHARS: usize = 500;
-
-fn next_backoff(last: Duration) -> Duration {
-    (last * 2).clamp(MIN_BACKOFF, MAX_BACKOFF)
-}
 
 /// Why a login failed. The text names the cause and the setting, and contains no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -98,16 +95,17 @@ enum Source {
     Tickets(Arc<kerberos::Tickets>),
 }
 
-/// A broker's last rejection of a login. No login is tried there until `backoff` has passed since `at`.
+/// A broker's last rejection of a login. No login is tried there until a backoff has passed since `at`.
 struct Rejection {
     why: String,
     at: Instant,
-    backoff: Duration,
+    /// The rejections in a row, including this one.
+    count: u32,
 }
 
 impl Rejection {
     fn is_backing_off(&self) -> bool {
-        self.at.elapsed() < self.backoff
+        self.at.elapsed() < backoff(MIN_BACKOFF, self.count, MAX_BACKOFF)
     }
 }
 
@@ -215,13 +213,14 @@ impl SaslClient {
     /// Notes that `address` has rejected a login, and lengthens its backoff.
     pub(crate) fn back_off(&self, address: &str, why: &str) {
         let mut rejections = lock(&self.rejections);
-        let backoff = match rejections.get(address) {
+        let count = match rejections.get(address) {
             // Concurrent logins count as one.
             Some(last) if last.is_backing_off() => return,
-            last => next_backoff(last.map_or(Duration::ZERO, |last| last.backoff)),
+            Some(last) => last.count.saturating_add(1),
+            None => 1,
         };
 
-        rejections.insert(address.to_owned(), Rejection { why: why.to_owned(), at: Instant::now(), backoff });
+        rejections.insert(address.to_owned(), Rejection { why: why.to_owned(), at: Instant::now(), count });
     }
 
     /// Notes that `address` has accepted a login, which resets its backoff.

@@ -21,7 +21,8 @@ use tokio::time::{Instant, timeout};
 
 use super::LoginError::{self, Rejected, Unavailable};
 use super::token_endpoint::{Endpoint, MAX_BYTES, TIMEOUT, URL};
-use super::{blocking, next_backoff};
+use super::{MAX_BACKOFF, MIN_BACKOFF, blocking};
+use crate::base::retry::backoff;
 use crate::base::sync::lock;
 use crate::base::tasks;
 
@@ -50,8 +51,8 @@ struct Cache {
     expires_at: Instant,
     /// From this time, a login requests another token.
     refresh_at: Instant,
-    /// Zero unless the last request failed.
-    backoff: Duration,
+    /// The requests that have failed in a row.
+    failures: u32,
 }
 
 /// A source of OAuth tokens, with its current token.
@@ -81,7 +82,7 @@ impl Tokens {
         // The first request replaces this error, so a login sees it only if that request never ends.
         let token = Err(Unavailable("the request for an OAuth token was interrupted".into()));
         let now = Instant::now();
-        let cache = Mutex::new(Cache { token, expires_at: now, refresh_at: now, backoff: Duration::ZERO });
+        let cache = Mutex::new(Cache { token, expires_at: now, refresh_at: now, failures: 0 });
         Ok(Self { extensions: config.extensions.clone(), source, cache, refreshing: Arc::default() })
     }
 
@@ -111,7 +112,7 @@ impl Tokens {
     /// Makes the next login request a token, unless requests are backing off.
     pub(crate) fn refresh_soon(&self) {
         let mut cache = lock(&self.cache);
-        if cache.backoff.is_zero() {
+        if cache.failures == 0 {
             cache.refresh_at = Instant::now();
         }
     }
@@ -142,20 +143,20 @@ impl Tokens {
                 tracing::debug!(?lifetime, "obtained an OAuth token");
                 let expires_at = now + lifetime;
                 let refresh_at = now + lifetime * 4 / 5;
-                *cache = Cache { token: Ok(token), expires_at, refresh_at, backoff: Duration::ZERO };
+                *cache = Cache { token: Ok(token), expires_at, refresh_at, failures: 0 };
             }
             Err(error) => {
                 if now >= cache.expires_at {
                     cache.token = Err(error);
-                } else if cache.backoff.is_zero() {
+                } else if cache.failures == 0 {
                     tracing::warn!(
                         %error,
                         "cannot refresh the OAuth token; using the current one until it expires"
                     );
                 }
 
-                cache.backoff = next_backoff(cache.backoff);
-                cache.refresh_at = now + cache.backoff;
+                cache.failures = cache.failures.saturating_add(1);
+                cache.refresh_at = now + backoff(MIN_BACKOFF, cache.failures, MAX_BACKOFF);
             }
         }
     }

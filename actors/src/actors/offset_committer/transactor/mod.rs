@@ -41,6 +41,7 @@ use super::member::GroupMember;
 use super::offsets_channel::{Commit, OffsetsChannel};
 use super::sink::WriteOutcome;
 use crate::base::failure_log::FailureLog;
+use crate::base::retry::backoff;
 use crate::base::supervise::Inbox;
 use crate::clients::brokers::{ClusterClient, RETRY_QUIET_PERIOD};
 use crate::data::registry::{Outbox, OwnedPartition, TopicRegistry};
@@ -55,11 +56,11 @@ use requests::StepError;
 const NO_PRODUCER_ID: i64 = -1;
 const NO_PRODUCER_EPOCH: i16 = -1;
 
-/// The first backoff after a request has failed, in milliseconds.
-const FAILURE_BACKOFF_MS: u64 = 50;
-/// The first backoff while the transactor merely has to wait, in milliseconds.
-const BUSY_BACKOFF_MS: u64 = 1;
-const MAX_BACKOFF_MS: u64 = 1_000;
+/// The first backoff after a request has failed.
+const FAILURE_BACKOFF: Duration = Duration::from_millis(50);
+/// The first backoff while the transactor merely has to wait.
+const BUSY_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Asks for claims to be delivered again from their committed positions. Their gates are closed.
 #[derive(Message)]
@@ -231,15 +232,15 @@ impl Transactor {
                 continue;
             }
 
-            let first_backoff_ms = match why {
+            let first_backoff = match why {
                 Some(why) => {
                     self.report_delay(&why);
-                    FAILURE_BACKOFF_MS
+                    FAILURE_BACKOFF
                 }
-                None => BUSY_BACKOFF_MS,
+                None => BUSY_BACKOFF,
             };
-            sleep(backoff(first_backoff_ms, failures)).await;
             failures += 1;
+            sleep(backoff(first_backoff, failures, MAX_BACKOFF)).await;
         }
     }
 
@@ -428,10 +429,4 @@ impl Transactor {
         let error = CommitError::Store { partition: claim.topic_partition.clone(), why };
         self.queue.record_failure(&claim.topic_partition, error, "troupe.exactly.once");
     }
-}
-
-/// A delay that doubles with each failure, up to [`MAX_BACKOFF_MS`].
-fn backoff(first_ms: u64, failures: u32) -> Duration {
-    let doubled_ms = first_ms << failures.min(10);
-    Duration::from_millis(doubled_ms.min(MAX_BACKOFF_MS))
 }

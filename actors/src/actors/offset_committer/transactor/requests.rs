@@ -15,12 +15,13 @@ use kafka_troupe_proto::{OutputProblem, TopicPartition};
 use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 
-use super::{Transactor, backoff};
+use super::{MAX_BACKOFF, Transactor};
+use crate::base::retry::backoff;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{Acl, BrokerAddress, Connection};
 
-/// The first delay of a transaction that follows an abort, in milliseconds.
-const ABORT_BACKOFF_MS: u64 = 10;
+/// The first delay of a transaction that follows an abort.
+const ABORT_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Why a step did not succeed.
 pub(super) enum StepError {
@@ -96,7 +97,7 @@ impl Transactor {
         self.producer.epoch = response.epoch;
 
         if self.aborts > 0 {
-            sleep(backoff(ABORT_BACKOFF_MS, self.aborts)).await;
+            sleep(backoff(ABORT_BACKOFF, self.aborts, MAX_BACKOFF)).await;
         }
         Ok(())
     }
