@@ -4,7 +4,7 @@
 
 use std::sync::MutexGuard;
 
-use kafka_troupe_actors::zk_session::port::{EventSink, Stat, ZkFuture, ZkTask};
+use kafka_troupe_actors::zk_session::port::{ConnectFuture, EventSink, Stat, ZkFuture, ZkTask};
 
 use super::*;
 
@@ -95,7 +95,7 @@ impl ScriptedZooKeeper {
 }
 
 impl ZkConnector for ScriptedZooKeeper {
-    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
+    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ConnectFuture {
         let (script, connecting) = (self.clone(), self.ensemble.connect(spec, events));
         Box::pin(async move {
             let client = connecting.await?;

@@ -9,11 +9,11 @@ use std::time::Duration;
 use actix::prelude::*;
 use kafka_troupe_actors::lease::{Lease, SessionEpoch};
 use kafka_troupe_actors::zk_session::port::{
-    ConnectSpec, EventSink, NodeChange, ZkClient, ZkConnector, ZkEvent, ZkFuture,
+    ConnectFuture, ConnectSpec, EventSink, NodeChange, ZkClient, ZkConnector, ZkEvent,
 };
 use kafka_troupe_actors::zk_session::{
     ClientHolder, CreatePersistent, Describe, ReadChildren, ReadData, Register, SessionConfig, SessionEvent,
-    SessionState, SessionStatus, Subscribe, WaitConnected, ZkError, ZkSession, ZooKeeperAsync,
+    SessionState, SessionStatus, Subscribe, WaitConnected, ZkSession, ZooKeeperAsync,
 };
 use kafka_troupe_proto::config::SecurityConfig;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -123,7 +123,7 @@ pub fn config(connect: &str) -> SessionConfig {
 pub struct Stash(Arc<Mutex<Vec<Arc<dyn ZkClient>>>>);
 
 impl ZkConnector for Stash {
-    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
+    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ConnectFuture {
         let (clients, connecting) = (self.0.clone(), ZooKeeperAsync.connect(spec, events));
         Box::pin(async move {
             let client = connecting.await?;
@@ -215,10 +215,11 @@ impl<C: ZkConnector + Clone> Session<C> {
         Self { actor, lease, holder, stash, arbiter, events }
     }
 
-    pub async fn ask<M, T>(&self, message: M) -> Result<T, ZkError>
+    pub async fn ask<M, T, E>(&self, message: M) -> Result<T, E>
     where
-        M: Message<Result = Result<T, ZkError>> + Send + 'static,
+        M: Message<Result = Result<T, E>> + Send + 'static,
         T: Send + 'static,
+        E: Send + 'static,
         ZkSession: Handler<M>,
     {
         timeout(PATIENCE, self.actor.send(message)).await.expect("an answer in time").expect("the actor runs")

@@ -1,7 +1,9 @@
 //! A member that starts while no server responds.
 
 use kafka_troupe::error::StartError;
-use kafka_troupe_actors::zookeeper::{ConnectSpec, EventSink, ZkClient, ZkConnector, ZkError, ZkFuture};
+use kafka_troupe_actors::zookeeper::{
+    ConnectError, ConnectFuture, ConnectSpec, EventSink, ZkConnector, ZkError,
+};
 
 use crate::harness::*;
 
@@ -52,19 +54,19 @@ fn a_spawned_member_waits_for_the_brokers_unless_its_join_is_awaited() {
     }
 }
 
-/// Fails each connect with `why`, until the flag is set.
+/// Fails each connect with an error of this `kind`, until the flag is set.
 struct Unavailable {
     cluster: TestCluster,
-    why: &'static str,
+    kind: fn(ZkError) -> ConnectError,
     is_back: AtomicBool,
 }
 
 impl ZkConnector for Unavailable {
-    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
+    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ConnectFuture {
         if self.is_back.load(SeqCst) {
             return self.cluster.zookeeper().connector("a").connect(spec, events);
         }
-        let error = ZkError::Connect { connect: spec.servers.to_string(), why: self.why.to_owned() };
+        let error = (self.kind)(ZkError::Connect { connect: spec.servers.to_string(), why: "no".to_owned() });
         Box::pin(async {
             sleep(secs(6)).await;
             Err(error)
@@ -75,11 +77,11 @@ impl ZkConnector for Unavailable {
 #[test]
 fn a_spawned_member_waits_for_zookeeper_unless_that_refuses_it() {
     run(async |cluster| {
-        let failing = |why| Arc::new(Unavailable { cluster: cluster.clone(), why, is_back: false.into() });
-        let refused = builder(cluster, "b", &[]).connector(failing("the server requires authentication"));
+        let failing = |kind| Arc::new(Unavailable { cluster: cluster.clone(), kind, is_back: false.into() });
+        let refused = builder(cluster, "b", &[]).connector(failing(ConnectError::Other));
         let refused = refused.subscription(topic().pull()).spawn().await.unwrap();
         until_async("the member ends", async || !refused.health().await.is_live()).await;
-        let zookeeper = failing("no session within 6s");
+        let zookeeper = failing(ConnectError::Outage);
         let member = builder(cluster, "a", &[]).connector(zookeeper.clone());
         assert_outlasts(cluster, member, || zookeeper.is_back.store(true, SeqCst)).await;
     });

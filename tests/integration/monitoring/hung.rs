@@ -7,13 +7,13 @@ use actix_web::{App, test};
 use futures_util::FutureExt as _;
 use kafka_troupe::web::{Dashboard, scope};
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
-use kafka_troupe_actors::zookeeper::{ConnectSpec, EventSink, ZkClient, ZkConnector, ZkFuture};
+use kafka_troupe_actors::zookeeper::{ConnectFuture, ConnectSpec, EventSink, ZkConnector};
 
 /// A client that blocks its thread from the first message on its channel, until the sender is dropped.
 struct Blocking(Arc<Mutex<mpsc::Receiver<()>>>);
 
 impl ZkConnector for Blocking {
-    fn connect(&self, _: ConnectSpec, _: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
+    fn connect(&self, _: ConnectSpec, _: EventSink) -> ConnectFuture {
         let gate = Arc::clone(&self.0);
 
         Box::pin(async move {

@@ -17,7 +17,8 @@ use super::snapshot::{GroupRead, own_member};
 use super::starting::{BridgeGrant, PartitionStart};
 use super::topics::{TopicIdStore, TopicReader};
 use super::{
-    Backend, CoordinatorParts, Core, Ctx, TopicSource, Topics, replace_task, requirements, security,
+    Backend, CoordinatorParts, Core, Ctx, GroupError, TopicSource, Topics, replace_task, requirements,
+    security,
 };
 use crate::actors::group_session::{Join, MembershipEvent, Revoked};
 use crate::actors::offset_committer::{ProveMembership, RefreshOffsets};
@@ -79,7 +80,7 @@ fn allowed_topics(topics: &Topics) -> BTreeSet<Arc<str>> {
 }
 
 /// Reads the brokers and this member's topics. The group coordinator knows the other members.
-pub(super) fn read(core: &Core) -> impl Future<Output = Result<GroupRead, String>> + use<> {
+pub(super) fn read(core: &Core) -> impl Future<Output = Result<GroupRead, GroupError>> + use<> {
     let parts = Arc::clone(&core.parts);
     let source = core.source.clone();
     let session = core.session;
@@ -110,7 +111,7 @@ pub(super) fn read(core: &Core) -> impl Future<Output = Result<GroupRead, String
 
 /// Like [`read`], but first waits for a bootstrap server and checks the security settings and the brokers'
 /// version.
-pub(super) fn first_read(core: &Core) -> impl Future<Output = Result<GroupRead, String>> + use<> {
+pub(super) fn first_read(core: &Core) -> impl Future<Output = Result<GroupRead, GroupError>> + use<> {
     let parts = Arc::clone(&core.parts);
     let source = core.source.clone();
     let session = core.session;
@@ -219,7 +220,7 @@ impl Backend for BrokerGroup {
                 if core.registration_waiters.is_empty() {
                     (core.parts.refused)(MemberRefused(why.clone()));
                 }
-                core.answer_registered(&Err(why.clone()));
+                core.answer_registered(&Err(why.clone().into()));
                 self.failing = Some(why);
             }
         }
@@ -278,7 +279,7 @@ impl BrokerGroup {
                     // A machine that still had an adopted session would retry by planning without a grant.
                     this.lose_unless_claimed_in(core, None, ctx);
                     let generation = core.machine.generation();
-                    this.step(core, Input::Registered { generation, outcome: Err(why) }, ctx);
+                    this.step(core, Input::Registered { generation, outcome: Err(why.into()) }, ctx);
                 }
             }
         });
@@ -311,7 +312,7 @@ impl BrokerGroup {
                     }
                     Ok(snapshot)
                 }
-                Err(why) => Err(why),
+                Err(why) => Err(why.into()),
             };
             this.step(core, Input::GroupRead { generation, outcome }, ctx);
         });

@@ -146,7 +146,7 @@ impl NoGroup {
                 }
                 Err(why) => {
                     core.answer_registered(&Err(why.clone()));
-                    this.step(core, Input::Registered { generation, outcome: Err(why) }, ctx);
+                    this.step(core, Input::Registered { generation, outcome: Err(why.into()) }, ctx);
                 }
             }
         });
@@ -164,7 +164,7 @@ impl NoGroup {
                     this.follow_topics(core, ctx);
                     Ok(snapshot)
                 }
-                Err(why) => Err(why),
+                Err(why) => Err(why.into()),
             };
             this.step(core, Input::GroupRead { generation, outcome }, ctx);
         });

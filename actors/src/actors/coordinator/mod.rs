@@ -43,6 +43,7 @@ mod backend;
 mod bridge;
 mod brokers;
 mod effects;
+mod error;
 mod events;
 mod groupless;
 mod rebalance_span;
@@ -95,6 +96,7 @@ use crate::services::topic_metadata::TopicMetadata;
 
 use backend::{Backend, BackendSetup};
 pub(crate) use brokers::MemberRefused;
+pub(crate) use error::GroupError;
 pub(crate) use events::EventCounter;
 pub use events::RebalanceEvents;
 pub(crate) use groupless::Selection;
@@ -124,7 +126,7 @@ pub(crate) struct Assignment {
 
 /// Waits until this member is registered. Returns the session id, or the reason why registration failed.
 #[derive(Message)]
-#[rtype(result = "Result<SessionNumber, String>")]
+#[rtype(result = "Result<SessionNumber, GroupError>")]
 pub(crate) struct WaitRegistered;
 
 /// Stops, commits and releases all partitions, then replies. A second request can shorten the deadline.
@@ -253,7 +255,7 @@ struct Core {
     operations: JoinSet<()>,
     traces: Traces,
     /// The callers of [`WaitRegistered`] that have no reply yet.
-    registration_waiters: Vec<oneshot::Sender<Result<SessionNumber, String>>>,
+    registration_waiters: Vec<oneshot::Sender<Result<SessionNumber, GroupError>>>,
     /// The callers of [`Shutdown`], which wait until these senders are dropped.
     shutdown_waiters: Vec<oneshot::Sender<()>>,
     /// The drain deadline of a requested shutdown.
@@ -329,7 +331,7 @@ impl Core {
     }
 
     /// Replies to the pending [`WaitRegistered`] requests.
-    fn answer_registered(&mut self, outcome: &Result<SessionNumber, String>) {
+    fn answer_registered(&mut self, outcome: &Result<SessionNumber, GroupError>) {
         for waiter in self.registration_waiters.drain(..) {
             // The caller may have stopped waiting.
             let _ = waiter.send(outcome.clone());
@@ -398,7 +400,7 @@ impl Handler<MembershipEvent> for RebalanceCoordinator {
 }
 
 impl Handler<WaitRegistered> for RebalanceCoordinator {
-    type Result = ResponseFuture<Result<SessionNumber, String>>;
+    type Result = ResponseFuture<Result<SessionNumber, GroupError>>;
 
     fn handle(&mut self, _: WaitRegistered, _: &mut Self::Context) -> Self::Result {
         let (reply, outcome) = oneshot::channel();
@@ -411,7 +413,7 @@ impl Handler<WaitRegistered> for RebalanceCoordinator {
         }
 
         Box::pin(async {
-            outcome.await.unwrap_or_else(|_| Err("the rebalance coordinator stopped".to_owned()))
+            outcome.await.unwrap_or_else(|_| Err("the rebalance coordinator stopped".to_owned().into()))
         })
     }
 }

@@ -26,7 +26,8 @@ use crate::base::supervise::Slot;
 use crate::clients::brokers::{BrokerAddress, ClusterClient, topic_denial};
 use crate::data::lease::SessionEpoch;
 use crate::services::topic_metadata::{
-    Changes, Confirmed, Follow, MetadataSnapshot, Outdated, ReportAgain, Scope, TopicMetadata, Watch, read,
+    Changes, Confirmed, Follow, MetadataError, MetadataSnapshot, Outdated, ReportAgain, Scope, TopicMetadata,
+    Watch, read,
 };
 
 /// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them, or by a counter
@@ -125,7 +126,7 @@ impl TopicSource {
 
     /// Begins a read, with the topics that the polls have covered so far. Any write that it causes runs only
     /// in `session`.
-    pub(super) async fn open(&self, session: SessionEpoch) -> Result<TopicReader, String> {
+    pub(super) async fn open(&self, session: SessionEpoch) -> Result<TopicReader, MetadataError> {
         match self {
             Self::ZooKeeper { znodes, protocol } => {
                 Ok(TopicReader::ZooKeeper { znodes: znodes.clone(), protocol: *protocol })

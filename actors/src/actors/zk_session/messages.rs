@@ -6,7 +6,7 @@ use actix::prelude::*;
 
 use crate::base::mailbox::Outlet;
 use crate::clients::zookeeper::ZkError;
-use crate::clients::zookeeper::port::Stat;
+use crate::clients::zookeeper::port::{ConnectError, Stat};
 use crate::data::lease::SessionEpoch;
 
 // ---- requests
@@ -174,7 +174,7 @@ pub(crate) struct SubscribeOutlet(pub(crate) Outlet<SessionEvent>);
 
 /// Waits until a session is established and a heartbeat answered. Fails if the first connect fails.
 #[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Result<SessionEpoch, ZkError>")]
+#[rtype(result = "Result<SessionEpoch, ConnectError>")]
 pub struct WaitConnected;
 
 /// Asks for a [`SessionStatus`].

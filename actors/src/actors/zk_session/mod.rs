@@ -55,7 +55,7 @@ use tokio::time::timeout;
 pub use self::holder::ClientHolder;
 use self::holder::LiveSession;
 pub use self::messages::*;
-use self::port::{ConnectSpec, NodeChange, ZkClient, ZkConnector, ZkEvent};
+use self::port::{ConnectError, ConnectSpec, NodeChange, ZkClient, ZkConnector, ZkEvent};
 use self::watches::{WatchKey, WatchKind};
 use crate::base::mailbox::{Address, Outlet, metered};
 use crate::base::supervise::ExitGuard;
@@ -85,7 +85,7 @@ struct Opened {
     session: SessionEpoch,
     /// When the attempt began.
     began: BootInstant,
-    result: Result<Arc<dyn ZkClient>, ZkError>,
+    result: Result<Arc<dyn ZkClient>, ConnectError>,
 }
 
 /// An event from a session's client or heartbeat. Ignored unless that session is current.
@@ -135,11 +135,11 @@ pub struct ZkSession {
     guard: Option<ExitGuard>,
     subscribers: Vec<Outlet<SessionEvent>>,
     /// Pending [`WaitConnected`] requests.
-    connect_waiters: Vec<oneshot::Sender<Result<SessionEpoch, ZkError>>>,
+    connect_waiters: Vec<oneshot::Sender<Result<SessionEpoch, ConnectError>>>,
     /// The reported state. Once it is `Closed`, an `Opened` is discarded.
     state: SessionState,
     /// The error of a failed first connect.
-    failure: Option<ZkError>,
+    failure: Option<ConnectError>,
 }
 
 impl ZkSession {
@@ -226,14 +226,14 @@ impl ZkSession {
     }
 
     /// Reports a failed connect. It is retried only if a session has been established before.
-    fn connect_failed(&mut self, why: ZkError, ctx: &mut Context<Self>) {
+    fn connect_failed(&mut self, why: ConnectError, ctx: &mut Context<Self>) {
         let will_retry = self.holder.ever_connected.load(Ordering::Relaxed);
 
         // A waiting caller receives the first failure, and reports it with more context.
         if will_retry || self.connect_waiters.is_empty() {
             tracing::error!(error = %why, again = will_retry, "failed to open a zookeeper session");
         }
-        self.publish(&SessionEvent::Failed { why: why.clone() });
+        self.publish(&SessionEvent::Failed { why: why.clone().into() });
 
         if will_retry {
             ctx.run_later(RECONNECT_PAUSE, Self::open);
@@ -279,7 +279,7 @@ impl ZkSession {
                 }
 
                 let error = ZkError::Connect { connect: self.config.servers.to_string(), why };
-                self.connect_failed(error, ctx);
+                self.connect_failed(error.into(), ctx);
             }
             ZkEvent::Broken { why } => self.replace_session(session, &why, ctx),
             ZkEvent::Fired { path, change } => {
@@ -307,7 +307,7 @@ impl ZkSession {
         W: Future<Output = Result<T, ZkError>> + Send + 'static,
     {
         let Some(live) = self.holder.live() else {
-            let error = self.failure.clone().unwrap_or(ZkError::ConnectionLoss(call));
+            let error = self.failure.clone().map_or(ZkError::ConnectionLoss(call), ZkError::from);
             return Box::pin(async move { Err(error) });
         };
 
@@ -387,7 +387,7 @@ impl Actor for ZkSession {
                 self.replace_session(live.session, "it ended while no actor ran", ctx);
             }
         } else if let Err(error) = self.config.check() {
-            self.connect_failed(error, ctx);
+            self.connect_failed(error.into(), ctx);
         } else {
             self.open(ctx);
         }

@@ -19,7 +19,7 @@ use super::messages::{
 use super::watches::{NodeState, WatchKey, WatchKind};
 use super::{CLOSE_TIMEOUT, Closed, ZkSession, operations};
 use crate::base::mailbox::Address;
-use crate::clients::zookeeper::port::Stat;
+use crate::clients::zookeeper::port::{ConnectError, Stat};
 use crate::clients::zookeeper::{ZkCall, ZkError};
 use crate::data::lease::SessionEpoch;
 
@@ -210,7 +210,7 @@ impl Handler<SubscribeOutlet> for ZkSession {
         self.holder.watches.forget_states();
 
         match (&self.failure, self.holder.live()) {
-            (Some(why), _) => subscriber.do_send(SessionEvent::Failed { why: why.clone() }),
+            (Some(why), _) => subscriber.do_send(SessionEvent::Failed { why: why.clone().into() }),
             (None, Some(live)) if self.state == SessionState::Connected => {
                 subscriber.do_send(SessionEvent::Connected { session: live.session });
                 // Watches may have fired while no actor ran, or while nobody had subscribed.
@@ -225,7 +225,7 @@ impl Handler<SubscribeOutlet> for ZkSession {
 }
 
 impl Handler<WaitConnected> for ZkSession {
-    type Result = ResponseFuture<Result<SessionEpoch, ZkError>>;
+    type Result = ResponseFuture<Result<SessionEpoch, ConnectError>>;
 
     fn handle(&mut self, _: WaitConnected, _: &mut Self::Context) -> Self::Result {
         let (sender, receiver) = oneshot::channel();
@@ -240,7 +240,7 @@ impl Handler<WaitConnected> for ZkSession {
         }
 
         let stopped = ZkError::ConnectionLoss(ZkCall::new("connect", "/"));
-        Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
+        Box::pin(async move { receiver.await.unwrap_or(Err(stopped.into())) })
     }
 }
 

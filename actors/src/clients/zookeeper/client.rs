@@ -14,7 +14,8 @@ use zookeeper_async::ZkResult;
 use super::client_thread::{self, Shared};
 use super::error::{ZkCall, ZkError};
 use super::port::{
-    ConnectSpec, EventSink, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient, ZkConnector, ZkFuture, ZkTask,
+    ConnectFuture, ConnectSpec, EventSink, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient, ZkConnector,
+    ZkFuture, ZkTask,
 };
 use super::servers::Servers;
 use crate::base::tasks;
@@ -45,14 +46,14 @@ impl ZooKeeperAsync {
         spec: ConnectSpec,
         events: EventSink,
         resolver: super::servers::Resolver,
-    ) -> ZkFuture<Arc<dyn ZkClient>> {
+    ) -> ConnectFuture {
         let servers = Servers::with_resolver(spec.servers.hosts(), resolver);
         Box::pin(super::establish::establish(spec, servers, events))
     }
 }
 
 impl ZkConnector for ZooKeeperAsync {
-    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
+    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ConnectFuture {
         let servers = Servers::new(spec.servers.hosts());
         Box::pin(super::establish::establish(spec, servers, events))
     }

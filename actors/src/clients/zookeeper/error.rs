@@ -10,10 +10,6 @@ pub(super) const DIGEST_REJECTED: &str = "the server rejected digest authenticat
 pub(super) const LOGIN_REQUIRED: &str = "the server requires authentication; set zookeeper.sasl.jaas.config \
                                          or zookeeper.digest.username, according to its enforce.auth.schemes";
 
-// `ZkError::is_outage` recognises a failed connect by these two beginnings of its reason.
-pub(super) const UNRESOLVED: &str = "no server name can be resolved";
-pub(super) const NO_SESSION: &str = "no session within";
-
 /// An operation and the path it was for, relative to the chroot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ZkCall {
@@ -134,13 +130,6 @@ pub enum ZkError {
 }
 
 impl ZkError {
-    /// Whether a connect has failed because no server was available, and not because one refused the
-    /// settings.
-    pub(crate) fn is_outage(&self) -> bool {
-        let Self::Connect { why, .. } = self else { return false };
-        why.starts_with(NO_SESSION) || why.starts_with(UNRESOLVED)
-    }
-
     /// Whether the outcome is unknown: no reply arrived, but the operation may have run or may still run.
     pub fn is_in_doubt(&self) -> bool {
         matches!(self, Self::ConnectionLoss(_) | Self::Timeout { .. })

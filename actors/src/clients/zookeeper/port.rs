@@ -15,7 +15,7 @@ use super::error::ZkError;
 use crate::data::lease::{Lease, SessionEpoch};
 
 /// The pending result of a ZooKeeper operation.
-pub type ZkFuture<T> = Pin<Box<dyn Future<Output = Result<T, ZkError>> + Send>>;
+pub type ZkFuture<T, E = ZkError> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 
 /// A task that runs on the client's runtime.
 pub type ZkTask = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -196,11 +196,31 @@ impl ConnectSpec {
     }
 }
 
+/// Why no session was opened.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ConnectError {
+    /// No server was available, so the same settings may work later.
+    #[error(transparent)]
+    Outage(ZkError),
+    /// Any other failure, such as a server that refuses the settings.
+    #[error(transparent)]
+    Other(#[from] ZkError),
+}
+
+impl From<ConnectError> for ZkError {
+    fn from((ConnectError::Outage(error) | ConnectError::Other(error)): ConnectError) -> Self {
+        error
+    }
+}
+
+/// A session that is being opened.
+pub type ConnectFuture = ZkFuture<Arc<dyn ZkClient>, ConnectError>;
+
 /// Opens sessions.
 pub trait ZkConnector: Send + Sync + 'static {
     /// Opens a session and checks that the chroot exists. Completes within the connection timeout. Errors
     /// include the connect string.
-    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>>;
+    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ConnectFuture;
 }
 
 /// A client for one session. Paths are relative to the chroot. Operations complete within the operation

@@ -23,8 +23,28 @@ pub(crate) const ALL_TOPICS: Scope = None;
 /// Like [`ReadTopics`], for a snapshot that covers at least these topics. If the polls do not cover them,
 /// they are requested once.
 #[derive(Message)]
-#[rtype(result = "Result<Arc<MetadataSnapshot>, String>")]
+#[rtype(result = "Result<Arc<MetadataSnapshot>, MetadataError>")]
 pub(crate) struct ReadScope(pub(crate) Scope);
+
+/// Why a reader gets no snapshot.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum MetadataError {
+    #[error("cannot get metadata from bootstrap.servers: {0}")]
+    PollFailed(String),
+    #[error("the brokers of bootstrap.servers have not answered yet")]
+    NotAnswered,
+    /// The single request for topics that the polls do not cover has failed.
+    #[error("{0}")]
+    RequestFailed(String),
+    #[error("the topic metadata actor is not running")]
+    NotRunning,
+}
+
+impl From<MetadataError> for String {
+    fn from(error: MetadataError) -> Self {
+        error.to_string()
+    }
+}
 
 /// Sets the topics that the polls cover.
 #[derive(Message)]
@@ -34,7 +54,7 @@ pub(crate) struct Follow(pub(crate) Scope);
 /// Requests all current topics and brokers. A snapshot older than one second is refreshed first, and is
 /// returned only if that fails or takes over a second. Fails if no broker has responded yet.
 #[derive(Message)]
-#[rtype(result = "Result<Arc<MetadataSnapshot>, String>")]
+#[rtype(result = "Result<Arc<MetadataSnapshot>, MetadataError>")]
 pub(crate) struct ReadTopics;
 
 /// Requests an early poll, because a topic may have been deleted or recreated. Such polls are at least

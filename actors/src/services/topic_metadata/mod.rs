@@ -66,9 +66,6 @@ const LISTING_COST: Duration = Duration::from_millis(10);
 /// again.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-const NO_METADATA: &str = "cannot get metadata from bootstrap.servers";
-const NO_ANSWER: &str = "the brokers of bootstrap.servers have not answered yet";
-
 /// The actor that polls brokers for cluster metadata. See the [module documentation](self).
 pub(crate) struct TopicMetadata {
     parts: TopicMetadataParts,
@@ -352,25 +349,21 @@ impl TopicMetadata {
     }
 
     /// The last snapshot if it covers `scope`, whatever its age, or else why there is none.
-    fn read(&self, scope: &Scope) -> Result<Arc<MetadataSnapshot>, String> {
+    fn read(&self, scope: &Scope) -> Result<Arc<MetadataSnapshot>, MetadataError> {
         match (self.covering(scope), &self.last_error) {
             (Some(known), _) => Ok(Arc::clone(&known.snapshot)),
-            (None, Some(why)) => Err(format!("{NO_METADATA}: {why}")),
-            (None, None) => Err(NO_ANSWER.to_owned()),
+            (None, Some(why)) => Err(MetadataError::PollFailed(why.clone())),
+            (None, None) => Err(MetadataError::NotAnswered),
         }
     }
 }
 
 /// Requests a snapshot that covers `scope` from the actor.
-pub(crate) async fn read(actor: &Slot<TopicMetadata>, scope: Scope) -> Result<Arc<MetadataSnapshot>, String> {
-    actor.send(ReadScope(scope)).await.map_err(|_| "the topic metadata actor is not running".to_owned())?
-}
-
-/// Whether an error of [`read`] means that no broker has responded.
-///
-/// Only the text can tell, because the error reaches the join as the `String` of the public `WaitRegistered`.
-pub(crate) fn is_outage(why: &str) -> bool {
-    why.starts_with(NO_METADATA) || why == NO_ANSWER
+pub(crate) async fn read(
+    actor: &Slot<TopicMetadata>,
+    scope: Scope,
+) -> Result<Arc<MetadataSnapshot>, MetadataError> {
+    actor.send(ReadScope(scope)).await.map_err(|_| MetadataError::NotRunning)?
 }
 
 /// Requests a snapshot of `scope` from one broker, and checks the `watched` topics that it lacks for a
@@ -401,7 +394,7 @@ impl Actor for TopicMetadata {
     }
 }
 
-type Read = ResponseActFuture<TopicMetadata, Result<Arc<MetadataSnapshot>, String>>;
+type Read = ResponseActFuture<TopicMetadata, Result<Arc<MetadataSnapshot>, MetadataError>>;
 
 impl Handler<ReadTopics> for TopicMetadata {
     type Result = Read;
@@ -422,7 +415,8 @@ impl Handler<ReadScope> for TopicMetadata {
             return Box::pin(fut::wrap_future(async move {
                 let asked =
                     client.ask_any(client.candidates(), |connection| ask(connection, None, &scope, &watched));
-                let (_, snapshot) = asked.await?;
+                let (_, snapshot) =
+                    asked.await.map_err(|errors| MetadataError::RequestFailed(errors.into()))?;
                 Ok(Arc::new(snapshot))
             }));
         }

@@ -60,7 +60,7 @@ fn after_first_poll(
     });
 }
 
-async fn read(metadata: &Addr<TopicMetadata>) -> Result<Arc<MetadataSnapshot>, String> {
+async fn read(metadata: &Addr<TopicMetadata>) -> Result<Arc<MetadataSnapshot>, MetadataError> {
     metadata.send(ReadTopics).await.expect("it runs")
 }
 
@@ -139,7 +139,7 @@ fn the_error_before_the_first_response_names_the_brokers() {
         brokers.create_topic("a", 1);
         brokers.stop(0);
         let (metadata, reported) = start(&brokers, &["broker-0"]);
-        let why = read(&metadata).await.expect_err("nobody answers");
+        let why = read(&metadata).await.expect_err("nobody answers").to_string();
         assert!(
             why.starts_with("cannot get metadata from bootstrap.servers: broker at broker-0:9092: "),
             "{why}"

@@ -11,8 +11,8 @@ use super::session::{Access, Delivery, Link, Request, Session};
 use super::tree::{Tree, owner_of};
 use super::{Ensemble, MemoryZooKeeper};
 use crate::clients::zookeeper::port::{
-    ConnectSpec, EventSink, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient, ZkConnector, ZkEvent, ZkFuture,
-    ZkTask,
+    ConnectFuture, ConnectSpec, EventSink, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient, ZkConnector,
+    ZkEvent, ZkFuture, ZkTask,
 };
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
@@ -31,13 +31,13 @@ impl MemoryConnector {
 
 #[doc(hidden)]
 impl ZkConnector for MemoryZooKeeper {
-    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
+    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ConnectFuture {
         self.connector("").connect(spec, events)
     }
 }
 
 impl ZkConnector for MemoryConnector {
-    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
+    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ConnectFuture {
         let Self { ensemble, name } = self.clone();
 
         Box::pin(async move {

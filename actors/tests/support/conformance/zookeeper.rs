@@ -21,7 +21,7 @@ pub async fn conform(connector: &dyn ZkConnector, connect: &str) {
     assert!(matches!(us.client.exists("/", false).await, Err(ZkError::SessionExpired(_))));
     let missing = ConnectSpec::new(SessionEpoch(1), &config(&format!("{connect}/nowhere")));
     let refused = connector.connect(missing, Arc::new(|_| {})).await.map(drop).unwrap_err();
-    assert!(matches!(refused, ZkError::NoChroot { .. }), "{refused}");
+    assert!(matches!(refused.clone().into(), ZkError::NoChroot { .. }), "{refused}");
     assert_eq!(maker.client.children("/chroot", false).await, Ok(vec!["parent".to_owned()]));
 }
 

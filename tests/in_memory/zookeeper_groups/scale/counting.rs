@@ -4,8 +4,8 @@ use std::sync::atomic::AtomicUsize;
 
 use kafka_troupe_actors::testkit::MemoryZooKeeper;
 use kafka_troupe_actors::zk_session::port::{
-    ConnectSpec, EventSink, MultiAction, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient, ZkConnector,
-    ZkFuture, ZkTask,
+    ConnectFuture, ConnectSpec, EventSink, MultiAction, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient,
+    ZkConnector, ZkFuture, ZkTask,
 };
 
 use super::*;
@@ -46,7 +46,7 @@ impl Counting<MemoryZooKeeper> {
 }
 
 impl ZkConnector for Counting<MemoryZooKeeper> {
-    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
+    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ConnectFuture {
         let client = self.inner.connect(spec, events);
         let (requests, script) = (self.requests.clone(), self.script.clone());
         Box::pin(async move {

@@ -148,7 +148,7 @@ async fn a_missing_chroot_is_reported_and_not_created() {
     let connect = chroot().await;
     let root = &connect[connect.find('/').unwrap()..];
     let mut session = Session::start(config(&format!("{connect}/nowhere/kafka"))).await;
-    let why = session.ask(WaitConnected).await.unwrap_err();
+    let why = ZkError::from(session.ask(WaitConnected).await.unwrap_err());
     assert!(why.to_string().contains(&format!("the chroot {root}/nowhere/kafka does not exist")), "{why}");
     assert!(why.to_string().starts_with(&format!("zookeeper.connect={connect}/nowhere/kafka: ")), "{why}");
     assert_eq!(session.event().await, SessionEvent::Failed { why: why.clone() });

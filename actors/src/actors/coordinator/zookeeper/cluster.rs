@@ -12,8 +12,8 @@ use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::Member;
 
 use super::Znodes;
-use crate::actors::coordinator::CoordinatorParts;
 use crate::actors::coordinator::topics::TopicReader;
+use crate::actors::coordinator::{CoordinatorParts, GroupError};
 use crate::clients::zookeeper::ZkError;
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::cluster::GroupCluster;
@@ -31,7 +31,7 @@ pub(super) async fn verify(
     parts: &CoordinatorParts,
     reader: &TopicReader,
     extra_topics: &BTreeSet<Arc<str>>,
-) -> Result<Option<Arc<str>>, String> {
+) -> Result<Option<Arc<str>>, GroupError> {
     let nodes = Nodes::new(&parts.config.group_id, Arc::new(parts.session.clone()));
     let group = GroupCluster::read(&nodes).await.map_err(|error| error.to_string())?;
 
@@ -39,7 +39,7 @@ pub(super) async fn verify(
         // `recorded` is the id in the group's own node, and `local` that in Kafka's `/cluster/id`.
         expect_cluster(parts, group.recorded.as_ref().or(group.local.as_ref()));
         return match group.refusal_by_id(group.local.as_deref()) {
-            Some(why) => Err(why),
+            Some(why) => Err(why.into()),
             None => Ok(None),
         };
     };
@@ -72,7 +72,7 @@ pub(super) async fn verify(
         }
     }
     if let Some(why) = refusal.map_err(|error| error.to_string())? {
-        return Err(why);
+        return Err(why.into());
     }
 
     // A cluster without any of the topics may well be the wrong one, so its id is not recorded.
@@ -92,7 +92,9 @@ pub(super) async fn verify_and_record(
     match znodes.create(&znodes.paths.cluster(), id.to_string()).await {
         Ok(()) => tracing::info!(cluster = &*id, "recorded the Kafka cluster of the group"),
         // Another member was first, and may have recorded another cluster.
-        Err(ZkError::NodeExists(_)) => return verify(parts, reader, topics).await.map(drop),
+        Err(ZkError::NodeExists(_)) => {
+            return verify(parts, reader, topics).await.map(drop).map_err(String::from);
+        }
         // An ACL or a quota that leaves no room for the node must not stop an existing group.
         Err(error @ (ZkError::NoAuth(_) | ZkError::Refused(_))) => {
             tracing::warn!(%error, "the Kafka cluster of the group was not recorded");

@@ -14,7 +14,7 @@ use kafka_troupe_proto::zk::topic_filter::TopicFilterError;
 use super::id_nodes::{self, IdNodes};
 use super::{MarkerPolicy, Znodes, ZooKeeperGroup, cluster};
 use crate::actors::coordinator::snapshot::{GroupRead, own_member};
-use crate::actors::coordinator::{Core, Ctx, requirements, security, spawn};
+use crate::actors::coordinator::{Core, Ctx, GroupError, requirements, security, spawn};
 use crate::actors::zk_session::Registered;
 use crate::base::clock;
 use crate::clients::zookeeper::ZkError;
@@ -72,7 +72,7 @@ impl ZooKeeperGroup {
             let registrations = parse_nodes(&znodes, nodes, marker_policy)?;
             for member in registrations.members {
                 if let Some(Err(error)) = member.subscription.topic_filter() {
-                    return Err(unsupported_filter(&znodes, &member.id, &error));
+                    return Err(unsupported_filter(&znodes, &member.id, &error).into());
                 }
             }
 
@@ -85,14 +85,14 @@ impl ZooKeeperGroup {
             Ok(registered)
         };
 
-        spawn(io, ctx, move |registered: Result<Registered, String>, this, ctx| {
+        spawn(io, ctx, move |registered: Result<Registered, GroupError>, this, ctx| {
             if let Ok(registered) = &registered {
                 this.core.session = registered.session;
             }
 
             let outcome = registered.map(|registered| SessionNumber(registered.id));
             this.core.answer_registered(&outcome);
-            this.step(Input::Registered { generation, outcome }, ctx);
+            this.step(Input::Registered { generation, outcome: outcome.map_err(String::from) }, ctx);
         });
     }
 

@@ -38,7 +38,7 @@ impl ZooKeeperGroup {
             },
             SessionEvent::RegistrationMissing => Some(Input::RegistrationMissing),
             SessionEvent::Failed { why } => {
-                core.answer_registered(&Err(why.to_string()));
+                core.answer_registered(&Err(why.to_string().into()));
                 None
             }
             // The lease stops delivery by itself.

@@ -254,8 +254,8 @@ impl Reading {
 
         let snapshot = match read(metadata, scope).await {
             Ok(snapshot) => snapshot,
-            Err(why) => {
-                found.errors.push(why);
+            Err(error) => {
+                found.errors.push(error.to_string());
                 // Called only for its effect: it turns an invalid subscription into its member's error.
                 self.expand_subscriptions(&[], found);
                 return Known::default();

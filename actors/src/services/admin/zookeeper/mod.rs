@@ -24,7 +24,7 @@ use super::error::NONE_IS_REGISTERED;
 use crate::base::tasks::with_runtime;
 use crate::clients::brokers::BrokerAddress;
 use crate::clients::zookeeper::port::{ConnectSpec, ZkConnector};
-use crate::clients::zookeeper::{SessionConfig, ZooKeeperAsync};
+use crate::clients::zookeeper::{SessionConfig, ZkError, ZooKeeperAsync};
 use crate::data::lease::SessionEpoch;
 use crate::services::admin::group::nodes::Nodes;
 pub use cluster::ClusterChange;
@@ -87,7 +87,8 @@ impl ZooKeeperAdmin {
         config.operation_timeout = timeout;
 
         let spec = ConnectSpec::new(SessionEpoch(1), &config);
-        let client = with_runtime(async { connector.connect(spec, Arc::new(|_| {})).await }).await?;
+        let connecting = with_runtime(async { connector.connect(spec, Arc::new(|_| {})).await });
+        let client = connecting.await.map_err(ZkError::from)?;
         Ok(Self { client: RetryingClient::new(client, timeout) })
     }
 

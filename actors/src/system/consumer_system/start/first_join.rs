@@ -6,12 +6,11 @@ use std::sync::Arc;
 use actix::prelude::*;
 use kafka_troupe_proto::config::ConsumerConfig;
 
-use crate::actors::coordinator::WaitRegistered;
+use crate::actors::coordinator::{GroupError, WaitRegistered};
 use crate::actors::offset_committer::Acceptance;
 use crate::actors::zk_session::{ConnectAgain, WaitConnected};
 use crate::base::mailbox::Address;
-use crate::clients::zookeeper::ZkError;
-use crate::services::topic_metadata;
+use crate::clients::zookeeper::port::ConnectError;
 use crate::system::consumer_system::control::added::Added;
 use crate::system::consumer_system::life::Life;
 use crate::system::consumer_system::monitor::Monitor;
@@ -20,8 +19,10 @@ use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts, Shut
 /// The [`StartError`]s of a join, which every handle can return.
 #[derive(Clone)]
 pub(crate) enum JoinError {
-    ZooKeeper(ZkError),
+    ZooKeeper(ConnectError),
     Group(String),
+    /// Like `Group`, if no broker has responded.
+    BrokerOutage(String),
     WithoutGroup(String),
     Security(String),
     Output(String),
@@ -31,7 +32,7 @@ impl JoinError {
     /// Adapts the error of a rebalance coordinator, which a member without a group has too.
     fn for_member(self, config: &ConsumerConfig) -> Self {
         match self {
-            Self::Group(why) if !config.has_group() => Self::WithoutGroup(why),
+            Self::Group(why) | Self::BrokerOutage(why) if !config.has_group() => Self::WithoutGroup(why),
             error => error,
         }
     }
@@ -40,8 +41,8 @@ impl JoinError {
 impl From<JoinError> for StartError {
     fn from(error: JoinError) -> Self {
         match error {
-            JoinError::ZooKeeper(error) => Self::ZooKeeper(error),
-            JoinError::Group(why) => Self::Group(why),
+            JoinError::ZooKeeper(error) => Self::ZooKeeper(error.into()),
+            JoinError::Group(why) | JoinError::BrokerOutage(why) => Self::Group(why),
             JoinError::WithoutGroup(why) => Self::WithoutGroup(why),
             JoinError::Security(why) => Self::Security(why),
             JoinError::Output(why) => Self::Output(why),
@@ -112,12 +113,12 @@ async fn join_through_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), 
         }
 
         let why = match joined {
-            Err(JoinError::ZooKeeper(error)) if error.is_outage() => {
+            Err(JoinError::ZooKeeper(ConnectError::Outage(error))) => {
                 parts.session.do_send(ConnectAgain);
                 error.to_string()
             }
             // the rebalance coordinator retries by itself
-            Err(JoinError::Group(why)) if topic_metadata::is_outage(&why) => why,
+            Err(JoinError::BrokerOutage(why)) => why,
             joined => return joined,
         };
 
@@ -144,7 +145,10 @@ async fn wait_until_registered(parts: &Parts) -> Result<(), JoinError> {
     if let Some(Err(why)) = parts.security_check.get() {
         return Err(JoinError::Security(why.clone()));
     }
-    registered.map_err(JoinError::Group)?;
+    registered.map_err(|error| match error {
+        GroupError::BrokerOutage(why) => JoinError::BrokerOutage(why),
+        GroupError::Other(why) => JoinError::Group(why),
+    })?;
 
     // The transaction coordinator fails the join only by refusing the member. If it is unavailable, the wait
     // times out and the member starts anyway.
