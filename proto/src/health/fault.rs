@@ -26,7 +26,7 @@ pub struct Fault {
     pub attempts: u32,
     /// The last error, or what is awaited. A handler's error may quote a record.
     pub cause: String,
-    /// The thread, stream, dead-letter topic, listener or actor that the sentence names.
+    /// The thread, stream, topic, listener or actor that the sentence names.
     pub(super) subject: String,
     pub(super) section: Section,
     /// The time from `since` until the status was taken.
@@ -176,9 +176,14 @@ impl Fault {
         Self { attempts, ..self }
     }
 
-    /// Names the thread, stream, dead-letter topic, listener or actor.
+    /// Names the thread, stream, topic, listener or actor.
     pub fn naming(self, subject: impl Into<String>) -> Self {
         Self { subject: subject.into(), ..self }
+    }
+
+    /// Whether the fault is of this kind, and [names](Self::naming) this subject.
+    pub fn is_about(&self, kind: FaultKind, subject: &str) -> bool {
+        self.kind == kind && self.subject == subject
     }
 
     /// Marks the wait of a record that is locked in a share group.

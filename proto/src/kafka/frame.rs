@@ -1,7 +1,7 @@
 //! Framing: size prefix, request header, correlation id; and the traits that pair a request with its
 //! response.
 
-use super::wire::{Reader, WireError, WireProblem, Writer};
+use super::wire::{ForeignPrefix, Reader, WireError, WireProblem, Writer};
 use bytes::{Bytes, BytesMut};
 use std::fmt;
 
@@ -234,20 +234,20 @@ pub fn response_size(prefix: [u8; SIZE_PREFIX], limit: usize) -> Result<usize, W
     match usize::try_from(size) {
         Ok(size) if (CORRELATION_ID_BYTES..=limit).contains(&size) => Ok(size),
         _ => {
-            let problem = WireProblem::FrameSize { size, limit, hint: foreign_hint(prefix) };
+            let problem = WireProblem::FrameSize { size, limit, looks_like: recognize(prefix) };
             Err(WireError { what: "response", at: 0, problem })
         }
     }
 }
 
-/// Says what a size prefix that is out of range looks like, as the end of an error message.
-fn foreign_hint(prefix: [u8; SIZE_PREFIX]) -> &'static str {
+/// Says what a size prefix that is out of range looks like.
+fn recognize(prefix: [u8; SIZE_PREFIX]) -> ForeignPrefix {
     match prefix {
         // A TLS record begins with its content type and the major version 3.
-        [0x14..=0x17, 3, ..] => ": not a Kafka reply but TLS; the port requires an encrypted connection",
-        [b'H', b'T', b'T', b'P'] => ": not a Kafka reply but HTTP",
-        [0, 0, 0, 0..4] => ": too short for a Kafka reply",
-        _ => "",
+        [0x14..=0x17, 3, ..] => ForeignPrefix::Tls,
+        [b'H', b'T', b'T', b'P'] => ForeignPrefix::Http,
+        [0, 0, 0, 0..4] => ForeignPrefix::TooShort,
+        _ => ForeignPrefix::Unknown,
     }
 }
 

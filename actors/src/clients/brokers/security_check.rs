@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
-use kafka_troupe_proto::kafka::wire::{WireError, WireProblem};
+use kafka_troupe_proto::kafka::wire::{ForeignPrefix, WireError, WireProblem};
 
 use super::BrokerAddress;
 use crate::base::retry::{SHORT_WAIT, first_success};
@@ -102,11 +102,10 @@ async fn judge(broker: &BrokerAddress, options: &ConnectOptions) -> Verdict {
 
         match error.problem {
             ConnectionProblem::Security(why) => return Verdict::Refused(why),
-            ConnectionProblem::Wire(WireError { problem: WireProblem::FrameSize { hint, .. }, .. })
-                if hint.contains("TLS") =>
-            {
-                return wrong_port("the port requires TLS");
-            }
+            ConnectionProblem::Wire(WireError {
+                problem: WireProblem::FrameSize { looks_like: ForeignPrefix::Tls, .. },
+                ..
+            }) => return wrong_port("the port requires TLS"),
             problem if !problem.is_hang_up() => return Verdict::Unreachable,
             // A SASL listener responds to ApiVersions, and closes the connection on any other request.
             _ if has_negotiated => {

@@ -56,7 +56,7 @@ pub(crate) use partition::{
 pub(crate) use partition::{Gate, NO_EPOCH, NO_VERSION, Round};
 pub use partition::{Halt, HaltReason, Joint, NO_OFFSET, OwnedPartition};
 use partition::{NamedInputs, SkippedByReset};
-pub(crate) use pausing::BY_OPERATOR;
+pub(crate) use pausing::PausedBy;
 use pausing::Pauses;
 pub(crate) use puller::Puller;
 pub use stream_settings::StreamSettings;

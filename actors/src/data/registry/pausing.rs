@@ -6,17 +6,23 @@ use std::sync::{Arc, Mutex};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 
-use super::{ClaimStart, Halt, HaltReason, OwnedPartition, RememberedTopics, TopicRegistry};
+use super::{ClaimStart, Halt, HaltCause, HaltReason, OwnedPartition, RememberedTopics, TopicRegistry};
 use crate::data::lease::SessionEpoch;
 use crate::data::traces::{DeferringGuard, lock_deferring_spans};
 
-/// The reason of a pause that an operator has begun. If a rebalance ends such a pause, the member warns,
-/// because an operator does not learn of rebalances as the application does.
-pub(crate) const BY_OPERATOR: &str = "paused by an operator";
 /// Why the pause of a lost partition ends without a resume.
 pub(super) const LOST: &str = "the member has lost the partition or its session";
 /// Why the pause of a released partition ends without a resume.
 pub(super) const RELEASED: &str = "a rebalance has taken the partition from this member";
+
+/// Who pauses a partition.
+#[derive(Clone, Copy)]
+pub(crate) enum PausedBy {
+    Application,
+    /// If a rebalance ends this pause, the member warns, because an operator does not learn of rebalances as
+    /// the application does.
+    Operator,
+}
 
 /// Pauses that outlive a claim. The lock is held while claims are inserted, so that no claim misses a pause.
 #[derive(Default)]
@@ -67,7 +73,7 @@ impl Paused {
     /// Ends the pause that was kept for a partition, and warns if an operator has begun it.
     fn end(&mut self, partition: &TopicPartition, cause: &str) {
         let Some(pause) = self.kept.remove(partition) else { return };
-        if pause.halt.why != BY_OPERATOR {
+        if pause.halt.cause != HaltCause::Operator {
             return;
         }
 
@@ -101,13 +107,19 @@ impl TopicRegistry {
     }
 
     /// Pauses a partition until it is resumed or released. Returns its claim, if it is owned.
-    pub(crate) fn pause(&self, partition: &TopicPartition, why: &str) -> Option<Arc<OwnedPartition>> {
+    pub(crate) fn pause(&self, partition: &TopicPartition, by: PausedBy) -> Option<Arc<OwnedPartition>> {
         let mut paused = self.paused.lock();
         let claim = self.get(partition)?;
 
         paused.ended.remove(partition);
         if !claim.gate.is_halted_as(HaltReason::Paused) {
-            claim.gate.halt(HaltReason::Paused, Halt::now(why));
+            let halt = match by {
+                PausedBy::Application => Halt::now("paused by the application"),
+                PausedBy::Operator => {
+                    Halt { cause: HaltCause::Operator, ..Halt::now("paused by an operator") }
+                }
+            };
+            claim.gate.halt(HaltReason::Paused, halt);
         }
         Some(claim)
     }

@@ -9,7 +9,7 @@ use kafka_troupe_proto::group::{Generation, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 
 use super::history::MAX_DELETED_TOPICS;
-use super::{BY_OPERATOR, Claim, Gate, Joint, OwnedPartition, Position, TopicRegistry};
+use super::{Claim, Gate, Joint, OwnedPartition, PausedBy, Position, TopicRegistry};
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};
 use crate::data::registry::{Credit, NO_EPOCH};
 
@@ -224,7 +224,7 @@ fn a_deleted_topic_keeps_its_counters_and_warnings_until_it_is_forgotten() {
     let (lost, _) = claim(Some(0));
     registry.insert(Arc::clone(&lost));
     lost.positions.count(10);
-    registry.pause(&lost.topic_partition, BY_OPERATOR);
+    registry.pause(&lost.topic_partition, PausedBy::Operator);
     registry.retire(&lost.topic_partition);
     registry.forget(&lost.topic_partition);
 

@@ -32,11 +32,11 @@ pub enum AdminError {
         why: String,
     },
     /// No broker that is registered in ZooKeeper has a listener for the security protocol.
-    #[error("no broker in ZooKeeper can be reached over {protocol}: {why}; {}", advice_on_listeners(why))]
+    #[error("no broker in ZooKeeper can be reached over {protocol}: {why}")]
     NoListener {
         /// The required security protocol, such as `PLAINTEXT`.
         protocol: String,
-        /// The listeners that each broker offers, or why its registration is unusable.
+        /// The listeners that each broker offers, or why its registration is unusable, and the remedy.
         why: String,
     },
     /// A member wrote to the group during its deletion, so the group is only partly deleted.
@@ -161,17 +161,6 @@ pub enum AdminError {
         /// The group id.
         group: String,
     },
-}
-
-/// The reason of [`AdminError::NoListener`] if ZooKeeper has no broker at all.
-pub(super) const NONE_IS_REGISTERED: &str = "none is registered in /brokers/ids";
-
-fn advice_on_listeners(why: &str) -> &'static str {
-    if why == NONE_IS_REGISTERED {
-        "start a broker, or name the bootstrap servers of a KRaft cluster"
-    } else {
-        "check security.protocol"
-    }
 }
 
 /// [`AdminError::Unreachable`] has only a text, so a failed token request is recognized by its words.

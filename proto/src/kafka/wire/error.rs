@@ -68,16 +68,33 @@ pub enum WireProblem {
     #[error("length {0} is too large for its length field")]
     TooLong(usize),
     /// The size prefix is out of range: the peer uses another protocol, or the response is too large.
-    #[error("size {size} exceeds the limit of {limit} bytes{hint}")]
+    #[error("size {size} exceeds the limit of {limit} bytes{looks_like}")]
     FrameSize {
         /// The size that the prefix claims, in bytes.
         size: u32,
         /// The limit given by the caller, in bytes.
         limit: usize,
-        /// What the bytes look like instead (TLS, HTTP), or empty.
-        hint: &'static str,
+        /// What the bytes of the prefix look like instead.
+        looks_like: ForeignPrefix,
     },
     /// A response has a topic id that no request has named.
     #[error("the topic id was not requested")]
     UnrequestedTopicId,
+}
+
+/// What a size prefix that is out of range looks like. It is displayed as the end of an error message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum ForeignPrefix {
+    /// The beginning of a TLS record.
+    #[error(": not a Kafka reply but TLS; the port requires an encrypted connection")]
+    Tls,
+    /// The beginning of an HTTP response.
+    #[error(": not a Kafka reply but HTTP")]
+    Http,
+    /// A size that leaves no room for the correlation id.
+    #[error(": too short for a Kafka reply")]
+    TooShort,
+    /// Any other size.
+    #[error("")]
+    Unknown,
 }

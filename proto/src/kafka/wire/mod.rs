@@ -5,7 +5,7 @@ mod reader;
 pub(crate) mod varint;
 mod writer;
 
-pub use error::{WireError, WireProblem};
+pub use error::{ForeignPrefix, WireError, WireProblem};
 pub use reader::Reader;
 pub use writer::Writer;
 

@@ -48,7 +48,7 @@ pub struct Halt {
     pub(crate) cause: HaltCause,
 }
 
-/// Tells apart the halts that share [`HaltReason::Failed`].
+/// Tells apart the halts that share a [`HaltReason`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HaltCause {
     /// The application's actor has ended. The partition waits for a new one, and not for a resume.
@@ -57,7 +57,9 @@ pub(crate) enum HaltCause {
     StateUnusable,
     /// The member's settings do not allow the listener's start offset. No resume helps.
     StartRefused,
-    /// A record has failed, or the halt has another [`HaltReason`].
+    /// An operator has paused the partition.
+    Operator,
+    /// Any other, such as a failed record or a pause by the application.
     Other,
 }
 

@@ -20,7 +20,6 @@ use kafka_troupe_proto::zk::paths::{self, GroupPaths};
 use kafka_troupe_proto::zk::topic;
 
 use super::AdminError;
-use super::error::NONE_IS_REGISTERED;
 use crate::base::tasks::with_runtime;
 use crate::clients::brokers::BrokerAddress;
 use crate::clients::zookeeper::port::{ConnectSpec, ZkConnector};
@@ -160,7 +159,13 @@ impl ZooKeeperAdmin {
         }
 
         if brokers.is_empty() {
-            let why = if warnings.is_empty() { NONE_IS_REGISTERED.to_owned() } else { warnings.join("; ") };
+            let why = if warnings.is_empty() {
+                "none is registered in /brokers/ids; start a broker, or name the bootstrap servers of a \
+                 KRaft cluster"
+                    .to_owned()
+            } else {
+                format!("{}; check security.protocol", warnings.join("; "))
+            };
             return Err(AdminError::NoListener { protocol: protocol.to_string(), why });
         }
         Ok((brokers, warnings))

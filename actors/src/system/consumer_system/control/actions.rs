@@ -13,7 +13,7 @@ use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 
 use crate::actors::stream_queue::{Destination, Failure, Handling};
 use crate::data::record::Record;
-use crate::data::registry::{BY_OPERATOR, BlockingInput, HaltReason, OwnedPartition};
+use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition, PausedBy};
 use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Reason, Recovery};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 
@@ -361,7 +361,7 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
         }
         Action::Pause if is_paused => refuse(format!("{partition} is already paused")),
         Action::Pause => {
-            parts.registry.pause(partition, BY_OPERATOR).ok_or(ActionError::NotOwned)?;
+            parts.registry.pause(partition, PausedBy::Operator).ok_or(ActionError::NotOwned)?;
             Ok(())
         }
         Action::Resume if is_paused => {

@@ -8,7 +8,7 @@ use kafka_troupe_proto::TopicPartition;
 
 use crate::actors::stream_queue::HaltsChanged;
 use crate::base::tasks;
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{OwnedPartition, PausedBy};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 
 /// Pauses partitions; see [`ConsumerHandle::pause`].
@@ -207,7 +207,7 @@ impl Handler<Pause> for ConsumerSystem {
         }
 
         let others = self.change_owned(partitions, |partition| {
-            self.parts.registry.pause(partition, "paused by the application")
+            self.parts.registry.pause(partition, PausedBy::Application)
         });
         self.change_others(others, Pause)
     }

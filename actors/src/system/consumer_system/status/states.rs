@@ -130,18 +130,15 @@ fn stalled_source(status: &Status, claim: &OwnedPartition, report: &StateReport)
     let source = report.awaited_source.as_ref()?;
     let since = source.stalled_since?;
 
-    let subject = format!("the timers of {} wait for", claim.topic_partition.topic);
-    if status
-        .faults
-        .iter()
-        .any(|fault| fault.kind == FaultKind::SourceStalled && fault.cause.starts_with(&subject))
-    {
+    let topic = &*claim.topic_partition.topic;
+    if status.faults.iter().any(|fault| fault.is_about(FaultKind::SourceStalled, topic)) {
         return None;
     }
 
     // The source's owner fails if it is at fault. Otherwise one bad record would make the whole group
     // unready.
-    let fault = Fault::new(FaultKind::SourceStalled, format!("{subject} {}", source.description));
+    let cause = format!("the timers of {topic} wait for {}", source.description);
+    let fault = Fault::new(FaultKind::SourceStalled, cause).naming(topic);
     Some(fault.lasting(millis(since), status.taken_ms).failing_if(false))
 }
 
