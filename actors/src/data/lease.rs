@@ -39,7 +39,7 @@ pub struct SessionEpoch(pub u64);
 
 /// A point in time on the lease's monotonic clock, which advances while the machine sleeps.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct BootInstant(u64);
+pub struct BootInstant(pub(crate) u64);
 
 impl BootInstant {
     /// Returns the current time.

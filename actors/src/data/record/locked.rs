@@ -19,6 +19,7 @@ use crate::base::signal::Signal;
 use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
 use crate::base::tasks::with_runtime;
+use crate::data::lease::BootInstant;
 
 /// The most consecutive offsets that share one [`Locked`].
 pub(crate) const SPAN: usize = 256;
@@ -59,15 +60,15 @@ pub(crate) struct Lock {
 }
 
 impl Lock {
-    /// Whether a call may begin at this time of the lease's clock. A last delivery outlasts its lock, because
-    /// no other member would get its records.
+    /// Whether a call may begin at this time. A last delivery outlasts its lock, because no other member
+    /// would get its records.
     #[inline]
-    pub(crate) fn is_open_at(&self, now: u64) -> bool {
-        now < self.until.load(Relaxed) || self.is_last
+    pub(crate) fn is_open_at(&self, now: BootInstant) -> bool {
+        now.0 < self.until.load(Relaxed) || self.is_last
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.is_open_at(clock::lease_nanos())
+        self.is_open_at(BootInstant::now())
     }
 
     /// Whether the records' next delivery is to come, because the member shuts down or the lock has ended. A

@@ -1,8 +1,11 @@
 //! What other threads can see of a handler's calls, even while it blocks its thread.
 //!
-//! A call can be stuck in two ways. One that awaits something is found by the driver's reviews. One that
-//! blocks the thread also blocks the driver, so the reader of the status finds it from the time for which the
-//! driver has been busy.
+//! A call is *stuck* once it has lasted for `troupe.handler.stuck.ms`. How that is found depends on the call:
+//!
+//! - If it **awaits** something, the driver still runs. It [reviews](Calls::review) its calls every second,
+//!   and lists the overdue ones.
+//! - If it **blocks the thread**, the driver cannot list anything. So the driver always notes its latest
+//!   call, and since when it has been busy. The [reader](Calls::stuck) concludes that this call is stuck.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -13,25 +16,18 @@ use futures_util::task::AtomicWaker;
 
 use crate::actors::share::StalledRecord;
 use crate::actors::share::job::Job;
-use crate::base::clock;
 use crate::base::sync::lock;
+use crate::data::lease::BootInstant;
 use crate::data::record::Record;
-use crate::data::record::locked::Lock;
+use crate::data::record::locked::Lock as AcquisitionLock;
 
-/// The value of [`Calls::busy_since`] while the driver rests.
-pub(super) const NOT_BUSY: u64 = 0;
-
-/// The calls of one stream, as written by its driver. Times are those of the lease's clock.
+/// The calls of one stream. Its driver writes them, and the status and the operator's actions read them.
 #[derive(Default)]
 pub(crate) struct Calls {
-    /// The lock of the latest call.
-    lock: Mutex<Option<Arc<Lock>>>,
-    /// The offset of the latest call.
-    offset: AtomicI64,
-    /// When the latest call began.
-    began: AtomicU64,
-    /// When the driver began the work that it has not ended, or [`NOT_BUSY`].
-    busy_since: AtomicU64,
+    latest: LatestCall,
+    /// When the driver began its current work. Empty while it rests.
+    busy_since: SharedInstant,
+    /// The number of unanswered calls.
     running: AtomicUsize,
     /// The calls that were unanswered for too long at the last review.
     overdue: Mutex<Vec<OverdueCall>>,
@@ -40,10 +36,41 @@ pub(crate) struct Calls {
     is_probed: AtomicBool,
 }
 
+/// The call that began last. Only its two atomics are written for each record.
+#[derive(Default)]
+struct LatestCall {
+    acquisition: Mutex<Option<Arc<AcquisitionLock>>>,
+    offset: AtomicI64,
+    began: SharedInstant,
+}
+
 struct OverdueCall {
-    lock: Arc<Lock>,
+    acquisition: Arc<AcquisitionLock>,
     record: Record,
-    began: u64,
+    began: BootInstant,
+}
+
+/// An optional time that threads share without a mutex. It starts empty.
+#[derive(Default)]
+struct SharedInstant(AtomicU64);
+
+impl SharedInstant {
+    /// The lease's clock never shows this value.
+    const EMPTY: u64 = 0;
+
+    fn get(&self) -> Option<BootInstant> {
+        let nanos = self.0.load(Relaxed);
+        (nanos != Self::EMPTY).then_some(BootInstant(nanos))
+    }
+
+    #[inline]
+    fn set(&self, time: BootInstant) {
+        self.0.store(time.0, Relaxed);
+    }
+
+    fn clear(&self) {
+        self.0.store(Self::EMPTY, Relaxed);
+    }
 }
 
 impl Calls {
@@ -60,41 +87,47 @@ impl Calls {
         self.driver.register(driver);
     }
 
-    /// Sets the lock of the calls that begin from here on.
-    pub(super) fn set_lock(&self, next: &Arc<Lock>) {
-        *lock(&self.lock) = Some(Arc::clone(next));
+    /// Sets the broker's lock on the records whose calls begin from here on.
+    pub(super) fn set_acquisition(&self, acquisition: &Arc<AcquisitionLock>) {
+        *lock(&self.latest.acquisition) = Some(Arc::clone(acquisition));
     }
 
     #[inline]
-    pub(super) fn begin(&self, offset: i64, now: u64) {
-        self.offset.store(offset, Relaxed);
-        self.began.store(now, Relaxed);
+    pub(super) fn begin(&self, offset: i64, now: BootInstant) {
+        self.latest.offset.store(offset, Relaxed);
+        self.latest.began.set(now);
     }
 
-    /// Notes that the driver works from `since` on, or rests if that is [`NOT_BUSY`].
-    pub(super) fn set_busy(&self, since: u64, running: usize) {
-        self.busy_since.store(since, Relaxed);
+    /// Notes that the driver works from `since` on, with this many unanswered calls.
+    pub(super) fn set_busy(&self, since: BootInstant, running: usize) {
+        self.busy_since.set(since);
+        self.running.store(running, Relaxed);
+    }
+
+    /// Notes that the driver has given up its thread, with this many unanswered calls.
+    pub(super) fn set_resting(&self, running: usize) {
+        self.busy_since.clear();
         self.running.store(running, Relaxed);
     }
 
     /// The number of unanswered calls. A busy driver counts as having at least one.
     pub(super) fn running(&self) -> usize {
         let running = self.running.load(Relaxed);
-        let is_busy = self.busy_since.load(Relaxed) != NOT_BUSY;
+        let is_busy = self.busy_since.get().is_some();
 
         running.max(is_busy.into())
     }
 
-    /// Keeps the calls that have lasted for `limit`, and logs the first new one. A limit of zero keeps none.
-    pub(super) fn review<'a>(&self, running: impl Iterator<Item = (&'a Job, u64)>, limit: Duration) {
+    /// Lists the calls that have lasted for `limit`, and logs the first new one. A limit of zero lists none.
+    pub(super) fn review<'a>(&self, running: impl Iterator<Item = (&'a Job, BootInstant)>, limit: Duration) {
         let mut overdue = lock(&self.overdue);
-        let cutoff = clock::lease_nanos().saturating_sub(clock::nanos(limit));
+        let now = BootInstant::now();
         let newest_known = overdue.drain(..).map(|call| call.began).max();
 
         for (job, began) in running {
-            if !limit.is_zero() && began <= cutoff {
-                let lock = Arc::clone(&job.locked().lock);
-                overdue.push(OverdueCall { lock, record: job.record.clone(), began });
+            if !limit.is_zero() && now.since(began) >= limit {
+                let acquisition = Arc::clone(&job.locked().lock);
+                overdue.push(OverdueCall { acquisition, record: job.record.clone(), began });
             }
         }
 
@@ -102,7 +135,7 @@ impl Calls {
         let is_new = |call: &&OverdueCall| newest_known.is_none_or(|known| call.began > known);
         if let Some(call) = overdue.iter().find(is_new) {
             tracing::warn!(
-                partition = %call.lock.partition,
+                partition = %call.acquisition.partition,
                 offset = call.record.offset(),
                 ?limit,
                 why = "troupe.handler.stuck.ms",
@@ -112,46 +145,53 @@ impl Calls {
         }
     }
 
-    /// Whether a stream with this many places can begin no call, because the [stuck](Self::stuck) ones have
-    /// all its places or block its thread.
-    pub(crate) fn are_all_stuck(&self, places: usize, limit: Duration) -> bool {
+    /// Whether the stream can begin no call, because `max_calls` are [stuck](Self::stuck), or one blocks its
+    /// thread.
+    pub(crate) fn are_all_stuck(&self, max_calls: usize, limit: Duration) -> bool {
         let stuck = self.stuck(limit);
-        stuck.len() >= places || stuck.iter().any(|call| call.record.is_none())
+        stuck.len() >= max_calls || stuck.iter().any(|call| call.record.is_none())
     }
 
-    /// The calls that have lasted for `limit`.
+    /// The calls that have lasted for `limit`: the overdue ones, or else the one that blocks the thread.
     pub(crate) fn stuck(&self, limit: Duration) -> Vec<StalledRecord> {
         let overdue = lock(&self.overdue);
-        let mut stuck = Vec::new();
-        for call in overdue.iter() {
-            stuck.push(unanswered(&call.lock, call.record.offset(), Some(call.record.clone()), call.began));
+        if overdue.is_empty() {
+            return Vec::from_iter(self.blocking(limit));
         }
 
-        // A call can block at any of its polls, so the time counts from the driver's poll if that began after
-        // the call.
-        let busy_since = self.busy_since.load(Relaxed);
-        let began = self.began.load(Relaxed);
-        let is_blocked = stuck.is_empty()
-            && !limit.is_zero()
-            && busy_since != NOT_BUSY
-            && age(busy_since.max(began)) >= limit;
-        if is_blocked && let Some(latest) = &*lock(&self.lock) {
-            stuck.push(unanswered(latest, self.offset.load(Relaxed), None, began));
+        let describe = |OverdueCall { acquisition, record, began }: &OverdueCall| {
+            unanswered(acquisition, record.offset(), Some(record.clone()), *began)
+        };
+        overdue.iter().map(describe).collect()
+    }
+
+    /// The latest call, if it has blocked the thread for `limit`. Only that thread has its record.
+    fn blocking(&self, limit: Duration) -> Option<StalledRecord> {
+        let busy_since = self.busy_since.get()?;
+        let began = self.latest.began.get().unwrap_or_default();
+
+        // A call can block at any of its polls. If it began at 0 s, awaited, and was polled again at 50 s, it
+        // has blocked only since then.
+        let blocked_for = BootInstant::now().since(busy_since.max(began));
+        if limit.is_zero() || blocked_for < limit {
+            return None;
         }
 
-        stuck
+        let acquisition = lock(&self.latest.acquisition);
+        Some(unanswered(acquisition.as_ref()?, self.latest.offset.load(Relaxed), None, began))
     }
 }
 
 /// Describes the record of a call that `began` at this time, and is still running.
-fn unanswered(lock: &Arc<Lock>, offset: i64, record: Option<Record>, began: u64) -> StalledRecord {
+fn unanswered(
+    acquisition: &Arc<AcquisitionLock>,
+    offset: i64,
+    record: Option<Record>,
+    began: BootInstant,
+) -> StalledRecord {
     let why = "the handler has not answered".to_owned();
-    let mut stalled = StalledRecord::new(lock, offset..offset + 1, why);
+    let mut stalled = StalledRecord::new(acquisition, offset..offset + 1, why);
     stalled.record = record;
-    stalled.since.wall_time -= age(began);
+    stalled.since.wall_time -= BootInstant::now().since(began);
     stalled
-}
-
-fn age(began: u64) -> Duration {
-    Duration::from_nanos(clock::lease_nanos().saturating_sub(began))
 }

@@ -16,15 +16,14 @@ use tokio::time::{Sleep, sleep};
 
 use super::HandlerInstance;
 use super::aftermath::FollowUp;
-use super::calls::NOT_BUSY;
 use crate::actors::share::backlog::Backlog;
 use crate::actors::share::job::{Job, JobState, Work};
 use crate::actors::share::slice::Slice;
 use crate::actors::stream_queue::{
     Blame, Called as _, Cancelled, Ending, Pending, PendingOutcome, RecordCallee, RecordDriver,
 };
-use crate::base::clock;
 use crate::base::sync::lock;
+use crate::data::lease::BootInstant;
 use crate::data::record::HandlerResult;
 
 /// How many steps run before the handler's mailbox is served.
@@ -32,7 +31,7 @@ const STEPS_PER_POLL: u32 = 256;
 /// How long a driver keeps taken and finished records to itself.
 const TIME_SLICE: Duration = Duration::from_millis(2);
 /// The value of [`JobBuffer::slice_ends`] between two time slices. Every time is past it.
-const NO_SLICE: u64 = 0;
+const NO_SLICE: BootInstant = BootInstant(0);
 /// How often the running calls are checked for stuck ones.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -50,8 +49,8 @@ pub(super) struct Driver {
 struct JobBuffer {
     handler: HandlerInstance,
     slice: Arc<Mutex<Slice>>,
-    /// The end of the time slice on the lease's clock, or [`NO_SLICE`].
-    slice_ends: u64,
+    /// The end of the time slice, or [`NO_SLICE`].
+    slice_ends: BootInstant,
     /// Ends the time slice while the driver waits, and still has records that have not begun.
     slice_timer: Option<Pin<Box<Sleep>>>,
     /// The handler has started, and the backlog counts its driver.
@@ -102,7 +101,7 @@ impl JobBuffer {
 
         match work {
             Work::New(run) => {
-                stream.calls.set_lock(&run.lock);
+                stream.calls.set_acquisition(&run.lock);
 
                 let mut slice = lock(&self.slice);
                 slice.run = Some(run);
@@ -116,7 +115,7 @@ impl JobBuffer {
                 Taken::GivenUp
             }
             Work::Again(job) => {
-                stream.calls.set_lock(&job.locked().lock);
+                stream.calls.set_acquisition(&job.locked().lock);
                 Taken::Job(job)
             }
         }
@@ -278,7 +277,7 @@ impl Driver {
 
         if now >= self.buffer.slice_ends {
             self.buffer.flush();
-            self.buffer.slice_ends = now + clock::nanos(TIME_SLICE);
+            self.buffer.slice_ends = now + TIME_SLICE;
         }
 
         for _ in 0..STEPS_PER_POLL {
@@ -360,7 +359,7 @@ impl RecordDriver for Driver {
         // A call in `ctx.wait` cannot be reviewed. The driver stays busy, so that the call counts as one that
         // blocks.
         if !callee.is_waiting() {
-            self.buffer.handler.stream.calls.set_busy(NOT_BUSY, self.pending.calls());
+            self.buffer.handler.stream.calls.set_resting(self.pending.calls());
         }
         Poll::Pending
     }
@@ -388,7 +387,7 @@ impl RecordDriver for Driver {
         self.buffer.flush();
         self.pending.timer.interrupt();
         if !callee.is_waiting() {
-            self.buffer.handler.stream.calls.set_busy(NOT_BUSY, self.pending.calls());
+            self.buffer.handler.stream.calls.set_resting(self.pending.calls());
         }
     }
 }
@@ -430,7 +429,7 @@ impl Drop for Driver {
         self.buffer.backlog().count_drivers(-isize::from(self.buffer.is_counted));
 
         let calls = &self.buffer.handler.stream.calls;
-        calls.set_busy(NOT_BUSY, 0);
+        calls.set_resting(0);
         // A review without calls clears the overdue ones.
         calls.review(std::iter::empty(), Duration::ZERO);
     }

@@ -12,6 +12,8 @@ use crate::actors::stream_queue::errors::cause::Cause;
 use crate::actors::stream_queue::errors::panicking::Panicked;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::clock::{self, Tick};
+#[cfg(feature = "share")]
+use crate::data::lease::BootInstant;
 use crate::data::record::{Detached, HandlerError};
 
 /// The upper bounds of the histogram's buckets, in microseconds.
@@ -176,8 +178,8 @@ impl CallTimer {
     /// The time at which the next call will begin.
     #[cfg(feature = "share")]
     #[inline]
-    pub(crate) fn now(&mut self) -> u64 {
-        *self.ended.get_or_insert_with(clock::lease_nanos)
+    pub(crate) fn now(&mut self) -> BootInstant {
+        BootInstant(*self.ended.get_or_insert_with(clock::lease_nanos))
     }
 
     /// The time at which a call begins.
@@ -206,7 +208,7 @@ impl CallTimer {
         let began = self.begin();
         self.end(began);
 
-        let took = self.now().saturating_sub(began);
+        let took = self.now().0.saturating_sub(began);
         self.instant = InstantCalls { remaining: coarse_polls_after(took), tick };
     }
 

@@ -15,6 +15,7 @@ use crate::actors::stream_queue::delivery::outbound;
 use crate::actors::stream_queue::shared_actor::blame::{Blame, CallView, Witness};
 use crate::actors::stream_queue::telemetry::meter::CallTimer;
 use crate::base::occupancy::Stay;
+use crate::data::lease::BootInstant;
 use crate::data::record::{HandlerError, HandlerResult};
 use crate::data::registry::{OwnedPartition, Round};
 
@@ -206,9 +207,9 @@ impl<T> Pending<T> {
     }
 
     /// The records of each unanswered call, and when it began.
-    pub(crate) fn running(&self) -> impl Iterator<Item = (&T, u64)> {
+    pub(crate) fn running(&self) -> impl Iterator<Item = (&T, BootInstant)> {
         self.slots.iter().filter_map(|(_, entry)| match entry.state {
-            EntryState::Called { began, .. } => Some((&entry.records, began)),
+            EntryState::Called { began, .. } => Some((&entry.records, BootInstant(began))),
             EntryState::Calling | EntryState::Waiting(_) => None,
         })
     }
