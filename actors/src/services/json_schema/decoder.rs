@@ -184,7 +184,7 @@ impl<T> CheckedJson<T> {
                 .map_err(|why| self.writers.real_cause(record, self.writers.payload_error(writer, &why)));
         }
 
-        self.writers.check_false_prefix(record)?;
+        self.writers.refuse_ciphertext(record)?;
         match (&*writer.schema.title, &self.fallback) {
             (Title::Known(title), Some(fallback)) => Ok(fallback(title)),
             _ => Err(self.mismatch(writer)),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kafka_troupe_proto::input::excerpt;
 use prost::{DecodeError, Name};
 
-use super::indexing::{Audience, IndexCounting, Indexing};
+use super::indexing::{IndexCounting, Indexing, SettingSyntax};
 use super::messages::{Messages, Named, is_well_formed, without_leading_dot};
 use crate::data::record::Record;
 use crate::data::record::decoder::{Decoder, Protobuf};
@@ -251,7 +251,7 @@ impl<T> CheckedProtobuf<T> {
     #[inline(never)]
     fn read_by_name(&self, writer: &Prepared<Writer>, located: &Located<'_>, record: &Record) -> Decoded<T> {
         if located.header_rest.is_none() {
-            self.writers.check_false_prefix(record)?;
+            self.writers.refuse_ciphertext(record)?;
         }
 
         let Named { indexes, full_name, payload } =
@@ -302,7 +302,7 @@ impl<T> CheckedProtobuf<T> {
             return Ok(());
         }
 
-        Err(self.writers.ambiguity(writer, &Audience::Program.ambiguity(&readings)))
+        Err(self.writers.ambiguity(writer, &SettingSyntax::Rust.ambiguity(&readings)))
     }
 
     /// Returns the case of a frame without indexes, or `None` if its file defines none.
@@ -411,7 +411,7 @@ impl<T> CheckedProtobuf<T> {
     }
 
     fn advice(&self, writer: &Prepared<Writer>, located: &Located<'_>) -> String {
-        writer.schema.messages.advice(located, self.indexing, Audience::Program)
+        writer.schema.messages.advice(located, self.indexing, SettingSyntax::Rust)
     }
 
     /// Lists the names of the cases.

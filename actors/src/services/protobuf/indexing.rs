@@ -60,20 +60,22 @@ pub struct Indexing {
     pub is_optional: bool,
 }
 
-/// Who gets an advice, and so how its settings are spelled.
+/// How an error spells the settings that it recommends.
 #[derive(Clone, Copy)]
-pub(super) enum Audience {
-    Program,
+pub(super) enum SettingSyntax {
+    /// As methods of a decoder.
+    Rust,
+    /// As flags of the console consumer.
     #[cfg(feature = "protobuf-json")]
-    Console,
+    CommandLine,
 }
 
-impl Audience {
+impl SettingSyntax {
     pub(super) fn counting(self, counting: IndexCounting) -> String {
         match self {
-            Self::Program => format!("`.index_counting(IndexCounting::{counting:?})`"),
+            Self::Rust => format!("`.index_counting(IndexCounting::{counting:?})`"),
             #[cfg(feature = "protobuf-json")]
-            Self::Console => {
+            Self::CommandLine => {
                 let value = match counting {
                     IndexCounting::Java => "java",
                     IndexCounting::Go => "go",
@@ -86,9 +88,9 @@ impl Audience {
 
     pub(super) fn optional_indexes(self) -> &'static str {
         match self {
-            Self::Program => "`.optional_indexes()`",
+            Self::Rust => "`.optional_indexes()`",
             #[cfg(feature = "protobuf-json")]
-            Self::Console => "--property protobuf.optional.indexes=true",
+            Self::CommandLine => "--property protobuf.optional.indexes=true",
         }
     }
 

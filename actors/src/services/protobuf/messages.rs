@@ -16,7 +16,7 @@ use kafka_troupe_proto::protobuf::{File, is_map_entry};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FieldDescriptorProto};
 
-use super::indexing::{Audience, IndexCounting, Indexing, Reading};
+use super::indexing::{IndexCounting, Indexing, Reading, SettingSyntax};
 use crate::data::record::decoder::indexes::{may_lack_indexes, take_message_indexes};
 use crate::services::schema_registry::{Flaw, Format, Located, MAX_QUOTED_BYTES, ParsedSchema, Sources};
 
@@ -225,7 +225,7 @@ impl Messages {
     /// Names the settings under which a record would be read differently. The text is empty, or begins with
     /// `; `.
     #[cold]
-    pub(super) fn advice(&self, located: &Located<'_>, indexing: Indexing, audience: Audience) -> String {
+    pub(super) fn advice(&self, located: &Located<'_>, indexing: Indexing, syntax: SettingSyntax) -> String {
         let name_under = |indexing| self.named_by(located, indexing).ok().map(|named| named.full_name);
         let own_name = name_under(indexing);
 
@@ -239,7 +239,7 @@ impl Messages {
 
             if let Some(name) = &other_name {
                 let name = excerpt(name, MAX_QUOTED_BYTES);
-                let setting = audience.counting(counting);
+                let setting = syntax.counting(counting);
                 advice +=
                     &format!("; if {} has written it, it is {name}, so use {setting}", counting.client());
             }
@@ -252,7 +252,7 @@ impl Messages {
         }
         if !indexing.is_optional && may_lack_indexes(located.header_rest, located.payload) {
             advice += "; if the producer writes no indexes, as kafkajs does, add ";
-            advice += audience.optional_indexes();
+            advice += syntax.optional_indexes();
         }
         advice
     }

@@ -65,7 +65,7 @@ impl Part {
 
     /// Locates a payload by its header, if it also starts like a prefix and what follows that is not
     /// `is_well_formed`.
-    pub(super) fn locate_behind_false_prefix(
+    pub(super) fn locate_despite_prefix(
         self,
         record: &Record,
         is_well_formed: IsWellFormed,

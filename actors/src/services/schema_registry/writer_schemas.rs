@@ -154,9 +154,9 @@ impl<R: Send> WriterSchemas<R> {
     ///
     /// When keys are rotated, each ciphertext starts with a zero byte and the key's version, such as
     /// `00 00 00 00 01`. That reads as the schema id 1, which has no rule.
-    pub(crate) fn check_false_prefix(&self, record: &Record) -> Decoded<()> {
+    pub(crate) fn refuse_ciphertext(&self, record: &Record) -> Decoded<()> {
         let Some(is_well_formed) = self.is_well_formed else { return Ok(()) };
-        let Some(Located { id, .. }) = self.part.locate_behind_false_prefix(record, is_well_formed) else {
+        let Some(Located { id, .. }) = self.part.locate_despite_prefix(record, is_well_formed) else {
             return Ok(());
         };
         let topic = original_topic(record);
@@ -178,7 +178,7 @@ impl<R: Send> WriterSchemas<R> {
         Err(self.payload_error(&writer, &"it is not in the format of its schema"))
     }
 
-    /// Returns the error of [`check_false_prefix`](Self::check_false_prefix) if there is one, and otherwise
+    /// Returns the error of [`refuse_ciphertext`](Self::refuse_ciphertext) if there is one, and otherwise
     /// `error`.
     #[cold]
     pub(crate) fn real_cause(
@@ -186,7 +186,7 @@ impl<R: Send> WriterSchemas<R> {
         record: &Record,
         error: Box<dyn Error + Send + Sync>,
     ) -> Box<dyn Error + Send + Sync> {
-        self.check_false_prefix(record).err().unwrap_or(error)
+        self.refuse_ciphertext(record).err().unwrap_or(error)
     }
 
     /// Stops the partition of an encrypted record, or warns of its rule.
