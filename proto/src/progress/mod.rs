@@ -1,35 +1,44 @@
-//! The rule for what a claim may commit, as one state machine.
+//! The rule for what a claim may commit, as one state machine: a commit passes a consumed record only when a
+//! crash could lose none of its results.
+//!
+//! ## The path of one record
+//!
+//! An *input* is a consumed record, identified by its offset. *Output* is what a handler emits to other
+//! topics.
+//!
+//! 1. The handler is called with input 4. Each such call is an *attempt*.
+//! 2. It [emits](Progress::emit) output, which is only *staged*. If the attempt [fails](Progress::fail), that
+//!    output is dropped, because the retry will emit it again.
+//! 3. The attempt [succeeds](Progress::advance). That *releases* the output, which the writer
+//!    [takes](Progress::take).
+//! 4. The brokers have [stored](Progress::stored) it. Only now may offset 5 be committed.
+//!
+//! ## Three positions
 //!
 //! ```text
-//! ── stored ──┤── output unstored ──┤── deferred or open ──┤── in handlers ──▶
-//!          settled               finished                acked
+//! ── stored ──┤── output unstored ──┤── kept by the application ──┤── in handlers ──▶
+//!          settled               finished                       acked
 //! ```
 //!
-//! Suppose that records 0 to 9 are handled, the handler has deferred 7 to 9, and the brokers have not yet
-//! stored what record 4 emitted. Then `acked` is 10, `finished` is 7 and `settled` is 4. A commit stores 4,
-//! because after a crash only a redelivery can bring back the output of 4 and the results of 7 to 9.
-//!
-//! - An *input* is a consumed record, identified by its offset. *Output* is what a handler emits to other
-//!   topics.
-//! - A partition's actor may *defer* a handled record until a *receipt* or a flush acknowledges it. A pulled
-//!   record is *open* until the application acknowledges it, or while it holds it beyond its next pull.
-//! - An *attempt* is one call with a record. What it emits, defers and acknowledges counts only if it
-//!   succeeds, because its retry will do the same again.
-//! - Output is *staged* until it may be written, and then *released*. Without transactions that is when its
-//!   attempt succeeds. With transactions, all inputs up to its own must have finished too.
-//! - Until it is stored, a released record holds commits at the position that was finished before its
-//!   release. That may be before its input: the total of records 0 to 6 is filed under 6, but holds commits
-//!   at 0.
-//! - A *total* is output that may be the result of several inputs, so that none of them is at fault if it is
-//!   rejected.
-//! - A *cut* hands released records to a transaction, with the position that it commits. A cut at 7 has all
-//!   the output of the inputs before 7, and none of later ones.
-//! - A *replay* delivers finished records again, to rebuild an actor's state, and drops their output.
-//! - A *seal* releases the work of a claim with durable state (`seals.rs`).
-//! - A record that is *given up* is not delivered again. Its dead letter or retry, a *letter*, is its output.
+//! Suppose that records 0 to 9 are handled, the application keeps 7 to 9 in a buffer, and the brokers have
+//! not yet stored what record 4 emitted. Then `acked` is 10, `finished` is 7 and `settled` is 4. A commit
+//! stores 4, because after a crash only a redelivery can bring back the output of 4 and the results of 7 to
+//! 9.
 //!
 //! The caller may report acknowledgements late, as long as [`Progress::advance`] precedes every other call. A
-//! handler that neither emits nor defers therefore never needs the machine.
+//! handler that neither emits nor keeps records therefore never needs the machine.
+//!
+//! ## Features
+//!
+//! Each feature has an `impl` block of its own below, which defines its terms.
+//!
+//! | Feature | Changes the path, because | Terms |
+//! |---|---|---|
+//! | The failure policy | A record may end without a success | given up, letter |
+//! | Pulled records | A record is acknowledged later, in any order | open |
+//! | An actor that buffers | A record finishes after its call, and may share its output with others | deferred, receipt, total, unbound |
+//! | Transactions | Output and offset commit together | cut, replay |
+//! | Durable state (`seals.rs`) | The state's changes commit with them | seal |
 
 mod attempts;
 mod cuts;
@@ -133,94 +142,7 @@ pub struct Progress {
     cuts: Option<Cuts>,
 }
 
-/// Starts and restarts.
-impl Progress {
-    /// A claim without transactions. A negative position means that it has none yet.
-    pub fn at(position: i64) -> Self {
-        Self { acked: position, ..Self::default() }
-    }
-
-    /// Makes the claim commit in transactions, from its acknowledged position on.
-    pub fn transact(&mut self) {
-        self.cuts = Some(Cuts::at(self.acked));
-    }
-
-    /// A new claim at the settled position, or with transactions at the `committed` one.
-    ///
-    /// An abort discards stored output too. So a claim that has settled 9 and committed 5 must deliver 5 to 8
-    /// again.
-    pub fn renewed(&self, committed: i64) -> Self {
-        let position = if self.is_transactional() { committed } else { self.settled() };
-
-        let mut renewed = Self::at(position);
-        if self.is_transactional() {
-            renewed.transact();
-        }
-        renewed.inherit(&self.given_up);
-        renewed.released.seals = Seals::after(self.seals().committed());
-
-        renewed
-    }
-
-    /// Takes over what an earlier claim has given up, except for the dead letters that are lost with it.
-    ///
-    /// If the letter of record 8 was not stored, omitting 8 would lose it. It is delivered again instead.
-    pub fn inherit(&mut self, earlier: &GivenUp) {
-        self.given_up = earlier.without_letters_from(self.acked);
-    }
-
-    /// Moves to a position at which the same offsets may hold other records.
-    pub fn reset(&mut self, position: i64) {
-        self.given_up = GivenUp::default();
-        self.inputs_with_totals.clear();
-        self.restart(position);
-
-        // Unstored output is still written, but the positions at which it held commits belong to the old log.
-        self.released.hold_at(position);
-
-        if self.is_transactional() {
-            // If the open transaction has a seal and aborts, the claim must still be renewed.
-            let has_uncommitted_output = self.seals().cut() != self.seals().committed();
-            self.cuts = Some(Cuts { has_uncommitted_output, ..Cuts::at(position) });
-        }
-        self.release(position);
-    }
-
-    /// Drops all that a partition's actor has not finished. Its successor starts at the new acknowledged
-    /// position.
-    pub fn actor_ended(&mut self) {
-        self.dropped.add(self.postponed.take_unbound());
-
-        let first_unfinished = self.finished().max(self.replayed());
-        self.restart(first_unfinished);
-    }
-
-    /// With transactions: delivers from `offset` on, but skips nothing that is not finished.
-    ///
-    /// An actor restores a snapshot of offset 3 while 7 is finished. It gets 3 to 6 again, and what it emits
-    /// for them is dropped, because a transaction already has their output.
-    pub fn replay(&mut self, offset: i64) {
-        let first_unfinished = self.finished().max(self.replayed());
-
-        if let Some(cuts) = &mut self.cuts {
-            cuts.replayed = cuts.released;
-            self.restart(offset.min(first_unfinished));
-        }
-    }
-
-    /// Ends every attempt, and expects deliveries from `position` on.
-    fn restart(&mut self, position: i64) {
-        self.drop_attempts(ALL_OFFSETS);
-
-        self.acked = position;
-        self.deferred = None;
-        self.open.clear();
-        self.closed_ends.clear();
-        self.lift_barrier();
-    }
-}
-
-/// What handlers do.
+/// The path of every record.
 impl Progress {
     /// Stages output for the record at `input`, which `attempt` has received.
     ///
@@ -235,20 +157,6 @@ impl Progress {
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), Refusal> {
         self.emit_as(Role::Result, input, attempt, caller, encode)
-    }
-
-    /// Like [`emit`](Self::emit), for output that is the result of other records too.
-    ///
-    /// # Errors
-    /// Those of `emit`.
-    pub fn emit_total(
-        &mut self,
-        input: i64,
-        attempt: Attempt,
-        caller: impl FnOnce() -> Caller,
-        encode: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<(), Refusal> {
-        self.emit_as(Role::Total, input, attempt, caller, encode)
     }
 
     #[inline]
@@ -301,131 +209,6 @@ impl Progress {
         Ok(())
     }
 
-    /// Stages output of a partition's actor that has no input. It belongs to the records of the next receipt
-    /// or flush.
-    pub fn emit_unbound(&mut self, caller: Caller, encode: impl FnOnce(&mut Vec<u8>)) {
-        if caller == Caller::Call {
-            self.postponed.push_emit(None, Role::Total, encode);
-            return;
-        }
-
-        let mut record = Vec::new();
-        encode(&mut record);
-
-        self.stage_unbound(self.acked - 1, record);
-        self.release(self.finished());
-    }
-
-    /// Keeps the record at `offset` unfinished until a receipt or a flush.
-    #[inline]
-    pub fn defer(&mut self, offset: i64, attempt: Attempt) {
-        if self.ended.contains(offset, attempt) {
-            return;
-        }
-
-        let is_call_running = offset >= self.acked;
-        if is_call_running {
-            self.deferring = Some(offset);
-        } else {
-            self.extend_deferral(offset);
-        }
-    }
-
-    /// Finishes the deferred records up to and including `offset`, which `attempt` has deferred.
-    pub fn receipt(&mut self, offset: i64, attempt: Attempt, caller: Caller) {
-        if self.ended.contains(offset, attempt) {
-            return;
-        }
-
-        // A receipt that the running call acknowledges, or that is for its record, counts only if that call
-        // succeeds.
-        if caller == Caller::Call || offset >= self.acked {
-            self.postponed.push_receipt(offset);
-            return;
-        }
-
-        let finished_before = self.finished();
-        self.end_deferral(offset);
-        self.release(finished_before);
-    }
-
-    /// Applies a successful flush, which finishes all deferred records unless it `keeps_open`.
-    pub fn flushed(&mut self, keeps_open: bool) {
-        let finished_before = self.finished();
-        self.apply_actions(self.acked - 1);
-
-        if !keeps_open {
-            if let Some(deferred) = self.deferred {
-                self.end_deferral(deferred.last);
-            }
-            self.lift_barrier();
-        }
-
-        self.release(finished_before);
-    }
-
-    /// Keeps pulled records unfinished until they are [closed](Self::close). Call this before
-    /// [`advance`](Self::advance) passes them.
-    pub fn open(&mut self, offsets: impl IntoIterator<Item = i64>) {
-        self.open.extend(offsets);
-    }
-
-    /// Finishes the open records among these, which `attempt` has received. Returns their number.
-    pub fn close(&mut self, offsets: Range<i64>, attempt: Attempt) -> usize {
-        if self.ended.contains(offsets.start, attempt) {
-            return 0;
-        }
-
-        let finished_before = self.finished();
-        let open_before = self.open.len();
-
-        self.succeed(offsets.clone());
-        while let Some(&offset) = self.open.range(offsets.clone()).next() {
-            self.open.remove(&offset);
-        }
-
-        if self.is_transactional() && offsets.end <= self.acked {
-            // More ends than staged records would divide no output, and only cost memory.
-            let most_staged_records = self.staging.memory() / RECORD_OVERHEAD;
-            if self.closed_ends.len() < most_staged_records {
-                self.closed_ends.insert(offsets.end);
-            }
-        }
-
-        while let Some(&end) = self.closed_ends.first()
-            && end <= self.finished()
-        {
-            self.closed_ends.remove(&end);
-            self.release_before(end, finished_before);
-        }
-        self.release(finished_before);
-
-        open_before - self.open.len()
-    }
-
-    /// Releases the output of all inputs before `offset`, even of unfinished ones, because a commit names
-    /// that offset.
-    ///
-    /// The handler of record 5 emits, and then waits for its own commit of offset 6. That commit waits until
-    /// the output is stored. If the output waited for the handler's success as usual, neither would ever end.
-    pub fn declare_finished(&mut self, offset: i64) {
-        let finished_before = self.finished();
-        if offset <= finished_before {
-            return;
-        }
-
-        let last_input = offset - 1;
-        self.apply_actions(last_input);
-        self.bind_unbound(last_input, offset <= self.replayed());
-        self.open = self.open.split_off(&offset);
-
-        self.release_before(offset, finished_before);
-        self.release(finished_before);
-    }
-}
-
-/// How attempts end.
-impl Progress {
     /// Every record before `next` has succeeded, is given up, or is open.
     #[inline]
     pub fn advance(&mut self, next: i64) {
@@ -492,6 +275,180 @@ impl Progress {
         self.release(self.finished());
     }
 
+    /// Undoes what the attempts at these inputs have done, and refuses whatever they do later.
+    fn drop_attempts(&mut self, inputs: Range<i64>) {
+        self.dropped.add(self.postponed.take_actions().into_iter().filter_map(Action::into_record));
+        self.deferring = None;
+
+        // A record that is given up is not delivered again, so nothing would stage its dead letter a second
+        // time.
+        self.dropped.add(self.staging.discard(inputs.clone(), |input| self.given_up.contains(input)));
+
+        // Nothing is delivered before a claim has a position, so its first reset has no attempt to remember.
+        let has_position = self.acked >= 0;
+        if has_position {
+            self.ended.insert(inputs);
+        }
+    }
+
+    /// Releases the output of all inputs before `offset`, even of unfinished ones, because a commit names
+    /// that offset.
+    ///
+    /// The handler of record 5 emits, and then waits for its own commit of offset 6. That commit waits until
+    /// the output is stored. If the output waited for the handler's success as usual, neither would ever end.
+    pub fn declare_finished(&mut self, offset: i64) {
+        let finished_before = self.finished();
+        if offset <= finished_before {
+            return;
+        }
+
+        let last_input = offset - 1;
+        self.apply_actions(last_input);
+        self.bind_unbound(last_input, offset <= self.replayed());
+        self.open = self.open.split_off(&offset);
+
+        self.release_before(offset, finished_before);
+        self.release(finished_before);
+    }
+
+    /// Hands over the released records before the number `end`, or all. With transactions this is a cut, and
+    /// `end` must come from [`Released::group_of`] or [`Released::group_after`].
+    pub fn take(&mut self, end: Option<u64>) -> Taken {
+        let taken = self.released.take(end);
+
+        if let Some(cuts) = &mut self.cuts {
+            // The first record that stays behind decides how far the transaction may commit.
+            cuts.last_cut = self.released.position_of(taken.numbers.end).unwrap_or(cuts.released);
+            cuts.has_uncommitted_output |= !taken.numbers.is_empty();
+        }
+
+        let blocks = self.staging.take(taken.bytes);
+        Taken { numbers: taken.numbers, blocks }
+    }
+
+    /// The brokers have stored the records with these numbers. Returns the inputs of the letters among them.
+    pub fn stored(&mut self, numbers: impl Iterator<Item = u64>) -> Vec<i64> {
+        let letter_inputs = self.released.stored(numbers);
+
+        // In a transaction, an abort can still take a stored letter back.
+        if !self.is_transactional() {
+            for input in &letter_inputs {
+                self.given_up.letter_stored(*input);
+            }
+        }
+
+        letter_inputs
+    }
+}
+
+/// Releasing output.
+///
+/// Until it is stored, released output holds commits at the position that was finished before its release.
+/// That may be before its input: the sum of records 0 to 6 is filed under 6, but holds commits at 0.
+impl Progress {
+    /// Releases all output that may be written now. Until it is stored, it holds commits at
+    /// `finished_before`, the finished position before the change that has released it.
+    #[inline]
+    fn release(&mut self, finished_before: i64) {
+        // Without deferred records, no receipt will come that the output could belong to.
+        let has_position = self.acked >= 0;
+        if self.postponed.has_unbound() && !self.is_deferring() && has_position {
+            self.bind_unbound(self.acked - 1, self.acked < self.replayed());
+        }
+
+        // Without transactions, a deferred record's output need not wait for its receipt. That of an open
+        // record must wait, because its attempt can still fail.
+        let waits_for_finish = self.is_transactional() || !self.open.is_empty();
+        let position = if waits_for_finish { self.finished() } else { self.acked };
+
+        self.release_before(position, finished_before);
+    }
+
+    /// Releases the output of the inputs before `position`, as one group that no cut divides.
+    #[inline]
+    fn release_before(&mut self, position: i64, finished_before: i64) {
+        let mut held_at = finished_before;
+        if let Some(cuts) = &mut self.cuts {
+            held_at = cuts.released;
+            cuts.released = cuts.released.max(position);
+        }
+
+        self.release_inputs(ALL_OFFSETS.start..position, held_at);
+    }
+
+    #[inline]
+    fn release_inputs(&mut self, inputs: Range<i64>, held_at: i64) {
+        self.staging.release(inputs, |record| self.released.push(record, held_at));
+    }
+}
+
+/// Starts and restarts.
+impl Progress {
+    /// A claim without transactions. A negative position means that it has none yet.
+    pub fn at(position: i64) -> Self {
+        Self { acked: position, ..Self::default() }
+    }
+
+    /// A new claim at the settled position, or with transactions at the `committed` one.
+    ///
+    /// An abort discards stored output too. So a claim that has settled 9 and committed 5 must deliver 5 to 8
+    /// again.
+    pub fn renewed(&self, committed: i64) -> Self {
+        let position = if self.is_transactional() { committed } else { self.settled() };
+
+        let mut renewed = Self::at(position);
+        if self.is_transactional() {
+            renewed.transact();
+        }
+        renewed.inherit(&self.given_up);
+        renewed.released.seals = Seals::after(self.seals().committed());
+
+        renewed
+    }
+
+    /// Moves to a position at which the same offsets may hold other records.
+    pub fn reset(&mut self, position: i64) {
+        self.given_up = GivenUp::default();
+        self.inputs_with_totals.clear();
+        self.restart(position);
+
+        // Unstored output is still written, but the positions at which it held commits belong to the old log.
+        self.released.hold_at(position);
+
+        if self.is_transactional() {
+            // If the open transaction has a seal and aborts, the claim must still be renewed.
+            let has_uncommitted_output = self.seals().cut() != self.seals().committed();
+            self.cuts = Some(Cuts { has_uncommitted_output, ..Cuts::at(position) });
+        }
+        self.release(position);
+    }
+
+    /// Drops all that a partition's actor has not finished. Its successor starts at the new acknowledged
+    /// position.
+    pub fn actor_ended(&mut self) {
+        self.dropped.add(self.postponed.take_unbound());
+
+        let first_unfinished = self.finished().max(self.replayed());
+        self.restart(first_unfinished);
+    }
+
+    /// Ends every attempt, and expects deliveries from `position` on.
+    fn restart(&mut self, position: i64) {
+        self.drop_attempts(ALL_OFFSETS);
+
+        self.acked = position;
+        self.deferred = None;
+        self.open.clear();
+        self.closed_ends.clear();
+        self.lift_barrier();
+    }
+}
+
+/// The failure policy.
+///
+/// A record that is *given up* is not delivered again. Its output is its *letter*, if it has one: the copy
+/// for a dead-letter or retry topic.
+impl Progress {
     /// Keeps the record at `offset` from being delivered again.
     pub fn give_up(&mut self, offset: i64, omission: Omission) {
         self.given_up.insert_delivered(offset, omission, self.finished());
@@ -528,65 +485,145 @@ impl Progress {
         self.given_up.confirm(offset, epoch)
     }
 
-    /// Undoes what the attempts at these inputs have done, and refuses whatever they do later.
-    fn drop_attempts(&mut self, inputs: Range<i64>) {
-        self.dropped.add(self.postponed.take_actions().into_iter().filter_map(Action::into_record));
-        self.deferring = None;
-
-        // A record that is given up is not delivered again, so nothing would stage its dead letter a second
-        // time.
-        self.dropped.add(self.staging.discard(inputs.clone(), |input| self.given_up.contains(input)));
-
-        // Nothing is delivered before a claim has a position, so its first reset has no attempt to remember.
-        let has_position = self.acked >= 0;
-        if has_position {
-            self.ended.insert(inputs);
-        }
+    /// Takes over what an earlier claim has given up, except for the dead letters that are lost with it.
+    ///
+    /// If the letter of record 8 was not stored, omitting 8 would lose it. It is delivered again instead.
+    pub fn inherit(&mut self, earlier: &GivenUp) {
+        self.given_up = earlier.without_letters_from(self.acked);
     }
 }
 
-/// What the writer and transactions do.
+/// Pulled records.
+///
+/// Such a record is *open* until the application acknowledges it, or while it holds it beyond its next pull.
 impl Progress {
-    /// Hands over the released records before the number `end`, or all. With transactions this is a cut, and
-    /// `end` must come from [`Released::group_of`] or [`Released::group_after`].
-    pub fn take(&mut self, end: Option<u64>) -> Taken {
-        let taken = self.released.take(end);
-
-        if let Some(cuts) = &mut self.cuts {
-            // The first record that stays behind decides how far the transaction may commit.
-            cuts.last_cut = self.released.position_of(taken.numbers.end).unwrap_or(cuts.released);
-            cuts.has_uncommitted_output |= !taken.numbers.is_empty();
-        }
-
-        let blocks = self.staging.take(taken.bytes);
-        Taken { numbers: taken.numbers, blocks }
+    /// Keeps pulled records unfinished until they are [closed](Self::close). Call this before
+    /// [`advance`](Self::advance) passes them.
+    pub fn open(&mut self, offsets: impl IntoIterator<Item = i64>) {
+        self.open.extend(offsets);
     }
 
-    /// The brokers have stored the records with these numbers. Returns the inputs of the letters among them.
-    pub fn stored(&mut self, numbers: impl Iterator<Item = u64>) -> Vec<i64> {
-        let letter_inputs = self.released.stored(numbers);
+    /// Finishes the open records among these, which `attempt` has received. Returns their number.
+    pub fn close(&mut self, offsets: Range<i64>, attempt: Attempt) -> usize {
+        if self.ended.contains(offsets.start, attempt) {
+            return 0;
+        }
 
-        // In a transaction, an abort can still take a stored letter back.
-        if !self.is_transactional() {
-            for input in &letter_inputs {
-                self.given_up.letter_stored(*input);
+        let finished_before = self.finished();
+        let open_before = self.open.len();
+
+        self.succeed(offsets.clone());
+        while let Some(&offset) = self.open.range(offsets.clone()).next() {
+            self.open.remove(&offset);
+        }
+
+        if self.is_transactional() && offsets.end <= self.acked {
+            // More ends than staged records would divide no output, and only cost memory.
+            let most_staged_records = self.staging.memory() / RECORD_OVERHEAD;
+            if self.closed_ends.len() < most_staged_records {
+                self.closed_ends.insert(offsets.end);
             }
         }
 
-        letter_inputs
-    }
-
-    /// The transaction with the last cut has committed.
-    pub fn committed(&mut self) {
-        if let Some(cuts) = &mut self.cuts {
-            cuts.has_uncommitted_output = false;
-            self.released.seals.commit();
+        while let Some(&end) = self.closed_ends.first()
+            && end <= self.finished()
+        {
+            self.closed_ends.remove(&end);
+            self.release_before(end, finished_before);
         }
+        self.release(finished_before);
+
+        open_before - self.open.len()
     }
 }
 
-/// Deferred records, and the output that may belong to them.
+/// A partition's actor that buffers records.
+///
+/// The actor *defers* records 0 to 6, which keeps them unfinished although their calls succeed. A flush, or
+/// the *receipt* of record 6, finishes them all. Like its output, what a call defers or acknowledges counts
+/// only if it succeeds.
+///
+/// The actor may emit the sum of those records. Such output is a *total*: it may be the result of several
+/// inputs, so none of them is at fault if it is rejected. Output that names no input is *unbound*, until it
+/// is filed under the last record that it may belong to.
 impl Progress {
+    /// Keeps the record at `offset` unfinished until a receipt or a flush.
+    #[inline]
+    pub fn defer(&mut self, offset: i64, attempt: Attempt) {
+        if self.ended.contains(offset, attempt) {
+            return;
+        }
+
+        let is_call_running = offset >= self.acked;
+        if is_call_running {
+            self.deferring = Some(offset);
+        } else {
+            self.extend_deferral(offset);
+        }
+    }
+
+    /// Finishes the deferred records up to and including `offset`, which `attempt` has deferred.
+    pub fn receipt(&mut self, offset: i64, attempt: Attempt, caller: Caller) {
+        if self.ended.contains(offset, attempt) {
+            return;
+        }
+
+        // A receipt that the running call acknowledges, or that is for its record, counts only if that call
+        // succeeds.
+        if caller == Caller::Call || offset >= self.acked {
+            self.postponed.push_receipt(offset);
+            return;
+        }
+
+        let finished_before = self.finished();
+        self.end_deferral(offset);
+        self.release(finished_before);
+    }
+
+    /// Applies a successful flush, which finishes all deferred records unless it `keeps_open`.
+    pub fn flushed(&mut self, keeps_open: bool) {
+        let finished_before = self.finished();
+        self.apply_actions(self.acked - 1);
+
+        if !keeps_open {
+            if let Some(deferred) = self.deferred {
+                self.end_deferral(deferred.last);
+            }
+            self.lift_barrier();
+        }
+
+        self.release(finished_before);
+    }
+
+    /// Like [`emit`](Self::emit), for output that is the result of other records too.
+    ///
+    /// # Errors
+    /// Those of `emit`.
+    pub fn emit_total(
+        &mut self,
+        input: i64,
+        attempt: Attempt,
+        caller: impl FnOnce() -> Caller,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), Refusal> {
+        self.emit_as(Role::Total, input, attempt, caller, encode)
+    }
+
+    /// Stages output of a partition's actor that has no input. It belongs to the records of the next receipt
+    /// or flush.
+    pub fn emit_unbound(&mut self, caller: Caller, encode: impl FnOnce(&mut Vec<u8>)) {
+        if caller == Caller::Call {
+            self.postponed.push_emit(None, Role::Total, encode);
+            return;
+        }
+
+        let mut record = Vec::new();
+        encode(&mut record);
+
+        self.stage_unbound(self.acked - 1, record);
+        self.release(self.finished());
+    }
+
     /// Lets the actions of the running call take effect. `last_input` is the last record that the actor has
     /// handled.
     fn apply_actions(&mut self, last_input: i64) {
@@ -688,40 +725,37 @@ impl Progress {
     }
 }
 
-/// Releasing output.
+/// Transactions.
+///
+/// Output is released only when all inputs up to its own have finished. [`take`](Self::take) then makes a
+/// *cut*: it hands released output to a transaction, with the position that this commits. A cut at 7 has all
+/// the output of the inputs before 7, and none of later ones.
+///
+/// A *replay* delivers finished records again, to rebuild an actor's state, and drops their output.
 impl Progress {
-    /// Releases all output that may be written now. Until it is stored, it holds commits at
-    /// `finished_before`, the finished position before the change that has released it.
-    #[inline]
-    fn release(&mut self, finished_before: i64) {
-        // Without deferred records, no receipt will come that the output could belong to.
-        let has_position = self.acked >= 0;
-        if self.postponed.has_unbound() && !self.is_deferring() && has_position {
-            self.bind_unbound(self.acked - 1, self.acked < self.replayed());
-        }
-
-        // Without transactions, a deferred record's output need not wait for its receipt. That of an open
-        // record must wait, because its attempt can still fail.
-        let waits_for_finish = self.is_transactional() || !self.open.is_empty();
-        let position = if waits_for_finish { self.finished() } else { self.acked };
-
-        self.release_before(position, finished_before);
+    /// Makes the claim commit in transactions, from its acknowledged position on.
+    pub fn transact(&mut self) {
+        self.cuts = Some(Cuts::at(self.acked));
     }
 
-    /// Releases the output of the inputs before `position`, as one group that no cut divides.
-    #[inline]
-    fn release_before(&mut self, position: i64, finished_before: i64) {
-        let mut held_at = finished_before;
+    /// The transaction with the last cut has committed.
+    pub fn committed(&mut self) {
         if let Some(cuts) = &mut self.cuts {
-            held_at = cuts.released;
-            cuts.released = cuts.released.max(position);
+            cuts.has_uncommitted_output = false;
+            self.released.seals.commit();
         }
-
-        self.release_inputs(ALL_OFFSETS.start..position, held_at);
     }
 
-    #[inline]
-    fn release_inputs(&mut self, inputs: Range<i64>, held_at: i64) {
-        self.staging.release(inputs, |record| self.released.push(record, held_at));
+    /// With transactions: delivers from `offset` on, but skips nothing that is not finished.
+    ///
+    /// An actor restores a snapshot of offset 3 while 7 is finished. It gets 3 to 6 again, and what it emits
+    /// for them is dropped, because a transaction already has their output.
+    pub fn replay(&mut self, offset: i64) {
+        let first_unfinished = self.finished().max(self.replayed());
+
+        if let Some(cuts) = &mut self.cuts {
+            cuts.replayed = cuts.released;
+            self.restart(offset.min(first_unfinished));
+        }
     }
 }
