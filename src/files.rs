@@ -1,5 +1,4 @@
-//! Reads input files as the `troupe` tools do: within a size limit, and in the encoding that they were saved
-//! in.
+//! Reads input files as the `troupe` tools do: within a size limit, and without a guess at their encoding.
 //!
 //! ```no_run
 //! use kafka_troupe::{ConsumerConfig, files};
@@ -21,12 +20,12 @@ use kafka_troupe_proto::config::java_properties;
 pub use kafka_troupe_proto::input::FileKind;
 use kafka_troupe_proto::input::InputError;
 
-/// Reads the text of a Java properties file in UTF-8, UTF-16 or Latin-1.
+/// Reads the text of a Java properties file in UTF-8, or in UTF-16 with a byte order mark.
 ///
 /// # Errors
-/// The file cannot be read or decoded, exceeds 1 MiB or 10,000 properties, or is not a properties file.
-/// A file counts as another format if no line looks like a property, or if more than 10 lines and more than
-/// half of the file do not.
+/// The file cannot be read, exceeds 1 MiB or 10,000 properties, has a property in another encoding, or is not
+/// a properties file. A file counts as another format if no line looks like a property, or if more than 10
+/// lines and more than half of the file do not.
 pub fn read_properties(path: impl AsRef<Path>) -> io::Result<String> {
     let bytes = read(&path, FileKind::Properties)?;
     java_properties::decode(&bytes).map_err(|error| with_path(path.as_ref(), &invalid(error)))

@@ -1,15 +1,24 @@
 //! The files that users supply: their size limits, encodings and line ends.
+//!
+//! [`decode`] guesses nothing and never fails. Each parser asks [`is_garbled`] about the lines that it uses,
+//! so a comment in another encoding does no harm.
 
 use std::borrow::Cow;
 use std::fmt;
 
+use encoding_rs::{Encoding, UTF_8};
 use thiserror::Error;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// Why a line with NUL characters is invalid.
-pub(crate) const HAS_NUL: &str = "has NUL characters: the file is binary or damaged, or mixes UTF-16 with \
-                                  another encoding; save it as UTF-8";
+/// What a message says after it has named a text that [is garbled](is_garbled).
+pub const GARBLED: &str =
+    "is not valid text: the file is binary, or uses another encoding there; save it as UTF-8";
+
+/// What a message says about a line that is one word outside ASCII. UTF-16 reads each two bytes of 8-bit text
+/// as a valid character, so `a=1\n` becomes `㵡਱`, which is not garbled.
+pub(crate) const FOREIGN_WORD: &str = "is one word outside ASCII, as if 8-bit text was appended to UTF-16: \
+                                       correct the file, and save it as UTF-8";
 
 /// A kind of input file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,21 +45,29 @@ pub enum InputError {
         .0
     )]
     TooLarge(FileKind),
-    /// The bytes are not valid in the file's encoding.
+    /// A line that is no comment has NUL characters, or bytes that are not valid in the file's encoding.
     #[error(
-        "line {line} is not valid {encoding}: the file is damaged or uses another encoding there; save it as \
-         UTF-8"
+        "line {line} is not valid {encoding} text: the file is binary, or uses another encoding there; save \
+         it as UTF-8"
     )]
     #[non_exhaustive]
     Encoding {
         /// The first invalid line, from 1.
         line: usize,
-        /// The encoding that the start of the file indicates.
+        /// The encoding of the file's byte order mark, or else UTF-8.
         encoding: &'static str,
     },
     /// The file has another format. The text describes what was found.
     #[error("{0}")]
     Format(String),
+}
+
+impl InputError {
+    /// The error for a garbled line of the file `bytes`.
+    pub(crate) fn garbled(bytes: &[u8], line: usize) -> Self {
+        let encoding = Encoding::for_bom(bytes).map_or(UTF_8, |(encoding, _length)| encoding);
+        Self::Encoding { line, encoding: encoding.name() }
+    }
 }
 
 impl FileKind {
@@ -69,41 +86,16 @@ impl FileKind {
         if bytes > self.max_bytes() { Err(InputError::TooLarge(self)) } else { Ok(()) }
     }
 
-    /// Decodes a text file in UTF-8 or UTF-16, with or without a byte order mark.
+    /// Decodes a text file as UTF-8, or as UTF-16 if it begins with that byte order mark.
     ///
-    /// Any other text is read as Latin-1, as Java reads properties. Exported offsets are the exception: a
-    /// wrong guess there would write offsets to another group.
+    /// Invalid bytes become U+FFFD, so refuse that character in the lines that you use. Refuse NUL there too,
+    /// which UTF-16 without a byte order mark is full of.
     ///
     /// # Errors
-    /// The file is too large, is an archive or a workbook, or is invalid in its encoding.
+    /// The file is too large.
     pub fn decode(self, bytes: &[u8]) -> Result<String, InputError> {
         self.check_size(bytes.len() as u64)?;
-
-        let refuse =
-            |what| Err(InputError::Format(format!("the file is {what}: save its content as UTF-8 text")));
-        match bytes {
-            // These are the signatures of ZIP and of Microsoft's compound files, such as `.xls`.
-            [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => refuse("a workbook or an archive"),
-            [0x1f, 0x8b, ..] => refuse("compressed with gzip"),
-            [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => refuse("in UTF-32"),
-            // Without a byte order mark, UTF-16 shows in the zero bytes of its first characters.
-            [0xff, 0xfe, rest @ ..] | rest @ [1..=0x7f, 0, _, 0, ..] => {
-                decode_utf16(rest, u16::from_le_bytes)
-            }
-            [0xfe, 0xff, rest @ ..] | rest @ [0, 1..=0x7f, 0, ..] => decode_utf16(rest, u16::from_be_bytes),
-            [0xef, 0xbb, 0xbf, rest @ ..] | rest => self.decode_utf8_or_latin1(rest),
-        }
-    }
-
-    fn decode_utf8_or_latin1(self, bytes: &[u8]) -> Result<String, InputError> {
-        match str::from_utf8(bytes) {
-            Ok(text) => Ok(text.to_owned()),
-            Err(error) if self == Self::ExportedOffsets => {
-                let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
-                Err(invalid_after(&valid, "UTF-8"))
-            }
-            Err(_) => Ok(bytes.iter().copied().map(char::from).collect()),
-        }
+        Ok(decode(bytes).into_owned())
     }
 }
 
@@ -118,32 +110,15 @@ impl fmt::Display for FileKind {
     }
 }
 
-fn decode_utf16(bytes: &[u8], to_unit: fn([u8; 2]) -> u16) -> Result<String, InputError> {
-    let (pairs, odd_byte) = bytes.as_chunks::<2>();
-
-    let mut text = String::with_capacity(pairs.len());
-    for decoded in char::decode_utf16(pairs.iter().copied().map(to_unit)) {
-        let Ok(character) = decoded else { return Err(invalid_after(&text, "UTF-16")) };
-        text.push(character);
-    }
-
-    if ends_with_8_bit_line(bytes) || !odd_byte.is_empty() {
-        return Err(invalid_after(&text, "UTF-16"));
-    }
-    Ok(text)
+/// The text of a file: UTF-8, unless a byte order mark says UTF-16. Invalid bytes become U+FFFD.
+pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
+    let (text, _encoding, _had_errors) = UTF_8.decode(bytes);
+    text
 }
 
-/// Whether a line of 8-bit text was appended to a UTF-16 file. Such a line may decode without an error, but
-/// as other characters. It shows in the last bytes: they are ASCII, without the zero bytes of UTF-16.
-fn ends_with_8_bit_line(bytes: &[u8]) -> bool {
-    let Some(end) = bytes.last_chunk::<6>() else { return false };
-    end.ends_with(b"\n") && end.is_ascii() && !end.contains(&0)
-}
-
-/// The error for a file whose encoding is invalid right after the text `valid`.
-fn invalid_after(valid: &str, encoding: &'static str) -> InputError {
-    let starts_a_line = valid.is_empty() || valid.ends_with(['\n', '\r']);
-    InputError::Encoding { line: lines(valid).count() + usize::from(starts_a_line), encoding }
+/// Whether a piece of a [decoded](decode) file was saved in another encoding, or is binary.
+pub fn is_garbled(text: &str) -> bool {
+    text.contains([char::REPLACEMENT_CHARACTER, '\0'])
 }
 
 /// The lines of a text, numbered from 1. A line ends with LF, CRLF or CR. Any line may start with a byte
@@ -178,30 +153,29 @@ mod tests {
     }
 
     #[test]
-    fn every_encoding_gives_the_same_text() {
-        let text = "k=é😀\r\n";
-        for saved in [text.to_owned(), format!("\u{feff}{text}")] {
-            for bytes in [wide(&saved, u16::to_le_bytes), wide(&saved, u16::to_be_bytes), saved.into_bytes()]
-            {
-                assert_eq!(FileKind::Properties.decode(&bytes).unwrap(), text, "{bytes:?}");
-            }
+    fn utf_8_and_marked_utf_16_give_the_same_text() {
+        let (text, marked) = ("k=é😀\r\n", "\u{feff}k=é😀\r\n");
+        for bytes in
+            [text.into(), marked.into(), wide(marked, u16::to_le_bytes), wide(marked, u16::to_be_bytes)]
+        {
+            assert_eq!(FileKind::Properties.decode(&bytes).unwrap(), text, "{bytes:?}");
         }
-        assert_eq!(FileKind::Properties.decode(b"k=\xe9\x80").unwrap(), "k=é\u{80}", "Latin-1");
     }
 
     #[test]
-    fn an_undecodable_file_is_refused_with_the_cause() {
+    fn only_the_line_in_another_encoding_is_garbled() {
         let after_utf16 = |more: &[u8]| [&wide("\u{feff}a=1\r\n", u16::to_le_bytes), more].concat();
-        for (bytes, cause) in [
-            (after_utf16(b"x"), "line 2 is not valid UTF-16"),
-            (after_utf16(b"\x00\xd8a\x00"), "line 2 is not valid UTF-16"),
-            (after_utf16(b"security.protocol=SSL\n"), "line 2 is not valid UTF-16"),
-            (b"\n\n/consumers/\xe9".to_vec(), "line 3 is not valid UTF-8"),
-            (b"PK\x03\x04".to_vec(), "workbook"),
-            (b"\xff\xfe\0\0a\0\0\0".to_vec(), "UTF-32"),
+        for (bytes, expected) in [
+            (after_utf16(b"x"), 2),
+            (after_utf16(b"\x00\xd8a\x00"), 2),
+            (b"\xc3\xa9\n\n/consumers/\xe9\nlast".to_vec(), 3),
+            (wide("a=1", u16::to_be_bytes), 1),
+            // UTF-32
+            (b"\xff\xfe\0\0a\0\0\0".to_vec(), 1),
         ] {
-            let error = FileKind::ExportedOffsets.decode(&bytes).unwrap_err().to_string();
-            assert!(error.contains(cause), "{error}");
+            let text = decode(&bytes);
+            let garbled = lines(&text).filter(|(_, line)| is_garbled(line)).map(|(number, _)| number);
+            assert_eq!(Vec::from_iter(garbled), [expected], "{bytes:?}");
         }
     }
 

@@ -5,7 +5,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-use crate::input::{self, HAS_NUL, excerpt};
+use crate::input::{self, FOREIGN_WORD, GARBLED, excerpt, is_garbled};
 
 /// Why a line is refused or skipped.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -87,7 +87,8 @@ struct FirstRow {
 /// a header. If it is a row, only those are for which `may_be_title` holds.
 ///
 /// # Errors
-/// The lines that `parse` refuses, except titles and comments, and those that contradict an earlier line.
+/// The lines that are garbled or that `parse` refuses, except titles and comments, and those that contradict
+/// an earlier line.
 pub(crate) fn read<K: Ord, R>(
     text: &str,
     mut parse: impl FnMut(&str) -> Result<Line<K>, String>,
@@ -104,7 +105,9 @@ pub(crate) fn read<K: Ord, R>(
             continue;
         }
 
-        let parsed = if line.len() > MAX_LINE {
+        let parsed = if is_garbled(line) {
+            Err(GARBLED.to_owned())
+        } else if line.len() > MAX_LINE {
             Err(format!("is longer than {} KiB", MAX_LINE >> 10))
         } else {
             parse(line)
@@ -125,8 +128,8 @@ pub(crate) fn read<K: Ord, R>(
                 }
                 format!("conflicts with line {}", first.line_number)
             }
-            Err(_) if line.contains('\0') => HAS_NUL.to_owned(),
             Err(_) if is_comment(line.trim()) => continue,
+            Err(_) if !line.contains(|character: char| character.is_ascii()) => FOREIGN_WORD.to_owned(),
             Err(why) => excerpt(&why, MAX_REASON).into_owned(),
         };
 

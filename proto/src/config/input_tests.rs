@@ -68,13 +68,96 @@ fn letter_case_of_keywords_and_invisible_characters_do_not_matter() {
     assert_eq!(read(text).unwrap().config, read(&clean).unwrap().config);
 }
 
+/// Reads a file that ends with `bytes`, which begin in line 2.
+fn read_bytes(bytes: &[u8]) -> Result<Parsed, String> {
+    let file = [b"bootstrap.servers=b:1\n", bytes].concat();
+    ConsumerConfig::from_properties_bytes(&file).map_err(|errors| errors.to_string())
+}
+
+fn utf16(text: &str) -> Vec<u8> {
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[test]
+fn a_comment_in_another_encoding_changes_no_value() {
+    let file = [&b"# f\xfcr\n"[..], "group.id=bücher".as_bytes()].concat();
+    assert_eq!(read_bytes(&file).unwrap().config.group_id, "bücher");
+}
+
+#[test]
+fn a_value_in_another_encoding_is_refused_and_not_shown() {
+    let windows_1251 = b"group.id=\xe7\xe0\xea\xe0\xe7\xfb";
+    let latin_1 = b"sasl.password=hunter\xe9\ngroup.id=g";
+
+    for file in [&windows_1251[..], latin_1] {
+        let error = read_bytes(file).unwrap_err();
+        assert!(error.starts_with("line 2 is not valid UTF-8") && error.ends_with("as UTF-8"), "{error}");
+        assert!(!error.contains("hunter"), "{error}");
+    }
+}
+
+#[test]
+fn utf_16_needs_its_byte_order_mark() {
+    let text = "group.id=заказы\r\nbootstrap.servers=b:1\r\n";
+
+    let marked = ConsumerConfig::from_properties_bytes(&utf16(&format!("\u{feff}{text}")));
+    assert_eq!(marked.unwrap().config.group_id, "заказы");
+
+    let error = ConsumerConfig::from_properties_bytes(&utf16(text)).unwrap_err().to_string();
+    assert!(error.starts_with("line 1 is not valid UTF-8"), "{error}");
+}
+
+#[test]
+fn an_8_bit_line_that_was_appended_to_utf_16_is_refused() {
+    let start = utf16("\u{feff}zookeeper.connect=zk\r\ngroup.id=g\r\n");
+
+    // An even number of bytes is valid UTF-16, and an odd number is not.
+    for line in ["security.protocol=SSL\n", "security.protocol=SSL\r\n", "security.protocol=SASL_SSL"] {
+        let file = [&start, line.as_bytes()].concat();
+        let error = ConsumerConfig::from_properties_bytes(&file).expect_err(line).to_string();
+        assert!(error.contains("line 3") && error.contains("UTF-16"), "{error}");
+    }
+    assert!(read("größe=\ntitle=Größe\nflag").is_ok());
+}
+
+#[test]
+fn a_secret_in_another_file_is_refused_only_if_its_own_encoding_is_wrong() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().display().to_string().replace('\\', "/");
+    let login = "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN";
+    let jaas = "KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required \
+                username=u password=\"%\"; };";
+
+    for (setting, content) in [
+        (format!("sasl.username=u\nsasl.password=${{file:{path}/secret:key}}"), "# §\nkey=%"),
+        (format!("sasl.username=u\nsasl.password=${{directory:{path}:secret}}"), "%\n"),
+        (format!("java.security.auth.login.config={path}/secret"), &format!("// §\n{jaas}")),
+    ] {
+        let password_of = |bytes: Vec<u8>| {
+            std::fs::write(folder.path().join("secret"), bytes).unwrap();
+            let sasl = read(&format!("{login}\n{setting}"))?.config.security.sasl;
+            let Some(SaslConfig::Plain(user)) = sasl else { panic!("{setting}") };
+            Ok::<_, String>(user.password.expose().to_owned())
+        };
+        let with = |password| content.replace('%', password);
+        let latin_1 = |text: String| text.chars().map(|c| c as u8).collect();
+
+        assert_eq!(password_of(latin_1(with("hunter"))).unwrap(), "hunter");
+        assert_eq!(password_of(utf16(&format!("\u{feff}{}", with("hunteré")))).unwrap(), "hunteré");
+        for bytes in [latin_1(with("hunteré")), utf16(&with("hunter"))] {
+            let error = password_of(bytes).expect_err(&setting);
+            assert!(error.contains("save it as UTF-8") && !error.contains("hunter"), "{error}");
+        }
+    }
+}
+
 #[test]
 fn errors_name_their_cause() {
     for (text, cause) in [
         ("enable.auto.commit=no", "`enable.auto.commit`: \"no\""),
         ("auto.offset.reset=\"smallest\"", "remove the quotes"),
         ("fetch.min.bytes=1 # low", "a line of its own"),
-        ("client.id=c\nk\0=\0v\0", "mixes UTF-16"),
+        ("client.id=c\nk\0=\0v\0", "line 2 is not valid UTF-8"),
         ("socket.timeout.ms=50", "fetch.wait.max.ms"),
     ] {
         assert!(read(text).expect_err(text).contains(cause), "{text}");

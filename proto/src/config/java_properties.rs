@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::str::Chars;
 
 use super::{ConfigError, PropertyNotice, security};
-use crate::input::{self, FileKind, HAS_NUL, InputError};
+use crate::input::{self, FOREIGN_WORD, FileKind, GARBLED, InputError, is_garbled};
 use crate::secrets::PRIVATE_KEY;
 
 const MAX_PROPERTIES: usize = 10_000;
@@ -21,15 +21,19 @@ struct LogicalLine {
     text: String,
 }
 
-/// Decodes the bytes of a properties file in UTF-8, UTF-16 or Latin-1.
+/// Decodes the bytes of a properties file in UTF-8, or in UTF-16 with a byte order mark.
 ///
 /// # Errors
-/// The file exceeds 1 MiB or 10,000 properties, cannot be decoded, or is another kind of file. Java's syntax
-/// accepts almost any text, so a log named by mistake would otherwise start a consumer with the defaults.
+/// The file exceeds 1 MiB or 10,000 properties, has a property in another encoding, or is another kind of
+/// file. Java's syntax accepts almost any text, so a log named by mistake would otherwise start a consumer
+/// with the defaults.
 pub fn decode(bytes: &[u8]) -> Result<String, InputError> {
     let text = FileKind::Properties.decode(bytes)?;
     let lines = logical_lines(&text);
 
+    if let Some(garbled) = lines.iter().find(|line| is_garbled(&line.text)) {
+        return Err(InputError::garbled(bytes, garbled.number));
+    }
     if let Some(first) = first_of_too_many_strays(&lines) {
         // The lines are not quoted, because the file may be a password or a key.
         return Err(InputError::Format(format!(
@@ -124,12 +128,11 @@ pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, Result<(String, 
         };
 
         let pair = if is_key_material {
-            Err(r"the line is part of a private key; end the line before it with `\`")
+            Err(r"the line is part of a private key; end the line before it with `\`".to_owned())
         } else {
             parse_pair(&line.text)
         };
-        let syntax_error =
-            |reason: &str| ConfigError::Syntax { line: line.number, reason: reason.to_owned() };
+        let syntax_error = |reason| ConfigError::Syntax { line: line.number, reason };
 
         (line.number, pair.map_err(syntax_error))
     })
@@ -169,13 +172,17 @@ fn logical_lines(text: &str) -> Vec<LogicalLine> {
 }
 
 /// Returns the unescaped key and value of a logical line.
-fn parse_pair(line: &str) -> Result<(String, String), &'static str> {
+fn parse_pair(line: &str) -> Result<(String, String), String> {
+    if is_garbled(line) {
+        return Err(format!("the line {GARBLED}"));
+    }
+
     let (key, rest) = split_key(line);
 
     // Text that is copied from a web page may bring no-break and zero-width spaces.
     let key = key.trim_matches(['\u{a0}', '\u{200b}']);
-    if key.contains('\0') {
-        return Err(HAS_NUL);
+    if !key.is_ascii() && rest.is_empty() {
+        return Err(format!("the line {FOREIGN_WORD}"));
     }
 
     // The separator is white space with at most one `=` or `:` in it.

@@ -132,7 +132,8 @@ impl ConsumerConfig {
         Self::builder().properties(text).build_with_report()
     }
 
-    /// Reads the bytes of a Java `.properties` file of up to 1 MiB, in UTF-8, UTF-16 or Latin-1.
+    /// Reads the bytes of a Java `.properties` file of up to 1 MiB, in UTF-8, or in UTF-16 with a byte order
+    /// mark.
     pub fn from_properties_bytes(bytes: &[u8]) -> Result<Parsed, ConfigErrors> {
         let text =
             java_properties::decode(bytes).map_err(|error| ConfigErrors(vec![ConfigError::File(error)]))?;

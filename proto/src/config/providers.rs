@@ -11,7 +11,7 @@ use std::io::Read;
 use std::path::{Component, Path};
 
 use super::{Secret, java_properties};
-use crate::input::FileKind;
+use crate::input::{FileKind, GARBLED, is_garbled};
 use crate::secrets::without_credentials;
 
 const PROVIDERS: &str = "config.providers";
@@ -137,10 +137,7 @@ impl Providers {
             ENV_CLASS => Err(format!("expected ${{{name}:NAME}}, without a default value")),
             FILE_CLASS | DIRECTORY_CLASS if path.is_empty() => Err(format!("expected ${{{name}:path:key}}")),
             FILE_CLASS => self.read_property(name, path, key),
-            DIRECTORY_CLASS => {
-                let content = self.read_allowed_file(name, &Path::new(path).join(key))?;
-                Ok(content.trim_end_matches(['\r', '\n']).to_owned())
-            }
+            DIRECTORY_CLASS => self.read_content(name, &Path::new(path).join(key)),
             _ => Err(format!(
                 "{PROVIDERS}.{name}.class is not supported: Troupe cannot load Java classes; use \
                  EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider"
@@ -172,6 +169,16 @@ impl Providers {
             Some((_, value)) => Ok(value),
             None => Err(format!("{path} has no property {:?}", without_credentials(key))),
         }
+    }
+
+    /// Reads a file without its final line break, if the options of the provider `name` allow it.
+    fn read_content(&self, name: &str, path: &Path) -> Result<String, String> {
+        let content = self.read_allowed_file(name, path)?;
+        if is_garbled(&content) {
+            return Err(format!("{} {GARBLED}", without_credentials(&path.to_string_lossy())));
+        }
+
+        Ok(content.trim_end_matches(['\r', '\n']).to_owned())
     }
 
     /// Reads a file, if the options of the provider `name` allow it. An empty list of paths allows all.

@@ -174,7 +174,7 @@ mod tests {
         #[test]
         fn what_is_written_is_read_again(
             lines in proptest::collection::btree_map(
-                ("[^/\r\n]{1,9}", "[a-zA-Z0-9._-]{1,9}", 0..=i32::MAX), any::<i64>(), 0..20,
+                ("[^/\r\n\0\u{fffd}]{1,9}", "[a-zA-Z0-9._-]{1,9}", 0..=i32::MAX), any::<i64>(), 0..20,
             ),
             is_windows in any::<bool>(),
         ) {

@@ -2,7 +2,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::SystemTime;
 
 use futures_util::future::join_all;
-use kafka_troupe_proto::config::{OAuthConfig, OAuthToken, TokenEndpoint};
+use kafka_troupe_proto::config::{OAuthConfig, OAuthToken, TokenEndpoint, TokenSource};
 use tokio::time::{sleep, timeout};
 use troupe_http::Server;
 
@@ -106,6 +106,26 @@ async fn a_slow_token_request_outlives_its_login_and_delays_no_other() {
     assert_eq!(timeout(SECOND, get(&tokens)).await.unwrap(), "t0");
     sleep(5 * SECOND).await;
     assert_eq!(get(&tokens).await, "t1");
+}
+
+#[tokio::test]
+async fn a_token_file_may_be_marked_utf_16_and_another_encoding_is_named() {
+    let path = std::env::temp_dir().join(format!("troupe-token-{}", std::process::id()));
+    let mut config = numbered_tokens(SECOND, |_| true);
+    config.source = TokenSource::File(path.clone());
+    let token_in = async |bytes: Vec<u8>| {
+        std::fs::write(&path, bytes).unwrap();
+        get(&tokens(&config)).await
+    };
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+
+    assert_eq!(token_in(utf16("\u{feff}hunter2\r\n")).await, "hunter2");
+    for bytes in [utf16("hunter2"), b"hunter2\xe9".to_vec()] {
+        let error = token_in(bytes).await;
+        assert!(error.contains("save it as UTF-8") && !error.contains("hunter2"), "{error}");
+    }
+
+    std::fs::remove_file(path).unwrap();
 }
 
 #[tokio::test(start_paused = true)]

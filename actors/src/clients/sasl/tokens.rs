@@ -16,6 +16,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::FutureExt;
 use kafka_troupe_proto::config::{OAuthConfig, Secret, TokenCallback, TokenSource};
+use kafka_troupe_proto::input::{self, GARBLED};
 use serde_json::{Map, Value};
 use tokio::time::{Instant, timeout};
 
@@ -204,12 +205,17 @@ async fn call(callback: &TokenCallback) -> Result<(Secret, Option<Duration>), Lo
 }
 
 fn read_file(path: &Path) -> Result<Secret, LoginError> {
-    let mut text = String::new();
-    match File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_string(&mut text)) {
-        Ok(..=MAX_BYTES) => Ok(text.trim_start_matches('\u{feff}').trim().into()),
-        Ok(_) => Err(Rejected(format!("{URL}: {} is too large for a token", path.display()))),
-        Err(error) => Err(Rejected(format!("{URL}: cannot read {}: {error}", path.display()))),
+    let rejected = |why: &str| Rejected(format!("{URL}: {} {why}", path.display()));
+
+    let mut bytes = Vec::new();
+    match File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)) {
+        Ok(..=MAX_BYTES) => {}
+        Ok(_) => return Err(rejected("is too large for a token")),
+        Err(error) => return Err(Rejected(format!("{URL}: cannot read {}: {error}", path.display()))),
     }
+
+    let text = input::decode(&bytes);
+    if input::is_garbled(&text) { Err(rejected(GARBLED)) } else { Ok(text.trim().into()) }
 }
 
 /// Creates an unsigned JWT (RFC 7519, section 6).

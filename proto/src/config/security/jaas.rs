@@ -8,6 +8,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 use self::Token::{Sign, Text};
+use crate::input::{GARBLED, is_garbled};
 
 /// The control flags of JAAS, one of which follows the name of a login module.
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
@@ -33,24 +34,29 @@ pub(super) fn parse(text: &str) -> Result<Login, &'static str> {
 
 /// Parses one section of a JAAS file. Returns `None` if the file has no section of that name.
 pub(super) fn section(file: &str, wanted: &str) -> Result<Option<Login>, &'static str> {
-    const SYNTAX: &str = "expected sections of the form `Name { ... };`";
+    // UTF-16 without a byte order mark falls apart into letters, because NUL is white space.
+    let syntax = if file.contains('\0') { GARBLED } else { "expected sections of the form `Name { ... };`" };
     let tokens = tokens(file, &['=', ';', '{', '}']);
 
     let mut rest = &tokens[..];
     let mut found = None;
     while !rest.is_empty() {
-        let end = rest.iter().position(|token| *token == Sign('}')).ok_or(SYNTAX)?;
+        let end = rest.iter().position(|token| *token == Sign('}')).ok_or(syntax)?;
         let ([Text(name), Sign('{'), body @ ..], [_closing_brace, Sign(';'), after @ ..]) =
             rest.split_at(end)
         else {
-            return Err(SYNTAX);
+            return Err(syntax);
         };
         if body.contains(&Sign('{')) {
-            return Err(SYNTAX);
+            return Err(syntax);
         }
         rest = after;
 
         if name == wanted {
+            if body.iter().any(|token| matches!(token, Text(text) if is_garbled(text))) {
+                return Err(GARBLED);
+            }
+
             let login = login(body)?;
             if found.is_some() {
                 return Err("the section occurs twice");

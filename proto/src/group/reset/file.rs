@@ -271,6 +271,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::input::FileKind;
 
     fn row(group: Option<&str>, topic: &str, partition: i32, offset: i64) -> ResetRow {
         ResetRow { group: group.map(str::to_owned), key: TopicPartition::new(topic, partition), offset }
@@ -342,11 +343,29 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_a_title_or_a_comment_may_be_in_another_encoding() {
+        let parse_bytes = |bytes: &[u8]| parse(&FileKind::ResetCsv.decode(bytes).unwrap());
+        let mixed = [&b"\xdcbersicht\n# f\xfcr\n"[..], "bücher,t,0,5".as_bytes()].concat();
+        assert_eq!(parse_bytes(&mixed), parse("bücher,t,0,5"));
+
+        let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        for (bytes, line) in [
+            (b"b\xfccher,t,0,5\ng,t,0,5".to_vec(), "line 1: "),
+            (b"PK\x03\x04\x14\0".to_vec(), "line 1: "),
+            (utf16("t,0,5\n"), "line 1: "),
+            ([utf16("\u{feff}t,0,5\n"), b"t,1,6\n".to_vec()].concat(), "line 2: "),
+        ] {
+            let error = parse_bytes(&bytes).unwrap_err().to_string();
+            assert!(error.starts_with(line) && error.ends_with("save it as UTF-8"), "{error}");
+        }
+    }
+
     proptest! {
         #[test]
         fn rows_round_trip(
             rows in proptest::collection::btree_map(
-                ("[^\r\n]{1,9}", "[a-zA-Z0-9._-]{1,9}", 0..=i32::MAX), any::<i64>(), 0..20,
+                ("[^\r\n\0\u{fffd}]{1,9}", "[a-zA-Z0-9._-]{1,9}", 0..=i32::MAX), any::<i64>(), 0..20,
             ),
             has_groups in any::<bool>(),
         ) {

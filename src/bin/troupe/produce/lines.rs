@@ -3,18 +3,11 @@
 use std::io::{self, Read};
 use std::thread;
 
+use encoding_rs::{Encoding, UTF_8};
 use tokio::sync::mpsc;
-
-use super::text_checks::{WideEncoding, check_first_line};
 
 /// The most bytes of one read.
 const CHUNK_BYTES: usize = 64 << 10;
-
-const UTF8_BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-
-/// How much of an input is examined if it begins with a byte order mark of UTF-16 or UTF-32. Binary data that
-/// begins with the same bytes is unlikely to be valid text for this long.
-const SAMPLE_BYTES: usize = 1 << 10;
 
 /// The position of the first `separator`, which must not be empty.
 pub fn find(bytes: &[u8], separator: &[u8]) -> Option<usize> {
@@ -57,40 +50,23 @@ impl Lines {
         let extent = self.fill().await?;
         let has_ending = extent.ending > 0;
 
-        let is_text_file = self.separator.is_none();
-        if is_text_file && self.is_first {
-            self.check_byte_order_mark().await?;
-        }
-
         let mut line = &self.buffer[self.start..][..extent.line];
         self.start += extent.line + extent.ending;
 
+        let is_text_file = self.separator.is_none();
         if is_text_file {
             if self.is_first {
                 self.is_first = false;
-                check_first_line(line, has_ending)?;
-                line = line.strip_prefix(UTF8_BYTE_ORDER_MARK).unwrap_or(line);
+                line = without_byte_order_mark(line)?;
+                if !has_ending {
+                    check_only_line(line)?;
+                }
             }
             line = line.strip_suffix(b"\r").unwrap_or(line);
         }
 
         let is_end_of_input = !has_ending && line.is_empty();
         Ok(if is_end_of_input { None } else { Some(line) })
-    }
-
-    /// Refuses text in UTF-16 or UTF-32, in any language. It examines a longer sample, because the first line
-    /// alone could also be a binary value.
-    async fn check_byte_order_mark(&mut self) -> Result<(), String> {
-        let Some(encoding) = WideEncoding::of_byte_order_mark(&self.buffer) else { return Ok(()) };
-
-        while self.buffer.len() < SAMPLE_BYTES
-            && let Some(chunk) = self.chunks.recv().await
-        {
-            self.buffer.extend(chunk.map_err(unreadable)?);
-        }
-
-        let sample = &self.buffer[..self.buffer.len().min(SAMPLE_BYTES)];
-        encoding.check_sample(sample)
     }
 
     /// Reads until the buffer has a whole line after `start`, or the input ends.
@@ -123,6 +99,31 @@ impl Lines {
             self.buffer.extend(chunk.map_err(unreadable)?);
         }
     }
+}
+
+/// Drops the byte order mark of UTF-8 from the first line. Refuses that of UTF-16, whose text would be split
+/// within its characters.
+fn without_byte_order_mark(line: &[u8]) -> Result<&[u8], String> {
+    match Encoding::for_bom(line) {
+        None => Ok(line),
+        Some((encoding, length)) if encoding == UTF_8 => Ok(&line[length..]),
+        Some(_) => Err(refusal("the input seems to be UTF-16; convert it with `iconv -f UTF-16 -t UTF-8`")),
+    }
+}
+
+/// Refuses an input without LF if it is text whose lines end with CR alone.
+fn check_only_line(line: &[u8]) -> Result<(), String> {
+    let is_text = |character: char| character.is_whitespace() || !character.is_control();
+
+    let has_bare_returns = line.trim_ascii_end().contains(&b'\r');
+    if has_bare_returns && str::from_utf8(line).is_ok_and(|text| text.chars().all(is_text)) {
+        return Err(refusal(r"the lines seem to end with CR alone; add `--property line.separator=$'\r'`"));
+    }
+    Ok(())
+}
+
+fn refusal(why: &str) -> String {
+    format!(r"{why}. If the input is binary, add `--property line.separator=$'\n'`")
 }
 
 /// Sends the result of each read, until the input ends or the receiver is dropped.
@@ -168,7 +169,7 @@ mod tests {
         for (input, separator, expected) in [
             (&b"\xef\xbb\xbfa\r\n\nb\rc\nlast"[..], None, &[&b"a"[..], b"", b"b\rc", b"last"][..]),
             (b"", None, &[]),
-            (b"\xff\xfe\0\x01\n", None, &[b"\xff\xfe\0\x01"]),
+            (b"\xff\0\x01\n", None, &[b"\xff\0\x01"]),
             (b"\xff\xfea\0\r\n", Some("\n"), &[b"\xff\xfea\0\r"]),
             (b"a\rb\r", Some("\r"), &[b"a", b"b"]),
             (b"a\n-b---c---", Some("---"), &[b"a\n-b", b"c"]),
@@ -183,20 +184,17 @@ mod tests {
     #[tokio::test]
     async fn an_endless_line_and_text_that_would_be_split_wrongly_are_refused() {
         assert!(read(io::repeat(0), None).await.unwrap_err().contains("longer than 100 bytes"));
-        for (input, message) in [
-            (&b"\xff\xfea\0\r\0\n\0"[..], "UTF-16"),
-            (b"\0a\0b\0c\0d\0\n", "UTF-16"),
-            (b"a\rb\r", "CR alone"),
-        ] {
+        for (input, message) in
+            [(&b"\xff\xfea\0\r\0\n\0"[..], "UTF-16"), (b"\xfe\xff\0a\0\n", "UTF-16"), (b"a\rb\r", "CR alone")]
+        {
             assert!(read(input, None).await.unwrap_err().contains(message), "{input:?}");
         }
     }
 
     #[tokio::test]
-    async fn wide_text_is_refused_in_any_language() {
+    async fn utf_16_is_refused_in_any_language() {
         // in UTF-16, the first character of the Chinese text contains the byte of a line feed
-        let texts =
-            ["\u{feff}Привет, мир\nПока\n", "\u{feff}上海\n北京\n", "\u{feff}😀", "Привет мир\nПока\n"];
+        let texts = ["\u{feff}Привет, мир\nПока\n", "\u{feff}上海\n北京\n", "\u{feff}😀"];
 
         for text in texts {
             for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
@@ -205,8 +203,5 @@ mod tests {
                 assert!(outcome.is_err_and(|why| why.contains("iconv -f UTF-16")), "{text}");
             }
         }
-
-        let input = Vec::from_iter(texts[0].chars().flat_map(|character| u32::from(character).to_le_bytes()));
-        assert!(read(io::Cursor::new(input), None).await.unwrap_err().contains("iconv -f UTF-32"));
     }
 }

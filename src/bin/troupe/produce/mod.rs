@@ -7,7 +7,6 @@ mod lines;
 mod sending;
 mod tally;
 mod terminal;
-mod text_checks;
 
 use std::io::{self, IsTerminal, Read};
 
