@@ -55,38 +55,75 @@ pub fn parse(text: &str) -> Result<Vec<ResetRow>, LineErrors> {
 
 /// Reads a file as [`parse`] does, and also returns the title lines that were skipped.
 pub fn read(text: &str) -> Result<OffsetRows<ResetRow>, LineErrors> {
-    let mut header = None;
-    // The first row decides whether the file has a group column.
-    let mut file_has_groups = None;
+    let mut layout = Layout::default();
+    let to_row = |(group, key), offset| ResetRow { group, key, offset };
+    offset_lines::read(text, |line| layout.parse_line(line), may_be_title, to_row)
+}
 
-    let parse = |line: &str| match parse_row(line, header) {
-        Ok(row) => {
-            let has_group = row.group.is_some();
-            let expects_group = *file_has_groups.get_or_insert(has_group);
-            if has_group != expects_group {
-                return Err("has a different number of fields than the previous rows".to_owned());
+/// What a file has one offset for: a partition, and its group if the file has that column.
+type RowKey = (Option<String>, TopicPartition);
+
+/// What the lines so far have decided for the rest of the file.
+#[derive(Default)]
+struct Layout {
+    /// The separator of the first row or header.
+    separator: Option<char>,
+    /// The columns of the last header.
+    header: Option<Columns>,
+    /// Whether the first row has a group.
+    has_groups: Option<bool>,
+}
+
+impl Layout {
+    fn parse_line(&mut self, line: &str) -> Result<Line<RowKey>, String> {
+        let separator = self.separator.unwrap_or_else(|| separator_of(line));
+
+        let parsed = fields(line, separator).and_then(|fields| self.parse_fields(&fields));
+        if parsed.is_ok() {
+            self.separator = Some(separator);
+        } else if !line.contains(separator) && line.contains(SEPARATORS) {
+            let other = separator_of(line);
+            return Err(format!("is separated by {other:?}, but the rows above it by {separator:?}"));
+        }
+
+        parsed
+    }
+
+    fn parse_fields(&mut self, fields: &[String]) -> Result<Line<RowKey>, String> {
+        let row = match row(fields, self.header) {
+            Ok(row) => row,
+            // A line that is no row may be a header.
+            Err(why) => {
+                let columns = Columns::from_header(fields)?.ok_or(why)?;
+                self.header = Some(columns);
+                return Ok(Line::Header);
             }
+        };
 
-            Ok(Line::Row((row.group, row.key), row.offset))
+        let has_group = row.group.is_some();
+        let expects_group = *self.has_groups.get_or_insert(has_group);
+        if has_group != expects_group {
+            return Err("has a different number of fields than the previous rows".to_owned());
         }
-        // A line that is no row may be a header.
-        Err(why) => {
-            let Some(columns) = Columns::from_header(&fields_by_commonest_separator(line)?)? else {
-                return Err(why);
-            };
-            header = Some(columns);
-            Ok(Line::Header)
-        }
-    };
 
-    offset_lines::read(text, parse, may_be_title, |(group, key), offset| ResetRow { group, key, offset })
+        Ok(Line::Row((row.group, row.key), row.offset))
+    }
+}
+
+/// The separator that makes a line a row, or else the one that occurs most often in it. The count alone would
+/// mislead in `a;b;c;d;e,orders,0,5`, whose group has semicolons.
+fn separator_of(line: &str) -> char {
+    let makes_a_row = |separator: &char| fields(line, *separator).is_ok_and(|it| row(&it, None).is_ok());
+    let commonest = || SEPARATORS.into_iter().max_by_key(|separator| line.matches(*separator).count());
+
+    SEPARATORS.into_iter().find(makes_a_row).or_else(commonest).unwrap_or(',')
 }
 
 /// Whether a line can be skipped as a title. A line with a number in a field may be a damaged row instead,
 /// and one with three fields a header in an unknown order.
 fn may_be_title(line: &str) -> bool {
     let is_number = |text: &str| whole_number(text).is_some();
-    let has_few_fields = fields_by_commonest_separator(line)
+    let has_few_fields = fields(line, separator_of(line))
         .is_ok_and(|fields| fields.len() < 3 && !fields.iter().any(|field| is_number(field)));
     let ends_with_numbers = line.split_whitespace().rev().take(2).all(is_number);
 
@@ -139,19 +176,6 @@ impl Columns {
             _ => Err("is a header that lacks one of the columns topic, partition and offset".to_owned()),
         }
     }
-}
-
-/// Tries each separator. The error is that of the separator that gives the most fields.
-fn parse_row(line: &str, header: Option<Columns>) -> Result<ResetRow, String> {
-    for separator in SEPARATORS {
-        if let Ok(fields) = fields(line, separator)
-            && let Ok(row) = row(&fields, header)
-        {
-            return Ok(row);
-        }
-    }
-
-    row(&fields_by_commonest_separator(line)?, header)
 }
 
 fn row(fields: &[String], header: Option<Columns>) -> Result<ResetRow, String> {
@@ -207,12 +231,6 @@ fn whole_number(text: &str) -> Option<i64> {
     }
 
     [whole, shifted].concat().parse().ok()
-}
-
-/// The fields of a line, by the separator that occurs most often in it.
-fn fields_by_commonest_separator(line: &str) -> Result<Vec<String>, String> {
-    let separator = SEPARATORS.into_iter().max_by_key(|separator| line.matches(*separator).count());
-    fields(line, separator.unwrap_or(','))
 }
 
 /// The fields of one line, without the quotes and the blanks around them, and without empty fields at the
@@ -341,6 +359,19 @@ mod tests {
             let error = parse(&format!("{first}\nt,1,6")).expect_err(first).to_string();
             assert!(error.contains(why), "{error}");
         }
+    }
+
+    #[test]
+    fn the_first_row_or_header_decides_the_separator() {
+        for text in ["t;0;5\nt,1,6", "topic;partition;offset\nt,1,6", "Plan, final\nt;0;5\nt,1,6"] {
+            let error = parse(text).expect_err(text).to_string();
+            assert!(
+                error.contains(r#""t,1,6" is separated by ',', but the rows above it by ';'"#),
+                "{error}"
+            );
+        }
+        let error = parse("t;0;5\nt;1;1,234,567,890").unwrap_err().to_string();
+        assert!(error.contains("all its digits"), "{error}");
     }
 
     #[test]
