@@ -3,12 +3,14 @@
 use crate::{
     Client, ClusterError,
     client::{UNKNOWN_TOPIC, not_yet, refusal},
-    connection::Api,
+    connection::{Api, Connection, Verdict, only, text, topic_name},
     metadata::Metadata,
     poll::{Look, until},
-    wire::{Reader, Writer},
     znodes::Znodes,
 };
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use std::io;
 
 const TIMED_OUT: i16 = 7;
@@ -24,23 +26,23 @@ pub(crate) fn create_topic(
     (partitions, replication): (i32, i16),
     configs: &[(&str, &str)],
 ) -> Result<(), ClusterError> {
-    if client.generation.changes_topics_by_request() {
-        let mut body = Writer::default();
-        body.len(1);
-        body.string(name);
-        body.i32(partitions);
-        body.i16(replication);
-        body.len(0); // assignments: the broker's choice
-        body.len(configs.len());
-        for (key, value) in configs {
-            body.string(key);
-            body.string(value);
-        }
-        body.i32(TIMEOUT_MS);
-        body.i8(0); // not only a validation
-        return by_request(client, Api::CREATE_TOPICS, name, &body.0);
-    }
     let api = Api::CREATE_TOPICS;
+    if client.generation.changes_topics_by_request() {
+        let config = |&(key, value)| {
+            CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
+        };
+        let topic = CreatableTopic::default()
+            .with_name(topic_name(name))
+            .with_num_partitions(partitions)
+            .with_replication_factor(replication)
+            .with_configs(configs.iter().map(config).collect());
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+
+        return by_request(client, api, name, |mut controller| {
+            let result = only(controller.call(api, &request)?.topics)?;
+            Ok(Verdict::new(result.error_code, result.error_message))
+        });
+    }
     let mut znodes = znodes(client)?;
     let failed = || ClusterError::io(format!("create topic {name} in ZooKeeper"));
     let brokers = znodes.brokers().map_err(failed())?;
@@ -68,14 +70,16 @@ pub(crate) fn create_topic(
 pub(crate) fn add_partitions(client: &Client, name: &str, total: i32) -> Result<(), ClusterError> {
     let api = Api::CREATE_PARTITIONS;
     if client.generation.changes_topics_by_request() {
-        let mut body = Writer::default();
-        body.len(1);
-        body.string(name);
-        body.i32(total);
-        body.i32(-1); // assignments: the broker's choice
-        body.i32(TIMEOUT_MS);
-        body.i8(0); // not only a validation
-        return by_request(client, api, name, &body.0);
+        let topic = CreatePartitionsTopic::default()
+            .with_name(topic_name(name))
+            .with_count(total)
+            .with_assignments(None);
+        let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+
+        return by_request(client, api, name, |mut controller| {
+            let result = only(controller.call(api, &request)?.results)?;
+            Ok(Verdict::new(result.error_code, result.error_message))
+        });
     }
     let now = client.partitions(name)?;
     let mut assignment: Vec<Vec<i32>> = now.into_iter().map(|seen| seen.replicas).collect();
@@ -99,11 +103,13 @@ pub(crate) fn delete_topic(client: &Client, name: &str) -> Result<(), ClusterErr
     let failed = || ClusterError::io(format!("delete topic {name} in ZooKeeper"));
     let (topic, order) = (format!("/brokers/topics/{name}"), format!("/admin/delete_topics/{name}"));
     if client.generation.changes_topics_by_request() {
-        let mut body = Writer::default();
-        body.len(1);
-        body.string(name);
-        body.i32(TIMEOUT_MS);
-        by_request(client, Api::DELETE_TOPICS, name, &body.0)?;
+        let request = DeleteTopicsRequest::default()
+            .with_topic_names(vec![topic_name(name)])
+            .with_timeout_ms(TIMEOUT_MS);
+        by_request(client, Api::DELETE_TOPICS, name, |mut controller| {
+            let result = only(controller.call(Api::DELETE_TOPICS, &request)?.responses)?;
+            Ok(Verdict::new(result.error_code, result.error_message))
+        })?;
         if client.zookeeper.is_none() {
             return Ok(());
         }
@@ -162,19 +168,18 @@ fn json(assignment: &[Vec<i32>]) -> String {
 
 /// Sends a change of one topic to the controller until it is taken or refused. Once an answer was lost, "it is so
 /// already" means that the lost one said yes.
-fn by_request(client: &Client, api: Api, topic: &str, body: &[u8]) -> Result<(), ClusterError> {
+fn by_request(
+    client: &Client,
+    api: Api,
+    topic: &str,
+    send: impl Fn(Connection) -> io::Result<Verdict>,
+) -> Result<(), ClusterError> {
     let mut was_lost = false;
-    until(&format!("{} of {topic}", api.name), || {
-        let answer = client
-            .controller()
-            .and_then(|mut controller| controller.call(api, body))
-            .and_then(|response| change(api, &mut Reader(&response)));
-        match answer {
-            Ok((code, message)) => answered(api, topic, code, message, was_lost),
-            Err(error) => {
-                was_lost = true;
-                Ok(Look::NotYet(error.to_string()))
-            }
+    until(&format!("{} of {topic}", api.name), || match client.controller().and_then(&send) {
+        Ok(Verdict { code, message }) => answered(api, topic, code, message, was_lost),
+        Err(error) => {
+            was_lost = true;
+            Ok(Look::NotYet(error.to_string()))
         }
     })
 }
@@ -203,18 +208,6 @@ fn is_so_already(api: Api) -> Option<i16> {
         name if name == Api::DELETE_TOPICS.name => Some(UNKNOWN_TOPIC),
         _ => None,
     }
-}
-
-/// Error code and message of a change of one topic.
-fn change(api: Api, response: &mut Reader<'_>) -> io::Result<(i16, String)> {
-    response.i32()?; // throttle time
-    let has_message = api.name != Api::DELETE_TOPICS.name;
-    let results = response.vec(|result| {
-        result.string()?; // topic
-        let code = result.i16()?;
-        Ok((code, if has_message { result.string()? } else { String::new() }))
-    })?;
-    results.into_iter().next().ok_or_else(|| io::Error::other("no result"))
 }
 
 /// Whether a topic is not in a broker's view.

@@ -2,13 +2,16 @@
 
 use crate::{
     ClusterError, KafkaVersion, PartitionMetadata, ProduceRecord, admin,
-    connection::{Api, Connection},
+    connection::{Api, Connection, only, topic_name},
     generation::Generation,
     metadata::Metadata,
     poll::{Look, until},
     produce,
-    wire::{Reader, Writer},
 };
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{BrokerId, DeleteRecordsRequest, ListOffsetsRequest, MetadataRequest};
 use std::io;
 
 /// Error codes after which the same request may succeed soon: unknown or leaderless partition, no replica, a
@@ -164,19 +167,19 @@ impl Client {
     }
 
     fn log_end_offset(&self, topic: &str, partition: i32) -> Result<i64, ClusterError> {
-        let mut body = Writer::default();
-        body.i32(-1); // not a replica
-        body.len(1);
-        body.string(topic);
-        body.len(1);
-        body.i32(partition);
-        body.i64(-1); // the latest
+        const LATEST: i64 = -1;
+        const NO_REPLICA: BrokerId = BrokerId(-1);
+
+        let end = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(LATEST);
+        let ends = ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![end]);
+        let request = ListOffsetsRequest::default().with_replica_id(NO_REPLICA).with_topics(vec![ends]);
+
         let api = self.generation.list_offsets();
-        if api.version == 0 {
-            body.i32(1); // one offset
-        }
         until_accepted(api, &format!("{topic}-{partition}"), || {
-            end_offset(api, &mut Reader(&self.leader(topic, partition)?.call(api, &body.0)?))
+            let response = self.leader(topic, partition)?.call(api, &request)?;
+            let end = only(only(response.topics)?.partitions)?;
+            // Version 0 has a list instead of `offset`.
+            Ok((end.error_code, end.old_style_offsets.first().copied().unwrap_or(end.offset)))
         })
     }
 
@@ -185,24 +188,14 @@ impl Client {
     /// # Errors
     /// [`ClusterError::Kafka`] if `offset` is beyond the log's end; [`ClusterError::TimedOut`] without a leader.
     pub fn delete_before(&self, topic: &str, partition: i32, offset: i64) -> Result<(), ClusterError> {
-        let mut body = Writer::default();
-        body.len(1);
-        body.string(topic);
-        body.len(1);
-        body.i32(partition);
-        body.i64(offset);
-        body.i32(5_000); // how long the leader waits for its followers
+        let start = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(offset);
+        let starts = DeleteRecordsTopic::default().with_name(topic_name(topic)).with_partitions(vec![start]);
+        // The timeout is how long the leader waits for its followers.
+        let request = DeleteRecordsRequest::default().with_topics(vec![starts]).with_timeout_ms(5_000);
 
         until_accepted(Api::DELETE_RECORDS, &format!("{topic}-{partition}"), || {
-            let response = self.leader(topic, partition)?.call(Api::DELETE_RECORDS, &body.0)?;
-            let mut response = Reader(&response);
-            response.i32()?; // throttle time
-            response.i32()?; // one topic
-            response.string()?;
-            response.i32()?; // one partition
-            response.i32()?; // its index
-            response.i64()?; // its new start
-            Ok((response.i16()?, ()))
+            let response = self.leader(topic, partition)?.call(Api::DELETE_RECORDS, &request)?;
+            Ok((only(only(response.topics)?.partitions)?.error_code, ()))
         })
     }
 
@@ -278,45 +271,22 @@ impl Client {
     }
 
     fn metadata(&self, topics: &[&str]) -> Result<Metadata, ClusterError> {
-        let mut body = Writer::default();
-        body.len(topics.len());
-        for topic in topics {
-            body.string(topic);
-        }
-        self.ask_for_metadata(&body.0)
+        let named = |topic: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+        self.ask_for_metadata(Some(topics.iter().map(named).collect()))
     }
 
     /// Of all topics, which is also how one asks whether a topic exists without creating it.
     fn metadata_of_all(&self) -> Result<Metadata, ClusterError> {
-        let all = if self.generation.metadata().version == 0 { 0i32 } else { -1 };
-        self.ask_for_metadata(&all.to_be_bytes())
+        let all = if self.generation.metadata().version == 0 { Some(Vec::new()) } else { None };
+        self.ask_for_metadata(all)
     }
 
-    fn ask_for_metadata(&self, body: &[u8]) -> Result<Metadata, ClusterError> {
-        let api = self.generation.metadata();
+    fn ask_for_metadata(&self, topics: Option<Vec<MetadataRequestTopic>>) -> Result<Metadata, ClusterError> {
         self.any()?
-            .call(api, body)
-            .and_then(|response| Metadata::read(api, &mut Reader(&response)))
+            .call(self.generation.metadata(), &MetadataRequest::default().with_topics(topics))
+            .map(Metadata::of)
             .map_err(ClusterError::io(format!("ask {} for metadata", self.addresses.join(","))))
     }
-}
-
-/// Error code and offset of the only partition asked for.
-fn end_offset(api: Api, response: &mut Reader<'_>) -> io::Result<(i16, i64)> {
-    let topics = response.vec(|topic| {
-        topic.string()?;
-        topic.vec(|partition| {
-            partition.i32()?;
-            let code = partition.i16()?;
-            if api.version == 0 {
-                let offsets = partition.vec(Reader::i64)?;
-                return Ok((code, offsets.first().copied().unwrap_or(-1)));
-            }
-            partition.i64()?; // timestamp
-            Ok((code, partition.i64()?))
-        })
-    })?;
-    topics.into_iter().flatten().next().ok_or_else(|| io::Error::other("no result"))
 }
 
 /// Repeats a request about `what` until it is accepted or refused for good. `ask` returns the error code and the result.

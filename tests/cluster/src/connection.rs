@@ -1,48 +1,49 @@
-//! One connection to one broker, one request at a time.
+//! One connection to one broker, one request at a time. The crate kafka-protocol encodes and decodes them.
 
-use crate::wire::{Reader, Writer};
+use kafka_protocol::messages::{RequestHeader, ResponseHeader, TopicName};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use std::{
     io::{self, Read, Write},
     net::{TcpStream, ToSocketAddrs},
     time::Duration,
 };
 
+const MAX_RESPONSE_BYTES: u32 = 64 << 20;
+
 /// A request kind at a version; the constants are what every broker from 1.0 to 4.x serves.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Api {
     pub(crate) name: &'static str,
-    key: i16,
     pub(crate) version: i16,
 }
 
 impl Api {
-    pub(crate) const PRODUCE: Self = Self { name: "Produce", key: 0, version: 3 };
-    pub(crate) const LIST_OFFSETS: Self = Self { name: "ListOffsets", key: 2, version: 1 };
-    pub(crate) const METADATA: Self = Self { name: "Metadata", key: 3, version: 1 };
-    pub(crate) const DELETE_RECORDS: Self = Self { name: "DeleteRecords", key: 21, version: 0 };
+    pub(crate) const PRODUCE: Self = Self { name: "Produce", version: 3 };
+    pub(crate) const LIST_OFFSETS: Self = Self { name: "ListOffsets", version: 1 };
+    pub(crate) const METADATA: Self = Self { name: "Metadata", version: 1 };
+    pub(crate) const DELETE_RECORDS: Self = Self { name: "DeleteRecords", version: 0 };
     /// From 0.9 on.
-    pub(crate) const OFFSET_COMMIT: Self = Self { name: "OffsetCommit", key: 8, version: 2 };
+    pub(crate) const OFFSET_COMMIT: Self = Self { name: "OffsetCommit", version: 2 };
     /// From 0.8.2 on.
-    pub(crate) const OFFSET_FETCH: Self = Self { name: "OffsetFetch", key: 9, version: 1 };
+    pub(crate) const OFFSET_FETCH: Self = Self { name: "OffsetFetch", version: 1 };
     /// From 0.8.2 on, where it is called ConsumerMetadata.
-    pub(crate) const FIND_COORDINATOR: Self = Self { name: "FindCoordinator", key: 10, version: 0 };
-    pub(crate) const CREATE_TOPICS: Self = Self { name: "CreateTopics", key: 19, version: 2 };
-    pub(crate) const DELETE_TOPICS: Self = Self { name: "DeleteTopics", key: 20, version: 1 };
-    pub(crate) const INIT_PRODUCER_ID: Self = Self { name: "InitProducerId", key: 22, version: 0 };
-    pub(crate) const CREATE_PARTITIONS: Self = Self { name: "CreatePartitions", key: 37, version: 0 };
+    pub(crate) const FIND_COORDINATOR: Self = Self { name: "FindCoordinator", version: 0 };
+    pub(crate) const CREATE_TOPICS: Self = Self { name: "CreateTopics", version: 2 };
+    pub(crate) const DELETE_TOPICS: Self = Self { name: "DeleteTopics", version: 1 };
+    pub(crate) const INIT_PRODUCER_ID: Self = Self { name: "InitProducerId", version: 0 };
+    pub(crate) const CREATE_PARTITIONS: Self = Self { name: "CreatePartitions", version: 0 };
     /// From 1.1 on.
-    pub(crate) const DELETE_GROUPS: Self = Self { name: "DeleteGroups", key: 42, version: 0 };
+    pub(crate) const DELETE_GROUPS: Self = Self { name: "DeleteGroups", version: 0 };
     /// From 2.0 on.
-    pub(crate) const CREATE_ACLS: Self = Self { name: "CreateAcls", key: 30, version: 1 };
+    pub(crate) const CREATE_ACLS: Self = Self { name: "CreateAcls", version: 1 };
     /// From 2.0 on.
-    pub(crate) const DELETE_ACLS: Self = Self { name: "DeleteAcls", key: 31, version: 1 };
+    pub(crate) const DELETE_ACLS: Self = Self { name: "DeleteAcls", version: 1 };
     /// From 1.1 on.
-    pub(crate) const DESCRIBE_CONFIGS: Self = Self { name: "DescribeConfigs", key: 32, version: 1 };
+    pub(crate) const DESCRIBE_CONFIGS: Self = Self { name: "DescribeConfigs", version: 1 };
     /// From 2.3 on.
-    pub(crate) const INCREMENTAL_ALTER_CONFIGS: Self =
-        Self { name: "IncrementalAlterConfigs", key: 44, version: 0 };
+    pub(crate) const INCREMENTAL_ALTER_CONFIGS: Self = Self { name: "IncrementalAlterConfigs", version: 0 };
     /// From 2.6 on.
-    pub(crate) const ALTER_CLIENT_QUOTAS: Self = Self { name: "AlterClientQuotas", key: 49, version: 0 };
+    pub(crate) const ALTER_CLIENT_QUOTAS: Self = Self { name: "AlterClientQuotas", version: 0 };
 
     pub(crate) fn at(self, version: i16) -> Self {
         Self { version, ..self }
@@ -67,33 +68,68 @@ impl Connection {
         Ok(Self { stream, correlation: 0 })
     }
 
-    /// Sends a request and returns the body of its response.
-    pub(crate) fn call(&mut self, api: Api, body: &[u8]) -> io::Result<Vec<u8>> {
+    /// Sends a request in the version of `api`, and returns its response.
+    pub(crate) fn call<R: Request>(&mut self, api: Api, request: &R) -> io::Result<R::Response> {
         self.correlation += 1;
-        let mut header = Writer::default();
-        header.i16(api.key);
-        header.i16(api.version);
-        header.i32(self.correlation);
-        header.string("troupe-cluster");
-        let mut frame = Writer::default();
-        frame.len(header.0.len() + body.len());
-        frame.0.extend(header.0);
-        self.stream.write_all(&frame.0)?;
-        self.stream.write_all(body)?;
-        self.receive()
+        let header = RequestHeader::default()
+            .with_request_api_key(R::KEY)
+            .with_request_api_version(api.version)
+            .with_correlation_id(self.correlation)
+            .with_client_id(Some(text("troupe-cluster")));
+
+        let mut frame = Vec::new();
+        header.encode(&mut frame, R::header_version(api.version)).map_err(io::Error::other)?;
+        request.encode(&mut frame, api.version).map_err(io::Error::other)?;
+
+        let frame = self.exchange(&frame)?;
+        let mut rest = &frame[..];
+        let header = ResponseHeader::decode(&mut rest, R::Response::header_version(api.version));
+        if header.map_err(io::Error::other)?.correlation_id != self.correlation {
+            return Err(io::Error::other("not the response to our request"));
+        }
+
+        R::Response::decode(&mut rest, api.version).map_err(io::Error::other)
     }
 
-    fn receive(&mut self) -> io::Result<Vec<u8>> {
-        let mut head = [0; 8];
-        self.stream.read_exact(&mut head)?;
-        let mut head = Reader(&head);
-        let (length, correlation) = (head.i32()?, head.i32()?);
-        let length = usize::try_from(length - 4).ok().filter(|length| *length < 64 << 20);
-        let (Some(length), true) = (length, correlation == self.correlation) else {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "not the response to our request"));
+    /// Sends a frame and receives one. Each follows its length.
+    fn exchange(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+        let length = u32::try_from(request.len()).map_err(io::Error::other)?;
+        self.stream.write_all(&length.to_be_bytes())?;
+        self.stream.write_all(request)?;
+
+        let mut length = [0; 4];
+        self.stream.read_exact(&mut length)?;
+        let length @ ..MAX_RESPONSE_BYTES = u32::from_be_bytes(length) else {
+            return Err(io::Error::other("not a response of Kafka"));
         };
-        let mut body = vec![0; length];
-        self.stream.read_exact(&mut body)?;
-        Ok(body)
+
+        let mut response = vec![0; length as usize];
+        self.stream.read_exact(&mut response)?;
+        Ok(response)
+    }
+}
+
+pub(crate) fn text(text: &str) -> StrBytes {
+    text.to_owned().into()
+}
+
+pub(crate) fn topic_name(name: &str) -> TopicName {
+    text(name).into()
+}
+
+/// The result for the only topic, partition or resource that a request has named.
+pub(crate) fn only<T>(results: Vec<T>) -> io::Result<T> {
+    results.into_iter().next().ok_or_else(|| io::Error::other("no result"))
+}
+
+/// What a broker says to a change.
+pub(crate) struct Verdict {
+    pub(crate) code: i16,
+    pub(crate) message: String,
+}
+
+impl Verdict {
+    pub(crate) fn new(code: i16, message: Option<StrBytes>) -> Self {
+        Self { code, message: message.unwrap_or_default().to_string() }
     }
 }

@@ -2,15 +2,6 @@
 
 use crate::{KafkaVersion, connection::Api};
 
-/// How records are written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Format {
-    /// A message set of magic 0 (to 0.9) or 1 (0.10).
-    MessageSet(i8),
-    /// A record batch of magic 2 (0.11 up).
-    Batch,
-}
-
 /// A release and all that differs by it: nothing is negotiated, since a cluster knows what it runs. Its requests serve
 /// later brokers too, as far as they have ZooKeeper or the release is 1.0 or later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,18 +22,19 @@ impl Generation {
     }
 
     pub(crate) fn produce(self) -> Api {
-        Api::PRODUCE.at(match self.format() {
-            Format::MessageSet(0) => 0,
-            Format::MessageSet(_) => 2,
-            Format::Batch => 3,
+        Api::PRODUCE.at(match self.magic() {
+            0 => 0,
+            1 => 2,
+            _ => 3,
         })
     }
 
-    pub(crate) fn format(self) -> Format {
+    /// The format of records: 0 and 1 are message sets, and 2 is a record batch.
+    pub(crate) fn magic(self) -> i8 {
         match self.0 {
-            KafkaVersion::V0_8_2_2 | KafkaVersion::V0_9_0_1 => Format::MessageSet(0),
-            KafkaVersion::V0_10_2_2 => Format::MessageSet(1),
-            _ => Format::Batch,
+            KafkaVersion::V0_8_2_2 | KafkaVersion::V0_9_0_1 => 0,
+            KafkaVersion::V0_10_2_2 => 1,
+            _ => 2,
         }
     }
 

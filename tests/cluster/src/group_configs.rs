@@ -2,10 +2,12 @@
 
 use crate::{
     Client, ClusterError,
-    connection::{Api, Connection},
+    connection::{Api, Connection, Verdict, only, text},
     poll::{Look, until},
-    wire::{Reader, Writer},
 };
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use std::io;
 
 /// The resource type.
@@ -18,15 +20,19 @@ impl Client {
     /// # Errors
     /// [`ClusterError::Kafka`] if a setting is refused; [`ClusterError::TimedOut`] if they do not apply within a minute.
     pub fn set_group_config(&self, group: &str, settings: &[(&str, &str)]) -> Result<(), ClusterError> {
-        let mut body = naming(group);
-        body.len(settings.len());
-        for (key, value) in settings {
-            body.string(key);
-            body.i8(0); // set
-            body.string(value);
-        }
-        body.i8(0); // not only a validation
-        self.alter(Api::INCREMENTAL_ALTER_CONFIGS, group, &body.0)?;
+        let set =
+            |&(key, value)| AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(GROUP)
+            .with_resource_name(text(group))
+            .with_configs(settings.iter().map(set).collect());
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+
+        self.alter(Api::INCREMENTAL_ALTER_CONFIGS, group, |api, mut broker| {
+            let result = only(broker.call(api, &request)?.responses)?;
+            Ok(Verdict::new(result.error_code, result.error_message))
+        })?;
+
         let are_in = |reported: &[(String, String)]| {
             settings.iter().all(|&(key, value)| reported.contains(&(key.to_owned(), value.to_owned())))
         };
@@ -42,36 +48,19 @@ impl Client {
     }
 }
 
-/// The start of a request whose only resource is the group.
-fn naming(group: &str) -> Writer {
-    let mut body = Writer::default();
-    body.len(1);
-    body.i8(GROUP);
-    body.string(group);
-    body
-}
-
 /// All keys and values of the group, as one broker knows them.
 fn describe(address: &str, group: &str) -> io::Result<Vec<(String, String)>> {
-    let mut body = naming(group);
-    body.i32(-1); // all keys
-    body.i8(0); // no synonyms
-    let response = Connection::open(address)?.call(Api::DESCRIBE_CONFIGS, &body.0)?;
-    let mut response = Reader(&response);
-    response.i32()?; // throttle time
-    response.i32()?; // one result
-    let (code, message) = (response.i16()?, response.string()?);
-    if code != 0 {
-        return Err(io::Error::other(format!("error code {code} {message}")));
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(GROUP)
+        .with_resource_name(text(group))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+
+    let result = only(Connection::open(address)?.call(Api::DESCRIBE_CONFIGS, &request)?.results)?;
+    if result.error_code != 0 {
+        return Err(io::Error::other(format!("error code {} {:?}", result.error_code, result.error_message)));
     }
-    response.i8()?; // resource type
-    response.string()?; // group
-    response.vec(|entry| {
-        let setting = (entry.string()?, entry.string()?);
-        entry.i8()?; // read-only
-        entry.i8()?; // source
-        entry.i8()?; // sensitive
-        entry.i32()?; // no synonyms
-        Ok(setting)
-    })
+
+    let settings = result.configs.into_iter();
+    Ok(settings.map(|it| (it.name.to_string(), it.value.unwrap_or_default().to_string())).collect())
 }

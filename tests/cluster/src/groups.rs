@@ -3,17 +3,17 @@
 use crate::{
     Client, ClusterError,
     client::until_accepted,
-    connection::{Api, Connection},
-    wire::{Reader, Writer},
+    connection::{Api, Connection, only, text, topic_name},
+};
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::{
+    DeleteGroupsRequest, FindCoordinatorRequest, FindCoordinatorResponse, GroupId, OffsetCommitRequest,
+    OffsetFetchRequest,
 };
 use std::{collections::BTreeMap, io};
-
-/// A group's coordinator as a broker tells it: an error code, the broker's id and its address.
-struct Coordinator {
-    code: i16,
-    id: i32,
-    address: String,
-}
 
 impl Client {
     /// The id of the broker that is the group's coordinator, once there is one: the leader of the partition of
@@ -24,7 +24,7 @@ impl Client {
     /// [`ClusterError::TimedOut`] if no broker names one for a minute, [`ClusterError::Kafka`] if it is refused.
     pub fn coordinator(&self, group: &str) -> Result<i32, ClusterError> {
         until_accepted(Api::FIND_COORDINATOR, group, || {
-            self.ask_for_coordinator(group).map(|it| (it.code, it.id))
+            self.ask_for_coordinator(group).map(|it| (it.error_code, it.node_id.0))
         })
     }
 
@@ -47,18 +47,20 @@ impl Client {
         topic: &str,
         count: i32,
     ) -> Result<BTreeMap<i32, i64>, ClusterError> {
-        let mut body = Writer::default();
-        body.string(group);
-        body.len(1);
-        body.string(topic);
-        body.len(usize::try_from(count).unwrap_or_default());
-        (0..count).for_each(|partition| body.i32(partition));
+        let partitions = OffsetFetchRequestTopic::default()
+            .with_name(topic_name(topic))
+            .with_partition_indexes((0..count).collect());
+        let request = OffsetFetchRequest::default()
+            .with_group_id(GroupId(text(group)))
+            .with_topics(Some(vec![partitions]));
+
         until_accepted(Api::OFFSET_FETCH, &format!("{topic} in group {group}"), || {
-            let partitions =
-                offsets(&mut Reader(&self.ask_coordinator(group, Api::OFFSET_FETCH, &body.0)?))?;
-            let code = partitions.iter().map(|(.., code)| *code).find(|code| *code != 0);
-            let stored = partitions.into_iter().filter(|(_, offset, _)| *offset != -1);
-            Ok((code.unwrap_or(0), stored.map(|(partition, offset, _)| (partition, offset)).collect()))
+            let response = self.connect_to_coordinator(group)?.call(Api::OFFSET_FETCH, &request)?;
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+
+            let code = partitions.clone().map(|it| it.error_code).find(|code| *code != 0);
+            let stored = partitions.filter(|it| it.committed_offset != -1);
+            Ok((code.unwrap_or(0), stored.map(|it| (it.partition_index, it.committed_offset)).collect()))
         })
     }
 
@@ -89,25 +91,25 @@ impl Client {
         offset: i64,
         metadata: &str,
     ) -> Result<(), ClusterError> {
-        let mut body = Writer::default();
-        body.string(group);
-        body.i32(-1); // generation
-        body.string(""); // member
-        if version == 2 {
-            body.i64(number.into());
-        }
-        body.len(1);
-        body.string(topic);
-        body.len(1);
-        body.i32(partition);
-        body.i64(offset);
+        let mut request = OffsetCommitRequest::default().with_group_id(GroupId(text(group)));
+        let mut commit = OffsetCommitRequestPartition::default()
+            .with_partition_index(partition)
+            .with_committed_offset(offset)
+            .with_committed_metadata(Some(text(metadata)));
         match version {
-            1 => body.i64(number.into()),
-            6 => body.i32(number),
+            1 => commit.commit_timestamp = number.into(),
+            2 => request.retention_time_ms = number.into(),
+            6 => commit.committed_leader_epoch = number,
             _ => {}
         }
-        body.string(metadata);
-        self.order_coordinator(group, Api::OFFSET_COMMIT.at(version), &body.0)
+        let commits = OffsetCommitRequestTopic::default().with_name(topic_name(topic));
+        request.topics.push(commits.with_partitions(vec![commit]));
+
+        let api = Api::OFFSET_COMMIT.at(version);
+        until_accepted(api, group, || {
+            let response = self.connect_to_coordinator(group)?.call(api, &request)?;
+            Ok((only(only(response.topics)?.partitions)?.error_code, ()))
+        })
     }
 
     /// Deletes what brokers know of a group, which must have no members there; brokers from 1.1 on.
@@ -115,48 +117,23 @@ impl Client {
     /// # Errors
     /// [`ClusterError::TimedOut`] if no coordinator answers for a minute, [`ClusterError::Kafka`] if it refuses.
     pub fn delete_group(&self, group: &str) -> Result<(), ClusterError> {
-        let mut body = Writer::default();
-        body.len(1);
-        body.string(group);
-        self.order_coordinator(group, Api::DELETE_GROUPS, &body.0)
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
+        until_accepted(Api::DELETE_GROUPS, group, || {
+            let response = self.connect_to_coordinator(group)?.call(Api::DELETE_GROUPS, &request)?;
+            Ok((only(response.results)?.error_code, ()))
+        })
     }
 
-    /// For a request of one thing, whose response ends with its error code.
-    fn order_coordinator(&self, group: &str, api: Api, body: &[u8]) -> Result<(), ClusterError> {
-        until_accepted(api, group, || Ok((last_code(&self.ask_coordinator(group, api, body)?)?, ())))
-    }
-
-    fn ask_coordinator(&self, group: &str, api: Api, body: &[u8]) -> io::Result<Vec<u8>> {
+    fn connect_to_coordinator(&self, group: &str) -> io::Result<Connection> {
         let found = self.ask_for_coordinator(group)?;
-        match found.code {
-            0 => Connection::open(&found.address)?.call(api, body),
+        match found.error_code {
+            0 => Connection::open(&format!("{}:{}", found.host, found.port)),
             code => Err(io::Error::other(format!("group {group} has no coordinator: error code {code}"))),
         }
     }
 
-    fn ask_for_coordinator(&self, group: &str) -> io::Result<Coordinator> {
-        let mut body = Writer::default();
-        body.string(group);
-        let response = self.any().map_err(io::Error::other)?.call(Api::FIND_COORDINATOR, &body.0)?;
-        let mut response = Reader(&response);
-        let (code, id) = (response.i16()?, response.i32()?);
-        Ok(Coordinator { code, id, address: format!("{}:{}", response.string()?, response.i32()?) })
+    fn ask_for_coordinator(&self, group: &str) -> io::Result<FindCoordinatorResponse> {
+        let request = FindCoordinatorRequest::default().with_key(text(group));
+        self.any().map_err(io::Error::other)?.call(Api::FIND_COORDINATOR, &request)
     }
-}
-
-/// Partition, offset and error code of each that was asked for.
-fn offsets(response: &mut Reader<'_>) -> io::Result<Vec<(i32, i64, i16)>> {
-    let topics = response.vec(|topic| {
-        topic.string()?;
-        topic.vec(|partition| {
-            let (number, offset) = (partition.i32()?, partition.i64()?);
-            partition.string()?; // metadata
-            Ok((number, offset, partition.i16()?))
-        })
-    })?;
-    Ok(topics.into_iter().flatten().collect())
-}
-
-fn last_code(response: &[u8]) -> io::Result<i16> {
-    response.last_chunk().map(|code| i16::from_be_bytes(*code)).ok_or(io::ErrorKind::UnexpectedEof.into())
 }

@@ -30,7 +30,7 @@
 //! - [`avro_judge`]: Java Avro, with which tests compare Troupe's codec.
 //! - [`Proxy`]: a network between a client and a server that fails on purpose.
 //! - `golden/regenerate` (a script): asks the real assignors of three generations, for proto's tests of ours.
-//! - `wire`, `batch`, [`Client`]: the few Kafka requests that tests need: topics, produce, end offsets.
+//! - [`Client`], `connection`, `batch`: the few Kafka requests that tests need, which kafka-protocol encodes.
 //! - [`Running`]: a cluster started elsewhere, such as by `cargo cluster up`; `samples`: the examples' topics.
 //! - [`TransactionLog`]: what a ZooKeeper server has written, read from its files.
 //! - `groups`, [`StoredOffset`]: what brokers store of consumer groups, and what their topic remembers.

@@ -1,7 +1,7 @@
 //! A broker's view of the cluster.
 
-use crate::{connection::Api, wire::Reader};
-use std::io;
+use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
+use kafka_protocol::messages::{BrokerId, MetadataResponse};
 
 /// One partition as a broker sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,27 +28,15 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    /// Reads a response to `api`, which is of version 0 or 1.
-    pub(crate) fn read(api: Api, response: &mut Reader<'_>) -> io::Result<Self> {
-        let brokers = response.vec(|broker| {
-            let id = broker.i32()?;
-            let address = format!("{}:{}", broker.string()?, broker.i32()?);
-            if api.version > 0 {
-                broker.string()?; // rack
-            }
-            Ok((id, address))
-        })?;
-        let controller = if api.version > 0 { response.i32()? } else { -1 };
-        let topics = response.vec(|topic| {
-            let (code, name) = (topic.i16()?, topic.string()?);
-            if api.version > 0 {
-                topic.i8()?; // internal
-            }
-            let mut partitions = topic.vec(PartitionMetadata::read)?;
+    pub(crate) fn of(response: MetadataResponse) -> Self {
+        let brokers = response.brokers.iter().map(|it| (it.node_id.0, format!("{}:{}", it.host, it.port)));
+        let topics = response.topics.into_iter().map(|topic| {
+            let mut partitions = Vec::from_iter(topic.partitions.iter().map(PartitionMetadata::of));
             partitions.sort_by_key(|partition| partition.partition);
-            Ok((code, name, partitions))
-        })?;
-        Ok(Self { brokers, controller, topics })
+            (topic.error_code, topic.name.unwrap_or_default().to_string(), partitions)
+        });
+
+        Self { brokers: brokers.collect(), controller: response.controller_id.0, topics: topics.collect() }
     }
 
     pub(crate) fn partitions_of(&self, topic: &str) -> Vec<PartitionMetadata> {
@@ -62,9 +50,10 @@ impl Metadata {
 }
 
 impl PartitionMetadata {
-    fn read(response: &mut Reader<'_>) -> io::Result<Self> {
-        response.i16()?; // an error shows as a leader of -1
-        let (partition, leader) = (response.i32()?, response.i32()?);
-        Ok(Self { partition, leader, replicas: response.vec(Reader::i32)?, isr: response.vec(Reader::i32)? })
+    /// An error of the partition shows as a leader of -1.
+    fn of(seen: &MetadataResponsePartition) -> Self {
+        let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+        let (replicas, isr) = (ids(&seen.replica_nodes), ids(&seen.isr_nodes));
+        Self { partition: seen.partition_index, leader: seen.leader_id.0, replicas, isr }
     }
 }

@@ -4,10 +4,10 @@ use crate::{
     Client, ClusterError,
     batch::{Batch, ProducerId},
     client::until_accepted,
-    connection::{Api, Connection},
-    generation::Format,
-    wire::{Reader, Writer},
+    connection::{Api, Connection, only, topic_name},
 };
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use std::{
     collections::HashMap,
     io,
@@ -22,6 +22,7 @@ const SENDERS: usize = 4;
 /// Full batches that wait for each sender.
 const QUEUE: usize = 4;
 const REQUEST_TIMEOUT_MS: i32 = 5_000;
+const ACKS_ALL: i16 = -1;
 /// The broker has the batch from an attempt whose answer was lost.
 const DUPLICATE_SEQUENCE: i16 = 46;
 
@@ -75,7 +76,7 @@ pub(crate) fn produce(
                 (queue, scope.spawn(move || sender.run(&jobs)))
             })
             .unzip();
-        let filled = fill(topic, records, (partitions, client.generation.format()), &queues);
+        let filled = fill(topic, records, (partitions, client.generation.magic()), &queues);
         drop(queues);
         let mut count = 0;
         for thread in threads {
@@ -89,10 +90,10 @@ pub(crate) fn produce(
 fn fill(
     topic: &str,
     records: impl IntoIterator<Item = ProduceRecord>,
-    (partitions, format): (i32, Format),
+    (partitions, magic): (i32, i8),
     queues: &[SyncSender<Job>],
 ) -> Result<(), ClusterError> {
-    let mut batches: Vec<Batch> = (0..partitions).map(|_| Batch::new(format)).collect();
+    let mut batches: Vec<Batch> = (0..partitions).map(|_| Batch::new(magic)).collect();
     let queue_of = |partition: usize| &queues[partition % queues.len()];
     let job = |partition: usize, batch| (i32::try_from(partition).unwrap_or(i32::MAX), batch);
     let mut next = 0;
@@ -110,9 +111,9 @@ fn fill(
                 format!("{topic} has {partitions} partitions, none with number {:?}", record.partition);
             return Err(ClusterError::Invalid(what));
         };
-        batch.push(&record);
+        batch.push(record);
         if batch.size() >= FULL {
-            let full = std::mem::replace(batch, Batch::new(format));
+            let full = std::mem::replace(batch, Batch::new(magic));
             if queue_of(chosen).send(job(chosen, full)).is_err() {
                 return Ok(());
             }
@@ -144,28 +145,26 @@ impl Sender<'_> {
         for (partition, batch) in jobs {
             let count = batch.count();
             let sequence = self.sent.get(&partition).copied().unwrap_or(0);
-            self.send(partition, &batch.seal(self.producer, sequence))?;
+            let records = batch.seal(self.producer, sequence).map_err(ClusterError::io("encode records"))?;
+            self.send(partition, records)?;
             self.sent.insert(partition, sequence.wrapping_add(count) & i32::MAX);
             acknowledged += u64::from(count.unsigned_abs());
         }
         Ok(acknowledged)
     }
 
-    fn send(&mut self, partition: i32, batch: &[u8]) -> Result<(), ClusterError> {
+    fn send(&mut self, partition: i32, records: Vec<u8>) -> Result<(), ClusterError> {
+        let data = PartitionProduceData::default().with_index(partition).with_records(Some(records.into()));
+        let topic =
+            TopicProduceData::default().with_name(topic_name(self.topic)).with_partition_data(vec![data]);
+        let request = ProduceRequest::default()
+            .with_acks(ACKS_ALL)
+            .with_timeout_ms(REQUEST_TIMEOUT_MS)
+            .with_topic_data(vec![topic]);
+
         let api = self.client.generation.produce();
-        let mut body = Writer(Vec::with_capacity(batch.len() + 100));
-        if api.version >= 3 {
-            body.i16(-1); // no transaction
-        }
-        body.i16(-1); // acks=all
-        body.i32(REQUEST_TIMEOUT_MS);
-        body.len(1);
-        body.string(self.topic);
-        body.len(1);
-        body.i32(partition);
-        body.bytes(batch);
         until_accepted(api, &format!("{}-{partition}", self.topic), || {
-            let code = self.call(api, partition, &body.0);
+            let code = self.call(api, partition, &request);
             if !matches!(code, Ok(0)) {
                 self.leaders.remove(&partition);
             }
@@ -174,40 +173,25 @@ impl Sender<'_> {
     }
 
     /// One attempt; returns the error code.
-    fn call(&mut self, api: Api, partition: i32, body: &[u8]) -> io::Result<i16> {
+    fn call(&mut self, api: Api, partition: i32, request: &ProduceRequest) -> io::Result<i16> {
         if !self.leaders.contains_key(&partition) {
             self.leaders.insert(partition, self.client.leader(self.topic, partition)?);
         }
         let leader = self.leaders.get_mut(&partition).ok_or(io::ErrorKind::NotConnected)?;
-        let response = leader.call(api, body)?;
-        let codes = Reader(&response).vec(|topic| {
-            topic.string()?;
-            topic.vec(|partition| {
-                partition.i32()?;
-                let code = partition.i16()?;
-                partition.i64()?; // base offset
-                if api.version >= 2 {
-                    partition.i64()?; // append time
-                }
-                Ok(code)
-            })
-        })?;
-        codes.into_iter().flatten().next().ok_or_else(|| io::Error::other("no result"))
+        let response = leader.call(api, request)?;
+        Ok(only(only(response.responses)?.partition_responses)?.error_code)
     }
 }
 
 fn producer_id(client: &Client) -> Result<ProducerId, ClusterError> {
-    if client.generation.format() != Format::Batch {
+    if client.generation.magic() < 2 {
         return Ok(ProducerId::NONE);
     }
-    let mut body = Writer::default();
-    body.i16(-1); // no transaction
-    body.i32(REQUEST_TIMEOUT_MS);
+
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
     until_accepted(Api::INIT_PRODUCER_ID, "the producer", || {
-        let response = client.any().map_err(io::Error::other)?.call(Api::INIT_PRODUCER_ID, &body.0)?;
-        let mut response = Reader(&response);
-        response.i32()?; // throttle time
-        Ok((response.i16()?, ProducerId { id: response.i64()?, epoch: response.i16()? }))
+        let response = client.any().map_err(io::Error::other)?.call(Api::INIT_PRODUCER_ID, &request)?;
+        Ok((response.error_code, ProducerId { id: response.producer_id.0, epoch: response.producer_epoch }))
     })
 }
 

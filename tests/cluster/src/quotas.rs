@@ -1,6 +1,9 @@
 //! Client quotas, for brokers from 2.6 on.
 
-use crate::{Client, ClusterError, connection::Api, wire::Writer};
+use crate::connection::{Api, Verdict, only, text};
+use crate::{Client, ClusterError};
+use kafka_protocol::messages::AlterClientQuotasRequest;
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 
 impl Client {
     /// Limits the bytes per second that each broker accepts from a client id, or with `None` removes the limit.
@@ -23,16 +26,18 @@ impl Client {
     }
 
     fn set_quota(&self, client_id: &str, key: &str, rate: Option<u32>) -> Result<(), ClusterError> {
-        let mut body = Writer::default();
-        body.len(1); // entities
-        body.len(1); // parts of its name
-        body.string("client-id");
-        body.string(client_id);
-        body.len(1); // changes
-        body.string(key);
-        body.f64(rate.unwrap_or_default().into());
-        body.i8(rate.is_none().into()); // remove
-        body.i8(0); // not only a validation
-        self.alter(Api::ALTER_CLIENT_QUOTAS, client_id, &body.0)
+        let client =
+            EntityData::default().with_entity_type(text("client-id")).with_entity_name(Some(text(client_id)));
+        let change = OpData::default()
+            .with_key(text(key))
+            .with_value(rate.unwrap_or_default().into())
+            .with_remove(rate.is_none());
+        let entry = EntryData::default().with_entity(vec![client]).with_ops(vec![change]);
+        let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+
+        self.alter(Api::ALTER_CLIENT_QUOTAS, client_id, |api, mut broker| {
+            let result = only(broker.call(api, &request)?.entries)?;
+            Ok(Verdict::new(result.error_code, result.error_message))
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! Writing and reading the primitive types of Kafka's protocol.
+//! The primitive types of what kafka-protocol does not know: ZooKeeper's requests and log, and the records of
+//! `__consumer_offsets`.
 
 use std::io;
 
@@ -11,10 +12,6 @@ impl Writer {
         self.0.extend(value.to_be_bytes());
     }
 
-    pub(crate) fn i16(&mut self, value: i16) {
-        self.0.extend(value.to_be_bytes());
-    }
-
     pub(crate) fn i32(&mut self, value: i32) {
         self.0.extend(value.to_be_bytes());
     }
@@ -23,33 +20,14 @@ impl Writer {
         self.0.extend(value.to_be_bytes());
     }
 
-    pub(crate) fn f64(&mut self, value: f64) {
-        self.0.extend(value.to_be_bytes());
-    }
-
     /// The length of an array or of bytes.
     pub(crate) fn len(&mut self, length: usize) {
         self.i32(i32::try_from(length).unwrap_or(i32::MAX));
     }
 
-    pub(crate) fn string(&mut self, value: &str) {
-        self.i16(i16::try_from(value.len()).unwrap_or(i16::MAX));
-        self.0.extend(value.as_bytes());
-    }
-
     pub(crate) fn bytes(&mut self, value: &[u8]) {
         self.len(value.len());
         self.0.extend(value);
-    }
-
-    /// A zigzag variable-length integer, as in records.
-    pub(crate) fn varint(&mut self, value: i64) {
-        let mut rest = (value << 1).cast_unsigned() ^ (value >> 63).cast_unsigned();
-        while rest >= 0x80 {
-            self.0.push((rest & 0x7f) as u8 | 0x80);
-            rest >>= 7;
-        }
-        self.0.push(rest as u8);
     }
 }
 

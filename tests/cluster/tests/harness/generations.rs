@@ -20,6 +20,7 @@ fn takes_topics_and_records(version: KafkaVersion) -> Result {
     let ends = cluster.log_end_offsets("orders")?;
     assert_eq!((ends.len(), ends.iter().sum::<i64>()), (5, 1_000), "{ends:?}");
     assert!(ends[..3].iter().all(|end| *end > 250), "{ends:?}");
+    keeps_the_settings_and_offsets_of_clients(&cluster, version)?;
 
     let broker = cluster.broker(0);
     let (pid, port) = (broker.pid(), broker.port());
@@ -37,6 +38,33 @@ fn takes_topics_and_records(version: KafkaVersion) -> Result {
     assert!(matches!(again, Err(ClusterError::Kafka { code: 3, .. })), "{again:?}");
     cluster.create_topic("orders", 1, 1)?;
     assert_eq!(cluster.log_end_offsets("orders")?, [0]);
+    Ok(())
+}
+
+/// Sends each further request that the release knows, except those for ACLs, which need an authorizer.
+fn keeps_the_settings_and_offsets_of_clients(cluster: &Cluster, version: KafkaVersion) -> Result {
+    let client = cluster.client();
+
+    let commit_version = if version == KafkaVersion::V0_8_2_2 { 1 } else { 2 };
+    client.commit_in((commit_version, -1), "billing", ("orders", 1), 7, "seen")?;
+    assert_eq!(client.committed_offsets("billing", "orders")?, [(1, 7)].into());
+    assert_eq!(client.coordinator("billing")?, 0);
+
+    if version >= KafkaVersion::V1_1_1 {
+        client.delete_group("billing")?;
+        assert!(client.committed_offsets("billing", "orders")?.is_empty());
+
+        client.delete_before("orders", 0, 5)?;
+        let beyond = client.delete_before("orders", 0, 5_000);
+        assert!(matches!(beyond, Err(ClusterError::Kafka { code: 1, .. })), "{beyond:?}");
+    }
+    if version >= KafkaVersion::V2_8_2 {
+        client.set_produce_quota("billing", Some(1_000))?;
+        client.set_produce_quota("billing", None)?;
+    }
+    if version >= KafkaVersion::V4_1_1 {
+        client.set_group_config("billing", &[("share.auto.offset.reset", "earliest")])?;
+    }
     Ok(())
 }
 
