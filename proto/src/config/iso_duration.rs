@@ -1,6 +1,7 @@
 //! ISO-8601 durations in the format of Java's `Duration`, without signs: `PnDTnHnMnS`.
 //!
-//! The ISO-8601 crates depend on a calendar and also accept years, months and weeks, which Java rejects.
+//! jiff could parse them, but would make the default build about 3% longer. It also accepts years, months and
+//! weeks, which Java rejects.
 
 use std::fmt;
 use std::time::Duration;
