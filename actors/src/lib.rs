@@ -5,6 +5,10 @@
 //! `--document-private-items` to `cargo doc`.
 #![deny(missing_docs)]
 #![allow(rustdoc::private_intra_doc_links, reason = ".ci/reference checks the pages that users read")]
+#![cfg_attr(
+    not(feature = "share"),
+    allow(dead_code, unused_imports, reason = "lower layers have items that only a share group uses")
+)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 // The layers, from the bottom. Each imports only those before it, which `layer_tests` checks.

@@ -208,7 +208,6 @@ impl TestCluster {
     /// Returns a builder for a member of `process`. The configuration must have a `consumer.id`.
     pub(super) fn builder_in(&self, mut config: ConsumerConfig, process: MemoryProcess) -> Builder {
         replace_servers(&mut config);
-        #[cfg(feature = "share")]
         if config.coordination == kafka_troupe_proto::config::Coordination::Share {
             self.brokers().prepare_share_group(&config);
         }

@@ -87,7 +87,6 @@ impl TestGroup {
         let brokers = self.cluster.brokers();
         let (start, end) = brokers.range(partition).unwrap_or_default();
 
-        #[cfg(feature = "share")]
         if brokers.is_share_group(&self.name) {
             let share_start = brokers.share_progress(&self.name, partition).map(|(start, _lag)| start);
             return start == end || share_start >= Some(end);
@@ -109,7 +108,6 @@ impl TestGroup {
 
     /// Returns the state and delivery count of each offset of a partition in a share group, from where the
     /// group began. The list is empty until the group's first fetch.
-    #[cfg(feature = "share")]
     pub fn share_records(&self, topic: &str, partition: i32) -> Vec<super::ShareRecord> {
         self.cluster.brokers().share_records(&self.name, &TopicPartition::new(topic, partition))
     }
@@ -246,7 +244,6 @@ impl TestGroup {
     pub(super) fn positions(&self, topic: &str) -> Vec<Position> {
         let brokers = self.cluster.brokers();
 
-        #[cfg(feature = "share")]
         if brokers.is_share_group(&self.name) {
             let partitions = self.cluster.partitions(topic);
             return partitions.into_iter().map(|partition| self.share_position(partition)).collect();
@@ -281,7 +278,6 @@ impl TestGroup {
     }
 
     /// In a share group, the start offset takes the place of both the handled and the committed offset.
-    #[cfg(feature = "share")]
     fn share_position(&self, partition: TopicPartition) -> Position {
         let brokers = self.cluster.brokers();
         let (start, end) = brokers.range(&partition).unwrap_or_default();

@@ -32,7 +32,6 @@ pub use kafka_troupe_actors::testkit::{
     BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, MemoryZooKeeper, OffsetsFault, Pace,
     ScriptedRequest, Spoilt, StoredRecord, TopicAccess, gathered,
 };
-#[cfg(feature = "share")]
 pub use kafka_troupe_actors::testkit::{ShareRecord, ShareState};
 pub use kafka_troupe_proto::kafka::error_code::ErrorCode;
 pub use record::TestRecord;

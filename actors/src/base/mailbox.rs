@@ -135,7 +135,6 @@ impl<A: Actor> Address<A> {
     }
 
     /// Whether the actor's mailbox is still open.
-    #[cfg(feature = "share")]
     pub(crate) fn connected(&self) -> bool {
         self.addr.connected()
     }

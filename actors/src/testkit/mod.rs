@@ -20,7 +20,6 @@ pub use brokers::{
     BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, OffsetsFault, Quota, ScriptedRequest,
     Spoilt, StoredRecord, TopicAccess,
 };
-#[cfg(feature = "share")]
 pub use brokers::{LockEnd, ShareLock, ShareRecord, ShareState, ShareSupport};
 #[doc(hidden)]
 pub use brokers::{OffsetStored, RequestSeen};

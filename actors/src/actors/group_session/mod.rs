@@ -29,7 +29,6 @@ use tokio::sync::oneshot;
 
 use self::coordinator_client::CoordinatorClient;
 pub(crate) use self::messages::*;
-#[cfg(feature = "share")]
 pub(crate) use setup::new_member_id;
 
 use crate::base::mailbox::metered;

@@ -117,7 +117,6 @@ use queue::partition_actors::PartitionActorEntry;
 use queue::queues::Queues;
 pub(crate) use queue::streams::{StreamHandle, Streams};
 pub(crate) use shared_actor::SharedParts;
-#[cfg(feature = "share")]
 pub(crate) use shared_actor::blame::INTERRUPTED;
 pub(crate) use shared_actor::blame::{Blame, CallView, EndSeen, OtherCauses};
 pub(crate) use shared_actor::isolation::{Admission, AdmittedCall};
@@ -130,7 +129,6 @@ pub(crate) use telemetry::report::StreamStatus;
 pub(crate) use telemetry::restart_loop::HandlerEnding;
 pub(crate) use telemetry::unreadable::Unreadable;
 pub(crate) use turns::messages::NextChunk;
-#[cfg(feature = "share")]
 pub(crate) use {
     delivery::in_flight::{Cancelled, Pending, PendingOutcome},
     delivery::sequential::records::{RecordCallee, RecordDriver},

@@ -34,7 +34,6 @@ mod record_buffers;
 #[cfg(feature = "sasl")]
 mod sasl;
 mod security;
-#[cfg(feature = "share")]
 mod share_fetch;
 mod transport;
 mod versions;

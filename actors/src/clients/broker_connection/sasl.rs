@@ -149,7 +149,6 @@ impl BrokerConnection {
     ///
     /// Returns `None` if no new connection is needed, or if it cannot be opened. After such a failure, the
     /// next request logs in again on this connection, and reports any lasting problem.
-    #[cfg(feature = "share")]
     pub(crate) async fn open_successor(&mut self) -> Option<Self> {
         /// Keeps a renewal from becoming due between this check and the next request.
         const MARGIN: Duration = Duration::from_millis(50);

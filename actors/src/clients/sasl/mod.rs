@@ -146,7 +146,6 @@ impl SaslClient {
 
     /// Whether the next login can have another principal than the last. A user name is fixed, but each token
     /// names its own.
-    #[cfg(feature = "share")]
     pub(crate) fn can_change_principal(&self) -> bool {
         matches!(*self.source, Source::Tokens(_))
     }

@@ -163,6 +163,7 @@ fn slot(offset: i64) -> usize {
 impl Locked {
     /// Returns a batch with the bytes of `records`, and changes their byte ranges to point into it. Their
     /// offsets must lie within one [`SPAN`].
+    #[cfg(feature = "share")]
     pub(crate) fn batch(
         batch: &RecordBatch,
         records: &mut [RawRecord],
@@ -210,10 +211,11 @@ impl Locked {
 impl<T> Record<T> {
     #[inline]
     pub(crate) fn locked(&self) -> Option<&Locked> {
-        if let ReadFrom::Lock(locked) = &self.batch.from { Some(locked) } else { None }
+        self.batch.from.locked()
     }
 
     /// A copy of a locked record for the attempt that follows its `failures`.
+    #[cfg(feature = "share")]
     pub(crate) fn for_next_attempt(&self, lock: &Arc<Lock>, failures: u32) -> Record {
         let mut raw = [self.raw];
         let batch = Locked::batch(&self.batch.batch, &mut raw, lock, Memory::Copied, failures);

@@ -6,7 +6,6 @@ mod gathered;
 mod handler_result;
 mod id;
 mod key;
-#[cfg(feature = "share")]
 pub(crate) mod locked;
 mod marks;
 mod read_options;
@@ -81,6 +80,8 @@ pub(crate) enum ReadFrom {
     /// A partition that is read without a group.
     Partition(Arc<TopicPartition>),
     /// A lock of a share group.
+    ///
+    /// Without the feature, no record pays for a check of this variant.
     #[cfg(feature = "share")]
     Lock(Box<locked::Locked>),
 }
@@ -106,9 +107,16 @@ impl ReadFrom {
     fn source(&self) -> Option<(&Arc<OwnedPartition>, Attempt)> {
         match self {
             Self::Claim(claim, attempt) => Some((claim, *attempt)),
-            Self::Partition(_) => None,
+            _ => None,
+        }
+    }
+
+    #[inline]
+    fn locked(&self) -> Option<&locked::Locked> {
+        match self {
             #[cfg(feature = "share")]
-            Self::Lock(_) => None,
+            Self::Lock(locked) => Some(locked),
+            _ => None,
         }
     }
 }
@@ -305,9 +313,7 @@ impl<T> Record<T> {
     pub fn attempt(&self) -> u32 {
         let failures = match &self.batch.from {
             ReadFrom::Claim(claim, _) => claim.problems.failed_attempts(self.offset()),
-            ReadFrom::Partition(_) => 0,
-            #[cfg(feature = "share")]
-            ReadFrom::Lock(locked) => locked.failures,
+            other => other.locked().map_or(0, |locked| locked.failures),
         };
         failures.saturating_add(1)
     }
@@ -316,11 +322,7 @@ impl<T> Record<T> {
     /// do not count. It can be 2 at the record's first call, because a member returns records that it cannot
     /// begin in time. Returns `None` outside a share group.
     pub fn delivery_count(&self) -> Option<u16> {
-        #[cfg(feature = "share")]
-        if let Some(locked) = self.locked() {
-            return Some(locked.lock.delivery);
-        }
-        None
+        self.locked().map(|locked| locked.lock.delivery)
     }
 
     /// Whether another member may be handling this record, because the claim on its partition has ended or
@@ -329,7 +331,6 @@ impl<T> Record<T> {
     ///
     /// In a share group it is `true` once the record's lock has ended, unless that was its last delivery.
     pub fn is_fenced(&self) -> bool {
-        #[cfg(feature = "share")]
         if let Some(locked) = self.locked() {
             return !locked.lock.is_open();
         }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures_util::future::{FutureExt as _, select_all};
 
 use super::batch::RecordBatch;
-#[cfg(feature = "share")]
 use super::locked::Lock;
 use super::{Gathered, ReadFrom, Record};
 use crate::data::registry::OwnedPartition;
@@ -14,7 +13,6 @@ use crate::data::registry::OwnedPartition;
 /// The member's right to a record. It keeps no record alive, so a waiting future holds back no commit.
 enum Tenure {
     Claim(Arc<OwnedPartition>),
-    #[cfg(feature = "share")]
     Lock(Arc<Lock>),
     /// The record was read without a member.
     Endless,
@@ -24,16 +22,14 @@ impl Tenure {
     fn of(from: &ReadFrom) -> Self {
         match from {
             ReadFrom::Claim(claim, _) => Self::Claim(Arc::clone(claim)),
-            #[cfg(feature = "share")]
-            ReadFrom::Lock(locked) => Self::Lock(Arc::clone(&locked.lock)),
-            ReadFrom::Partition(_) => Self::Endless,
+            _ if let Some(locked) = from.locked() => Self::Lock(Arc::clone(&locked.lock)),
+            _ => Self::Endless,
         }
     }
 
     async fn released(self) {
         match self {
             Self::Claim(claim) => claim.gate.released().await,
-            #[cfg(feature = "share")]
             Self::Lock(lock) => lock.released().await,
             Self::Endless => pending().await,
         }

@@ -191,7 +191,6 @@ impl TopicRegistry {
     }
 
     /// The pause of a whole topic.
-    #[cfg(feature = "share")]
     pub(crate) fn topic_pause(&self, topic: &str) -> Option<Halt> {
         self.paused.lock().topics.get(topic).cloned()
     }

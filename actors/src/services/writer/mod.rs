@@ -49,7 +49,6 @@ use error::Failed;
 pub use error::{OutputError, Undelivered};
 pub(crate) use ledger::WriterState;
 pub use output::Output;
-#[cfg(feature = "share")]
 pub(crate) use output::locked::Emitted;
 use requests::{ProduceConnection, ProducerIdAnswer};
 pub(crate) use settings::Settings;

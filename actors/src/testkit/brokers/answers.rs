@@ -196,7 +196,6 @@ impl MemoryBrokers {
                 self.end_txn(broker, &request, fate).encode(out, version)?;
             }
 
-            #[cfg(feature = "share")]
             ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
                 self.answer_share(broker, (api, body), (sender, hung_up), fate, out).await?;
             }

@@ -70,7 +70,6 @@ impl HungUp {
     }
 
     /// Whether both flags belong to one connection.
-    #[cfg(feature = "share")]
     pub(super) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -87,13 +86,11 @@ impl Drop for HangUpOnDrop {
 
 /// Ends a connection's share sessions when its task ends. As on a real broker, a fetch that is waiting when
 /// the client disconnects first runs to its end.
-#[cfg(feature = "share")]
 struct ReleaseOnDrop<'a> {
     brokers: &'a MemoryBrokers,
     connection: &'a HungUp,
 }
 
-#[cfg(feature = "share")]
 impl Drop for ReleaseOnDrop<'_> {
     fn drop(&mut self) {
         self.brokers.disconnect_shares(self.connection);
@@ -111,7 +108,6 @@ async fn serve(
     let mut stream = BufReader::new(stream);
     let guard = HangUpOnDrop(HungUp::default());
     let hung_up = &guard.0;
-    #[cfg(feature = "share")]
     let _sessions = ReleaseOnDrop { brokers: &brokers, connection: hung_up };
 
     loop {

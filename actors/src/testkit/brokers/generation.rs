@@ -190,15 +190,10 @@ impl Generation {
                 (CreateTopics, 2, 4),
                 (CreatePartitions, 0, 1),
                 (DeleteTopics, 1, 3),
-                #[cfg(feature = "share")]
                 (ShareGroupHeartbeat, 1, 1),
-                #[cfg(feature = "share")]
                 (ShareGroupDescribe, 1, 1),
-                #[cfg(feature = "share")]
                 (ShareFetch, 2, 2),
-                #[cfg(feature = "share")]
                 (ShareAcknowledge, 2, 2),
-                #[cfg(feature = "share")]
                 (DescribeShareGroupOffsets, 1, 1),
             ],
         }

@@ -102,7 +102,6 @@ impl Log {
     }
 
     /// The offsets and bytes of each batch, starting with the one that holds `offset`.
-    #[cfg(feature = "share")]
     pub(super) fn batches_from(&self, offset: i64) -> impl Iterator<Item = (Range<i64>, &Bytes)> {
         let batches = self.batches.range(self.index_of(offset)..);
         batches.map(|batch| (entries::base_offset(&batch.bytes)..batch.end, &batch.bytes))
@@ -216,7 +215,6 @@ impl Log {
     }
 
     /// Whether an offset holds a record of an aborted transaction.
-    #[cfg(feature = "share")]
     pub(super) fn is_aborted(&self, offset: i64) -> bool {
         let Some((_, batch)) = self.batches_from(offset).next() else { return false };
         entries::producer_id(batch).is_some_and(|producer_id| self.has_aborted(producer_id, offset))

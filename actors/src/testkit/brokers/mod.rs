@@ -46,7 +46,6 @@ mod quota;
 mod scenes;
 mod script;
 mod sessions;
-#[cfg(feature = "share")]
 mod share;
 mod stale;
 mod stored;
@@ -78,7 +77,6 @@ pub use offsets::{OffsetStored, OffsetsFault};
 pub use quota::Quota;
 pub use script::{Fate, ScriptedRequest};
 use sessions::Sessions;
-#[cfg(feature = "share")]
 pub use share::{LockEnd, ShareLock, ShareRecord, ShareState, ShareSupport};
 pub use stored::StoredRecord;
 use stored::{FetchErrors, Members};
@@ -145,7 +143,6 @@ struct State {
 
     // The state of the APIs, with their injected faults and observers.
     sessions: Sessions,
-    #[cfg(feature = "share")]
     shares: share::Shares,
     coordinator: Coordinator,
     offsets: offsets::Offsets,
@@ -391,7 +388,6 @@ impl MemoryBrokers {
     /// Sets a partition's leader. `None` leaves the partition without one.
     pub fn set_leader(&self, partition: &TopicPartition, leader: Option<i32>) {
         self.with(partition, |stored| stored.leader = leader);
-        #[cfg(feature = "share")]
         self.state().update_shares();
         self.shared().changed.notify_waiters();
     }
@@ -431,7 +427,6 @@ impl MemoryBrokers {
                 partition.leader = None;
             }
         }
-        #[cfg(feature = "share")]
         state.update_shares();
         drop(state);
 

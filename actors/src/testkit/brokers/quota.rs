@@ -40,7 +40,6 @@ impl Quota {
 
     /// Counts a fetch response, unless it is throttled: a broker then does not send its records, and
     /// takes them off the quota again (`ClientQuotaManager.unrecordQuotaSensor`). Returns the throttle time.
-    #[cfg(feature = "share")]
     pub(super) fn charge_fetch(&self, size: usize) -> Option<Duration> {
         let throttle_time = self.add(size)?;
         if throttle_time.as_millis() == 0 {

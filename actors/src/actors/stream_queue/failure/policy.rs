@@ -415,7 +415,6 @@ impl Marks {
 
     /// Whether the policy would give up on the record in the end, if each attempt failed like the last of its
     /// `attempts`.
-    #[cfg(feature = "share")]
     pub(crate) fn limits_retries(&self, handling: &StreamHandling, attempts: u32) -> bool {
         let is_transient =
             matches!(self.last, Some(MarkedAttempt::Transient(attempt)) if attempt == attempts);

@@ -94,7 +94,6 @@ impl Restarts {
         self.stage = Stage::Running(now);
     }
 
-    #[cfg(feature = "share")]
     pub(super) fn has_instance(&self) -> bool {
         matches!(self.stage, Stage::Running(_))
     }

@@ -158,7 +158,6 @@ impl Supervision {
         self.until(|state| state.has_ended.then_some(())).await;
     }
 
-    #[cfg(feature = "share")]
     pub(crate) fn has_instance(&self) -> bool {
         lock(&self.state).restarts.has_instance()
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::blame::Blame;
 use crate::base::clock::{self, Tick};
 use crate::data::record::batch::RecordBatch;
-#[cfg(feature = "share")]
 use crate::data::record::locked::Lock;
 use crate::data::record::{Gathered, Record};
 use crate::data::registry::{Gate, OwnedPartition, Round};

@@ -12,7 +12,6 @@ use crate::actors::stream_queue::errors::cause::Cause;
 use crate::actors::stream_queue::errors::panicking::Panicked;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::clock::{self, Tick};
-#[cfg(feature = "share")]
 use crate::data::lease::BootInstant;
 use crate::data::record::{Detached, HandlerError};
 
@@ -153,12 +152,10 @@ pub(crate) struct CallTimer {
     meter: Meter,
     /// When a call has just ended, which also serves as the beginning of the call that takes its place.
     ended: Option<u64>,
-    #[cfg(feature = "share")]
     instant: InstantCalls,
 }
 
 /// The calls that may count as instant, without a look at the precise clock.
-#[cfg(feature = "share")]
 struct InstantCalls {
     remaining: u8,
     /// They count as instant only while the coarse clock shows this time.
@@ -167,16 +164,10 @@ struct InstantCalls {
 
 impl CallTimer {
     pub(crate) fn new(meter: &Meter) -> Self {
-        Self {
-            meter: meter.clone(),
-            ended: None,
-            #[cfg(feature = "share")]
-            instant: InstantCalls { remaining: 0, tick: Tick::NEVER },
-        }
+        Self { meter: meter.clone(), ended: None, instant: InstantCalls { remaining: 0, tick: Tick::NEVER } }
     }
 
     /// The time at which the next call will begin.
-    #[cfg(feature = "share")]
     #[inline]
     pub(crate) fn now(&mut self) -> BootInstant {
         BootInstant(*self.ended.get_or_insert_with(clock::lease_nanos))
@@ -196,7 +187,6 @@ impl CallTimer {
 
     /// Counts a call that began at [`now`](Self::now), and has answered at once. While such calls are
     /// [brief](BRIEF_NANOS), only a sample of them reads the precise clock, and takes the time of the others.
-    #[cfg(feature = "share")]
     #[inline]
     pub(crate) fn end_at_once(&mut self) {
         let tick = clock::tick();

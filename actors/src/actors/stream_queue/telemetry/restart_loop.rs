@@ -74,7 +74,6 @@ impl Endings {
     }
 
     /// Notes that the handler that was just created will end, because the application's actor has.
-    #[cfg(feature = "share")]
     pub(crate) fn actor_lost(&mut self, why: String) {
         self.cause = Some(why);
         self.has_lost_actor = true;

@@ -1,6 +1,5 @@
 //! The handle through which an application produces records.
 
-#[cfg(feature = "share")]
 pub(crate) mod locked;
 
 use std::fmt;
@@ -90,7 +89,6 @@ impl Output {
         let span = trace_context::begin_output(&mut record, input, self.0.record_max_bytes);
 
         match input.source() {
-            #[cfg(feature = "share")]
             None if input.locked().is_some() => self.emit_locked(&input.undecoded(), &record, &span),
             source => self.emit_for(source, input.offset(), &record, &span),
         }

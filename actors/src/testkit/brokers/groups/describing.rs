@@ -22,7 +22,6 @@ pub(super) const CLIENT_HOST: &str = "/127.0.0.1";
 
 // The ids of Kafka's `ConfigResource.Type`.
 const TOPIC_RESOURCE: i8 = 2;
-#[cfg(feature = "share")]
 const BROKER_RESOURCE: i8 = 4;
 const GROUP_RESOURCE: i8 = 32;
 
@@ -115,11 +114,9 @@ impl State {
                     ("consumer.session.timeout.ms", groups.session_timeout.as_millis().to_string()),
                     ("consumer.heartbeat.interval.ms", groups.heartbeat_interval.as_millis().to_string()),
                 ],
-                #[cfg(feature = "share")]
                 self.share_group_configs(&resource.resource_name),
             ]
             .concat(),
-            #[cfg(feature = "share")]
             BROKER_RESOURCE => self.share_broker_configs(),
             _ => return Err(Error::InvalidRequest),
         };
@@ -150,7 +147,6 @@ fn listed(group: Option<&Group>) -> ListedGroup {
             entry("classic", &group.roster.protocol_type, &format!("{:?}", group.phase))
         }
         Some(Group::Consumer(group)) => entry("consumer", "consumer", consumer_state(group)),
-        #[cfg(feature = "share")]
         Some(Group::Share(group)) => entry("share", "share", group.state()),
     }
 }

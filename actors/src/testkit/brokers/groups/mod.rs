@@ -14,7 +14,6 @@ mod classic;
 mod consumer;
 mod describing;
 mod requests;
-#[cfg(feature = "share")]
 mod share;
 mod topics;
 
@@ -32,7 +31,6 @@ use super::{MemoryBrokers, State};
 use classic::Classic;
 use consumer::Consumer;
 pub(super) use requests::WRITE_TIMEOUT;
-#[cfg(feature = "share")]
 pub(super) use topics::PartitionId;
 use topics::{Partitions, Topic, Topics};
 
@@ -94,7 +92,6 @@ impl HeartbeatReply {
 enum Group {
     Classic(Box<Classic>),
     Consumer(Consumer),
-    #[cfg(feature = "share")]
     Share(share::Share),
 }
 
@@ -138,7 +135,6 @@ impl MemoryBrokers {
         match state.coordinator.groups().by_id.get(group) {
             Some(Group::Classic(group)) => group.senders().any(is_of_process),
             Some(Group::Consumer(group)) => group.senders().any(is_of_process),
-            #[cfg(feature = "share")]
             Some(Group::Share(group)) => group.senders().any(is_of_process),
             None => false,
         }
@@ -155,7 +151,6 @@ impl MemoryBrokers {
             match state.coordinator.groups().by_id.get_mut(group) {
                 Some(Group::Classic(group)) => group.remove(&text(&member.id), Instant::now()),
                 Some(Group::Consumer(group)) => group.remove(&text(&member.id)),
-                #[cfg(feature = "share")]
                 Some(Group::Share(group)) => group.remove(&member.id),
                 None => {}
             }
@@ -210,7 +205,6 @@ impl Group {
         match self {
             Self::Classic(group) => group.view(),
             Self::Consumer(group) => group.view(topics),
-            #[cfg(feature = "share")]
             Self::Share(group) => group.view(topics),
         }
     }
@@ -219,7 +213,6 @@ impl Group {
         match self {
             Self::Classic(group) => group.roster.members.is_empty(),
             Self::Consumer(group) => group.members.is_empty(),
-            #[cfg(feature = "share")]
             Self::Share(group) => group.is_empty(),
         }
     }
@@ -232,7 +225,6 @@ impl Groups {
             match group {
                 Group::Classic(group) => group.expire(),
                 Group::Consumer(group) => group.expire(),
-                #[cfg(feature = "share")]
                 Group::Share(group) => group.expire(),
             }
         }
@@ -245,7 +237,6 @@ impl Groups {
             match group {
                 Group::Classic(group) => group.reload(loaded),
                 Group::Consumer(group) => group.reload(loaded, self.session_timeout),
-                #[cfg(feature = "share")]
                 Group::Share(group) => group.reload(loaded),
             }
         }
@@ -270,7 +261,6 @@ impl Groups {
 
         match group {
             // A share group has no offsets, even without members (`ShareGroup.validateOffsetCommit`).
-            #[cfg(feature = "share")]
             Some(Group::Share(_)) => Err(Error::GroupIdNotFound),
             // A tool, or a consumer that assigns its own partitions, may commit to a group without members.
             _ if is_from_outside && is_empty => Ok(()),

@@ -99,11 +99,8 @@ impl MemoryBrokers {
                 call.describe_consumer(Decodable::decode(body, version)?).encode(out, version)
             }
             ApiKey::ListGroups => call.list().encode(out, version),
-            #[cfg(feature = "share")]
             ApiKey::ShareGroupHeartbeat => call.share_heartbeat(body.clone()).await?.encode(out, 0),
-            #[cfg(feature = "share")]
             ApiKey::ShareGroupDescribe => Ok(call.describe_share(body.clone(), out)?),
-            #[cfg(feature = "share")]
             ApiKey::DescribeShareGroupOffsets => Ok(call.describe_share_offsets(body.clone(), out)?),
             _ => call.describe_configs(Decodable::decode(body, version)?).encode(out, version),
         };

@@ -275,7 +275,6 @@ impl<T> Pending<T> {
     /// Continues a call that the caller has begun after [`begin_in_place`](Self::begin_in_place), and takes
     /// `records` only if the result is pending. Otherwise the caller counts the call, and knows that it is
     /// the cause of a panic.
-    #[cfg(feature = "share")]
     #[inline(always)]
     pub(crate) fn continue_in_place(
         &mut self,
@@ -309,7 +308,6 @@ impl<T> Pending<T> {
 
     /// Notes that the caller begins a call that has no slot yet, and returns the result of
     /// [`wrapping::if_wanted`].
-    #[cfg(feature = "share")]
     #[inline(always)]
     pub(crate) fn begin_in_place(&mut self) -> Option<&StreamHandling> {
         self.witness.enter(None);
@@ -317,7 +315,6 @@ impl<T> Pending<T> {
     }
 
     /// Notes that the step of [`begin_in_place`](Self::begin_in_place) is over.
-    #[cfg(feature = "share")]
     #[inline(always)]
     pub(crate) fn end_in_place(&mut self) {
         self.witness.leave();

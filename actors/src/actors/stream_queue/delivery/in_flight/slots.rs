@@ -94,7 +94,6 @@ impl<S> Slots<S> {
     }
 
     /// The waker that the next inserted value will have.
-    #[cfg(feature = "share")]
     #[inline]
     pub(crate) fn next_waker(&mut self) -> &Waker {
         let slot = self.values.vacant_key();
